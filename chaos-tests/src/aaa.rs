@@ -1,13 +1,13 @@
-//! A real FreeRADIUS that lets subscribers in, keeps their accounting and changes their sessions, while the owner dies
-//! and the server goes away.
+//! RADIUS client test: a real FreeRADIUS handles authentication, accounting and CoA while the active node fails and the
+//! server goes down.
 
-mod forger;
+mod fake_server;
 mod server;
 
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, radclient};
-use crate::lab::subscribers::{Mark, Plan, Proof, Subscribers};
+use crate::lab::subscribers::{AuthMode, Mark, Plan, Subscribers};
 use crate::lab::topology::{self, Topology, mgmt};
 use crate::scenario::{DATA_NODES, judge, spinner};
 use anyhow::{Context as _, Result, ensure};
@@ -15,59 +15,58 @@ use api::ReadLevel;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::{SubscriberQuery, SubscriberSummary};
 use dataplane::boottime_now;
-use forger::Forger;
+use fake_server::FakeServer;
 use serde_json::json;
-use server::{audit, written};
+use server::{audit, read_records};
 use std::net::Ipv4Addr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Subscribers: three each by PAP, CHAP and MS-CHAPv2, and one more.
+/// Number of PPPoE subscribers: three each use PAP, CHAP and MS-CHAPv2, and one is unknown to the server.
 const PPPOE: usize = 10;
-/// The one that the server does not know.
-const LOST: usize = PPPOE - 1;
-/// A DHCP client that the server knows by its hardware address.
+/// Index of the subscriber that the server rejects.
+const UNKNOWN: usize = PPPOE - 1;
+/// Index of a DHCP client that authenticates by MAC address.
 const IPOE: usize = PPPOE;
-/// Those whose addresses come from the server's database, which tells sessions apart by their NAS-Port.
+/// Subscribers addressed from the server's SQL pool, which is keyed by NAS-Port.
 const POOLED: [usize; 2] = [6, 8];
-/// The one whose login names a filter.
+/// The subscriber whose Access-Accept has a Filter-Id.
 const FILTERED: usize = 7;
-/// Sessions that begin when all have dialled.
-const BEGUN: usize = LOST + 1;
-/// The lease time that the server gives, in seconds.
+/// Number of sessions after all subscribers have connected.
+const STARTED: usize = UNKNOWN + 1;
+/// Lease time in seconds, sent by the server as Session-Timeout.
 const LEASE_S: u64 = 600;
-/// Shared by the server and the nodes.
+/// RADIUS shared secret.
 const SECRET: &str = "shared-in-the-lab";
-/// The Class that a change gives to a session, as the server writes it down.
-const MOVED: &str = "0x6d6f766564";
-/// How long anything may take: the server delays a reject by a second, and a record that got no answer is repeated after
-/// some.
-const PATIENCE: Duration = Duration::from_secs(25);
+/// The Class attribute set by CoA, as it appears in the server's detail file.
+const COA_CLASS: &str = "0x6d6f766564";
+/// General timeout: the server delays a reject by a second, and accounting retries take several.
+const TIMEOUT: Duration = Duration::from_secs(25);
 
-/// How long the server may count as dead after it has come back: it is asked every 30 s.
-const GIVEN_UP_FOR: Duration = Duration::from_secs(40);
+/// Timeout for detecting that a dead server is back; it is probed every 30 s.
+const REVIVE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Silence that shows that packets are dropped.
+/// Time without traffic after which packets count as blocked.
 const BLOCKED_FOR: Duration = Duration::from_secs(1);
 
-/// Flags of the run.
+/// Command-line options of the run.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct AaaArgs {
-    /// See, too, that nodes find out by themselves that a dead server is back, which takes most of a minute.
+    /// Also check that nodes detect the recovery of a dead server (takes almost a minute).
     #[arg(long)]
     pub long: bool,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// The address that the server gives to subscriber `i`.
+/// Framed-IP-Address of subscriber `i`.
 fn framed(i: usize) -> Ipv4Addr {
     let net = if i == IPOE { 65 } else { 64 };
     Ipv4Addr::new(100, net, 9, u8::try_from(10 + i).unwrap_or(u8::MAX))
 }
 
-/// Rates that the server gives to subscriber `i`, down and up.
+/// Downstream and upstream rate of subscriber `i`.
 fn rates(i: usize) -> (u64, u64) {
     let n = u64::try_from(i).unwrap_or(0) + 1;
     (n * 10_000_000, n * 1_000_000)
@@ -81,30 +80,30 @@ struct Run {
     quiet: bool,
 }
 
-/// Runs every check on a built network.
+/// Runs every check on the lab network.
 ///
 /// # Errors
-/// When a check failed, or the lab could not be made.
+/// When a check fails or the lab cannot start.
 pub async fn run(args: AaaArgs) -> Result<()> {
     let started = boottime_now();
-    let mut run = Run::raise(args.json).await?;
+    let mut run = Run::start(args.json).await?;
     let outcome = run.log_in().await;
-    run.note("PAP, CHAP and MS-CHAPv2 come in with their address and rates", outcome);
-    let outcome = run.told(BEGUN, 0).await;
-    run.note("each beginning is told once", outcome);
+    run.note("PAP, CHAP and MS-CHAPv2 logins get their address and rates", outcome);
+    let outcome = run.wait_accounted(STARTED, 0).await;
+    run.note("each session sends one Accounting-Start", outcome);
     let outcome = run.take_over().await;
-    run.note("a takeover is no news to the server", outcome);
-    let outcome = run.server_away().await;
-    run.note("records outlive the server's absence and the death of a node", outcome);
+    run.note("a failover is invisible to the server", outcome);
+    let outcome = run.server_outage().await;
+    run.note("accounting records survive a server outage and a node failure", outcome);
     let outcome = run.change().await;
-    run.note("any node changes a session", outcome);
+    run.note("any node accepts a CoA-Request", outcome);
     let outcome = run.disconnect().await;
-    run.note("any node ends a session", outcome);
+    run.note("any node accepts a Disconnect-Request", outcome);
     let outcome = run.filter().await;
-    run.note("a filter of the server is an alias of the firewall", outcome);
+    run.note("Filter-Id selects a firewall alias", outcome);
     if args.long {
-        let outcome = run.come_back().await;
-        run.note("a node finds out by itself that the server is back", outcome);
+        let outcome = run.server_recovery().await;
+        run.note("nodes detect that a dead server has recovered", outcome);
     }
 
     let failed = run.checks.iter().filter(|(_, error)| error.is_some()).count();
@@ -118,11 +117,11 @@ pub async fn run(args: AaaArgs) -> Result<()> {
 }
 
 impl Run {
-    async fn raise(quiet: bool) -> Result<Self> {
+    async fn start(quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let settings = Settings::plain(0, 3600, "policer")?;
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        step.finish_with_message("cluster: 2 data nodes and a witness");
+        step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let server = json!({"address": "10.255.0.254", "secret": SECRET});
         let value = json!({
             "login": "radius",
@@ -137,13 +136,13 @@ impl Run {
         cluster.ask(async |c| c.config_set(&set).await).await?;
         cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         let server = server::start()?;
-        eventually("freeradius is ready", PATIENCE, || async { server.ready() }).await?;
-        let plan = Plan { proof: Proof::Mixed, ..Plan::new(PPPOE, 1) };
+        eventually("freeradius is ready", TIMEOUT, || async { server.ready() }).await?;
+        let plan = Plan { auth: AuthMode::Mixed, ..Plan::new(PPPOE, 1) };
         let subscribers = Subscribers::start(plan)?;
         Ok(Self { subscribers, server, cluster, checks: Vec::new(), quiet })
     }
 
-    /// Notes what became of a check.
+    /// Records the result of a check.
     fn note(&mut self, what: &'static str, outcome: Result<()>) {
         let error = outcome.err().map(|error| format!("{error:#}"));
         if !self.quiet {
@@ -166,10 +165,10 @@ impl Run {
     }
 
     async fn log_in(&self) -> Result<()> {
-        self.subscribers.dial_all();
-        eventually("all that the server knows are up", PATIENCE, || async {
+        self.subscribers.connect_all();
+        eventually("all known subscribers are up", TIMEOUT, || async {
             self.subscribers.check()?;
-            for i in (0..LOST).chain([IPOE]) {
+            for i in (0..UNKNOWN).chain([IPOE]) {
                 let address = self.address(i);
                 let is_right = match address {
                     Some(address) if POOLED.contains(&i) => address.octets()[..3] == [100, 64, 10],
@@ -182,7 +181,7 @@ impl Run {
             Ok(())
         })
         .await?;
-        for i in 0..LOST {
+        for i in 0..UNKNOWN {
             let session = self.session(i).await?;
             let have = (session.rate_down, session.rate_up);
             ensure!(have == rates(i), "{} has the rates {have:?}", session.username);
@@ -194,17 +193,17 @@ impl Run {
         let lease = self.cluster.ask(async |c| c.subscriber(id, level).await).await?;
         let lease_s = lease.lease_expires_at.unwrap_or(0).saturating_sub(lease.started_at);
         ensure!(lease_s.abs_diff(LEASE_S) <= 1, "the lease lasts {lease_s} s");
-        eventually("the stranger is rejected", PATIENCE, || async {
+        eventually("the unknown user is rejected", TIMEOUT, || async {
             self.counted("auth", "radius_rejected", 0).await
         })
         .await?;
-        ensure!(self.address(LOST).is_none(), "somebody came in whom the server does not know");
-        self.subscribers.hang_up(LOST);
+        ensure!(self.address(UNKNOWN).is_none(), "a user unknown to the server got a session");
+        self.subscribers.disconnect(UNKNOWN);
         self.subscribers.probe(true);
         Ok(())
     }
 
-    /// How often the nodes have counted that.
+    /// Returns an access event counter, summed over the data nodes.
     async fn count(&self, what: &str, reason: &str) -> u64 {
         let name = format!("tandem_access_events_total{{what=\"{what}\",reason=\"{reason}\"}} ");
         let mut total = 0;
@@ -216,22 +215,22 @@ impl Run {
         total
     }
 
-    /// Fails unless some node has counted that more than `before` times.
+    /// Fails unless that counter exceeds `before`.
     async fn counted(&self, what: &str, reason: &str, before: u64) -> Result<()> {
         let count = self.count(what, reason).await;
         ensure!(count > before, "{what} {reason} was counted {count} times");
         Ok(())
     }
 
-    /// Waits until the server knows so many sessions that have begun and ended, and nothing waits for it.
-    async fn told(&self, begun: usize, ended: usize) -> Result<()> {
-        eventually("the server was told of everything", PATIENCE, || async {
+    /// Waits until the server has this many Start and Stop records and no record is queued.
+    async fn wait_accounted(&self, started: usize, stopped: usize) -> Result<()> {
+        eventually("all accounting records are delivered", TIMEOUT, || async {
             let status = self.cluster.ask(async |c| c.radius_status().await).await?;
-            let told = audit(&written(self.server.dir())?)?;
+            let counts = audit(&read_records(self.server.dir())?)?;
             ensure!(
-                told == (begun, ended),
-                "{told:?} have begun and ended, not {:?}",
-                (begun, ended)
+                counts == (started, stopped),
+                "{counts:?} sessions started and stopped, expected {:?}",
+                (started, stopped)
             );
             ensure!(status.waiting == 0 && status.lost == 0, "{status:?}");
             Ok(())
@@ -239,13 +238,13 @@ impl Run {
         .await
     }
 
-    /// Kills the owner and waits until the sessions flow at the other node.
+    /// Kills the active node and waits until the other one forwards traffic.
     async fn kill_owner(&mut self) -> Result<NodeName> {
         let owner = self.cluster.owner().await?;
-        Fault::Kill.strike(&mut self.cluster, owner).await?;
-        eventually("another node owns the group", PATIENCE, || async {
+        Fault::Kill.inject(&mut self.cluster, owner).await?;
+        eventually("another node is active", TIMEOUT, || async {
             let now = self.cluster.owner().await?;
-            ensure!(now != owner, "{owner} still owns it");
+            ensure!(now != owner, "{owner} is still active");
             Ok(())
         })
         .await?;
@@ -255,8 +254,8 @@ impl Run {
 
     async fn flowing(&self) -> Result<()> {
         let since = boottime_now();
-        eventually("every session flows", PATIENCE, || async {
-            ensure!(self.subscribers.all_flowing(since), "some are silent");
+        eventually("every session flows", TIMEOUT, || async {
+            ensure!(self.subscribers.all_flowing(since), "some sessions carry no traffic");
             Ok(())
         })
         .await
@@ -264,12 +263,15 @@ impl Run {
 
     async fn heal(&mut self, node: NodeName) -> Result<()> {
         Fault::Kill.heal(&mut self.cluster, node)?;
-        self.cluster.wait("whole again", PATIENCE, |s| self.cluster.is_ready(s)).await.map(drop)
+        self.cluster
+            .wait("the cluster is healthy again", TIMEOUT, |s| self.cluster.is_ready(s))
+            .await
+            .map(drop)
     }
 
-    /// All sessions but those of `gone` are as they were.
+    /// Checks that all sessions except `gone` survived.
     fn kept(&self, mark: &Mark, gone: &[usize]) -> Result<()> {
-        for i in (0..LOST).filter(|i| !gone.contains(i)) {
+        for i in (0..UNKNOWN).filter(|i| !gone.contains(i)) {
             ensure!(self.subscribers.is_kept(mark, i), "{} has lost its session", user_name(i));
         }
         Ok(())
@@ -279,10 +281,10 @@ impl Run {
         self.flowing().await?;
         let mark = self.subscribers.mark();
         let killed = self.kill_owner().await?;
-        self.subscribers.hang_up(0);
-        self.told(BEGUN, 1).await?;
-        let stop = written(self.server.dir())?.into_iter().find(|record| record.is("Stop"));
-        let stop = stop.context("there is a Stop")?;
+        self.subscribers.disconnect(0);
+        self.wait_accounted(STARTED, 1).await?;
+        let stop = read_records(self.server.dir())?.into_iter().find(|record| record.is("Stop"));
+        let stop = stop.context("no Stop record")?;
         ensure!(stop.octets() > 0, "the session has carried nothing");
         ensure!(
             stop.get("Acct-Terminate-Cause") == "User-Request",
@@ -293,45 +295,45 @@ impl Run {
         self.heal(killed).await
     }
 
-    async fn server_away(&mut self) -> Result<()> {
+    async fn server_outage(&mut self) -> Result<()> {
         let mark = self.subscribers.mark();
         self.server.stop()?;
-        let forger = Forger::start().await?;
-        self.subscribers.hang_up(1);
-        self.subscribers.hang_up(2);
-        eventually("both ends wait for the server", PATIENCE, || async {
+        let fake_server = FakeServer::start().await?;
+        self.subscribers.disconnect(1);
+        self.subscribers.disconnect(2);
+        eventually("both Stop records are queued", TIMEOUT, || async {
             let status = self.cluster.ask(async |c| c.radius_status().await).await?;
             ensure!(status.waiting == 2, "{status:?}");
             Ok(())
         })
         .await?;
-        // A subscriber that does not wait for its answer.
+        // A subscriber that disconnects before its Access-Request is answered.
         self.subscribers.dial(0);
-        let held = forger.hold().await?;
+        let held = fake_server.hold().await?;
         let before = self.count("pppoe_down", "user_request").await;
-        self.subscribers.hang_up(0);
-        eventually("the subscriber is gone", PATIENCE, || async {
+        self.subscribers.disconnect(0);
+        eventually("the subscriber is gone", TIMEOUT, || async {
             self.counted("pppoe_down", "user_request", before).await
         })
         .await?;
-        eventually("nobody waits for the login", PATIENCE, || async {
-            forger.answer(&held).await?;
+        eventually("the late response is dropped", TIMEOUT, || async {
+            fake_server.answer(&held).await?;
             self.counted("radius_authentication_drop", "late", 0).await
         })
         .await?;
-        eventually("forged answers are dropped", PATIENCE, || async {
+        eventually("forged responses are dropped", TIMEOUT, || async {
             self.counted("radius_accounting_drop", "forged", 0).await
         })
         .await?;
         let status = self.cluster.ask(async |c| c.radius_status().await).await?;
         ensure!(status.waiting == 2, "{status:?}");
         let killed = self.kill_owner().await?;
-        drop(forger);
+        drop(fake_server);
         self.server.resume()?;
-        self.told(BEGUN, 3).await?;
-        let late = written(self.server.dir())?;
+        self.wait_accounted(STARTED, 3).await?;
+        let late = read_records(self.server.dir())?;
         let late = late.iter().filter(|r| r.is("Stop") && r.get("Acct-Delay-Time") != "0").count();
-        ensure!(late >= 2, "{late} records say that they are late");
+        ensure!(late >= 2, "only {late} records have an Acct-Delay-Time");
         self.kept(&mark, &[0, 1, 2])?;
         self.heal(killed).await
     }
@@ -347,16 +349,16 @@ impl Run {
             ensure!(answer.contains("Received CoA-ACK"), "{answer}");
             let have = self.session(3).await?.rate_down;
             ensure!(have == down, "the rate is {have}");
-            let nobody = "User-Name = \"nobody\", Session-Timeout = 60\n";
-            let answer = radclient(&to, "coa", SECRET, nobody)?;
+            let unknown_user = "User-Name = \"nobody\", Session-Timeout = 60\n";
+            let answer = radclient(&to, "coa", SECRET, unknown_user)?;
             ensure!(answer.contains("Error-Cause = Session-Context-Not-Found"), "{answer}");
         }
-        self.subscribers.hang_up(3);
-        self.told(BEGUN, 4).await?;
-        let records = written(self.server.dir())?;
+        self.subscribers.disconnect(3);
+        self.wait_accounted(STARTED, 4).await?;
+        let records = read_records(self.server.dir())?;
         let mut stops = records.iter().filter(|record| record.is("Stop"));
-        let moved = stops.any(|record| record.get("Class") == MOVED);
-        ensure!(moved, "no Stop has the Class of the change");
+        let moved = stops.any(|record| record.get("Class") == COA_CLASS);
+        ensure!(moved, "no Stop has the Class set by CoA");
         Ok(())
     }
 
@@ -368,24 +370,24 @@ impl Run {
             let to = format!("{}:3799", mgmt(node));
             let answer = radclient(&to, "disconnect", SECRET, &request)?;
             ensure!(answer.contains("Received Disconnect-ACK"), "{answer}");
-            eventually("the subscriber dials in anew", PATIENCE, || async {
+            eventually("the subscriber reconnects", TIMEOUT, || async {
                 ensure!(came_up() > before, "{} came up {before} times", user_name(i));
                 Ok(())
             })
             .await?;
         }
-        // Two more sessions than before, and two that an operator has ended.
-        self.told(BEGUN + 2, 6).await?;
-        let records = written(self.server.dir())?;
+        // Two new sessions, and two more that ended by Disconnect-Request.
+        self.wait_accounted(STARTED + 2, 6).await?;
+        let records = read_records(self.server.dir())?;
         let reset = records.iter().filter(|r| r.get("Acct-Terminate-Cause") == "Admin-Reset");
-        ensure!(reset.count() == 2, "the reason of an end is another");
+        ensure!(reset.count() == 2, "wrong Acct-Terminate-Cause");
         Ok(())
     }
 
-    /// Blocks those of a filter, and takes the filter away from one of them.
+    /// Blocks subscribers by Filter-Id, then changes one subscriber's filter by CoA.
     async fn filter(&self) -> Result<()> {
         let alias = json!({"alias_type": "host", "entries": []});
-        // Both ways: the answers to what comes from outside would pass.
+        // Block both directions; otherwise replies to inbound flows would pass.
         let rules = json!({
             "out": {"action": "block", "src_addr": "walled"},
             "in": {"action": "block", "dst_addr": "walled"},
@@ -394,53 +396,56 @@ impl Run {
         let set = SetRequest { path: "firewall".into(), value };
         self.cluster.ask(async |c| c.config_set(&set).await).await?;
         self.cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
-        // Flows that have passed go on; a new session has new ones.
+        // Established flows keep passing, so force a new session.
         let to = format!("{}:3799", mgmt(0));
         let request = format!("Framed-IP-Address = {}\n", framed(FILTERED));
         let answer = radclient(&to, "disconnect", SECRET, &request)?;
         ensure!(answer.contains("Received Disconnect-ACK"), "{answer}");
         let seen = &self.subscribers.shared().seen;
         let silent = || boottime_now().since(seen[FILTERED].up.last()) > BLOCKED_FOR;
-        eventually("its packets are dropped", PATIENCE, || async {
+        eventually("its packets are dropped", TIMEOUT, || async {
             ensure!(self.address(FILTERED).is_some(), "it is not back");
             ensure!(silent(), "its packets pass");
-            ensure!(boottime_now().since(seen[6].up.last()) < BLOCKED_FOR, "nobody's packets pass");
+            ensure!(
+                boottime_now().since(seen[6].up.last()) < BLOCKED_FOR,
+                "other subscribers are blocked too"
+            );
             Ok(())
         })
         .await?;
         let request = format!("Framed-IP-Address = {}, Filter-Id = \"home\"\n", framed(FILTERED));
         let answer = radclient(&to, "coa", SECRET, &request)?;
         ensure!(answer.contains("Received CoA-ACK"), "{answer}");
-        eventually("its packets pass", PATIENCE, || async {
-            ensure!(!silent(), "they do not");
+        eventually("its packets pass", TIMEOUT, || async {
+            ensure!(!silent(), "still blocked");
             Ok(())
         })
         .await
     }
 
-    /// What the servers are for that some node has given up.
-    async fn given_up(&self) -> Result<Vec<String>> {
+    /// Returns the purposes of the servers that any node has marked dead.
+    async fn dead_servers(&self) -> Result<Vec<String>> {
         let status = self.cluster.ask(async |c| c.radius_status().await).await?;
         let servers = status.nodes.into_iter().flat_map(|node| node.servers.unwrap_or_default());
         Ok(servers.filter(|server| !server.up).map(|server| server.purpose).collect())
     }
 
-    /// Lets logins find out that the server is gone, and nobody that it is back.
-    async fn come_back(&mut self) -> Result<()> {
+    /// Has logins mark the server dead, then checks that Status-Server probes alone revive it.
+    async fn server_recovery(&mut self) -> Result<()> {
         self.server.stop()?;
-        // Those that have hung up before.
+        // These subscribers disconnected earlier.
         (0..4).for_each(|i| self.subscribers.dial(i));
-        eventually("the server is given up", PATIENCE, || async {
-            let purposes = self.given_up().await?;
+        eventually("the server is marked dead", TIMEOUT, || async {
+            let purposes = self.dead_servers().await?;
             ensure!(purposes.iter().any(|purpose| purpose == "authentication"), "{purposes:?}");
             Ok(())
         })
         .await?;
-        (0..4).for_each(|i| self.subscribers.hang_up(i));
+        (0..4).for_each(|i| self.subscribers.disconnect(i));
         self.server.resume()?;
-        eventually("every node hears the server", GIVEN_UP_FOR, || async {
-            let purposes = self.given_up().await?;
-            ensure!(purposes.is_empty(), "given up for {purposes:?}");
+        eventually("every node marks the server up", REVIVE_TIMEOUT, || async {
+            let purposes = self.dead_servers().await?;
+            ensure!(purposes.is_empty(), "still dead for {purposes:?}");
             Ok(())
         })
         .await

@@ -1,22 +1,21 @@
-//! What real access networks have, in one lab: VLANs and double tags, translated subscribers, rates on
-//! both shaping backends, DHCP clients that are not ours, and a core that learns its routes by BGP; before
-//! a takeover, after it, and after the way back.
+//! Access network test: VLANs and QinQ, CGNAT, both shapers, third-party DHCP clients and BGP to the core, checked
+//! before a failover, after it, and after the failback.
 
 pub(crate) mod checks;
 mod clients;
-pub mod companions;
 mod dhclient6;
 mod dhcp;
 mod host6;
 pub(crate) mod ipv6;
+mod leader_pause;
 mod nat;
 mod relayed;
 mod reserved;
 mod routing;
+pub mod services;
 mod shaping;
-mod shared;
-mod standstill;
 mod tap;
+mod two_groups;
 mod vlans;
 
 use crate::lab::cluster::{
@@ -38,39 +37,39 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tap::Tap;
 
-/// Simulated subscribers; the last PPPoE ones have private addresses.
+/// Numbers of simulated subscribers; the last PPPoE ones are behind CGNAT.
 const PPPOE: usize = 18;
 const DHCP: usize = 12;
 const PRIVATE: usize = 6;
-/// Time between two probes: what takes seconds here are the shapers, not the takeover.
+/// Probe interval; coarse, because this test does not measure outages.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
-/// Short enough to be renewed after the takeover, long enough to outlast it.
+/// Short enough to be renewed after the failover, long enough to outlast it.
 const LEASE_S: u32 = 24;
-/// One backend on each data node, so that a session meets both.
+/// A different shaper on each data node, so that a session passes through both.
 const SHAPERS: [&str; DATA_NODES] = ["policer", "htb"];
 
-/// First octets of the private pool, and of the public addresses that stand for it.
+/// Leading bytes of the private pool and of its public CGNAT range.
 const PRIVATE_NET: &[u8] = &[100, 66];
 const PUBLIC_NET: &[u8] = &[203, 0, 113];
 const PRIVATE_POOL: &str = "private";
 const PUBLIC_RANGE: &str = "203.0.113.8-203.0.113.9";
 const PORTS_PER_BLOCK: u32 = 1024;
 
-/// Flags of the scenario.
+/// Command-line options of the scenario.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct AccessArgs {
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// A running lab with all that the sections need.
+/// The running lab and the state of all checks.
 struct Site {
     lab: Lab,
     tap: Tap,
     bngctl: Bngctl,
-    clients: Vec<dhcp::Guest>,
-    /// The one with a reserved address.
+    clients: Vec<dhcp::TestClient>,
+    /// The DHCP client with a reservation.
     reserved: Option<clients::RealClient>,
     routing: Option<routing::Routing>,
     /// Port block of each private subscriber, as first seen.
@@ -78,22 +77,22 @@ struct Site {
     /// IPv6 addresses of each subscriber, as first seen.
     ipv6: Vec<Addresses>,
     dhclient6: Option<dhclient6::Dhclient6>,
-    /// The relay agent of those behind a router.
+    /// DHCP relay agent for the clients behind a router.
     relay: Option<relayed::Relay>,
     host6: Option<host6::Host6>,
 }
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// What failed, or how many checks did.
+/// When a step or a check fails.
 pub async fn run(args: AccessArgs) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
     let outcome = scenario(&mut checks, args.json).await;
-    checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
-    let outcome = shared::run(&mut checks, args.json).await;
-    checks.note("groups", "both groups ran to the end", outcome.map(|()| String::new()));
+    checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
+    let outcome = two_groups::run(&mut checks, args.json).await;
+    checks.note("groups", "the two-group scenario completed", outcome.map(|()| String::new()));
     checks.tell(boottime_now().since(started))
 }
 
@@ -111,7 +110,7 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
         frr_socket: Some(routing::socket_of),
         ..Settings::plain(PPPOE, LEASE_S, "policer")?
     };
-    let lab = Lab::raise_with(plan, settings, quiet).await?;
+    let lab = Lab::start_connected(plan, settings, quiet).await?;
     let bngctl = Bngctl::login(&lab)?;
     let mut site = Site {
         lab,
@@ -132,55 +131,55 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.start_clients(checks)?;
     site.start_relayed(checks).await?;
     site.start_host6(checks)?;
-    site.check_dialled_in(checks).await;
+    site.check_initial(checks).await;
 
-    let killed = site.struck(checks, Fault::Kill).await?;
-    site.check_ipv6(checks, "after the takeover").await;
-    site.check_host6(checks, "after the takeover").await;
+    let killed = site.fail_over(checks, Fault::Kill).await?;
+    site.check_ipv6(checks, "after the failover").await;
+    site.check_host6(checks, "after the failover").await;
     site.check_announced(checks, &killed).await;
-    site.check_blocks(checks, "after the takeover").await;
-    site.check_clients_ping(checks, "after the takeover").await;
+    site.check_blocks(checks, "after the failover").await;
+    site.check_clients_ping(checks, "after the failover").await;
     site.check_rates(checks, &shaping::BEFORE).await;
     site.limit_by_hand(checks, &shaping::AFTER).await;
     site.check_rates(checks, &shaping::AFTER).await;
     site.check_clients_renew(checks).await;
-    site.check_client_asked(checks).await;
+    site.check_forced_renew(checks).await;
     site.check_other_gateway(checks).await;
     site.check_ipv6_renews(checks).await;
-    site.check_reserved(checks, "after the takeover").await;
+    site.check_reserved(checks, "after the failover").await;
     site.check_router_without(checks, killed.to).await;
 
-    let moved = site.struck(checks, Fault::Planned).await?;
-    site.check_ipv6(checks, "after the way back").await;
-    site.check_host6(checks, "after the way back").await;
+    let moved = site.fail_over(checks, Fault::Planned).await?;
+    site.check_ipv6(checks, "after the failback").await;
+    site.check_host6(checks, "after the failback").await;
     site.check_announced(checks, &moved).await;
-    site.check_blocks(checks, "after the way back").await;
-    site.check_clients_ping(checks, "after the way back").await;
+    site.check_blocks(checks, "after the failback").await;
+    site.check_clients_ping(checks, "after the failback").await;
     site.check_rates(checks, &shaping::AFTER).await;
-    site.check_routing(checks, "after the way back").await;
+    site.check_routing(checks, "after the failback").await;
     site.check_clients_release(checks).await;
     site.check_wire(checks);
     Ok(())
 }
 
 impl Site {
-    async fn check_dialled_in(&mut self, checks: &mut Checks) {
-        self.check_flows(checks, "dialled in").await;
-        self.check_blocks(checks, "dialled in").await;
+    async fn check_initial(&mut self, checks: &mut Checks) {
+        self.check_flows(checks, "after connecting").await;
+        self.check_blocks(checks, "after connecting").await;
         self.check_strays(checks).await;
         self.limit_by_hand(checks, &shaping::BEFORE).await;
         self.check_rates(checks, &shaping::BEFORE).await;
         self.check_clients_bound(checks).await;
         self.check_ipv6_first(checks).await;
-        self.check_host6(checks, "plugged in").await;
-        self.check_reserved(checks, "dialled in").await;
-        self.check_routing(checks, "dialled in").await;
+        self.check_host6(checks, "after link up").await;
+        self.check_reserved(checks, "after connecting").await;
+        self.check_routing(checks, "after connecting").await;
         self.check_static_route(checks).await;
-        self.check_standstill(checks).await;
+        self.check_leader_pause(checks).await;
     }
 }
 
-/// A pool of private addresses for the last users, IPv6 for all, and a rate for the first of the shaped ones.
+/// Adds a CGNAT pool for the last users, IPv6 for all pools, and a rate for the first shaped user.
 fn adjust(request: &mut InitRequest) {
     let net = PRIVATE_NET.iter().map(u8::to_string).collect::<Vec<_>>().join(".");
     request.pools.push(PoolInit {
@@ -209,37 +208,37 @@ fn adjust(request: &mut InitRequest) {
     }
 }
 
-/// A takeover as the checks need it.
+/// A completed failover.
 struct Takeover {
     what: &'static str,
-    /// Nothing of it happened before.
+    /// Time just before the fault.
     since: model::Tick,
     to: NodeName,
 }
 
 impl Site {
-    /// Lets a fault strike the owner, and checks that every session goes on.
-    async fn struck(&mut self, checks: &mut Checks, fault: Fault) -> Result<Takeover> {
+    /// Injects a fault on the active node and checks that every session survives.
+    async fn fail_over(&mut self, checks: &mut Checks, fault: Fault) -> Result<Takeover> {
         let since = boottime_now();
         let from = self.lab.cluster.owner().await?;
         let measured = self.lab.measure(fault).await.map_err(|e| e.context("taking over"))?;
         let to = self.lab.cluster.owner().await?;
         let what = match fault {
-            Fault::Planned => "the way back",
-            Fault::Kill | Fault::Pause | Fault::Power | Fault::Partition => "the takeover",
+            Fault::Planned => "the failback",
+            Fault::Kill | Fault::Pause | Fault::Power | Fault::Partition => "the failover",
         };
-        checks.note("vlans", &format!("every session outlives {what}"), kept(&measured, from, to));
+        checks.note("vlans", &format!("every session survives {what}"), kept(&measured, from, to));
         self.check_flows(checks, what).await;
         Ok(Takeover { what, since, to })
     }
 
-    /// The shaper of the owner.
+    /// Returns the active node's shaper.
     async fn shaper(&self) -> Result<&'static str> {
         let owner = self.lab.cluster.owner().await?;
         SHAPERS.get(owner.0).copied().with_context(|| format!("{owner} has no shaper"))
     }
 
-    /// Everything that the API tells about a simulated subscriber.
+    /// Returns the API's session details for a simulated subscriber.
     async fn detail_of(&self, i: usize) -> Result<SubscriberDetail> {
         let seen = &self.lab.subscribers.shared().seen[i];
         let ip = seen.address().with_context(|| format!("subscriber {i} has no address"))?;
@@ -259,12 +258,12 @@ impl Site {
 fn kept(measured: &Measured, from: NodeName, to: NodeName) -> Result<String> {
     let kept = measured.kept;
     ensure!(kept.kept == PPPOE + DHCP, "{} of {} kept: {kept:?}", kept.kept, PPPOE + DHCP);
-    ensure!(from != to, "{from} still owns the group");
+    ensure!(from != to, "{from} is still active");
     let gap = measured.gap();
     Ok(format!("{}/{}, from {from} to {to}, longest gap {} ms", kept.kept, kept.sessions, gap.max))
 }
 
-/// The command line tool, logged in.
+/// A logged-in `bngctl`.
 struct Bngctl {
     program: PathBuf,
 }
@@ -277,7 +276,7 @@ impl Bngctl {
         Ok(this)
     }
 
-    /// Runs it and returns what it printed.
+    /// Runs `bngctl` and returns its output.
     fn run(&self, args: &[&str]) -> Result<String> {
         let out = Command::new(&self.program)
             .args(args)
@@ -289,7 +288,7 @@ impl Bngctl {
         if out.status.success() {
             return Ok(String::from_utf8_lossy(&out.stdout).into_owned());
         }
-        let said = String::from_utf8_lossy(&out.stderr);
-        Err(anyhow!("bngctl {}: {}", args.join(" "), said.trim()))
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        Err(anyhow!("bngctl {}: {}", args.join(" "), stderr.trim()))
     }
 }

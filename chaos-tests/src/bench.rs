@@ -1,4 +1,4 @@
-//! Benchmarks: each beside a yardstick in the same run.
+//! Benchmarks, each measured against a baseline in the same run.
 
 pub mod api;
 mod connections;

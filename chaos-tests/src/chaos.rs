@@ -1,19 +1,19 @@
-//! `chaos`: seeded random faults while subscribers come and go, and writes and reads go to random nodes.
+//! Chaos test: seeded random faults while subscribers connect and disconnect and API requests go to random nodes.
 //!
-//! Each round strikes, lets it last, heals, and then demands that the cluster is whole and every
-//! session flows within [`RECOVERY_MAX`], beside the time in which the machine itself stood still. Checked throughout: one owner on the wire and silent standbys
-//! ([`crate::lab::wire`]), one holder per address, epochs and revisions that never step back ([`check`]),
-//! linearizable rates, each written once ([`registers`], [`history`]), leases that end in time ([`ghosts`]), subscriber
-//! events that reach everybody ([`listeners`]), and that no daemon ends by itself without a reason.
+//! Each round injects a fault, holds it, heals it, and requires a healthy cluster with traffic on every session within
+//! [`RECOVERY_MAX`], not counting host stalls. Checked throughout: one active node and silent standbys
+//! ([`crate::lab::wire`]), unique addresses and monotonic epochs and revisions ([`check`]), linearizable exactly-once
+//! writes ([`registers`], [`history`]), timely lease expiry ([`lease_expiry`]), complete event delivery ([`listeners`]), and
+//! no unexplained daemon exit.
 
 mod check;
-mod ghosts;
+mod event_log;
 mod history;
+mod lease_expiry;
 mod listeners;
 mod nemesis;
 mod registers;
 mod report;
-mod told;
 
 pub use nemesis::FaultKind;
 
@@ -25,49 +25,49 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api::ReadLevel;
 use check::Checker;
 use dataplane::boottime_now;
-use ghosts::Ghosts;
+use lease_expiry::LeaseExpiry;
 use listeners::Listeners;
-use nemesis::{Nemesis, Roles, Struck};
+use nemesis::{Injected, Nemesis, Roles};
 use rand::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use registers::Registers;
 use report::{Faults, Timeline};
 use std::time::Duration;
 
-/// From the end of a fault until everything flows again.
+/// Time allowed from healing a fault until all sessions carry traffic.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(5);
 /// Subscribers of each kind.
 const EACH: usize = 60;
-/// Of each kind, those that stay; the others come and go.
+/// Subscribers of each kind that stay connected; the others churn.
 const STAY: usize = 40;
-/// The last of the DHCP subscribers, which get a lease and fall silent.
-const GHOSTS: usize = 4;
-/// Short, so that renewals meet faults, and leases end within a run.
+/// Number of DHCP subscribers (the last ones) that abandon their lease.
+const ABANDONING: usize = 4;
+/// Short, so that renewals coincide with faults and leases expire within a run.
 const LEASE: Duration = Duration::from_secs(60);
-/// Nothing is measured here but that packets flow.
+/// Probes only check liveness here.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
-/// Writes begin up to so long before a fault strikes them.
-const UNDER_WAY_MS: u64 = 5;
-/// How often the state is looked at while a fault heals.
+/// Writes start up to this long before a fault, so that they are in flight when it hits.
+const IN_FLIGHT_MS: u64 = 5;
+/// Polling interval during recovery.
 const POLL: Duration = Duration::from_millis(25);
-/// The log event of a daemon that ends because its disk fails it.
+/// Event logged by a daemon that exits because of a disk failure.
 const STORE_FAILED: &str = "TANDEM-STORE-FAILED";
-/// What a daemon logs early on.
+/// Log message that marks a daemon start.
 const STARTED: &str = "API listening";
 
-/// Flags of the chaos run.
+/// Command-line options of the chaos run.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ChaosArgs {
-    /// How long to go on.
+    /// Duration of the run.
     #[arg(long, default_value_t = 3)]
     pub minutes: u64,
-    /// Replays a run; printed by each.
+    /// Seed of a run to replay; every run prints its seed.
     #[arg(long)]
     pub seed: Option<u64>,
     /// Only these faults, separated by commas.
     #[arg(long, value_delimiter = ',', value_enum)]
     pub faults: Vec<FaultKind>,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -77,7 +77,7 @@ struct Run {
     rng: Pcg64,
     checker: Checker,
     registers: Registers,
-    ghosts: Ghosts,
+    lease_expiry: LeaseExpiry,
     listeners: Listeners,
     timeline: Timeline,
     faults: Faults,
@@ -85,13 +85,13 @@ struct Run {
     stalls: Stalls,
 }
 
-/// Runs chaos on a built network.
+/// Runs chaos on the lab network.
 ///
 /// # Errors
 /// The first violation, with the seed and the timeline.
 pub async fn run(args: ChaosArgs) -> Result<()> {
     let seed = args.seed.unwrap_or_else(rand::random);
-    // Now, in case that not even the beginning succeeds.
+    // Print it first, in case setup fails.
     eprintln!("chaos: seed {seed}");
     let faults = Faults::choose(&args.faults);
     let lease_s = u32::try_from(LEASE.as_secs())?;
@@ -101,7 +101,7 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
         ..Settings::plain(EACH, lease_s, "policer")?
     };
     let plan = Plan { probe_interval: PROBE_INTERVAL, ..Plan::new(EACH, EACH) };
-    let lab = Lab::raise_with(plan, settings, args.json).await?;
+    let lab = Lab::start_connected(plan, settings, args.json).await?;
     let checker = Checker::start(&lab)?;
     let registers = Registers::start(&lab).await?;
     let listeners = Listeners::start(&lab).await?;
@@ -110,7 +110,7 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
         rng: Pcg64::seed_from_u64(seed),
         checker,
         registers,
-        ghosts: Ghosts::new(2 * EACH - GHOSTS..2 * EACH, LEASE)?,
+        lease_expiry: LeaseExpiry::new(2 * EACH - ABANDONING..2 * EACH, LEASE)?,
         listeners,
         timeline: Timeline::start(args.json),
         faults,
@@ -149,134 +149,134 @@ impl Run {
         if kind == FaultKind::Rolling {
             return self.restart_all(&mark).await;
         }
-        let struck = self.strike(kind).await?;
-        self.outlast(struck, &mark).await
+        let injected = self.inject(kind).await?;
+        self.hold_and_heal(injected, &mark).await
     }
 
-    /// Restarts every node, each when the cluster is whole again after the one before.
+    /// Rolling restart: restarts each node in turn, waiting for a healthy cluster in between.
     async fn restart_all(&mut self, mark: &Mark) -> Result<()> {
         self.timeline.note("rolling restart");
         for node in (0..self.lab.cluster.nodes()).map(NodeName) {
             let restart = Nemesis::Restart(node);
-            self.timeline.note(&format!("strike {restart}"));
-            let struck = restart.strike(&mut self.lab).await?;
-            self.outlast(vec![struck], mark).await?;
+            self.timeline.note(&format!("inject {restart}"));
+            let injected = restart.inject(&mut self.lab).await?;
+            self.hold_and_heal(vec![injected], mark).await?;
         }
         self.faults.count(FaultKind::Rolling, true);
         Ok(())
     }
 
-    /// Lets what has struck last for a while, heals it, and checks what became of the cluster.
-    async fn outlast(&mut self, mut struck: Vec<Struck>, mark: &Mark) -> Result<()> {
+    /// Holds the injected faults for a random time, heals them, and checks the cluster.
+    async fn hold_and_heal(&mut self, mut injected: Vec<Injected>, mark: &Mark) -> Result<()> {
         let length = Duration::from_millis(self.rng.random_range(500..3000));
-        self.live(length).await;
-        let may_end: Vec<NodeName> = struck.iter().filter_map(|s| s.nemesis.may_end()).collect();
-        // The last comes off first, but for those that need the others healed.
-        struck.reverse();
-        struck.sort_by_key(|s| s.nemesis.heals_last());
-        for one in struck {
+        self.run_workload(length).await;
+        let may_end: Vec<NodeName> = injected.iter().filter_map(|s| s.nemesis.may_end()).collect();
+        // Heal in reverse order, except for faults that need the others healed first.
+        injected.reverse();
+        injected.sort_by_key(|s| s.nemesis.heals_last());
+        for one in injected {
             let (nemesis, kind) = (one.nemesis, one.nemesis.kind());
             if nemesis.heals_last() {
                 self.quorum(&may_end).await?;
             }
             let acted = one.heal(&mut self.lab).await.with_context(|| format!("heal {nemesis}"))?;
             self.faults.count(kind, acted);
-            let shown = if acted { "" } else { ", which has not shown that it acted" };
+            let shown = if acted { "" } else { " (no effect observed)" };
             self.timeline.note(&format!("heal {nemesis}{shown}"));
         }
         let healed = boottime_now();
-        self.become_whole(healed, &may_end).await?;
+        self.wait_healthy(healed, &may_end).await?;
         let took = boottime_now().since(healed);
         self.recovery.push(took);
-        self.timeline.note(&format!("whole after {} ms", took.as_millis()));
-        let kept = self.stayers_kept(mark);
-        ensure!(kept.is_empty(), "sessions ended that nobody ended: subscribers {kept:?}");
+        self.timeline.note(&format!("healthy after {} ms", took.as_millis()));
+        let kept = self.stable_sessions_lost(mark);
+        ensure!(kept.is_empty(), "sessions ended unexpectedly: subscribers {kept:?}");
         self.check_now().await
     }
 
-    /// Strikes with one fault of this kind, and now and then with another one.
-    async fn strike(&mut self, kind: FaultKind) -> Result<Vec<Struck>> {
+    /// Injects a fault of this kind, and sometimes a second one.
+    async fn inject(&mut self, kind: FaultKind) -> Result<Vec<Injected>> {
         let mut kinds = vec![kind];
         if self.rng.random_bool(0.3) {
             kinds.push(self.faults.draw(&mut self.rng)?);
         }
-        let mut struck: Vec<Struck> = Vec::new();
+        let mut injected: Vec<Injected> = Vec::new();
         for kind in kinds {
             let roles = self.roles().await;
             let nemesis = Nemesis::draw(kind, roles, &mut self.rng);
             if let Some(nemesis) = nemesis
-                && struck.iter().all(|s| s.nemesis.goes_with(nemesis))
+                && injected.iter().all(|s| s.nemesis.goes_with(nemesis))
             {
-                self.timeline.note(&format!("strike {nemesis}"));
+                self.timeline.note(&format!("inject {nemesis}"));
                 self.registers.burst(&self.lab, &mut self.rng);
-                pause(Duration::from_millis(self.rng.random_range(0..UNDER_WAY_MS))).await;
-                let one = nemesis.strike(&mut self.lab).await;
-                struck.push(one.with_context(|| format!("strike {nemesis}"))?);
+                pause(Duration::from_millis(self.rng.random_range(0..IN_FLIGHT_MS))).await;
+                let one = nemesis.inject(&mut self.lab).await;
+                injected.push(one.with_context(|| format!("inject {nemesis}"))?);
             }
             let apart = Duration::from_millis(self.rng.random_range(50..400));
-            self.live(apart).await;
+            self.run_workload(apart).await;
         }
-        Ok(struck)
+        Ok(injected)
     }
 
-    /// Starts daemons again that a disk has ended, as systemd would.
-    fn start_ended(&mut self, may_end: &[NodeName]) -> Result<()> {
+    /// Restarts daemons that exited because of a disk fault, as systemd would.
+    fn restart_exited(&mut self, may_end: &[NodeName]) -> Result<()> {
         for node in (0..self.lab.cluster.nodes()).map(NodeName) {
             let Some(status) = self.lab.cluster.ended(node) else { continue };
-            ensure!(may_end.contains(&node), "{node} ended by itself: {status}");
+            ensure!(may_end.contains(&node), "{node} exited unexpectedly: {status}");
             let log = std::fs::read_to_string(self.lab.cluster.log_path(node))?;
-            // Only what it said since its last start.
-            let said = log.rsplit(STARTED).next().is_some_and(|l| l.contains(STORE_FAILED));
-            ensure!(said, "{node} ended ({status}) without {STORE_FAILED}");
-            self.timeline.note(&format!("{node} had stopped because of its disk; started again"));
+            // Search only the log since its last start.
+            let logged = log.rsplit(STARTED).next().is_some_and(|l| l.contains(STORE_FAILED));
+            ensure!(logged, "{node} ended ({status}) without {STORE_FAILED}");
+            self.timeline.note(&format!("{node} exited because of its disk fault; restarted"));
             self.faults.stopped_by_disk += 1;
             self.lab.cluster.ensure_running(node)?;
         }
         Ok(())
     }
 
-    /// Waits until the members agree. When one was removed, the two that are left both have to, so one that
-    /// its disk has ended must be back first.
+    /// Waits for a quorum. After a member was removed both remaining nodes are needed, so a daemon stopped by its disk
+    /// is restarted first.
     async fn quorum(&mut self, may_end: &[NodeName]) -> Result<()> {
         let begun = (boottime_now(), self.stalls.total());
         loop {
-            self.start_ended(may_end)?;
+            self.restart_exited(may_end)?;
             let totals = async |c: &api::Client| c.subscriber_totals(ReadLevel::Linearizable).await;
             let Err(error) = self.lab.cluster.ask(totals).await else { break };
-            self.in_time(begun, error.context("the members that are left do not agree"))?;
+            self.in_time(begun, error.context("the remaining members have no quorum"))?;
             pause(POLL).await;
         }
         self.recovery.push(boottime_now().since(begun.0));
         Ok(())
     }
 
-    /// Waits until the cluster is whole and every session that stays is heard.
-    async fn become_whole(&mut self, healed: model::Tick, may_end: &[NodeName]) -> Result<()> {
+    /// Waits until the cluster is healthy and every stable session carries traffic.
+    async fn wait_healthy(&mut self, healed: model::Tick, may_end: &[NodeName]) -> Result<()> {
         let begun = (healed, self.stalls.total());
         loop {
-            self.start_ended(may_end)?;
-            let Err(error) = self.is_whole(healed).await else { return Ok(()) };
+            self.restart_exited(may_end)?;
+            let Err(error) = self.is_healthy(healed).await else { return Ok(()) };
             self.in_time(begun, error)?;
             pause(POLL).await;
         }
     }
 
-    /// Fails with `error` when a recovery takes too long. `begun` is when it began, and how long the machine had stood
-    /// still by then.
+    /// Fails with `error` if recovery takes too long. `begun` holds its start time and the host's total stall time at
+    /// that point.
     fn in_time(&self, begun: (model::Tick, Duration), error: anyhow::Error) -> Result<()> {
-        let still = self.stalls.total().saturating_sub(begun.1);
-        if boottime_now().since(begun.0) <= RECOVERY_MAX + still {
+        let stalled = self.stalls.total().saturating_sub(begun.1);
+        if boottime_now().since(begun.0) <= RECOVERY_MAX + stalled {
             return Ok(());
         }
-        let (within, still) = (RECOVERY_MAX.as_secs(), still.as_millis());
-        Err(error.context(format!("not within {within} s; the machine stood still for {still} ms")))
+        let (within, stalled) = (RECOVERY_MAX.as_secs(), stalled.as_millis());
+        Err(error.context(format!("not within {within} s; the host stalled for {stalled} ms")))
     }
 
-    async fn is_whole(&self, healed: model::Tick) -> Result<()> {
+    async fn is_healthy(&self, healed: model::Tick) -> Result<()> {
         let status = self.lab.cluster.status().await?;
         let missing = self.lab.cluster.missing(&status);
         ensure!(missing.is_empty(), "{}: {}", missing.join(", "), serde_json::to_string(&status)?);
-        ensure!(self.stay_flowing(healed), "some sessions are silent");
+        ensure!(self.stable_sessions_flow(healed), "some sessions are silent");
         Ok(())
     }
 
@@ -284,11 +284,11 @@ impl Run {
         let owners = self.lab.watcher.owners_max();
         ensure!(owners <= 1, "{owners} nodes sent from the virtual MAC at the same time");
         self.lab.watcher.check()?;
-        self.lab.watcher.judged().verdict()?;
+        self.lab.watcher.frame_report().verdict()?;
         self.lab.subscribers.check()?;
         check::addresses(&self.lab, &self.listeners).await?;
         self.registers.verdict()?;
-        self.ghosts.look(&self.lab).await?;
+        self.lease_expiry.check(&self.lab).await?;
         self.checker.verdict()
     }
 
@@ -299,14 +299,14 @@ impl Run {
         Roles { owner, leader, nodes: self.lab.cluster.nodes() }
     }
 
-    /// Lets the fault last while life goes on.
-    async fn live(&mut self, time: Duration) {
+    /// Generates subscriber churn and API requests for `time`.
+    async fn run_workload(&mut self, time: Duration) {
         let until = boottime_now() + time;
         while boottime_now() < until {
             pause(Duration::from_millis(self.rng.random_range(5..30))).await;
             let churn = self.churner();
             if self.rng.random_bool(0.5) {
-                self.lab.subscribers.hang_up(churn);
+                self.lab.subscribers.disconnect(churn);
             } else {
                 self.lab.subscribers.dial(churn);
             }
@@ -318,38 +318,38 @@ impl Run {
 
     fn churner(&mut self) -> usize {
         let kind = if self.rng.random_bool(0.5) { 0 } else { EACH };
-        kind + self.rng.random_range(STAY..EACH - GHOSTS)
+        kind + self.rng.random_range(STAY..EACH - ABANDONING)
     }
 
-    fn stayers() -> impl Iterator<Item = usize> {
+    fn stable_subscribers() -> impl Iterator<Item = usize> {
         (0..STAY).chain(EACH..EACH + STAY)
     }
 
-    fn stay_flowing(&self, since: model::Tick) -> bool {
+    fn stable_sessions_flow(&self, since: model::Tick) -> bool {
         let seen = &self.lab.subscribers.shared().seen;
-        Self::stayers().all(|i| seen[i].up.last() > since && seen[i].down.last() > since)
+        Self::stable_subscribers().all(|i| seen[i].up.last() > since && seen[i].down.last() > since)
     }
 
-    fn stayers_kept(&self, mark: &Mark) -> Vec<usize> {
-        Self::stayers().filter(|i| !self.lab.subscribers.is_kept(mark, *i)).collect()
+    fn stable_sessions_lost(&self, mark: &Mark) -> Vec<usize> {
+        Self::stable_subscribers().filter(|i| !self.lab.subscribers.is_kept(mark, *i)).collect()
     }
 
-    /// The line of JSON.
+    /// Returns the JSON summary.
     fn line(&mut self, seed: u64, violated: bool) -> serde_json::Value {
         report::line(report::Summary {
             seed,
             violated,
             faults: &self.faults,
             recovery: std::mem::take(&mut self.recovery),
-            judged: &self.lab.watcher.judged(),
+            frame_report: &self.lab.watcher.frame_report(),
             history: self.registers.size(),
             events: self.listeners.size(),
-            leases_lapsed: self.ghosts.lapsed(),
+            leases_lapsed: self.lease_expiry.lapsed(),
         })
     }
 }
 
-/// Wall clock of a node less the replicated time, from its metrics, in seconds.
+/// Returns a node's wall clock minus the replicated time, in seconds, from its metrics.
 fn clock_offset_s(metrics: &str) -> Result<i64> {
     let line = metrics.lines().find_map(|l| l.strip_prefix("tandem_clock_offset_seconds "));
     Ok(line.context("the metrics have no tandem_clock_offset_seconds")?.trim().parse()?)

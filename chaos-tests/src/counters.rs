@@ -1,5 +1,5 @@
-//! Packet counters across takeovers: no reader sees one run backwards, a planned move loses nothing, and
-//! a death at most what was counted since the last report.
+//! Checks session counters across failovers: they never decrease, a planned failover loses no counts, and a crash loses
+//! at most the counts since the last report.
 
 use crate::lab::cluster::{ADMIN, NodeName, client_of, eventually, pause};
 use crate::scenario::Lab;
@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Subscribers of each kind that are looked at.
+/// Number of PPPoE and of DHCP subscribers sampled.
 const EACH: usize = 2;
-/// How often one node is asked.
+/// Delay between two reads.
 const POLL: Duration = Duration::from_millis(30);
-/// Time between two reports of an owner, and what a busy machine may add to it.
+/// Interval of the active node's counter reports, plus slack for a busy host.
 const REPORTS: Duration = Duration::from_secs(3 + 2);
-/// How long a value may take to come to a standby, or to stand still.
+/// Timeout for counters to replicate or to settle.
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// Packets and octets, from and to the subscriber.
+/// Packets and bytes, from and to the subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reading([u64; 4]);
 
@@ -35,10 +35,10 @@ impl Reading {
     }
 }
 
-/// What stood still at one moment: counters, and probes that arrived, of each subscriber.
-pub struct Still(BTreeMap<usize, (Reading, [u64; 2])>);
+/// Counters and received probes of each subscriber, taken while traffic was stopped.
+pub struct Snapshot(BTreeMap<usize, (Reading, [u64; 2])>);
 
-/// Reads counters from one node after the other for as long as it lives.
+/// Polls counters from each node in turn until dropped.
 pub struct Watch {
     sessions: BTreeMap<usize, SessionId>,
     found: Arc<Mutex<Vec<String>>>,
@@ -52,7 +52,7 @@ impl Drop for Watch {
 }
 
 impl Watch {
-    /// Finds some sessions and begins to read them.
+    /// Picks sample sessions and starts polling them.
     ///
     /// # Errors
     /// When no node lists them.
@@ -76,10 +76,10 @@ impl Watch {
         Ok(Self { sessions, found, task })
     }
 
-    /// Fails when a reader saw a counter run backwards.
+    /// Fails if a counter was seen to decrease.
     ///
     /// # Errors
-    /// What it saw.
+    /// The first violation.
     pub fn verdict(&self) -> Result<()> {
         match self.found.lock().unwrap_or_else(PoisonError::into_inner).first() {
             Some(violation) => bail!("{violation}"),
@@ -87,19 +87,19 @@ impl Watch {
         }
     }
 
-    /// Waits until each node but the owner, the witness included, has been told of these sessions.
+    /// Waits until the standby and the witness have received the counters of the sampled sessions.
     ///
     /// # Errors
-    /// When one has not in time.
-    pub async fn told(&self, lab: &Lab) -> Result<()> {
+    /// On timeout.
+    pub async fn wait_replicated(&self, lab: &Lab) -> Result<()> {
         let owner = lab.cluster.owner().await?;
         for node in (0..lab.cluster.nodes()).map(NodeName).filter(|n| *n != owner) {
             for id in self.sessions.values() {
                 let now = self.at_owner(lab, *id).await?;
                 eventually(&format!("{node} knows {now:?} of session {id}"), WITHIN, || async {
-                    let told = lab.cluster.client(node).subscriber(*id, ReadLevel::Local).await?;
-                    let told = Reading::of(&told.data);
-                    ensure!(told.reaches(now), "it knows {told:?}");
+                    let read = lab.cluster.client(node).subscriber(*id, ReadLevel::Local).await?;
+                    let read = Reading::of(&read.data);
+                    ensure!(read.reaches(now), "it has {read:?}");
                     Ok(())
                 })
                 .await?;
@@ -113,14 +113,14 @@ impl Watch {
         Ok(Reading::of(&answer.await?))
     }
 
-    /// Stops the probes, waits until all counters and arrivals stand still, and starts the probes again.
+    /// Stops the probes, takes a snapshot once all counts have settled, and restarts the probes.
     ///
     /// # Errors
-    /// When they do not.
-    pub async fn still(&self, lab: &Lab) -> Result<Still> {
+    /// When the counts do not settle.
+    pub async fn snapshot(&self, lab: &Lab) -> Result<Snapshot> {
         lab.subscribers.probe(false);
         let last = Mutex::new(None);
-        let still = eventually("the counters stand still", WITHIN, || async {
+        let snapshot = eventually("the counters settle", WITHIN, || async {
             let mut now = BTreeMap::new();
             for (&i, &id) in &self.sessions {
                 let reading = self.at_owner(lab, id).await?;
@@ -129,22 +129,21 @@ impl Watch {
             }
             let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
             if last.as_ref() == Some(&now) {
-                return Ok(Still(now));
+                return Ok(Snapshot(now));
             }
             *last = Some(now);
             Err(anyhow!("they still change"))
         })
         .await;
         lab.subscribers.probe(true);
-        let still = still?;
+        let snapshot = snapshot?;
         lab.flowing(boottime_now()).await?;
-        Ok(still)
+        Ok(snapshot)
     }
 
-    /// The most packets of one session and direction that arrived between two moments and are missing in its
-    /// counters.
+    /// Returns the most packets of any session and direction that arrived between two snapshots but were not counted.
     #[must_use]
-    pub fn missing(before: &Still, after: &Still) -> u64 {
+    pub fn missing(before: &Snapshot, after: &Snapshot) -> u64 {
         let mut most = 0;
         for (i, (now, arrived)) in &after.0 {
             let Some((was, had_arrived)) = before.0.get(i) else { continue };
@@ -156,7 +155,7 @@ impl Watch {
         most
     }
 
-    /// Packets of one session and direction that an owner counts between two reports.
+    /// Packets per session and direction between two counter reports.
     #[must_use]
     pub fn between_reports(lab: &Lab) -> u64 {
         let probes = REPORTS.as_millis() / lab.subscribers.plan().probe_interval.as_millis().max(1);

@@ -1,6 +1,6 @@
-//! The main job, in a minute: subscribers dial in, the owner dies, nobody redials.
+//! Failover demo: subscribers connect, the active node is killed, and every session survives.
 
-mod door;
+mod proxy;
 
 use crate::counters::Watch;
 use crate::lab::cluster::{GROUP, Profile, Settings};
@@ -15,7 +15,7 @@ use serde_json::json;
 use std::io::IsTerminal as _;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Flags of the demo.
+/// Command-line options of the demo.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct DemoArgs {
     /// PPPoE subscribers.
@@ -24,18 +24,18 @@ pub struct DemoArgs {
     /// DHCP subscribers.
     #[arg(long, default_value_t = 100)]
     pub dhcp: usize,
-    /// Timers of the cluster.
+    /// Timer profile of the cluster.
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
-    /// Leave the lab up and print commands to try.
+    /// Leave the lab running and print commands to try.
     #[arg(long)]
     pub keep: bool,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Builds the lab; call before any thread runs, since the process moves into the lab's namespace.
+/// Builds the lab network. Call before spawning threads: the process enters the lab's namespace.
 ///
 /// # Errors
 /// When not root or the network cannot be built.
@@ -44,47 +44,49 @@ pub fn prepare() -> Result<()> {
     crate::lab::cluster::enter_ops()
 }
 
-/// Runs the demo on a built network. With `--keep` it returns the lab, for [`keep`].
+/// Runs the demo. With `--keep` it returns the lab, for [`keep`].
 ///
 /// # Errors
-/// What failed, or what did not come out as promised.
+/// When a step fails, a session is lost, two nodes were active at once, or counters miss packets.
 pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
     let quiet = args.json;
     let plan = Plan::new(args.pppoe, args.dhcp);
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let settings = Settings { profile: args.profile, ..plain };
-    let mut lab = Lab::raise_with(plan, settings, quiet).await?;
-    let say = |text: String| {
+    let mut lab = Lab::start_connected(plan, settings, quiet).await?;
+    let print = |text: String| {
         if !quiet {
             println!("{text}");
         }
     };
-    say(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
+    print(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
     let owner = lab.cluster.owner().await?;
     let counters = Watch::start(&lab).await?;
-    counters.told(&lab).await?;
-    let before = counters.still(&lab).await?;
-    say(format!(
-        "killing the owner, {owner}, with SIGKILL while every session sends and receives ..."
+    counters.wait_replicated(&lab).await?;
+    let before = counters.snapshot(&lab).await?;
+    print(format!(
+        "killing the active node, {owner}, with SIGKILL while all sessions carry traffic ..."
     ));
     let kill = lab.measure(Fault::Kill).await?;
-    report(&say, "kill", &kill);
-    let after = counters.still(&lab).await?;
+    report(&print, "kill", &kill);
+    let after = counters.snapshot(&lab).await?;
     let missing_kill = Watch::missing(&before, &after);
-    say(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
-    say(format!("moving the group back to {owner} by plan ..."));
+    print(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
+    print(format!("planned failover back to {owner} ..."));
     let planned = lab.measure(Fault::Planned).await?;
-    report(&say, "planned", &planned);
-    let missing_planned = Watch::missing(&after, &counters.still(&lab).await?);
-    say(format!(
-        "  packets of a session missing in its counters: {missing_kill} after the kill, {missing_planned} after the move"
+    report(&print, "planned", &planned);
+    let missing_planned = Watch::missing(&after, &counters.snapshot(&lab).await?);
+    print(format!(
+        "  uncounted packets per session, at most: {missing_kill} after the kill, {missing_planned} after the planned failover"
     ));
     counters.verdict()?;
     let owners = lab.watcher.owners_max();
     let (kill_gap, planned_gap) = (kill.gap(), planned.gap());
     let kept = kill.kept.kept.min(planned.kept.kept);
     let total = args.pppoe + args.dhcp;
-    say(format!("\nkept {kept}/{total}, never more than {owners} owner on the wire"));
+    print(format!(
+        "\nkept {kept}/{total} sessions; active nodes at the same time: at most {owners}"
+    ));
     if args.json {
         let gap = |p: Percentiles| json!({"p50": p.p50, "max": p.max});
         let line = json!({
@@ -96,36 +98,36 @@ pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
         });
         println!("{line}");
     }
-    ensure!(kept == total, "{} of {total} sessions were lost or redialled", total - kept);
+    ensure!(kept == total, "{} of {total} sessions were lost or had to reconnect", total - kept);
     ensure!(owners == 1, "{owners} nodes sent from the virtual MAC at the same time");
     let bound = Watch::between_reports(&lab);
     ensure!(
         missing_kill <= bound,
         "{missing_kill} packets uncounted after the kill, at most {bound}"
     );
-    ensure!(missing_planned == 0, "{missing_planned} packets uncounted after the planned move");
+    ensure!(missing_planned == 0, "{missing_planned} packets uncounted after the planned failover");
     Ok(args.keep.then_some(lab))
 }
 
-fn report(say: &impl Fn(String), name: &str, m: &Measured) {
+fn report(print: &impl Fn(String), name: &str, m: &Measured) {
     let (up, down) = (Percentiles::of_gaps(&[&m.up]), Percentiles::of_gaps(&[&m.down]));
     let (lost_up, lost_down) = (Losses::of(&m.up), Losses::of(&m.down));
-    say(format!(
-        "  {name}: gap on the wire up p50 {} ms, max {} ms; down p50 {} ms, max {} ms (probes every 5 ms)",
+    print(format!(
+        "  {name}: traffic outage upstream p50 {} ms, max {} ms; downstream p50 {} ms, max {} ms (probes every 5 ms)",
         up.p50, up.max, down.p50, down.max
     ));
-    say(format!(
-        "  probes lost by a session: up p50 {}, max {}; down p50 {}, max {}",
+    print(format!(
+        "  probes lost per session: upstream p50 {}, max {}; downstream p50 {}, max {}",
         lost_up.p50, lost_up.max, lost_down.p50, lost_down.max
     ));
-    say(format!("  kept {}/{}", m.kept.kept, m.kept.sessions));
+    print(format!("  kept {}/{} sessions", m.kept.kept, m.kept.sessions));
 }
 
-/// Prints what can be tried. On a terminal it waits for Ctrl-C with the subscribers alive; else it
-/// leaves the nodes running, and says so by `true`.
+/// Prints commands to try. On a terminal it keeps the subscribers connected until Ctrl-C; otherwise it leaves the nodes
+/// running and returns `true`.
 ///
 /// # Errors
-/// When a program of the lab is not there.
+/// When a lab binary is missing.
 pub async fn keep(lab: Lab) -> Result<bool> {
     let (user, password) = crate::lab::cluster::ADMIN;
     let bngctl = crate::lab::cluster::sibling("bngctl")?.display().to_string();
@@ -142,11 +144,11 @@ pub async fn keep(lab: Lab) -> Result<bool> {
          -d '{{\"username\":\"{user}\",\"password\":\"{password}\"}}'\n"
     );
     if std::io::stdin().is_terminal() {
-        let address = door::open(lab.cluster.nodes())?;
+        let address = proxy::open(lab.cluster.nodes())?;
         println!(
-            "the console is at https://{address}/, for {user} with the password {password}; its drawing moves when the owner dies:\n\n\
+            "web console: https://{address}/ (user {user}, password {password}). Kill the active node to watch a failover:\n\n\
              kill -9 $(ip netns pids tdm-{})\n\n\
-             Ctrl-C takes the lab down",
+             press Ctrl-C to stop the lab",
             lab.cluster.owner().await?
         );
         let mut terminate = signal(SignalKind::terminate())?;
@@ -157,10 +159,10 @@ pub async fn keep(lab: Lab) -> Result<bool> {
         return Ok(false);
     }
     println!(
-        "the console is at https://{}:8443/, for {user} with the password {password}, and for a browser behind `{ops}`",
+        "web console: https://{}:8443/ (user {user}, password {password}); start the browser with `{ops}`",
         mgmt(0)
     );
-    println!("cargo xtask lab clean takes it down; the simulated subscribers end now");
+    println!("the simulated subscribers stop now; run `cargo xtask lab clean` to remove the lab");
     let Lab { watcher, subscribers, cluster } = lab;
     drop(watcher);
     drop(subscribers);

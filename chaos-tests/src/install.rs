@@ -1,6 +1,7 @@
-//! From the Debian package to the first failover, as the operator guide tells it, on three machines with systemd.
+//! Installation test: follows the install guide from the Debian package to the first failover, on three systemd
+//! containers.
 
-mod orders;
+mod host_management;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};
@@ -14,33 +15,33 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long a machine may take to boot, and each later step.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for booting and for each later step.
+const TIMEOUT: Duration = Duration::from_secs(30);
 const EXAMPLES: &str = "usr/share/doc/tandem/examples";
 /// The group of the examples.
 const GROUP: &str = "south";
 const ADMIN_PASSWORD: &str = "change-this-password";
 /// Numbers of `linux/capability.h`: NET_ADMIN, NET_RAW, PERFMON, BPF.
 const CAPABILITIES: u64 = (1 << 12) | (1 << 13) | (1 << 38) | (1 << 39);
-/// A witness needs no capability, as the guide says. The short watchdog is to be lived with from here on.
+/// Drops the witness's capabilities, as the guide recommends, and shortens the watchdog for the whole test.
 const WITNESS_DROP_IN: &str =
     "[Service]\nAmbientCapabilities=\nCapabilityBoundingSet=\nWatchdogSec=10\n";
 
-/// Flags of the install test.
+/// Command-line options of the install test.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InstallArgs {
     /// The package.
     #[arg(long)]
     pub deb: PathBuf,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Whether the test cannot run here; says why.
+/// Whether the test must be skipped on this host; prints the reason.
 ///
 /// # Errors
-/// When that cannot be found out.
+/// When `/proc` cannot be read.
 pub fn skip(args: &InstallArgs) -> Result<bool> {
     let Some(reason) = machine::missing()? else { return Ok(false) };
     if args.json {
@@ -57,12 +58,12 @@ struct Site {
     quiet: bool,
 }
 
-/// Runs the test on a built network.
+/// Runs the test on the lab network.
 ///
 /// # Errors
-/// What did not come out as the operator guide promises.
+/// When a step does not work as the guide describes.
 pub async fn run(args: InstallArgs) -> Result<()> {
-    // Control groups that a killed run left behind.
+    // Remove cgroups left by a killed run.
     machine::clean();
     let machines = (0..=DATA_NODES).map(Machine::start).collect::<Result<_>>()?;
     let mut site = Site { machines, quiet: args.json };
@@ -96,7 +97,7 @@ impl Site {
         self.crash(&subscribers).await?;
         self.upgrade()?;
         self.maintain(&subscribers).await?;
-        self.orders(&subscribers).await?;
+        self.host_management(&subscribers).await?;
         let kept = subscribers.kept(&mark);
         ensure!(kept.kept == kept.sessions, "{kept:?}");
         self.hang().await?;
@@ -105,7 +106,7 @@ impl Site {
         Ok(kept.kept)
     }
 
-    fn say(&self, text: &str) {
+    fn print(&self, text: &str) {
         if !self.quiet {
             println!("{text}");
         }
@@ -113,15 +114,15 @@ impl Site {
 
     async fn boot(&self) -> Result<()> {
         for machine in &self.machines {
-            eventually("systemd has booted", PATIENCE, || async {
-                // Its exit code also tells of failed units, which are the host's affair.
+            eventually("systemd has booted", TIMEOUT, || async {
+                // Ignore the exit code: it also reflects failed units inherited from the host.
                 let state = machine.run("sh", &["-c", "systemctl is-system-running || true"])?;
                 ensure!(["running", "degraded"].contains(&state.trim()), "it is {state}");
                 Ok(())
             })
             .await?;
         }
-        self.say("three machines are up");
+        self.print("three machines are up");
         Ok(())
     }
 
@@ -149,12 +150,12 @@ impl Site {
                 machine.run("systemctl", &["daemon-reload"])?;
             }
             machine.run("bngd", &["check-config"])?;
-            // Returns when the daemon says that it is ready.
+            // Blocks until the daemon reports readiness.
             machine.run("systemctl", &["enable", "--now", "bngd"])?;
             machine.run("man", &["-w", "8", "bngd"])?;
             machine.run("man", &["-w", "bngctl-cluster-init"])?;
         }
-        self.say("the package is installed and the daemons are ready");
+        self.print("the package is installed and the daemons are ready");
         Ok(())
     }
 
@@ -177,17 +178,19 @@ impl Site {
             ctl(machine, &["cluster", "join", &field(&token, "/token")?])?;
         }
         self.wait("all vote, the fence is open and the standby is programmed", |_| true).await?;
-        self.say("the cluster is made: all vote, the fence is open, the standby is programmed");
+        self.print(
+            "the cluster is formed: all nodes vote, one is active, the standby is programmed",
+        );
         Ok(())
     }
 
-    /// Waits until the cluster is whole and `more` holds too.
+    /// Waits until the cluster is healthy and `more` holds.
     async fn wait(
         &self,
         what: &str,
         more: impl Fn(&ClusterStatus) -> bool,
     ) -> Result<ClusterStatus> {
-        eventually(what, PATIENCE, || async {
+        eventually(what, TIMEOUT, || async {
             let body = ctl(&self.machines[0], &["cluster", "status"])?;
             let status: ClusterStatus = serde_json::from_value(body.clone())?;
             let whole = status.nodes.len() == self.machines.len()
@@ -201,7 +204,7 @@ impl Site {
         .await
     }
 
-    /// The daemons run as the unit says: no root, four capabilities or none, no new ones, a system call filter.
+    /// Checks the unit's confinement: non-root, four capabilities (none on the witness), no new privileges, seccomp.
     fn check_confinement(&self) -> Result<()> {
         for (i, machine) in self.machines.iter().enumerate() {
             let pid = machine.property("bngd", "MainPID")?;
@@ -222,11 +225,11 @@ impl Site {
             ensure!(mode.trim() == "bngd 700", "/var/lib/bngd is {mode}");
         }
         self.check_priority()?;
-        self.say("the daemons run unprivileged, confined as the unit says");
+        self.print("the daemons run unprivileged and confined by their unit");
         Ok(())
     }
 
-    /// The lease thread is real-time by the unit's limit, where systemd could raise it.
+    /// Checks that the lease thread runs real-time, if systemd could raise the limit.
     fn check_priority(&self) -> Result<()> {
         let first = &self.machines[0];
         let pid = first.property("bngd", "MainPID")?;
@@ -245,8 +248,8 @@ impl Site {
     }
 
     async fn serve(&self, subscribers: &Subscribers) -> Result<()> {
-        subscribers.dial_all();
-        eventually("a PPPoE and a DHCP subscriber are up", PATIENCE, || async {
+        subscribers.connect_all();
+        eventually("a PPPoE and a DHCP subscriber are up", TIMEOUT, || async {
             subscribers.check()?;
             ensure!(subscribers.up() == (1, 1), "{:?} are up", subscribers.up());
             Ok(())
@@ -254,7 +257,7 @@ impl Site {
         .await?;
         subscribers.probe(true);
         flowing(subscribers).await?;
-        self.say("a PPPoE and a DHCP subscriber are up, with traffic both ways");
+        self.print("a PPPoE and a DHCP subscriber are up, with traffic both ways");
         Ok(())
     }
 
@@ -263,11 +266,11 @@ impl Site {
         self.wait("the standby is ready", |_| true).await?;
         ctl(&self.machines[0], &["group", "failover", GROUP, "--to", "bng2", "--wait"])?;
         flowing(subscribers).await?;
-        self.say("the group went to bng2 by plan, and traffic with it");
+        self.print("planned failover to bng2; traffic continues");
         Ok(())
     }
 
-    /// The owner is killed: the other one takes over, and systemd brings the dead one back as a standby.
+    /// Kills the active node: the standby takes over, and systemd restarts the daemon as standby.
     async fn crash(&self, subscribers: &Subscribers) -> Result<()> {
         let victim = &self.machines[1];
         victim.run("systemctl", &["kill", "--signal=KILL", "bngd"])?;
@@ -276,69 +279,71 @@ impl Site {
         flowing(subscribers).await?;
         let restarts = victim.property("bngd", "NRestarts")?;
         ensure!(restarts == "1", "bng2 was restarted {restarts} times");
-        self.say("the owner was killed: the other took over, systemd restarted it as standby");
+        self.print("the active node was killed: the standby took over, and systemd restarted the daemon as standby");
         Ok(())
     }
 
-    /// Installing again, as an upgrade does, must leave the daemon alone and the configuration as it is.
+    /// Checks that reinstalling the package neither restarts the daemon nor changes its configuration.
     fn upgrade(&self) -> Result<()> {
         let owner = &self.machines[0];
         let before = owner.property("bngd", "MainPID")?;
         let config = fs::read(owner.path("etc/tandem/bngd.toml"))?;
-        let said = dpkg_install(owner)?;
+        let output = dpkg_install(owner)?;
         ensure!(owner.property("bngd", "MainPID")? == before, "the upgrade restarted the daemon");
         ensure!(fs::read(owner.path("etc/tandem/bngd.toml"))? == config, "the file was replaced");
-        ensure!(said.contains("then restart it"), "nothing told to restart: {said}");
-        self.say("an upgrade leaves the running daemon and the configuration alone");
+        ensure!(output.contains("then restart it"), "no restart notice: {output}");
+        self.print("an upgrade leaves the running daemon and the configuration alone");
         Ok(())
     }
 
-    /// The restart of an upgrade: subscribers go to the other node before it, by plan.
+    /// Drains the active node and restarts it, as in an upgrade.
     async fn maintain(&self, subscribers: &Subscribers) -> Result<()> {
         let (owner, name) = (&self.machines[0], "bng1");
         ctl(owner, &["node", "drain", name])?;
         owner.run("systemctl", &["restart", "bngd"])?;
         let moved = |s: &ClusterStatus| s.groups.iter().all(|g| g.owner.as_deref() == Some("bng2"));
-        eventually("its maintenance ends", PATIENCE, || async {
+        eventually("its maintenance ends", TIMEOUT, || async {
             ctl(owner, &["node", "undrain", name]).map(drop)
         })
         .await?;
         self.wait("bng2 owns the group and bng1 is a standby again", moved).await?;
         flowing(subscribers).await?;
-        self.say("the owner was drained and restarted, and traffic went on at the other node");
+        self.print(
+            "the active node was drained and restarted; traffic continued on the other node",
+        );
         Ok(())
     }
 
-    /// A daemon that has come round all the time is left alone by the watchdog; one that hangs is not.
+    /// Checks that the watchdog restarts a hung daemon and has left the healthy one alone.
     async fn hang(&self) -> Result<()> {
         let witness = &self.machines[DATA_NODES];
         let restarts = witness.property("bngd", "NRestarts")?;
         ensure!(restarts == "0", "the witness was restarted {restarts} times");
         witness.run("systemctl", &["kill", "--signal=STOP", "bngd"])?;
-        eventually("the watchdog ends the daemon and it starts anew", PATIENCE, || async {
+        eventually("the watchdog restarts the daemon", TIMEOUT, || async {
             let restarts = witness.property("bngd", "NRestarts")?;
             ensure!(restarts == "1", "it was restarted {restarts} times");
             Ok(())
         })
         .await?;
         self.wait("the witness votes again", |_| true).await?;
-        self.say("a daemon that hangs is ended by the watchdog and comes back");
+        self.print("the watchdog restarted a hung daemon");
         Ok(())
     }
 
-    /// A node whose store is damaged serves nobody, and one command brings it back through the others.
+    /// Checks that `node rejoin` recovers a node with a damaged store.
     async fn damaged_store(&self) -> Result<()> {
         let witness = &self.machines[DATA_NODES];
         witness.run("systemctl", &["stop", "bngd"])?;
-        ensure!(witness.property("bngd", "Result")? == "success", "it did not stop in order");
+        ensure!(witness.property("bngd", "Result")? == "success", "it did not stop cleanly");
         witness.run("rm", &["-r", "/var/lib/bngd/raft/log"])?;
         witness.run("systemctl", &["start", "bngd"])?;
-        eventually("the node comes back as another one", PATIENCE, || async {
+        eventually("the node rejoins with a new ID", TIMEOUT, || async {
             ctl(witness, &["node", "rejoin"]).map(drop)
         })
         .await?;
         self.wait("the witness votes again", |_| true).await?;
-        self.say("a node with a damaged store came back through the others");
+        self.print("a node with a damaged store rejoined the cluster");
         Ok(())
     }
 
@@ -350,17 +355,17 @@ impl Site {
         {
             ensure!(!witness.path(gone).exists(), "{gone} is left after a purge");
         }
-        self.say("purging leaves nothing behind");
+        self.print("purging leaves nothing behind");
         Ok(())
     }
 }
 
-/// Without triggers: rebuilding the index of all manual pages takes longer than the rest.
+/// Skips triggers: rebuilding the man page index takes longer than everything else.
 fn dpkg_install(machine: &Machine) -> Result<String> {
     machine.run("dpkg", &["--no-triggers", "--install", "/root/tandem.deb"])
 }
 
-/// Runs `bngctl --json` and returns what the answer carries.
+/// Runs `bngctl --json` and returns the `data` of the response.
 fn ctl(machine: &Machine, args: &[&str]) -> Result<Value> {
     let out = machine.run("bngctl", &[&["--json"], args].concat())?;
     let body: Value = serde_json::from_str(&out)?;
@@ -372,11 +377,11 @@ fn field(body: &Value, pointer: &str) -> Result<String> {
     text.map(str::to_owned).with_context(|| format!("no {pointer} in {body}"))
 }
 
-/// Waits until both subscribers are heard in both directions from now on.
+/// Waits until both subscribers carry traffic in both directions.
 async fn flowing(subscribers: &Subscribers) -> Result<()> {
     let since = boottime_now();
-    eventually("traffic flows both ways", PATIENCE, || async {
-        ensure!(subscribers.all_flowing(since), "it does not");
+    eventually("traffic flows both ways", TIMEOUT, || async {
+        ensure!(subscribers.all_flowing(since), "not yet");
         Ok(())
     })
     .await

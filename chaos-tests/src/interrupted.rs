@@ -1,4 +1,4 @@
-//! What an interrupted lab leaves behind: nothing, at whatever moment it is told to end.
+//! Checks that a lab cleans up completely, whenever it is interrupted.
 
 use crate::lab::cluster::eventually;
 use crate::lab::{netns, topology};
@@ -11,61 +11,61 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// How long the moment of the interruption, and the end after it, may take to come.
+/// Timeout for reaching a stage, and for exiting after the signal.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Flags of the check.
+/// Command-line options of the check.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct InterruptedArgs {
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// A moment in the life of a lab.
-struct Moment {
+/// A stage of the demo at which it is interrupted.
+struct Stage {
     name: &'static str,
     signal: Signal,
-    has_come: fn() -> Result<bool>,
+    is_reached: fn() -> Result<bool>,
 }
 
-const MOMENTS: [Moment; 3] = [
-    Moment {
+const STAGES: [Stage; 3] = [
+    Stage {
         name: "while the network is built",
         signal: Signal::SIGINT,
-        has_come: || Ok(!netns::existing()?.is_empty()),
+        is_reached: || Ok(!netns::existing()?.is_empty()),
     },
-    Moment {
+    Stage {
         name: "while the cluster starts",
         signal: Signal::SIGINT,
-        has_come: || Ok(Path::new(topology::WORK_DIR).join("n1/bngd.log").exists()),
+        is_reached: || Ok(Path::new(topology::WORK_DIR).join("n1/bngd.log").exists()),
     },
-    Moment {
-        name: "while subscribers dial, by SIGTERM",
+    Stage {
+        name: "while subscribers connect, by SIGTERM",
         signal: Signal::SIGTERM,
-        has_come: || {
+        is_reached: || {
             let log = Path::new(topology::WORK_DIR).join("n1/bngd.log");
             Ok(std::fs::read_to_string(log).is_ok_and(|log| log.contains("serving subscribers")))
         },
     },
 ];
 
-/// Starts a demo for each moment, ends it then, and looks for what is left.
+/// Starts a demo for each stage, interrupts it there, and checks for leftovers.
 ///
 /// # Errors
-/// What was left.
+/// When something is left behind.
 pub async fn run(args: InterruptedArgs) -> Result<()> {
-    for moment in &MOMENTS {
-        interrupt(moment).await.with_context(|| format!("a demo interrupted {}", moment.name))?;
+    for stage in &STAGES {
+        interrupt(stage).await.with_context(|| format!("a demo interrupted {}", stage.name))?;
         if !args.json {
-            println!("interrupted {}: nothing is left", moment.name);
+            println!("interrupted {}: nothing is left", stage.name);
         }
     }
-    println!("{}", serde_json::json!({"interrupted": MOMENTS.len()}));
+    println!("{}", serde_json::json!({"interrupted": STAGES.len()}));
     Ok(())
 }
 
-async fn interrupt(moment: &Moment) -> Result<()> {
+async fn interrupt(stage: &Stage) -> Result<()> {
     topology::clean()?;
     let mut demo = Command::new(std::env::current_exe()?)
         .args(["demo", "--json"])
@@ -74,21 +74,21 @@ async fn interrupt(moment: &Moment) -> Result<()> {
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    eventually("the moment comes", WITHIN, || async {
-        ensure!((moment.has_come)()?, "not yet");
+    eventually("the stage is reached", WITHIN, || async {
+        ensure!((stage.is_reached)()?, "not yet");
         Ok(())
     })
     .await?;
-    // As a benchmark would have made it.
+    // Simulate the scratch directory of a benchmark.
     std::fs::create_dir_all(topology::SCRATCH_DIR)?;
-    let pid = demo.id().context("it has ended before")?;
-    kill(Pid::from_raw(i32::try_from(pid)?), moment.signal)?;
-    let status = timeout(WITHIN, demo.wait()).await.context("it does not end")??;
-    ensure!(!status.success(), "it says that it has succeeded");
+    let pid = demo.id().context("the demo exited early")?;
+    kill(Pid::from_raw(i32::try_from(pid)?), stage.signal)?;
+    let status = timeout(WITHIN, demo.wait()).await.context("the demo does not exit")??;
+    ensure!(!status.success(), "the interrupted demo reported success");
     let left = netns::existing()?;
     ensure!(left.is_empty(), "namespaces are left: {left:?}");
-    for folder in [topology::WORK_DIR, topology::SCRATCH_DIR] {
-        ensure!(!Path::new(folder).exists(), "{folder} is left");
+    for dir in [topology::WORK_DIR, topology::SCRATCH_DIR] {
+        ensure!(!Path::new(dir).exists(), "{dir} is left");
     }
     Ok(())
 }

@@ -10,8 +10,8 @@
 //!            tdm-n1    tdm-n2                         tdm-n1    tdm-n2     n1   n2   n3  tdm-ops
 //! ```
 //!
-//! The process that drives a lab lives in `tdm-ops`, so nothing of it touches the machine's own
-//! network. Everything carries the prefix `tdm-` and is removed at the end, and by `lab clean`.
+//! The lab process runs in `tdm-ops`, so it never touches the host's network. All namespaces have
+//! the prefix `tdm-` and are removed at the end of a run or by `lab clean`.
 
 pub mod cluster;
 pub mod disk;
@@ -27,7 +27,7 @@ pub mod silence;
 pub mod stalls;
 pub mod subscribers;
 pub mod topology;
-pub mod wall;
+pub mod wall_clock;
 pub mod wire;
 
 pub use cluster::{Cluster, NodeName};

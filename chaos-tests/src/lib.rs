@@ -1,4 +1,4 @@
-//! Lab, subscriber simulator, simulation, nemeses, checkers.
+//! System tests: network namespace labs, subscriber simulator, fault injection, benchmarks and simulations.
 
 pub mod aaa;
 pub mod access;

@@ -1,10 +1,10 @@
-//! Policy on the wire: static subscribers, bindings, who is allowed, who waits, bans, rates and the packet filter,
-//! each before and after the owner was killed.
+//! Policy enforcement test: static subscribers, MAC bindings, allow lists, pending hosts, bans, rate limits and the
+//! firewall, before and after a failover.
 
-mod ends;
+mod dhcp_host;
+mod disallowed_lease;
+mod endpoints;
 mod firewall;
-mod guest;
-mod leased;
 
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, pause};
 use crate::lab::faults::Fault;
@@ -15,27 +15,27 @@ use anyhow::{Result, anyhow, ensure};
 use api::types::RateRequest;
 use api::types::policy::WaitingSource;
 use dataplane::boottime_now;
-use ends::{Channel, Ends, Host, LARGE_PACKET_OCTETS, Shared, TARGET_2};
+use endpoints::{Channel, Endpoints, Host, LARGE_PACKET_BYTES, Shared, TARGET_2};
 use model::{BanScope, Ipv4Net, MacAddr, Rate};
 use serde_json::json;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// How long a change may take until it shows on the wire, and a takeover until all is well again.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Packets that another host gets through while one is watched for silence.
+/// Timeout for a change to take effect and for a failover to complete.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of reference packets that must pass while a blocked host stays silent.
 const WITNESSED: u64 = 15;
-/// The shaped host: small enough to tell, whatever the machine is busy with.
+/// Rate limit of the shaped host; low enough to measure on a busy machine.
 const RATE: Rate = Rate { down_bps: 400_000, up_bps: 400_000 };
-/// For how long the rate is measured; the policer's burst is a small part of it.
+/// Measurement window; long compared with the policer's burst.
 const RATE_WINDOW: Duration = Duration::from_millis(1500);
-/// What the policer lets through at once: ten full packets, or 100 ms.
-const BURST_OCTETS: u64 = 15_140;
+/// The policer's burst: ten full-size packets, or 100 ms.
+const BURST_BYTES: u64 = 15_140;
 
-/// Flags of the policy run.
+/// Command-line options of the policy run.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct PolicyArgs {
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -56,8 +56,8 @@ const LEO: usize = 12;
 const MONA: usize = 13;
 const YANN: usize = 14;
 
-/// What is dropped once everything is set up: not one packet of it may pass, also not in the takeover.
-const SILENT: [(usize, Channel); 20] = [
+/// Traffic that is blocked after setup; no packet may pass, even during the failover.
+const BLOCKED: [(usize, Channel); 20] = [
     (THIEF, Channel::Up),
     (CAROL, Channel::Up),
     (CAROL, Channel::Down),
@@ -94,7 +94,7 @@ fn hosts() -> Vec<Host> {
         ("zoe", [10, 9], true),
         ("ivan", [10, 10], true),
         ("kate", [10, 11], true),
-        // Nobody calls him: his flows begin with him, and so does their translation.
+        // No inbound traffic: this host must open its flows itself for source NAT to apply.
         ("leo", [10, 12], false),
         ("mona", [10, 13], true),
         ("yann", [10, 14], false),
@@ -120,44 +120,44 @@ struct Row {
 
 /// The lab of a policy run.
 struct Run {
-    /// Stops first: it watches what the others do.
+    /// Declared first so that it is dropped before the nodes that it monitors.
     watcher: Watcher,
-    ends: Ends,
+    endpoints: Endpoints,
     cluster: Cluster,
     rows: Vec<Row>,
     quiet: bool,
 }
 
-/// Runs every check on a built network.
+/// Runs every check on the lab network.
 ///
 /// # Errors
-/// When a check failed, or the lab could not be made.
+/// When a check fails or the lab cannot start.
 pub async fn run(args: PolicyArgs) -> Result<()> {
     let started = boottime_now();
-    let mut run = Run::raise(args.json).await?;
+    let mut run = Run::start(args.json).await?;
     run.set_up().await?;
     run.checks(false).await;
     let leaked = run.take_over().await?;
     run.checks(true).await;
-    run.row("nothing dropped passed in the takeover", true, leaked);
+    run.row("no blocked traffic leaked in the failover", true, leaked);
     let counted = run.count_hits().await;
-    run.row("rules tell what they have matched", true, counted);
+    run.row("rules report hit counters", true, counted);
     let kept = run.keep_hits().await;
-    run.row("a reservation leaves their counters alone", true, kept);
-    let lifted = run.lift().await;
-    run.row("lifted at the new owner", true, lifted);
-    let shut = run.shut_everything().await;
-    run.row("a rule against everything spares the cluster", true, shut);
+    run.row("a reservation keeps the hit counters", true, kept);
+    let lifted = run.remove_policy().await;
+    run.row("policy removed on the new active node", true, lifted);
+    let shut = run.block_everything().await;
+    run.row("a block-all rule spares cluster traffic", true, shut);
     let owners = run.watcher.owners_max();
     let one = ensure_one(owners);
-    run.row("one owner on the wire", true, one);
+    run.row("one active node at a time", true, one);
 
     if args.json {
         println!("{}", run.line(owners, boottime_now().since(started)));
     } else {
         println!("\n{}", run.table());
     }
-    let checks: Vec<_> = run.rows.iter().map(|r| (&r.what, r.complaint())).collect();
+    let checks: Vec<_> = run.rows.iter().map(|r| (&r.what, r.failure())).collect();
     judge(&checks)
 }
 
@@ -167,25 +167,25 @@ fn ensure_one(owners: usize) -> Result<()> {
 }
 
 impl Row {
-    /// What was wrong, before the takeover or after it.
-    fn complaint(&self) -> Option<String> {
+    /// Returns the first failure, before or after the failover.
+    fn failure(&self) -> Option<String> {
         [&self.before, &self.after].into_iter().flatten().find(|cell| *cell != "ok").cloned()
     }
 }
 
 impl Run {
-    async fn raise(quiet: bool) -> Result<Self> {
+    async fn start(quiet: bool) -> Result<Self> {
         let settings = Settings::plain(0, 3600, "policer")?;
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        step.finish_with_message("cluster: 2 data nodes and a witness");
+        step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let watcher = Watcher::start(DATA_NODES)?;
-        let ends = Ends::start(hosts())?;
-        Ok(Self { watcher, ends, cluster, rows: Vec::new(), quiet })
+        let endpoints = Endpoints::start(hosts())?;
+        Ok(Self { watcher, endpoints, cluster, rows: Vec::new(), quiet })
     }
 
     fn shared(&self) -> &Shared {
-        &self.ends.shared
+        &self.endpoints.shared
     }
 
     fn host(&self, i: usize) -> Host {
@@ -203,13 +203,13 @@ impl Run {
         Ok(())
     }
 
-    /// The sources that wait, as a node says that does not have to be the owner.
+    /// Returns the pending hosts as reported by `node`, which need not be active.
     async fn waiting(&self, node: NodeName) -> Result<Vec<WaitingSource>> {
         Ok(self.cluster.client(node).waiting().await?.data.sources)
     }
 
-    /// Everybody but the strangers is let in and heard; then the policy is laid on, so that what is
-    /// dropped later is a flow that lived.
+    /// Allows all known hosts and waits for their traffic before applying the policy, so that the policy hits
+    /// established flows.
     async fn set_up(&mut self) -> Result<()> {
         let known = [ALICE, BOB, CAROL, ERIN, FRANK, GINA, HENRY, IVAN, KATE];
         for i in known {
@@ -225,15 +225,15 @@ impl Run {
             }
         }
         self.flows(ALICE, Channel::Up2).await?;
-        self.let_in().await?;
+        self.allow_pending().await?;
         self.allow(CAROL, false).await?;
         self.lease_and_disallow().await?;
         for ban in self.bans() {
             self.ban(ban, true).await?;
         }
-        self.lay_on_rules().await?;
-        for (i, channel) in SILENT {
-            self.silent(i, channel).await?;
+        self.add_rules().await?;
+        for (i, channel) in BLOCKED {
+            self.blocked(i, channel).await?;
         }
         Ok(())
     }
@@ -248,22 +248,22 @@ impl Run {
         ]
     }
 
-    /// Dave waits, and is let in from the list.
-    async fn let_in(&self) -> Result<()> {
+    /// Checks that Dave is listed as pending, then allows him.
+    async fn allow_pending(&self) -> Result<()> {
         let owner = self.cluster.owner().await?;
         let dave = self.host(DAVE);
-        let seen = eventually("dave waits", PATIENCE, || async {
+        let seen = eventually("dave is pending", TIMEOUT, || async {
             let waiting = self.waiting(owner).await?;
             waiting.into_iter().find(|w| w.ip_address == dave.address).ok_or_else(|| anyhow!("no"))
         })
         .await?;
         ensure!(seen.mac_address == dave.mac, "dave is at {}", seen.mac_address);
-        self.silent(DAVE, Channel::Up).await?;
+        self.blocked(DAVE, Channel::Up).await?;
         self.allow(DAVE, true).await?;
         self.flows(DAVE, Channel::Up).await
     }
 
-    /// Every check, in the state that [`Run::set_up`] made; what is changed is changed back.
+    /// Runs all checks in the state left by [`Run::set_up`], and restores that state.
     async fn checks(&mut self, after: bool) {
         let step = spinner(self.quiet, "checking");
         let all = |i, channels: &'static [Channel]| channels.iter().map(move |c| (i, *c));
@@ -273,31 +273,31 @@ impl Run {
         let outcome = self.mixed(all(BOB, up_down), all(THIEF, &[Channel::Up])).await;
         self.row("address bound to a MAC", after, outcome);
         let dropped = all(CAROL, &[Channel::Up, Channel::Down, Channel::Ping]);
-        let outcome = self.all_silent(dropped).await;
+        let outcome = self.all_blocked(dropped).await;
         self.row("subscriber not allowed", after, outcome);
         let outcome = self.leased().await;
         self.row("DHCP client, not allowed and allowed", after, outcome);
-        let outcome = self.waiting_list().await;
-        self.row("unknown sources wait", after, outcome);
+        let outcome = self.check_pending().await;
+        self.row("unknown hosts are listed as pending", after, outcome);
         let outcome = self.all_flow(all(DAVE, up_down)).await;
-        self.row("let in from the list", after, outcome);
+        self.row("pending host allowed", after, outcome);
         let dropped = all(ERIN, &[Channel::Up, Channel::Down, Channel::Gateway]);
-        let outcome = self.all_silent(dropped).await;
+        let outcome = self.all_blocked(dropped).await;
         self.row("ban of an address, node included", after, outcome);
-        let outcome = self.all_silent(all(FRANK, up_down)).await;
+        let outcome = self.all_blocked(all(FRANK, up_down)).await;
         self.row("ban of a network", after, outcome);
         let outcome = self.mixed(all(GINA, up_down), all(GINA, &[Channel::Ping])).await;
         self.row("ban of ICMP only", after, outcome);
         let outcome = self.mixed(all(ALICE, up_down), all(ALICE, &[Channel::Up2])).await;
-        self.row("ban of a far address", after, outcome);
+        self.row("ban of a remote address", after, outcome);
         let outcome = self.rate().await;
         self.row("rate, both ways", after, outcome);
         let outcome = self.mixed(all(KATE, up_down), all(KATE, &[Channel::Ping])).await;
         self.row("firewall rule", after, outcome);
-        let outcome = self.all_silent(all(IVAN, up_down)).await;
+        let outcome = self.all_blocked(all(IVAN, up_down)).await;
         self.row("firewall rules with an alias", after, outcome);
         let outcome = self.mixed(all(LEO, &[Channel::Translated]), all(LEO, &[Channel::Up])).await;
-        self.row("source address by a NAT rule", after, outcome);
+        self.row("source NAT rule", after, outcome);
         step.finish_and_clear();
     }
 
@@ -318,9 +318,9 @@ impl Run {
         Ok(())
     }
 
-    async fn all_silent(&self, which: impl Iterator<Item = (usize, Channel)>) -> Result<()> {
+    async fn all_blocked(&self, which: impl Iterator<Item = (usize, Channel)>) -> Result<()> {
         for (i, channel) in which {
-            self.silent(i, channel).await?;
+            self.blocked(i, channel).await?;
         }
         Ok(())
     }
@@ -328,18 +328,18 @@ impl Run {
     async fn mixed(
         &self,
         flowing: impl Iterator<Item = (usize, Channel)>,
-        silent: impl Iterator<Item = (usize, Channel)>,
+        blocked: impl Iterator<Item = (usize, Channel)>,
     ) -> Result<()> {
         self.all_flow(flowing).await?;
-        self.all_silent(silent).await
+        self.all_blocked(blocked).await
     }
 
     /// Waits until packets of a host pass.
     async fn flows(&self, i: usize, channel: Channel) -> Result<()> {
         let before = self.shared().count(i, channel);
         let what = format!("{} passes: {channel:?}", self.host(i).name);
-        eventually(&what, PATIENCE, || async {
-            self.ends.check()?;
+        eventually(&what, TIMEOUT, || async {
+            self.endpoints.check()?;
             let more = self.shared().count(i, channel) - before;
             ensure!(more >= 2, "{more} packets");
             Ok(())
@@ -347,17 +347,16 @@ impl Run {
         .await
     }
 
-    /// Waits until nothing of a host passes while enough of Alice's does: the same way, so a lab that
-    /// stands still proves nothing.
-    async fn silent(&self, i: usize, channel: Channel) -> Result<()> {
-        // Her own packets to the far address that is banned are measured by those to the other.
+    /// Waits until a host's traffic is blocked while Alice's passes on the same channel, which rules out a stalled lab.
+    async fn blocked(&self, i: usize, channel: Channel) -> Result<()> {
+        // For the banned remote address, the reference is Alice's traffic to the other one.
         let by = if channel == Channel::Up2 { Channel::Up } else { channel };
         let what = format!("{} is dropped: {channel:?}", self.host(i).name);
-        eventually(&what, PATIENCE, || async {
+        eventually(&what, TIMEOUT, || async {
             let (passed, alice) = (self.shared().count(i, channel), self.shared().count(ALICE, by));
-            eventually("alice is heard", PATIENCE, || async {
-                self.ends.check()?;
-                ensure!(self.shared().count(ALICE, by) >= alice + WITNESSED, "not enough");
+            eventually("alice's traffic passes", TIMEOUT, || async {
+                self.endpoints.check()?;
+                ensure!(self.shared().count(ALICE, by) >= alice + WITNESSED, "too few packets");
                 Ok(())
             })
             .await?;
@@ -368,19 +367,19 @@ impl Run {
         .await
     }
 
-    /// Every node that runs lists the strangers, at their places, and nobody who is known. After the takeover one of them
-    /// was heard by the former owner only.
-    async fn waiting_list(&mut self) -> Result<()> {
+    /// Checks that every running node lists exactly the unknown hosts. After the failover, one of them was seen only by
+    /// the former active node.
+    async fn check_pending(&mut self) -> Result<()> {
         let want = [ZOE, YANN].map(|i| (self.host(i).address, self.host(i).mac));
         for node in (0..self.cluster.nodes()).map(NodeName) {
             if !self.cluster.is_running(node) {
                 continue;
             }
-            eventually(&format!("{node} says who waits"), PATIENCE, || async {
+            eventually(&format!("{node} lists the pending hosts"), TIMEOUT, || async {
                 let waiting = self.waiting(node).await?;
                 let listed: Vec<_> =
                     waiting.iter().map(|w| (w.ip_address, w.mac_address)).collect();
-                ensure!(listed == want, "{listed:?} wait");
+                ensure!(listed == want, "pending: {listed:?}");
                 Ok(())
             })
             .await?;
@@ -388,7 +387,7 @@ impl Run {
         Ok(())
     }
 
-    /// What passes of much more than the rate is the rate, within the burst.
+    /// Checks that an overloaded host is limited to its rate plus the burst.
     async fn rate(&self) -> Result<()> {
         self.shared().enlarge(Some(HENRY));
         let measured = self.measure_rate().await;
@@ -397,7 +396,7 @@ impl Run {
     }
 
     async fn measure_rate(&self) -> Result<()> {
-        // The burst is spent before anything is measured.
+        // Drain the burst before measuring.
         pause(RATE_WINDOW / 3).await;
         let counts = || [Channel::Up, Channel::Down].map(|c| self.shared().count(HENRY, c));
         let (before, since) = (counts(), boottime_now());
@@ -407,41 +406,41 @@ impl Run {
             ("up", (before[0], after[0]), RATE.up_bps),
             ("down", (before[1], after[1]), RATE.down_bps),
         ] {
-            // Up counts one of the two targets; the policer sees both, and one is banned before it.
-            let octets = (after - before) * LARGE_PACKET_OCTETS;
+            // Upstream counts one of the two targets; traffic to the other is banned before the policer.
+            let bytes = (after - before) * LARGE_PACKET_BYTES;
             let window_us = u64::try_from(window.as_micros())?;
             let allowed = bps * window_us / 8_000_000;
-            let most = allowed + allowed / 10 + BURST_OCTETS;
+            let most = allowed + allowed / 10 + BURST_BYTES;
             ensure!(
-                (allowed / 2..=most).contains(&octets),
-                "{name}: {octets} octets in {window:?}, {allowed} are the rate"
+                (allowed / 2..=most).contains(&bytes),
+                "{name}: {bytes} bytes in {window:?}, the rate allows {allowed}"
             );
         }
         Ok(())
     }
 
-    /// Kills the owner; returns what leaked of all that is dropped, before, during and after.
+    /// Kills the active node. The inner result fails if blocked traffic leaked before, during or after the failover.
     async fn take_over(&mut self) -> Result<Result<()>> {
         let owner = self.cluster.owner().await?;
-        // From now on only the standby knows of him, which was told long ago.
+        // From here on the standby knows this host only through replication.
         self.shared().mute(YANN);
-        let counts = |run: &Self| SILENT.map(|(i, channel)| run.shared().count(i, channel));
+        let counts = |run: &Self| BLOCKED.map(|(i, channel)| run.shared().count(i, channel));
         let before = counts(self);
-        let step = spinner(self.quiet, "killing the owner");
-        Fault::Kill.strike(&mut self.cluster, owner).await?;
-        eventually("another node owns the group", PATIENCE, || async {
+        let step = spinner(self.quiet, "killing the active node");
+        Fault::Kill.inject(&mut self.cluster, owner).await?;
+        eventually("another node is active", TIMEOUT, || async {
             let status = self.cluster.status().await?;
             let group = status.groups.first().ok_or_else(|| anyhow!("no group"))?;
             ensure!(group.fence == Some(model::Fence::Open), "the fence is shut");
-            ensure!(group.owner.as_deref() != Some(&owner.to_string()), "{owner} owns it");
+            ensure!(group.owner.as_deref() != Some(&owner.to_string()), "{owner} is still active");
             Ok(())
         })
         .await?;
-        step.finish_with_message(format!("killed {owner}, the owner"));
+        step.finish_with_message(format!("killed the active node, {owner}"));
         self.all_flow([ALICE, BOB, DAVE, HENRY].into_iter().map(|i| (i, Channel::Up))).await?;
-        self.silent(CAROL, Channel::Up).await?;
+        self.blocked(CAROL, Channel::Up).await?;
         let after = counts(self);
-        let leaked: Vec<String> = SILENT
+        let leaked: Vec<String> = BLOCKED
             .iter()
             .zip(before.iter().zip(after))
             .filter(|(_, (before, after))| *before != after)
@@ -452,8 +451,8 @@ impl Run {
         Ok(if leaked.is_empty() { Ok(()) } else { Err(anyhow!("{}", leaked.join(", "))) })
     }
 
-    /// Takes the policy off again, at the new owner.
-    async fn lift(&self) -> Result<()> {
+    /// Removes the policy on the new active node.
+    async fn remove_policy(&self) -> Result<()> {
         self.allow(CAROL, true).await?;
         self.allow(MONA, true).await?;
         for ban in self.bans() {
@@ -470,11 +469,11 @@ impl Run {
         self.all_flow([Channel::Up, Channel::Down].map(|c| (IVAN, c)).into_iter()).await?;
         let frank = self.host(FRANK).address;
         self.cluster.ask(async |c| c.remove_static(frank).await).await?;
-        self.silent(FRANK, Channel::Up).await
+        self.blocked(FRANK, Channel::Up).await
     }
 
     fn table(&self) -> String {
-        let mut out = format!("{:<42} {:<8} AFTER THE TAKEOVER\n", "CHECK", "BEFORE");
+        let mut out = format!("{:<42} {:<8} AFTER FAILOVER\n", "CHECK", "BEFORE");
         for row in &self.rows {
             let cell = |cell: &Option<String>| cell.clone().unwrap_or_else(|| "-".to_owned());
             out += &format!("{:<42} {:<8} {}\n", row.what, cell(&row.before), cell(&row.after));
@@ -488,7 +487,7 @@ impl Run {
             .iter()
             .map(|r| json!({"check": r.what, "before": r.before, "after": r.after}))
             .collect();
-        let failed = self.rows.iter().filter(|r| r.complaint().is_some()).count();
+        let failed = self.rows.iter().filter(|r| r.failure().is_some()).count();
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         json!({"checks": rows, "failed": failed, "owners_on_wire_max": owners, "took_ms": took_ms})
             .to_string()

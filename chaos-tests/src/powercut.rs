@@ -1,22 +1,21 @@
-//! The power of real nodes on Debian's stock kernel and ext4 is cut while callers write: what was acknowledged has to be there
-//! when it is back.
+//! Power cut test: cuts power to real nodes (Debian's stock kernel, ext4) during API writes and checks that every
+//! acknowledged write survives.
 
-mod aimed;
-mod book;
-mod callers;
+mod bootstrap;
 mod disks;
-mod founding;
+mod ledger;
 mod node;
-mod three;
+mod targeted;
+mod three_nodes;
 mod watch;
+mod writers;
 
 use crate::access::checks::Checks;
 use crate::lab::cluster::{self, NodeName};
 use crate::lab::topology::Topology;
 use anyhow::{Context as _, Result, anyhow, ensure};
-use book::Book;
-use callers::{Callers, Load, lock};
 use dataplane::boottime_now;
+use ledger::Ledger;
 use model::NodeRole;
 use node::Node;
 use rand::{Rng as _, SeedableRng as _};
@@ -26,44 +25,45 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 pub use watch::{WatchArgs, run as watch};
+use writers::{Load, Writers, lock};
 
-/// Flags of the suite.
+/// Command-line options of the suite.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PowercutArgs {
-    /// How often the power is cut while callers write.
+    /// Number of power cuts during writes.
     #[arg(long, value_name = "N", default_value_t = 6)]
     pub cuts: u32,
-    /// Replays the moments of an earlier run, which printed it.
+    /// Seed of a run to replay; every run prints its seed.
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
-    /// Leave out the single node, and try three together only.
+    /// Test only the three-node cluster.
     #[arg(long)]
     pub three: bool,
-    /// Cut the power only in the phases that are aimed at.
+    /// Run only the cuts that target storage operations, such as snapshots.
     #[arg(long)]
     pub aimed: bool,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// After how many acknowledged writes the power is cut.
+/// Range of acknowledged writes before a cut.
 const WRITES: std::ops::Range<u64> = 20..400;
-/// For so many cuts of one node there is one of three.
+/// One three-node cut is made per this many single-node cuts.
 const THREE_EVERY: u32 = 5;
-/// From so many cuts on, disks fail in every way, and three nodes have their turn.
+/// A run with at least this many cuts includes all disk faults and the three-node test.
 const LONG: u32 = 10;
-/// How often it is cut in each phase that is aimed at, one directly after the other, in a short and in a long run.
-const AIMED: [u32; 2] = [1, 3];
-/// When the power is cut after `cluster init` was asked for.
-const FOUNDING_MS: std::ops::Range<u64> = 0..3_000;
+/// Consecutive cuts per targeted phase, in a short and in a long run.
+const TARGETED_CUTS: [u32; 2] = [1, 3];
+/// Range of delays between `cluster init` and the cut.
+const BOOTSTRAP_CUT_MS: std::ops::Range<u64> = 0..3_000;
 
-/// Runs the suite; call before any other thread runs.
+/// Runs the suite. Call before spawning threads.
 ///
 /// # Errors
-/// When a cut has cost something, or the machines cannot be made.
+/// When a cut loses data or the guests cannot be created.
 pub fn run(args: &PowercutArgs) -> Result<()> {
-    let topology = Topology::apart()?;
+    let topology = Topology::build_private()?;
     cluster::enter_ops()?;
     let seed = args.seed.unwrap_or_else(rand::random);
     eprintln!("powercut: seed {seed}");
@@ -80,10 +80,10 @@ pub fn run(args: &PowercutArgs) -> Result<()> {
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         }
     });
-    checks.note("run", "the suite ran to its end", ended.map(|()| String::new()));
+    checks.note("run", "the suite completed", ended.map(|()| String::new()));
     let mut line = checks.json(boottime_now().since(started));
     line["seed"] = json!(seed);
-    let phases = aimed::tally(&dir)?;
+    let phases = targeted::tally(&dir)?;
     line["phases"] = phases.iter().map(|(phase, cuts)| (phase.to_string(), json!(cuts))).collect();
     if checks.failed() == 0 {
         std::fs::remove_dir_all(&dir)?;
@@ -95,7 +95,7 @@ pub fn run(args: &PowercutArgs) -> Result<()> {
         println!("{line}")
     } else {
         let phases: Vec<_> = phases.iter().map(|(phase, cuts)| format!("{cuts} {phase}")).collect();
-        println!("\n{checks}; cuts by what they fell into: {}", phases.join(", "))
+        println!("\n{checks}; cuts by phase: {}", phases.join(", "))
     }
     checks.judge().with_context(|| format!("seed {seed}"))
 }
@@ -109,19 +109,19 @@ async fn suite(
 ) -> Result<()> {
     if !args.three {
         one_node(topology, dir, args, rng, checks).await?;
-        aimed::carried_over(topology, dir, aimed(args.cuts), rng, checks).await?;
+        targeted::carried_over(topology, dir, targeted_cuts(args.cuts), rng, checks).await?;
     }
     if args.three || (args.cuts >= LONG && !args.aimed) {
-        three::run(topology, dir, args.cuts.div_ceil(THREE_EVERY), rng, checks).await?;
+        three_nodes::run(topology, dir, args.cuts.div_ceil(THREE_EVERY), rng, checks).await?;
     }
     Ok(())
 }
 
-fn aimed(cuts: u32) -> u32 {
-    AIMED[usize::from(cuts >= LONG)]
+fn targeted_cuts(cuts: u32) -> u32 {
+    TARGETED_CUTS[usize::from(cuts >= LONG)]
 }
 
-/// One node: its power is cut while it becomes a cluster, and then again and again while callers write.
+/// Single-node test: cuts power during bootstrap, then repeatedly during writes.
 async fn one_node(
     topology: &Topology,
     dir: &Path,
@@ -131,34 +131,34 @@ async fn one_node(
 ) -> Result<()> {
     let cuts = if args.aimed { 0 } else { args.cuts };
     let mut node = Node::make(topology, dir, NodeName(0), NodeRole::Data)?;
-    let after = Duration::from_millis(rng.random_range(FOUNDING_MS));
-    let founded = founding::cut(&mut node, after).await;
-    let is_founded = founded.is_ok();
-    checks.note("found", "a cut during `cluster init`", founded);
-    ensure!(is_founded, "no cluster, so nobody can write");
+    let after = Duration::from_millis(rng.random_range(BOOTSTRAP_CUT_MS));
+    let bootstrapped = bootstrap::cut(&mut node, after).await;
+    let is_bootstrapped = bootstrapped.is_ok();
+    checks.note("found", "a cut during `cluster init`", bootstrapped);
+    ensure!(is_bootstrapped, "bootstrap failed");
     let mut client = node.log_in().await?;
-    callers::prepare(&client).await?;
-    let book = Arc::new(Mutex::new(Book::default()));
+    writers::prepare(&client).await?;
+    let ledger = Arc::new(Mutex::new(Ledger::default()));
     for cut in 1..=cuts {
         let (writes, large) = (rng.random_range(WRITES), cut % 2 == 0);
-        let before = lock(&book).acknowledged();
+        let before = lock(&ledger).acknowledged();
         let load = if large { Load::Large } else { Load::Small };
-        let callers = Callers::start(&client, &node.url(), &book, load);
-        callers::written(&book, writes).await;
+        let writers = Writers::start(&client, &node.url(), &ledger, load);
+        writers::written(&ledger, writes).await;
         node.cut()?;
-        drop(callers);
-        let written = lock(&book).acknowledged() - before;
+        drop(writers);
+        let written = lock(&ledger).acknowledged() - before;
         let off = boottime_now();
         node.on()?;
         let name = format!("cut {cut}, {} writes", if large { "small and large" } else { "small" });
         let back = async {
             client = node.log_in().await?;
             let back = boottime_now().since(off);
-            let found = callers::read(&client).await?;
-            let verdict = lock(&book).compare(&found);
-            ensure!(verdict.missing.is_empty(), "{}", verdict.words());
+            let found = writers::read(&client).await?;
+            let verdict = lock(&ledger).compare(&found);
+            ensure!(verdict.missing.is_empty(), "{}", verdict.summary());
             Ok(format!(
-                "{written} writes acknowledged, all {} things are there, back after {} ms",
+                "{written} writes acknowledged, all {} objects are intact, back after {} ms",
                 verdict.acknowledged,
                 back.as_millis()
             ))
@@ -166,11 +166,11 @@ async fn one_node(
         let back = back.await;
         let is_back = back.is_ok();
         checks.note("writes", &name, back);
-        // What comes after a loss says nothing new, and its disk is worth keeping.
+        // Stop at the first loss: later results add nothing, and the disk image is worth keeping.
         ensure!(is_back, "stopped at the first loss");
     }
     if !args.aimed {
-        disks::run(&mut node, &book, checks, cuts >= LONG).await?;
+        disks::run(&mut node, &ledger, checks, cuts >= LONG).await?;
     }
-    aimed::run(&mut node, &book, aimed(args.cuts), rng, checks).await
+    targeted::run(&mut node, &ledger, targeted_cuts(args.cuts), rng, checks).await
 }

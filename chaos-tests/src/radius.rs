@@ -1,4 +1,4 @@
-//! A real FreeRADIUS that has its users and its accounting in the cluster, while nodes die and hang.
+//! FreeRADIUS backend test: a real FreeRADIUS keeps its users and accounting in the cluster while nodes crash and hang.
 
 mod server;
 
@@ -17,20 +17,20 @@ use serde_json::json;
 use server::SECRET;
 use std::time::Duration;
 
-/// What opens the dialect.
+/// API token of the FreeRADIUS dialect.
 const TOKEN: &str = "165f9a790787fc38e5cc12c1640db230";
-/// How long the cluster may take to be whole again.
+/// Timeout for the cluster to recover.
 const RECOVER: Duration = Duration::from_secs(20);
 
-/// Flags of the RADIUS run.
+/// Command-line options of the RADIUS run.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct RadiusArgs {
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Whether the run is not possible here; says why.
+/// Whether the test must be skipped on this host; prints the reason.
 #[must_use]
 pub fn skip(json: bool) -> bool {
     let Some(package) = missing() else { return false };
@@ -48,30 +48,33 @@ struct Run {
     server: FreeRadius,
     cluster: Cluster,
     http: reqwest::Client,
-    /// A user that a batch made, and its password.
-    made: (String, String),
+    /// Name and password of a batch-created user.
+    batch_user: (String, String),
     checks: Vec<(String, Option<String>)>,
     quiet: bool,
 }
 
-/// Runs every check on a built network.
+/// Runs every check on the lab network.
 ///
 /// # Errors
-/// When a check failed, or the lab could not be made.
+/// When a check fails or the lab cannot start.
 pub async fn run(args: RadiusArgs) -> Result<()> {
     let started = boottime_now();
-    let mut run = Run::raise(args.json).await?;
+    let mut run = Run::start(args.json).await?;
     run.users("all nodes up");
     run.session("all nodes up", None).await;
-    run.shut_out().await;
+    run.check_disable().await;
 
-    // FreeRADIUS asks the first node first.
+    // FreeRADIUS tries the first node first.
     let first = NodeName(0);
     for (when, fault) in [("first node killed", Fault::Kill), ("first node hangs", Fault::Pause)] {
         run.session(when, Some((fault, first))).await;
         run.users(when);
         fault.heal(&mut run.cluster, first)?;
-        let whole = run.cluster.wait("whole again", RECOVER, |s| run.cluster.is_ready(s)).await;
+        let whole = run
+            .cluster
+            .wait("the cluster is healthy again", RECOVER, |s| run.cluster.is_ready(s))
+            .await;
         whole?;
     }
 
@@ -86,30 +89,30 @@ pub async fn run(args: RadiusArgs) -> Result<()> {
 }
 
 impl Run {
-    async fn raise(quiet: bool) -> Result<Self> {
+    async fn start(quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let settings = Settings::plain(1, 3600, "policer")?;
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        step.finish_with_message("cluster: 2 data nodes and a witness");
+        step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };
         cluster.ask(async |c| c.config_set(&set).await).await?;
         cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
-        let authority = cluster.data(NodeName(0)).join("identity/ca.pem");
-        let authority =
-            std::fs::read_to_string(&authority).with_context(|| authority.display().to_string())?;
+        let ca_pem = cluster.data(NodeName(0)).join("identity/ca.pem");
+        let ca_pem =
+            std::fs::read_to_string(&ca_pem).with_context(|| ca_pem.display().to_string())?;
         let http = reqwest::Client::builder()
-            .tls_certs_only([reqwest::Certificate::from_pem(authority.as_bytes())?])
+            .tls_certs_only([reqwest::Certificate::from_pem(ca_pem.as_bytes())?])
             .timeout(RECOVER)
             .build()?;
-        let server = server::start(TOKEN, &authority)?;
+        let server = server::start(TOKEN, &ca_pem)?;
         eventually("freeradius is ready", RECOVER, || async { server.ready() }).await?;
-        let made = (String::new(), String::new());
-        let mut run = Self { server, cluster, http, made, checks: Vec::new(), quiet };
-        run.made = run.make_users().await?;
+        let batch_user = (String::new(), String::new());
+        let mut run = Self { server, cluster, http, batch_user, checks: Vec::new(), quiet };
+        run.batch_user = run.make_users().await?;
         Ok(run)
     }
 
-    /// Notes what became of a check.
+    /// Records the result of a check.
     fn note(&mut self, what: &str, when: &str, outcome: Result<()>) {
         let error = outcome.err().map(|error| format!("{error:#}"));
         let what = format!("{what}, {when}");
@@ -119,7 +122,7 @@ impl Run {
         self.checks.push((what, error));
     }
 
-    /// A batch of users, made through another node than FreeRADIUS asks first.
+    /// Creates a batch of users through the second node and returns one user's credentials.
     async fn make_users(&self) -> Result<(String, String)> {
         let url = format!("{}/api/v1/batch/", mgmt_urls(DATA_NODES)[1]);
         let body = json!({
@@ -128,34 +131,39 @@ impl Run {
         });
         let answer = self.http.post(url).bearer_auth(TOKEN).json(&body).send().await?;
         ensure!(answer.status() == 201, "{}: {}", answer.status(), answer.text().await?);
-        let mut made: RadiusBatch = answer.json().await?;
-        ensure!(made.users.len() == 300, "{} users", made.users.len());
-        made.user_credentials.pop().context("a password was made up")
+        let mut batch_user: RadiusBatch = answer.json().await?;
+        ensure!(batch_user.users.len() == 300, "{} users", batch_user.users.len());
+        batch_user.user_credentials.pop().context("the batch returned no credentials")
     }
 
-    fn ask(&mut self, port: &str, kind: &str, attributes: &str) -> Result<String> {
+    fn send(&mut self, port: &str, kind: &str, attributes: &str) -> Result<String> {
         self.server.check()?;
         let answer = radclient(&format!("127.0.0.1:{port}"), kind, SECRET, attributes);
         answer.with_context(|| format!("the end of its log: {}", self.server.log()))
     }
 
-    fn login(&mut self, username: &str, proof: &str, accepted: bool) -> Result<()> {
-        let attributes = format!("User-Name = \"{username}\", {proof}\n");
-        let text = self.ask("1812", "auth", &attributes)?;
+    fn login(&mut self, username: &str, credential: &str, accepted: bool) -> Result<()> {
+        let attributes = format!("User-Name = \"{username}\", {credential}\n");
+        let text = self.send("1812", "auth", &attributes)?;
         let want = if accepted { "Received Access-Accept" } else { "Received Access-Reject" };
         ensure!(text.contains(want), "not {want}: {text}");
         Ok(())
     }
 
-    /// Users come in with their passwords, and only with them.
+    /// Checks that correct passwords are accepted and wrong ones rejected.
     fn users(&mut self, when: &str) {
-        let (subscriber, (made, password)) = (user_name(0), self.made.clone());
-        for (what, username, proof, accepted) in [
+        let (subscriber, (batch_user, password)) = (user_name(0), self.batch_user.clone());
+        for (what, username, credential, accepted) in [
             ("PAP accepted", &subscriber, format!("User-Password = \"{PASSWORD}\""), true),
             ("CHAP accepted", &subscriber, format!("CHAP-Password = \"{PASSWORD}\""), true),
-            ("user of a batch accepted", &made, format!("User-Password = \"{password}\""), true),
-            ("wrong password rejected", &made, "User-Password = \"wrong\"".to_owned(), false),
-            ("wrong CHAP rejected", &made, "CHAP-Password = \"wrong\"".to_owned(), false),
+            (
+                "user of a batch accepted",
+                &batch_user,
+                format!("User-Password = \"{password}\""),
+                true,
+            ),
+            ("wrong password rejected", &batch_user, "User-Password = \"wrong\"".to_owned(), false),
+            ("wrong CHAP rejected", &batch_user, "CHAP-Password = \"wrong\"".to_owned(), false),
             (
                 "quoted name rejected",
                 &"x\\\"y".to_owned(),
@@ -163,7 +171,7 @@ impl Run {
                 false,
             ),
         ] {
-            let outcome = self.login(username, &proof, accepted);
+            let outcome = self.login(username, &credential, accepted);
             self.note(what, when, outcome);
         }
     }
@@ -175,12 +183,13 @@ impl Run {
              Acct-Session-Time = {lasted_s}, Acct-Input-Gigawords = 1, Acct-Input-Octets = {lasted_s}\n",
             user_name(0)
         );
-        let text = self.ask("1813", "acct", &attributes)?;
+        let text = self.send("1813", "acct", &attributes)?;
         ensure!(text.contains("Received Accounting-Response"), "{text}");
         Ok(())
     }
 
-    /// A session is reported from its start to its end, the fault between; a node that lives has one record of it.
+    /// Sends Start, Interim-Update and Stop with `fault` in between, and checks that a surviving node has exactly one
+    /// record.
     async fn session(&mut self, when: &str, fault: Option<(Fault, NodeName)>) {
         let outcome = self.reported(&when.replace(' ', "-"), fault).await;
         self.note("accounting start, interim, stop", when, outcome);
@@ -189,7 +198,7 @@ impl Run {
     async fn reported(&mut self, id: &str, fault: Option<(Fault, NodeName)>) -> Result<()> {
         self.report(id, "Start", 0).context("start")?;
         if let Some((fault, node)) = fault {
-            fault.strike(&mut self.cluster, node).await?;
+            fault.inject(&mut self.cluster, node).await?;
         }
         self.report(id, "Interim-Update", 60).context("interim")?;
         let open = self.record(id).await?;
@@ -202,7 +211,7 @@ impl Run {
         Ok(())
     }
 
-    /// The only record of a session, as the last data node has it.
+    /// Returns the session's only accounting record, read from the second data node.
     async fn record(&self, id: &str) -> Result<AccountingRecord> {
         let url = format!("{}/api/v1/accounting/?page_size=100", mgmt_urls(DATA_NODES)[1]);
         let answer = self.http.get(url).bearer_auth(TOKEN).send().await?;
@@ -215,14 +224,14 @@ impl Run {
         Ok(record)
     }
 
-    /// A user that an operator shuts out stays out, and comes in again afterwards.
-    async fn shut_out(&mut self) {
-        let outcome = self.shut_out_and_in().await;
-        self.note("user shut out and let in again", "all nodes up", outcome);
+    /// Checks that a disabled user is rejected, and accepted again once enabled.
+    async fn check_disable(&mut self) {
+        let outcome = self.disable_and_enable().await;
+        self.note("user disabled and enabled again", "all nodes up", outcome);
     }
 
-    async fn shut_out_and_in(&mut self) -> Result<()> {
-        let (name, password) = self.made.clone();
+    async fn disable_and_enable(&mut self) -> Result<()> {
+        let (name, password) = self.batch_user.clone();
         for is_active in [false, true] {
             let request = RadiusUserUpdate { is_active };
             self.cluster.ask(async |c| c.update_radius_user(&name, &request).await).await?;

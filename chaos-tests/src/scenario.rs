@@ -1,4 +1,4 @@
-//! A whole lab in the order of its life: network, cluster, subscribers, measured faults.
+//! Shared scenario steps: start a cluster, connect subscribers, inject a fault and measure the outage.
 
 pub use crate::lab::cluster::DATA_NODES;
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, pause};
@@ -14,18 +14,18 @@ use model::Tick;
 use std::fmt;
 use std::time::Duration;
 
-/// How long a fault may take until every probed session flows again.
+/// Timeout for all probed sessions to carry traffic again after a fault.
 const RECOVER: Duration = Duration::from_secs(15);
-/// How long it may take until everybody was heard: 20,000 sessions need 5 s.
-const ROLL_CALL: Duration = Duration::from_secs(30);
-/// How long probes run before a fault, so that every session was heard from.
+/// Timeout for probing every session; 20,000 sessions take 5 s.
+const PROBE_ALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Probing time before a fault, so that every session has carried traffic.
 const WARM_UP: Duration = Duration::from_millis(400);
-/// How long a pause lasts.
+/// Duration of the `pause` fault.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// A running lab. Dropping it ends processes and threads; [`topology::clean`] removes the rest.
+/// A running lab. Dropping it stops processes and threads; [`topology::clean`] removes the rest.
 pub struct Lab {
-    /// Stops first: it watches what the others do.
+    /// Declared first so that it is dropped before the nodes that it monitors.
     pub watcher: Watcher,
     /// The subscribers.
     pub subscribers: Subscribers,
@@ -33,10 +33,10 @@ pub struct Lab {
     pub cluster: Cluster,
 }
 
-/// Fails when a check did, and says which and why: often the last line is all that is left of a run.
+/// Fails if any check failed. The error names each one, because CI often keeps only the last line of a run.
 ///
 /// # Errors
-/// The failed ones of `checks`.
+/// The failed checks and their reasons.
 pub(crate) fn judge<S: fmt::Display>(checks: &[(S, Option<String>)]) -> Result<()> {
     let failed =
         checks.iter().filter_map(|(what, error)| Some(format!("{what}: {}", error.as_ref()?)));
@@ -54,24 +54,24 @@ pub(crate) fn judge<S: fmt::Display>(checks: &[(S, Option<String>)]) -> Result<(
 /// One measured fault.
 #[derive(Clone, Debug)]
 pub struct Measured {
-    /// What happened.
+    /// The injected fault.
     pub fault: Fault,
-    /// To whom.
+    /// The node that was active.
     pub node: NodeName,
-    /// The node led Raft as well.
+    /// Whether that node was also the Raft leader.
     pub led: bool,
-    /// What each measured session missed from subscribers to the core.
+    /// Upstream outage of each measured session.
     pub up: Vec<Gap>,
-    /// What each missed from the core to subscribers.
+    /// Downstream outage of each measured session.
     pub down: Vec<Gap>,
-    /// What became of the sessions.
+    /// Session survival counts.
     pub kept: Kept,
-    /// From the end of the fault until the cluster was whole again.
+    /// Time from the end of the fault until the cluster was healthy.
     pub recovery: Duration,
 }
 
 impl Measured {
-    /// Percentiles of the silence over all measured sessions and both directions.
+    /// Outage percentiles over all measured sessions and both directions.
     #[must_use]
     pub fn gap(&self) -> Percentiles {
         Percentiles::of_gaps(&[&self.up, &self.down])
@@ -79,46 +79,44 @@ impl Measured {
 }
 
 impl Lab {
-    /// Builds network and cluster, and lets all subscribers dial in.
+    /// Starts the cluster and connects all subscribers.
     ///
     /// # Errors
-    /// What failed first.
-    pub async fn raise(
+    /// The first failure.
+    pub async fn start_plain(
         plan: Plan,
         shaper: &'static str,
         lease_s: u32,
         quiet: bool,
     ) -> Result<Self> {
-        Self::raise_with(plan, Settings::plain(plan.pppoe, lease_s, shaper)?, quiet).await
+        Self::start_connected(plan, Settings::plain(plan.pppoe, lease_s, shaper)?, quiet).await
     }
 
-    /// As [`Lab::raise`], with everything that a cluster can be made with.
+    /// Like [`Lab::start_plain`], with custom cluster settings.
     ///
     /// # Errors
-    /// What failed first.
-    pub async fn raise_with(plan: Plan, settings: Settings, quiet: bool) -> Result<Self> {
+    /// The first failure.
+    pub async fn start_connected(plan: Plan, settings: Settings, quiet: bool) -> Result<Self> {
         let lab = Self::start(plan, settings, quiet).await?;
         lab.dial_in(plan.pppoe, plan.dhcp, quiet).await?;
         Ok(lab)
     }
 
-    /// As [`Lab::raise_with`], but nobody dials yet.
+    /// Like [`Lab::start_connected`], but connects no subscribers.
     ///
     /// # Errors
-    /// What failed first.
+    /// The first failure.
     pub async fn start(plan: Plan, settings: Settings, quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let cluster =
             Cluster::start(topology::Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        step.finish_with_message(
-            "cluster: 2 data nodes and a witness, all voting, fence open on one",
-        );
+        step.finish_with_message("cluster: up with an active node, a standby and a witness");
         let watcher = Watcher::start(DATA_NODES)?;
         let subscribers = Subscribers::start(plan)?;
         Ok(Self { watcher, subscribers, cluster })
     }
 
-    /// Lets the first of each kind dial in, unless they are up, and waits until they are heard.
+    /// Connects the first `pppoe` and `dhcp` subscribers that are not yet up, and waits until they carry traffic.
     ///
     /// # Errors
     /// When some do not come up in time.
@@ -147,33 +145,37 @@ impl Lab {
         self.flowing(boottime_now()).await
     }
 
-    /// Waits until every probed session is heard in both directions after `since`.
+    /// Waits until every probed session has carried traffic in both directions after `since`.
     ///
     /// # Errors
     /// When one stays silent.
     pub async fn flowing(&self, since: Tick) -> Result<()> {
-        eventually("every probed session is heard in both directions", RECOVER, || async {
+        eventually("every probed session carries traffic in both directions", RECOVER, || async {
             ensure!(self.subscribers.all_flowing(since), "{}", self.silent(since));
             Ok(())
         })
         .await
     }
 
-    /// Waits until every session is heard in both directions, also those that are not probed all the time.
+    /// Waits until every session carries traffic in both directions, including those not probed continuously.
     ///
     /// # Errors
-    /// Who stays silent.
-    pub async fn roll_call(&self) -> Result<()> {
+    /// When sessions stay silent.
+    pub async fn probe_all(&self) -> Result<()> {
         let since = boottime_now();
-        self.subscribers.roll_call(true);
-        let heard = eventually("every session is heard in both directions", ROLL_CALL, || async {
-            let silent = self.subscribers.silent(since);
-            let first = &silent[..silent.len().min(10)];
-            ensure!(silent.is_empty(), "{} are silent, such as {first:?}", silent.len());
-            Ok(())
-        });
+        self.subscribers.probe_all(true);
+        let heard = eventually(
+            "every session carries traffic in both directions",
+            PROBE_ALL_TIMEOUT,
+            || async {
+                let silent = self.subscribers.silent(since);
+                let first = &silent[..silent.len().min(10)];
+                ensure!(silent.is_empty(), "{} are silent, such as {first:?}", silent.len());
+                Ok(())
+            },
+        );
         let heard = heard.await;
-        self.subscribers.roll_call(false);
+        self.subscribers.probe_all(false);
         heard
     }
 
@@ -181,21 +183,21 @@ impl Lab {
         let seen = || self.subscribers.probed().filter(|s| s.address().is_some());
         let up = seen().filter(|s| s.up.last() <= since).count();
         let down = seen().filter(|s| s.down.last() <= since).count();
-        format!("silent since then: {up} up, {down} down, of {}", seen().count())
+        format!("no traffic: {up} upstream, {down} downstream, of {} sessions", seen().count())
     }
 
-    /// Waits until the cluster is whole.
+    /// Waits until the cluster is healthy.
     ///
     /// # Errors
-    /// When it does not become whole in time.
+    /// On timeout.
     pub async fn wait_ready(&self, within: Duration) -> Result<()> {
         self.cluster
-            .wait("the cluster is whole", within, |s| self.cluster.is_ready(s))
+            .wait("the cluster is healthy", within, |s| self.cluster.is_ready(s))
             .await
             .map(|_| ())
     }
 
-    /// Strikes the owner, measures, heals, and waits until the cluster is whole again.
+    /// Injects `fault` on the active node, measures the outage, heals the fault and waits for a healthy cluster.
     ///
     /// # Errors
     /// When the sessions do not flow again or the cluster does not recover.
@@ -206,42 +208,42 @@ impl Lab {
         let mark_again = self.subscribers.mark();
         let leader = self.cluster.status().await?.leader;
         let led = leader.is_some_and(|leader| leader == node.to_string());
-        let struck_at = boottime_now();
-        fault.strike(&mut self.cluster, node).await?;
-        // A daemon that is gone leaves its kernel forwarding until the fence falls: only what arrives
-        // after the lease has certainly ended shows the new owner.
+        let injected_at = boottime_now();
+        fault.inject(&mut self.cluster, node).await?;
+        // The kernel of a dead daemon forwards until its fence expires, so only traffic after the ownership change
+        // proves that the new active node works.
         let new_owner = self.changed_owner(node, RECOVER).await;
         self.flowing(boottime_now())
             .await
             .map_err(|e| e.context(format!("after {fault} of {node}")))?;
         new_owner?;
         if fault == Fault::Pause {
-            pause(PAUSE.saturating_sub(boottime_now().since(struck_at))).await;
+            pause(PAUSE.saturating_sub(boottime_now().since(injected_at))).await;
         }
         let (up, down) = self.subscribers.gaps(&mark_again);
         let healed_at = boottime_now();
         fault.heal(&mut self.cluster, node)?;
         self.wait_ready(Duration::from_secs(30)).await?;
         let recovery = boottime_now().since(healed_at);
-        self.roll_call().await?;
+        self.probe_all().await?;
         let kept = self.subscribers.kept(&mark);
         Ok(Measured { fault, node, led, up, down, kept, recovery })
     }
 
     async fn changed_owner(&self, from: NodeName, within: Duration) -> Result<NodeName> {
-        eventually("another node owns the group", within, || async {
+        eventually("another node is active", within, || async {
             let status = self.cluster.status().await?;
             let group = status.groups.first().ok_or_else(|| anyhow!("no group"))?;
             ensure!(group.fence == Some(model::Fence::Open), "the fence is not open: {group:?}");
             let owner = self.cluster.by_name(group.owner.as_deref().unwrap_or_default())?;
-            ensure!(owner != from, "{from} still owns it");
+            ensure!(owner != from, "{from} is still active");
             Ok(owner)
         })
         .await
     }
 }
 
-/// A spinner, or silence.
+/// Returns a progress spinner, hidden if `quiet`.
 #[must_use]
 pub fn spinner(quiet: bool, text: &str) -> ProgressBar {
     let bar = if quiet { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
@@ -250,10 +252,10 @@ pub fn spinner(quiet: bool, text: &str) -> ProgressBar {
     bar
 }
 
-/// The line of a status table.
+/// Formats the cluster status as a table.
 #[must_use]
 pub fn cluster_table(status: &api::types::ClusterStatus) -> String {
-    let mut out = String::from("NODE  ROLE     RAFT      REVISION  GROUP  FENCE  PROGRAMMED\n");
+    let mut out = String::from("NODE  ROLE     RAFT      REVISION  STATE    FENCE  PROGRAMMED\n");
     for node in &status.nodes {
         let role = match node.role {
             model::NodeRole::Data => "data",
@@ -270,9 +272,13 @@ pub fn cluster_table(status: &api::types::ClusterStatus) -> String {
         };
         let programmed =
             here.and_then(|h| h.programmed_revision).map_or_else(|| "-".into(), |p| p.to_string());
-        let owner = if owns { "owner" } else { "-" };
+        let state = match node.role {
+            _ if owns => "active",
+            model::NodeRole::Data => "standby",
+            model::NodeRole::Witness => "-",
+        };
         out += &format!(
-            "{:<5} {role:<8} {:<9} {applied:<9} {owner:<6} {fence:<6} {programmed}\n",
+            "{:<5} {role:<8} {:<9} {applied:<9} {state:<8} {fence:<6} {programmed}\n",
             node.name,
             node.raft_state.to_string()
         );

@@ -1,5 +1,5 @@
-//! A redial storm: everybody dials in one instant; then everybody loses power at once and dials anew, while the
-//! cluster still holds all their sessions.
+//! Reconnect storm: all subscribers connect at once, then lose power and reconnect while the cluster still holds their
+//! old sessions.
 
 use crate::lab::cluster::{DATA_NODES, NodeName, Profile, Settings, eventually};
 use crate::lab::probe::Percentiles;
@@ -13,36 +13,36 @@ use serde_json::{Value, json};
 use std::fmt;
 use std::time::Duration;
 
-/// How long one round may take.
+/// Timeout for one round.
 const ROUND: Duration = Duration::from_secs(120);
-/// How long the cluster may take to place its leader beside the owner, before the storm.
+/// Timeout for Raft leadership to move off the active node before the storm.
 const PLACED: Duration = Duration::from_secs(20);
-/// Memory that a data node may take without subscribers, and for each of them with all that its logins need.
+/// Memory limit of a data node: a base amount, plus an amount per subscriber including its login.
 const IDLE_KIB: u64 = 256 << 10;
 const PER_SUBSCRIBER_KIB: u64 = 64;
 
-/// Flags of the storm.
+/// Command-line options of the storm.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct StormArgs {
     /// PPPoE subscribers.
     #[arg(long, default_value_t = 5000)]
     pub clients: usize,
-    /// Timers of the cluster.
+    /// Timer profile of the cluster.
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// One storm, as it came out.
+/// Results of one round.
 struct Round {
     name: &'static str,
     clients: usize,
-    /// From the first word until the last one had an address.
+    /// Time from the first packet until the last subscriber had an address.
     took: Duration,
     logins: Percentiles,
-    /// The most memory that the owner and the standby have had so far.
+    /// Peak memory so far of the active node and the standby.
     memory_kib: [u64; 2],
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for Round {
         write!(
             f,
             "{}: {} up after {:.2} s, {} a second; a login took {p50} ms (p50), {p99} ms (p99), {max} ms at most; \
-             memory at most {owner} MiB on the owner, {standby} MiB on the standby",
+             memory at most {owner} MiB on the active node, {standby} MiB on the standby",
             self.name,
             self.clients,
             self.took.as_secs_f64(),
@@ -80,12 +80,12 @@ impl fmt::Display for Round {
     }
 }
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// What failed, or what did not come out as promised.
+/// When a step fails, the leader or active node changes, or memory exceeds the limit.
 pub async fn run(args: StormArgs) -> Result<()> {
-    let lab = raise(args).await?;
+    let lab = start(args).await?;
     let before = settled(&lab).await?;
     let stalls = Stalls::watch();
     let nodes = roles(&lab, &before)?;
@@ -98,7 +98,7 @@ pub async fn run(args: StormArgs) -> Result<()> {
         rounds.push(round);
     }
     lab.subscribers.probe(true);
-    lab.roll_call().await?;
+    lab.probe_all().await?;
     lab.wait_ready(Duration::from_secs(20)).await?;
     let after = lab.cluster.status().await?;
     let leaders = after.term - before.term;
@@ -118,39 +118,39 @@ pub async fn run(args: StormArgs) -> Result<()> {
     println!("{line}");
     if is_judged {
         ensure!(leaders == 0, "the cluster had {leaders} elections meanwhile");
-        ensure!(owners == 0, "the group changed its owner {owners} times");
+        ensure!(owners == 0, "the group failed over {owners} times");
     }
     ensure!(on_wire == 1, "{on_wire} nodes sent from the virtual MAC at one time");
     let sessions = after.groups.first().map_or(0, |group| group.sessions.pppoe);
-    ensure!(usize::try_from(sessions)? == args.clients, "the log has {sessions} sessions");
+    ensure!(usize::try_from(sessions)? == args.clients, "the cluster has {sessions} sessions");
     let bound = IDLE_KIB + PER_SUBSCRIBER_KIB * u64::try_from(args.clients)?;
     let most = rounds.iter().flat_map(|round| round.memory_kib).max().unwrap_or(0);
     ensure!(most <= bound, "a data node took {most} KiB, more than {bound}");
     Ok(())
 }
 
-/// Network, cluster and subscribers; nobody has dialled yet.
-async fn raise(args: StormArgs) -> Result<Lab> {
+/// Starts the cluster; no subscriber connects yet.
+async fn start(args: StormArgs) -> Result<Lab> {
     let plain = Settings::plain(args.clients, 3600, "policer")?;
     let settings = Settings { profile: args.profile, ..plain };
-    // All in one instant.
-    let plan = Plan { dial_per_s: u32::MAX, ..Plan::new(args.clients, 0) };
+    // No rate limit: all connect at once.
+    let plan = Plan { connects_per_s: u32::MAX, ..Plan::new(args.clients, 0) };
     Lab::start(plan, settings, args.json).await
 }
 
-/// Waits until the leader does not own the group: by itself it moves away from the owner.
+/// Waits until Raft leadership has moved off the active node, which happens automatically.
 async fn settled(lab: &Lab) -> Result<ClusterStatus> {
     let placed = |status: &ClusterStatus| {
         let owner = status.groups.first().and_then(|group| group.owner.as_ref());
         lab.cluster.is_ready(status) && status.leader.as_ref() != owner
     };
-    lab.cluster.wait("the leader stands beside the owner", PLACED, placed).await
+    lab.cluster.wait("the leader is not the active node", PLACED, placed).await
 }
 
-/// The owner and the other data node.
+/// Returns the active node and the standby.
 fn roles(lab: &Lab, status: &ClusterStatus) -> Result<[NodeName; 2]> {
     let owner = status.groups.first().and_then(|group| group.owner.as_deref());
-    let owner = lab.cluster.by_name(owner.context("nobody owns the group")?)?;
+    let owner = lab.cluster.by_name(owner.context("the group has no active node")?)?;
     let standby = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
     Ok([owner, standby.context("there is no standby")?])
 }
@@ -164,7 +164,7 @@ async fn storm(lab: &Lab, name: &'static str, nodes: [NodeName; 2], quiet: bool)
     let step = spinner(quiet, &format!("{name}: {clients} at once"));
     let began = boottime_now();
     if lab.subscribers.up() == (0, 0) {
-        lab.subscribers.dial_all();
+        lab.subscribers.connect_all();
     } else {
         lab.subscribers.power_cut().await?;
     }
@@ -182,7 +182,7 @@ async fn storm(lab: &Lab, name: &'static str, nodes: [NodeName; 2], quiet: bool)
     ensure!(logins.len() == clients, "{} of {clients} logins were measured", logins.len());
     let mut memory_kib = [0; 2];
     for (kib, node) in memory_kib.iter_mut().zip(nodes) {
-        *kib = lab.cluster.memory_octets(node, "VmHWM")? / 1024;
+        *kib = lab.cluster.memory_bytes(node, "VmHWM")? / 1024;
     }
     Ok(Round { name, clients, took, logins: Percentiles::of(&mut logins), memory_kib })
 }

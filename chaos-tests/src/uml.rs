@@ -1,5 +1,5 @@
-//! Guests under Debian's stock kernel as an ordinary process, from the package `user-mode-linux`: a boot takes two
-//! seconds, disks are files, and the end of the process is a power cut.
+//! Runs guests under Debian's stock kernel with User-Mode Linux. A boot takes two seconds, disks are files, and killing
+//! the process is a power cut.
 
 pub mod kernel;
 
@@ -15,29 +15,29 @@ use std::time::Duration;
 
 const KERNEL: &str = "linux.uml";
 const INIT: &str = include_str!("uml/init.sh");
-/// Where a guest sees the files of this machine, its `/tmp` and `/run` among them.
+/// Mount point of the host's file system in a guest, including `/tmp` and `/run`.
 pub const HOST: &str = "/run/host";
-/// How long the processes of a guest may take to be gone.
+/// Timeout for a guest's processes to exit.
 const GONE_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a guest is made of.
+/// Configuration of a guest.
 #[derive(Clone, Debug)]
 pub struct Machine<'a> {
-    /// A folder of its own, for its scripts and for what it says.
+    /// Directory for its scripts and console log.
     pub dir: &'a Path,
     /// Memory in MiB.
     pub memory_mib: u32,
     /// The file that is `/dev/ubda`.
     pub disk: Option<&'a Path>,
     /// TAP devices in namespace `switch`: `vec0`, `vec1` and so on in the guest.
-    pub cards: &'a [String],
-    /// Namespace with the other ends of its cards.
+    pub nics: &'a [String],
+    /// Namespace that holds the TAP devices.
     pub switch: Option<&'a str>,
-    /// Shell commands that process 1 runs; the guest ends behind them.
+    /// Shell commands for PID 1; the guest powers off afterwards.
     pub script: &'a str,
 }
 
-/// Why there can be no guest here; `None` when there can.
+/// Returns the reason why guests cannot run on this host, if any.
 #[must_use]
 pub fn missing() -> Option<String> {
     let found = Command::new(KERNEL).arg("--version").stdin(Stdio::null()).output();
@@ -49,7 +49,7 @@ pub fn missing() -> Option<String> {
 }
 
 impl Machine<'_> {
-    /// Starts it. What it says goes to the end of `console` in its folder.
+    /// Boots the guest. Its output is appended to `console` in its directory.
     ///
     /// # Errors
     /// When the kernel cannot be run.
@@ -59,8 +59,8 @@ impl Machine<'_> {
         fs::write(&init, INIT)?;
         fs::write(&script, self.script)?;
         let console = dir.join("console");
-        let said = File::options().create(true).append(true).open(&console)?;
-        let start = usize::try_from(said.metadata()?.len())?;
+        let output = File::options().create(true).append(true).open(&console)?;
+        let start = usize::try_from(output.metadata()?.len())?;
         let mut command = match self.switch {
             None => Command::new(KERNEL),
             Some(switch) => {
@@ -75,17 +75,17 @@ impl Machine<'_> {
         if let Some(disk) = self.disk {
             command.arg(format!("ubda={}", fs::canonicalize(disk)?.display()));
         }
-        for (n, card) in self.cards.iter().enumerate() {
-            command.arg(format!("vec{n}:transport=tap,ifname={card},depth=64,gro=0"));
+        for (n, nic) in self.nics.iter().enumerate() {
+            command.arg(format!("vec{n}:transport=tap,ifname={nic},depth=64,gro=0"));
         }
         command.arg(format!("uml_dir={}", dir.display()));
-        // By a shell, so that the file needs no permission to be run where its file system gives none.
+        // Run it through a shell, in case the file system is mounted noexec.
         command.args(["init=/bin/sh", "--"]).arg(&init).arg(&script);
         let kernel = command
             .stdin(Stdio::null())
-            .stdout(said.try_clone()?)
-            .stderr(said)
-            // All its processes are in one group, by which they end together.
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            // One process group, so that all its processes can be killed together.
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot run {KERNEL} of the package user-mode-linux"))?;
@@ -98,15 +98,15 @@ impl Machine<'_> {
 pub struct Guest {
     kernel: Child,
     console: PathBuf,
-    /// Where this life begins in what it has said.
+    /// Offset in the console log at which this boot starts.
     start: usize,
 }
 
 impl Guest {
-    /// Cuts the power: what its disk has not been told to keep is gone. Returns when none of its processes is left.
+    /// Cuts the power, losing all unflushed writes. Returns when all its processes have exited.
     ///
     /// # Errors
-    /// When they do not go.
+    /// On timeout.
     pub fn cut(mut self) -> Result<()> {
         self.end()
     }
@@ -124,18 +124,18 @@ impl Guest {
         anyhow::bail!("processes of the guest do not end: group {group}")
     }
 
-    /// Whether it has ended by itself.
+    /// Whether it has powered off by itself.
     pub fn has_ended(&mut self) -> bool {
         matches!(self.kernel.try_wait(), Ok(Some(_)))
     }
 
-    /// What it has said since its start. The file has its earlier lives as well.
+    /// Returns the console output of this boot.
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn said(&self) -> Result<String> {
-        let octets = fs::read(&self.console)?;
-        Ok(String::from_utf8_lossy(octets.get(self.start..).unwrap_or_default()).into_owned())
+    pub fn output(&self) -> Result<String> {
+        let bytes = fs::read(&self.console)?;
+        Ok(String::from_utf8_lossy(bytes.get(self.start..).unwrap_or_default()).into_owned())
     }
 }
 
@@ -147,7 +147,7 @@ impl Drop for Guest {
     }
 }
 
-/// Makes an empty ext4 file system in a file, of which only what is written takes room.
+/// Creates an empty ext4 file system in a sparse file.
 ///
 /// # Errors
 /// When `mkfs.ext4` fails.

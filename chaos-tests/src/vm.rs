@@ -1,4 +1,4 @@
-//! Debian's pppd and its kernel's own PPPoE in a virtual machine, kept through a takeover.
+//! Interoperability test: Debian's pppd with kernel PPPoE in a virtual machine, across a failover.
 
 mod guest;
 
@@ -13,65 +13,65 @@ use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
 use api::types::{InitRequest, SubscriberQuery};
 use dataplane::boottime_now;
-use guest::{Guest, Said};
+use guest::{ConsoleLine, Guest};
 use model::{GroupService, Tick};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long a step may take in a machine whose processor is emulated.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Longest pause between two answers to pings, 0.2 s apart, that a takeover may make there.
+/// Timeout for each step; the guest's CPU may be emulated.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest allowed gap between ping replies during a failover; pings are 0.2 s apart.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// Answers to LCP echoes that show that the new owner speaks for a session. Three without one, and pppd dials anew.
+/// LCP echo replies required from the new active node. pppd reconnects after three missed ones.
 const ECHOES: usize = 3;
-/// What pings with IPv4 and with IPv6 are called in the guest.
+/// Log prefixes of the IPv4 and IPv6 pings in the guest.
 const PINGS: [&str; 2] = ["ping", "ping6-"];
 
-/// Flags of the scenario; `cargo xtask vm` makes the two files.
+/// Command-line options of the scenario; `cargo xtask vm` makes the two files.
 #[derive(Clone, Debug, clap::Args)]
 pub struct VmArgs {
     /// The guest's kernel.
     #[arg(long)]
     pub kernel: PathBuf,
-    /// Its first file system.
+    /// The guest's initial RAM disk.
     #[arg(long)]
     pub initrd: PathBuf,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
 /// A subscriber in the guest.
 struct Line {
-    /// Its device there, and the place that the API shows.
+    /// Its interface in the guest, and the access interface that the API reports.
     device: &'static str,
-    place: &'static str,
-    /// The only way to log in that it agrees to, as pppd's options and as its log call it.
-    way: &'static str,
+    interface: &'static str,
+    /// The only authentication protocol that it accepts, as named in pppd's options and in its log.
+    auth: &'static str,
     agreed: &'static str,
 }
 
 const LINES: [Line; 3] = [
-    Line { device: "vlan100", place: "port1.100", way: "chap", agreed: "<auth chap MD5>" },
+    Line { device: "vlan100", interface: "port1.100", auth: "chap", agreed: "<auth chap MD5>" },
     Line {
         device: "vlan200.11",
-        place: "port1.200.11",
-        way: "mschap-v2",
+        interface: "port1.200.11",
+        auth: "mschap-v2",
         agreed: "<auth chap MS-v2>",
     },
-    Line { device: "eth0", place: "port1", way: "pap", agreed: "<auth pap>" },
+    Line { device: "eth0", interface: "port1", auth: "pap", agreed: "<auth pap>" },
 ];
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// What failed, or how many checks did.
+/// When a step or a check fails.
 pub async fn run(args: VmArgs) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
     let outcome = scenario(&mut checks, &args).await;
-    checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
+    checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     checks.tell(boottime_now().since(started))
 }
 
@@ -81,20 +81,20 @@ async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
     let lines: Vec<_> = LINES
         .iter()
         .enumerate()
-        .map(|(i, line)| format!("{},{},{}", user_name(i), line.device, line.way))
+        .map(|(i, line)| format!("{},{},{}", user_name(i), line.device, line.auth))
         .collect();
     let network = lab.cluster.topology();
     let guest = Guest::start(network, &args.kernel, &args.initrd, &lines.join(";")).await?;
     checks.note("guest", "it boots", Ok(format!("with {}", guest.accelerator)));
     let mut site = Site { lab, guest };
-    let outcome = site.visit(checks).await;
+    let outcome = site.run_checks(checks).await;
     if outcome.is_err() || checks.failed() > 0 {
-        eprintln!("the guest's last words:\n{}", site.guest.last_words());
+        eprintln!("the guest's last output:\n{}", site.guest.last_output());
     }
     outcome
 }
 
-/// IPv6 for everybody.
+/// Enables IPv6 in all pools.
 fn adjust(request: &mut InitRequest) {
     for (n, pool) in (0..).zip(&mut request.pools) {
         pool.ipv6 = Some(ipv6::config(n));
@@ -107,30 +107,31 @@ struct Site {
 }
 
 impl Site {
-    async fn visit(&mut self, checks: &mut Checks) -> Result<()> {
+    async fn run_checks(&mut self, checks: &mut Checks) -> Result<()> {
         for (i, line) in LINES.iter().enumerate() {
-            let up = self.dialled_in(i).await;
-            checks.note("pppd", &format!("{} logs in by {}", line.device, line.way), up);
+            let up = self.connected(i).await;
+            checks.note("pppd", &format!("{} logs in by {}", line.device, line.auth), up);
         }
-        self.struck(checks, Fault::Kill, "the takeover").await?;
-        self.struck(checks, Fault::Planned, "the way back").await?;
+        self.fail_over(checks, Fault::Kill, "the failover").await?;
+        self.fail_over(checks, Fault::Planned, "the failback").await?;
         let owners = self.lab.watcher.owners_max();
         let one = if owners == 1 { Ok(String::new()) } else { Err(anyhow::anyhow!("{owners}")) };
-        checks.note("wire", "one owner at a time", one);
-        checks.note("pppd", "all hang up and their sessions end", self.hung_up().await);
+        checks.note("wire", "one active node at a time", one);
+        checks.note("pppd", "all disconnect and their sessions end", self.disconnect_all().await);
         Ok(())
     }
 
-    /// Waits until a subscriber has its address, and compares it with what the API knows.
-    async fn dialled_in(&self, i: usize) -> Result<String> {
+    /// Waits until a subscriber has an address and compares it with the API's session.
+    async fn connected(&self, i: usize) -> Result<String> {
         let line = &LINES[i];
-        let log = || self.guest.said_by(&format!("pppd{i}"));
-        let address = eventually("pppd has an address", PATIENCE, || async {
+        let log = || self.guest.output_of(&format!("pppd{i}"));
+        let address = eventually("pppd has an address", TIMEOUT, || async {
             let found = log().iter().find_map(|s| address_in(&s.what));
             found.with_context(|| format!("its log: {}", text_of(&log())))
         })
         .await?;
-        let agreed = |s: &Said| s.what.contains("[LCP ConfAck") && s.what.contains(line.agreed);
+        let agreed =
+            |s: &ConsoleLine| s.what.contains("[LCP ConfAck") && s.what.contains(line.agreed);
         ensure!(
             log().iter().any(agreed),
             "it did not agree to {}: {}",
@@ -142,18 +143,18 @@ impl Site {
         let list = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
         let session = list.sessions.first().with_context(|| format!("no session of {address}"))?;
         let found = (session.username.as_str(), session.interface.as_str());
-        ensure!(found == (user_name(i).as_str(), line.place), "{found:?}");
+        ensure!(found == (user_name(i).as_str(), line.interface), "{found:?}");
         self.answered(i, boottime_now()).await?;
-        Ok(format!("{address} at {}", line.place))
+        Ok(format!("{address} at {}", line.interface))
     }
 
-    /// Waits until pings of a subscriber, with IPv4 and with IPv6, are answered after `since`.
+    /// Waits until a subscriber gets IPv4 and IPv6 ping replies after `since`.
     async fn answered(&self, i: usize, since: Tick) -> Result<()> {
         for by in PINGS {
-            eventually("a ping is answered", PATIENCE, || async {
-                let last = self.guest.said_by(&format!("{by}{i}")).pop().map(|said| said.what);
+            eventually("a ping is answered", TIMEOUT, || async {
+                let last = self.guest.output_of(&format!("{by}{i}")).pop().map(|line| line.what);
                 let is_there = self.answers(by, i).iter().any(|at| *at > since);
-                ensure!(is_there, "none since then: {by} says {last:?}");
+                ensure!(is_there, "no reply since then; last output of {by}: {last:?}");
                 Ok(())
             })
             .await?;
@@ -161,39 +162,40 @@ impl Site {
         Ok(())
     }
 
-    /// When pings were answered.
+    /// Returns the times of the ping replies.
     fn answers(&self, by: &str, i: usize) -> Vec<Tick> {
-        let said = self.guest.said_by(&format!("{by}{i}"));
-        said.iter().filter(|s| s.what.contains("seq=")).map(|s| s.at).collect()
+        let output = self.guest.output_of(&format!("{by}{i}"));
+        output.iter().filter(|s| s.what.contains("seq=")).map(|s| s.at).collect()
     }
 
-    /// Lets a fault strike the owner, and checks that nobody in the guest has noticed.
-    async fn struck(&mut self, checks: &mut Checks, fault: Fault, what: &str) -> Result<()> {
+    /// Injects a fault on the active node and checks that the guest's sessions are unaffected.
+    async fn fail_over(&mut self, checks: &mut Checks, fault: Fault, what: &str) -> Result<()> {
         let (since, stalls) = (boottime_now(), Stalls::watch());
         for i in 0..LINES.len() {
             self.answered(i, since).await?;
         }
         self.lab.measure(fault).await?;
         for (i, line) in LINES.iter().enumerate() {
-            let name = format!("{} goes on after {what}", line.device);
-            checks.note("pppd", &name, self.goes_on(i, since, &stalls).await);
+            let name = format!("{} stays up after {what}", line.device);
+            checks.note("pppd", &name, self.stays_up(i, since, &stalls).await);
         }
         Ok(())
     }
 
-    /// The new owner answers a subscriber's echoes, its pings never paused for long, and it never dialled anew.
-    async fn goes_on(&self, i: usize, since: Tick, stalls: &Stalls) -> Result<String> {
+    /// Checks that the new active node answers LCP echoes, pings never paused for long, and pppd did not reconnect.
+    async fn stays_up(&self, i: usize, since: Tick, stalls: &Stalls) -> Result<String> {
         let taken_over = boottime_now();
-        let log = || self.guest.said_by(&format!("pppd{i}"));
-        eventually("LCP echoes are answered", PATIENCE, || async {
-            let is_answer = |s: &&Said| s.at > taken_over && s.what.contains("rcvd [LCP EchoRep");
+        let log = || self.guest.output_of(&format!("pppd{i}"));
+        eventually("LCP echoes are answered", TIMEOUT, || async {
+            let is_answer =
+                |s: &&ConsoleLine| s.at > taken_over && s.what.contains("rcvd [LCP EchoRep");
             let answers = log().iter().filter(is_answer).count();
-            ensure!(answers >= ECHOES, "{answers} are: {}", text_of(&log()));
+            ensure!(answers >= ECHOES, "{answers} replies: {}", text_of(&log()));
             Ok(())
         })
         .await?;
-        let dials = log().iter().filter(|s| s.what.starts_with("Connect: ")).count();
-        ensure!(dials == 1, "it dialled {dials} times: {}", text_of(&log()));
+        let connects = log().iter().filter(|s| s.what.starts_with("Connect: ")).count();
+        ensure!(connects == 1, "it connected {connects} times: {}", text_of(&log()));
         self.answered(i, boottime_now()).await?;
         let mut longest = Vec::new();
         for by in PINGS {
@@ -211,15 +213,15 @@ impl Site {
         Ok(format!("longest pause between answers {} ms (IPv4, IPv6)", longest.join(" and ")))
     }
 
-    async fn hung_up(&mut self) -> Result<String> {
-        self.guest.hang_up()?;
-        // The guest's Ethernet devices speak IPv6 as well, and may have it without PPPoE from now on.
-        eventually("no session is left", PATIENCE, || async {
+    async fn disconnect_all(&mut self) -> Result<String> {
+        self.guest.disconnect()?;
+        // Count only PPPoE: the guest's Ethernet interfaces may now get IPoE sessions through SLAAC.
+        eventually("no session is left", TIMEOUT, || async {
             let service = Some(GroupService::Pppoe);
             let query = SubscriberQuery { service, ..SubscriberQuery::default() };
             let level = ReadLevel::Linearizable;
             let list = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
-            ensure!(list.count == 0, "{} are", list.count);
+            ensure!(list.count == 0, "{} sessions remain", list.count);
             Ok(String::new())
         })
         .await
@@ -227,14 +229,14 @@ impl Site {
 }
 
 /// The address in pppd's `local  IP address 100.64.0.2`.
-fn address_in(said: &str) -> Option<Ipv4Addr> {
-    said.strip_prefix("local")?.trim_start().strip_prefix("IP address")?.trim().parse().ok()
+fn address_in(output: &str) -> Option<Ipv4Addr> {
+    output.strip_prefix("local")?.trim_start().strip_prefix("IP address")?.trim().parse().ok()
 }
 
-fn text_of(log: &[Said]) -> String {
+fn text_of(log: &[ConsoleLine]) -> String {
     const LINES: usize = 25;
     let last = &log[log.len().saturating_sub(LINES)..];
-    let lines: Vec<&str> = last.iter().map(|said| said.what.as_str()).collect();
+    let lines: Vec<&str> = last.iter().map(|line| line.what.as_str()).collect();
     lines.join(" | ")
 }
 

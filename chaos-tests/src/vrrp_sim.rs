@@ -1,12 +1,11 @@
-//! VRRP on an access network in virtual time: Raft-decided announcing against the stock protocol.
+//! Simulation of VRRP on an access network: compares Raft-controlled announcing with the standard protocol.
 //!
-//! Speakers, hosts and listeners hang on two learning switches that a trunk joins. In a `Tandem`
-//! scenario a [`director`] stands for Raft and the quorum lease: it says who owns the group, and the
-//! owners only announce. In a `Stock` scenario the speakers are routers of RFC 9568 that decide by
-//! listening to each other. The same checker watches both: two masters at a time, what a listener on
-//! each side makes of the adverts, and which numbered probes reach a master.
+//! Speakers, hosts and listeners attach to two learning switches joined by a trunk. In a `Tandem` scenario a
+//! [`director`] models Raft and the quorum lease and picks the owner, which only announces. In a `Stock` scenario the
+//! speakers are RFC 9568 routers that elect a master. One checker observes both: dual masters, each side's view of the
+//! adverts, and which probes reach a master.
 //!
-//! One seed decides everything.
+//! A run is determined by its seed.
 
 mod checker;
 mod director;

@@ -1,4 +1,4 @@
-//! Somebody who stands where the server was and does not know its secret, or answers too late.
+//! Fake RADIUS server that sends responses with the wrong secret, or too late.
 
 use super::SECRET;
 use anyhow::{Context as _, Result};
@@ -10,35 +10,39 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 
-/// How long a question may take to come.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for an Access-Request to arrive.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Takes both ports of the server. Dropping it frees them.
-pub(super) struct Forger {
+/// Binds the server's authentication and accounting ports until dropped.
+pub(super) struct FakeServer {
     logins: UdpSocket,
     records: JoinHandle<()>,
 }
 
-impl Drop for Forger {
+impl Drop for FakeServer {
     fn drop(&mut self) {
         self.records.abort();
     }
 }
 
-/// A login that waits for its answer.
+/// An Access-Request that has not been answered.
 pub(super) struct Held {
     request: Received,
     from: SocketAddr,
 }
 
-impl Forger {
-    /// Acknowledges every accounting record, under a secret of its own.
+impl FakeServer {
+    /// Starts acknowledging every accounting request, signed with the wrong secret.
     ///
     /// # Errors
-    /// When the server still has its ports.
+    /// When the ports are still in use.
     pub(super) async fn start() -> Result<Self> {
-        let logins = UdpSocket::bind("10.255.0.254:1812").await.context("the port for logins")?;
-        let records = UdpSocket::bind("10.255.0.254:1813").await.context("the port for records")?;
+        let logins = UdpSocket::bind("10.255.0.254:1812")
+            .await
+            .context("cannot bind the authentication port")?;
+        let records = UdpSocket::bind("10.255.0.254:1813")
+            .await
+            .context("cannot bind the accounting port")?;
         let records = tokio::spawn(async move {
             let (right, wrong) = (Secret::new(SECRET), Secret::new("not the shared secret"));
             let mut octets = vec![0; PACKET_OCTETS_MAX];
@@ -54,18 +58,18 @@ impl Forger {
         Ok(Self { logins, records })
     }
 
-    /// Waits for a login and does not answer it yet.
+    /// Receives an Access-Request without answering it.
     ///
     /// # Errors
-    /// When none comes.
+    /// On timeout.
     pub(super) async fn hold(&self) -> Result<Held> {
         let mut octets = vec![0; PACKET_OCTETS_MAX];
-        let heard = tokio::time::timeout(PATIENCE, self.logins.recv_from(&mut octets)).await;
-        let (len, from) = heard.context("no login was asked for")??;
+        let heard = tokio::time::timeout(TIMEOUT, self.logins.recv_from(&mut octets)).await;
+        let (len, from) = heard.context("no Access-Request arrived")??;
         Ok(Held { request: Received::open(&octets[..len], &Secret::new(SECRET))?, from })
     }
 
-    /// Lets the subscriber in, as the server would have.
+    /// Sends a valid Access-Accept for `held`.
     ///
     /// # Errors
     /// When the answer cannot be sent.

@@ -1,6 +1,6 @@
-//! A FreeRADIUS with users in a file, and what it has written down of their sessions.
+//! FreeRADIUS setup with a users file, and a reader for its accounting detail files.
 
-use super::{FILTERED, IPOE, LEASE_S, LOST, MOVED, POOLED, PPPOE, SECRET, framed, rates};
+use super::{COA_CLASS, FILTERED, IPOE, LEASE_S, POOLED, PPPOE, SECRET, UNKNOWN, framed, rates};
 use crate::lab::cluster::{PASSWORD, user_name};
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::subscribers::mac_of;
@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-/// A virtual server that does nothing but what the lab asks for. Debian 12's version signs its answers only when told
-/// to (see `docs/radius.md`).
+/// A minimal virtual server. Debian 12's version adds Message-Authenticator only when configured to (see
+/// `docs/subscribers/radius.md`).
 const SITE: &str = "server lab {
 	listen {
 		type = auth
@@ -58,7 +58,7 @@ const SITE: &str = "server lab {
 }
 ";
 
-/// Where the server's own pool is.
+/// SQLite backend of the server's address pool.
 const SQL: &str = "sql {
 	driver = \"rlm_sql_sqlite\"
 	dialect = \"sqlite\"
@@ -80,10 +80,10 @@ const SQL: &str = "sql {
 }
 ";
 
-/// Debian's pool of addresses in a database, whose key is the NAS-Port, with two addresses for each subscriber that draws from it.
+/// Sets up `sqlippool`, keyed by NAS-Port, with two addresses per pooled subscriber.
 fn pool(dir: &Path) -> Result<()> {
     let queries = dir.join("mods-config/sql/ippool/sqlite/queries.conf");
-    // Debian 12's query for SQLite lacks a word.
+    // Debian 12's SQLite query lacks an AND.
     let text = fs::read_to_string(&queries)?;
     fs::write(queries, text.replace("\n\texpiry_time <", "\n\tAND expiry_time <"))?;
     let module = fs::read_to_string(dir.join("mods-available/sqlippool"))?;
@@ -100,10 +100,10 @@ fn pool(dir: &Path) -> Result<()> {
     Ok(fs::write(dir.join("pool.sql"), schema)?)
 }
 
-/// Starts it with a user for each subscriber but the last one.
+/// Starts the server with a user for every subscriber except the unknown one.
 ///
 /// # Errors
-/// When its files or its process cannot be made.
+/// When its files cannot be written or it does not start.
 pub(super) fn start() -> Result<FreeRadius> {
     FreeRadius::start(|dir: &Path| {
         fs::write(dir.join("sites-enabled/lab"), SITE)?;
@@ -112,7 +112,7 @@ pub(super) fn start() -> Result<FreeRadius> {
         fs::write(dir.join("clients.conf"), clients)?;
         pool(dir)?;
         let mut users = String::new();
-        for i in (0..PPPOE).filter(|i| *i != LOST) {
+        for i in (0..PPPOE).filter(|i| *i != UNKNOWN) {
             let (down, up) = rates(i);
             let filter = if i == FILTERED { ",\n\tFilter-Id = \"walled\"" } else { "" };
             let address = if POOLED.contains(&i) {
@@ -139,11 +139,11 @@ pub(super) fn start() -> Result<FreeRadius> {
     })
 }
 
-/// One record that the server has written down.
-pub(super) struct Written(BTreeMap<String, String>);
+/// An accounting record from a detail file.
+pub(super) struct Record(BTreeMap<String, String>);
 
-/// What makes the records of one session belong together.
-const NAMES: [&str; 9] = [
+/// Attributes that must be equal in all records of a session.
+const SESSION_KEYS: [&str; 9] = [
     "User-Name",
     "Acct-Session-Id",
     "NAS-IP-Address",
@@ -155,7 +155,7 @@ const NAMES: [&str; 9] = [
     "Class",
 ];
 
-impl Written {
+impl Record {
     pub(super) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
@@ -169,42 +169,42 @@ impl Written {
         (number("Acct-Input-Gigawords") << 32) + number("Acct-Input-Octets")
     }
 
-    fn names(&self) -> [&str; NAMES.len()] {
-        NAMES.map(|name| self.get(name))
+    fn names(&self) -> [&str; SESSION_KEYS.len()] {
+        SESSION_KEYS.map(|name| self.get(name))
     }
 }
 
-/// All records, in the order in which each node has told them.
+/// Reads all accounting records, in the order in which each node sent them.
 ///
 /// # Errors
 /// When a file cannot be read.
-pub(super) fn written(dir: &Path) -> Result<Vec<Written>> {
+pub(super) fn read_records(dir: &Path) -> Result<Vec<Record>> {
     let mut all = Vec::new();
-    let folder = dir.join("radacct");
-    if !folder.exists() {
+    let acct_dir = dir.join("radacct");
+    if !acct_dir.exists() {
         return Ok(all);
     }
-    for node in fs::read_dir(folder)? {
+    for node in fs::read_dir(acct_dir)? {
         for file in fs::read_dir(node?.path())? {
             let text = fs::read_to_string(file?.path())?;
-            // A time, then `name = value` in each line.
+            // A timestamp, then one `name = value` per line.
             all.extend(text.split("\n\n").filter(|part| !part.trim().is_empty()).map(|part| {
                 let pairs = part.lines().filter_map(|line| line.trim().split_once(" = "));
                 let text = |value: &str| value.trim_matches('"').to_owned();
-                Written(pairs.map(|(name, value)| (name.to_owned(), text(value))).collect())
+                Record(pairs.map(|(name, value)| (name.to_owned(), text(value))).collect())
             }));
         }
     }
     Ok(all)
 }
 
-/// Checks that each session has one beginning, one end at most, and the same names in all of its records; returns how
-/// many have begun and ended.
+/// Checks that each session has one Start, at most one Stop, and consistent identifying attributes. Returns the numbers
+/// of started and stopped sessions.
 ///
 /// # Errors
-/// What is wrong with a session.
-pub(super) fn audit(all: &[Written]) -> Result<(usize, usize)> {
-    let mut sessions: BTreeMap<&str, Vec<&Written>> = BTreeMap::new();
+/// Describes the first inconsistent session.
+pub(super) fn audit(all: &[Record]) -> Result<(usize, usize)> {
+    let mut sessions: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in all {
         sessions.entry(record.get("Acct-Session-Id")).or_default().push(record);
     }
@@ -217,14 +217,17 @@ pub(super) fn audit(all: &[Written]) -> Result<(usize, usize)> {
         let first = records.first().context("a session has records")?;
         for record in records {
             let (names, mut same) = (record.names(), first.names());
-            if let ([.., MOVED], [.., class]) = (&names, &mut same) {
-                *class = MOVED;
+            if let ([.., COA_CLASS], [.., class]) = (&names, &mut same) {
+                *class = COA_CLASS;
             }
-            ensure!(names == same, "{id} is told with {names:?} and {same:?}");
+            ensure!(names == same, "{id} has inconsistent attributes: {names:?} and {same:?}");
         }
         let last = records.iter().find(|record| record.is("Stop"));
         let most = records.iter().map(|record| record.octets()).max().unwrap_or(0);
-        ensure!(last.is_none_or(|stop| stop.octets() == most), "{id} ends with less than it had");
+        ensure!(
+            last.is_none_or(|stop| stop.octets() == most),
+            "the Stop of {id} has fewer octets than an earlier record"
+        );
     }
     Ok((sessions.len(), ended))
 }

@@ -1,4 +1,4 @@
-//! What was checked, and how it came out.
+//! Collects and prints check results.
 
 use crate::lab::cluster::eventually;
 use crate::scenario::judge;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::fmt;
 use std::time::Duration;
 
-/// How a check came out.
+/// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Ok,
@@ -40,19 +40,19 @@ impl fmt::Display for Row {
     }
 }
 
-/// All checks of a run. A failed one does not end the run.
+/// The checks of a run. A failed check does not abort the run.
 pub(crate) struct Checks {
     rows: Vec<Row>,
     quiet: bool,
 }
 
 impl Checks {
-    /// No checks yet; with `quiet`, only what was skipped and what failed is said at once, and at the end a line for programs.
+    /// Creates an empty list. With `quiet`, only skips and failures are printed immediately, and the summary is JSON.
     pub(crate) fn new(quiet: bool) -> Self {
         Self { rows: Vec::new(), quiet }
     }
 
-    /// Notes a check: what was found, or why it failed.
+    /// Records a check with its details or its error.
     pub(crate) fn note(&mut self, section: &'static str, name: &str, found: Result<String>) {
         let (outcome, detail) = match found {
             Ok(detail) => (Outcome::Ok, detail),
@@ -67,7 +67,7 @@ impl Checks {
         self.rows.push(row);
     }
 
-    /// Notes what could not be checked. `cargo xtask test` counts lines of this form.
+    /// Records a skipped check. `cargo xtask test` counts the `SKIPPED:` lines.
     pub(crate) fn skip(&mut self, section: &'static str, name: &str, why: &str) {
         eprintln!("SKIPPED: {section}: {name}: {why}");
         let (name, detail) = (name.to_owned(), why.to_owned());
@@ -78,15 +78,15 @@ impl Checks {
         self.rows.iter().filter(|r| r.outcome == outcome).count()
     }
 
-    /// How many failed.
+    /// Number of failed checks.
     pub(crate) fn failed(&self) -> usize {
         self.count(Outcome::Failed)
     }
 
-    /// Prints how the run came out, and fails when a check did.
+    /// Prints the summary.
     ///
     /// # Errors
-    /// Those that failed.
+    /// When a check failed.
     pub(crate) fn tell(&self, took: Duration) -> Result<()> {
         if self.quiet {
             println!("{}", self.json(took));
@@ -96,16 +96,16 @@ impl Checks {
         self.judge()
     }
 
-    /// Fails when a check did.
+    /// Fails if any check failed.
     ///
     /// # Errors
-    /// Those that failed.
+    /// Lists the failed checks.
     pub(crate) fn judge(&self) -> Result<()> {
         let error = |r: &Row| (r.outcome == Outcome::Failed).then(|| r.detail.clone());
         judge(&self.rows.iter().map(|r| (&r.name, error(r))).collect::<Vec<_>>())
     }
 
-    /// The line for programs.
+    /// Returns the JSON summary.
     pub(crate) fn json(&self, took: Duration) -> Value {
         let rows: Vec<Value> = self
             .rows
@@ -136,10 +136,10 @@ impl fmt::Display for Checks {
     }
 }
 
-/// Waits until a condition of this process holds.
+/// Like [`eventually`], for a synchronous condition.
 ///
 /// # Errors
-/// The condition's last complaint.
+/// The condition's last error.
 pub(crate) async fn until(
     what: &str,
     within: Duration,
@@ -154,11 +154,11 @@ mod tests {
     use anyhow::anyhow;
 
     #[test]
-    fn a_failed_check_is_counted_and_stands_in_the_table_and_in_the_line() {
+    fn a_failed_check_appears_in_the_table_and_the_json() {
         let mut checks = Checks::new(true);
         checks.note("nat", "a", Ok("fine".into()));
         checks.note("nat", "b", Err(anyhow!("port 7 is outside")));
-        // Not by `skip`, whose line would count as a skipped test of this run.
+        // Avoid `skip`: its output would count as a skipped test.
         checks.rows.push(Row {
             section: "clients",
             name: "dhcpcd".to_owned(),

@@ -1,4 +1,4 @@
-//! DHCP clients that are not ours, each in a namespace of its own on the access switch or behind a router there.
+//! Third-party DHCP clients, each in its own namespace on the access switch or behind a router.
 
 use crate::lab::netns::run;
 use crate::lab::topology::{TARGET, Topology, WORK_DIR};
@@ -11,16 +11,16 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Which client.
+/// A DHCP client implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
-    /// ISC dhclient: renews when half of the lease has passed, and knows no signal for it.
+    /// ISC dhclient: renews at half the lease time and has no signal to force it.
     Dhclient,
     /// Busybox: SIGUSR1 renews, SIGUSR2 releases.
     Udhcpc,
     /// dhcpcd: probes its address by ARP first; SIGUSR1 renews, SIGALRM releases.
     Dhcpcd,
-    /// The same for IPv6 alone.
+    /// dhcpcd in IPv6-only mode.
     Dhcpcd6,
 }
 
@@ -45,7 +45,7 @@ impl Program {
         MacAddr([0x02, 0x75, 0, 0, 0, last])
     }
 
-    /// What its script says of a renewal.
+    /// Prefix of a renewal event in the script's log.
     fn renewed(self) -> &'static str {
         match self {
             Self::Udhcpc => "renew ",
@@ -64,13 +64,13 @@ impl Program {
     }
 }
 
-/// Whether a program can be found where Debian puts those of administrators and of users.
+/// Whether `program` is in one of the standard binary directories.
 pub(super) fn is_installed(program: &str) -> bool {
     ["/usr/sbin", "/usr/bin", "/sbin", "/bin"].iter().any(|d| Path::new(d).join(program).exists())
 }
 
-/// Notes each event, and does what the client leaves to its script. It never touches the machine's
-/// resolver: each client has this script instead of its own.
+/// Hook script that logs each event and configures the interface. It replaces each client's default script, so the
+/// host's resolver is never touched.
 const SCRIPT: &str = r#"#!/bin/sh
 # udhcpc names the event in $1, dhclient and dhcpcd in $reason.
 event=${1:-$reason}
@@ -87,16 +87,16 @@ esac
 exit 0
 "#;
 
-/// Short pauses between DISCOVERs, so that a lost one costs little.
+/// Short DISCOVER retry intervals, to recover quickly from a loss.
 const DHCLIENT_CONF: &str = "initial-interval 1;\nbackoff-cutoff 2;\n";
 const DHCPCD_CONF: &str = "ipv4only\nnodev\n";
 const DHCPCD6_CONF: &str =
     "ipv6only\nnodev\noption dhcp6_reconfigure_accept\ninterface acc\nia_na 1\n";
 
-/// A running client. Dropping it ends its process.
+/// A running client, killed on drop.
 pub(super) struct RealClient {
     pub(super) program: Program,
-    /// What it is called.
+    /// Name in check titles and paths.
     pub(super) name: String,
     pub(super) mac: MacAddr,
     /// Its namespace.
@@ -106,19 +106,19 @@ pub(super) struct RealClient {
 }
 
 impl RealClient {
-    /// Plugs it in and starts it.
+    /// Connects a client to the access switch and starts it.
     ///
     /// # Errors
-    /// When its namespace, its files or its process cannot be made.
+    /// When its setup fails or it does not start.
     pub(super) fn start(topology: &Topology, program: Program) -> Result<Self> {
         let name = if program == Program::Dhcpcd6 { "dhcpcd6" } else { program.name() };
         Self::start_as(topology, program, name, program.mac())
     }
 
-    /// As [`start`](Self::start), with a name and a hardware address of its own.
+    /// Like [`start`](Self::start), with a custom name and MAC address.
     ///
     /// # Errors
-    /// As there.
+    /// See [`start`](Self::start).
     pub(super) fn start_as(
         topology: &Topology,
         program: Program,
@@ -128,10 +128,10 @@ impl RealClient {
         Self::start_in(topology.add_client(name, mac)?, program, name, mac)
     }
 
-    /// As [`start_as`](Self::start_as), in a namespace that has its link already.
+    /// Like [`start_as`](Self::start_as), in an existing namespace.
     ///
     /// # Errors
-    /// As there.
+    /// See [`start`](Self::start).
     pub(super) fn start_in(ns: String, program: Program, name: &str, mac: MacAddr) -> Result<Self> {
         let dir = PathBuf::from(WORK_DIR).join(format!("client-{name}"));
         std::fs::create_dir_all(&dir)?;
@@ -155,12 +155,12 @@ impl RealClient {
         Ok(Self { program, name, mac, ns, dir, child })
     }
 
-    /// What its script noted so far.
+    /// Returns the events that its script has logged.
     pub(super) fn events(&self) -> String {
         std::fs::read_to_string(self.dir.join("events")).unwrap_or_default()
     }
 
-    /// How often it renewed, by its own words.
+    /// Number of renewals in its event log.
     pub(super) fn renewals(&self) -> usize {
         self.events().lines().filter(|l| l.starts_with(self.program.renewed())).count()
     }
@@ -185,17 +185,17 @@ impl RealClient {
             .with_context(|| format!("no answer; its events: {:?}", self.events()))
     }
 
-    /// Whether its process still runs.
+    /// Fails if its process has exited.
     fn check(&mut self) -> Result<()> {
         let ended = self.child.try_wait()?;
         ensure!(ended.is_none(), "{} has ended: {ended:?}", self.program.name());
         Ok(())
     }
 
-    /// Makes it renew; dhclient does by itself.
+    /// Triggers a renewal; dhclient renews on its own timer.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When it is not running.
     pub(super) fn renew(&mut self) -> Result<()> {
         self.check()?;
         match self.program {
@@ -204,10 +204,10 @@ impl RealClient {
         }
     }
 
-    /// Makes it give its address back.
+    /// Releases its lease.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When it is not running.
     pub(super) fn release(&mut self) -> Result<()> {
         self.check()?;
         match self.program {
@@ -254,7 +254,7 @@ fn dhclient(ns: &str, dir: &Path) -> Command {
     command
 }
 
-/// The command that becomes the client itself, so that signals reach it.
+/// Returns a command that execs the client, so that signals reach it.
 fn command(program: Program, ns: &str, dir: &Path) -> Command {
     match program {
         Program::Dhclient => {
@@ -270,7 +270,7 @@ fn command(program: Program, ns: &str, dir: &Path) -> Command {
         }
         Program::Dhcpcd | Program::Dhcpcd6 => {
             let mut command = inside(ns);
-            // Its leases and its control socket have fixed places; those of the machine stay untouched.
+            // dhcpcd has fixed paths for leases and its control socket; mount over them to protect the host's.
             let own = "mkdir -p /run/dhcpcd && mount -t tmpfs none /run/dhcpcd && \
                        mount -t tmpfs none /var/lib/dhcpcd && exec dhcpcd \"$@\"";
             let version = if program == Program::Dhcpcd6 { "-6" } else { "-4" };

@@ -1,4 +1,4 @@
-//! ISC's DHCPv6 client, on a host that has its IPv4 lease already.
+//! ISC's DHCPv6 client, run on a host that already has an IPv4 lease.
 
 use super::clients::inside;
 use crate::lab::netns::run;
@@ -8,7 +8,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
-/// Notes each event with what it is about, and gives the host the address, and the first one of the prefix.
+/// Hook script that logs each event and configures the address and the first address of the prefix.
 const SCRIPT: &str = r#"#!/bin/sh
 echo "$reason $new_ip6_address $new_ip6_prefix" >> LOG
 case $reason in
@@ -19,7 +19,7 @@ esac
 exit 0
 "#;
 
-/// The running client. Dropping it ends its process.
+/// The running client, killed on drop.
 pub(super) struct Dhclient6 {
     ns: String,
     dir: PathBuf,
@@ -30,7 +30,7 @@ impl Dhclient6 {
     /// Starts it in a namespace with a link that is up.
     ///
     /// # Errors
-    /// When its files or its process cannot be made.
+    /// When its files cannot be written or it does not start.
     pub(super) fn start(ns: &str) -> Result<Self> {
         let dir = PathBuf::from(WORK_DIR).join("client-dhclient6");
         std::fs::create_dir_all(&dir)?;
@@ -55,12 +55,12 @@ impl Dhclient6 {
         Ok(Self { ns: ns.to_owned(), dir, child })
     }
 
-    /// What its script noted so far.
+    /// Returns the events that its script has logged.
     pub(super) fn events(&self) -> String {
         std::fs::read_to_string(self.dir.join("events")).unwrap_or_default()
     }
 
-    /// How often it got or extended a delegated prefix.
+    /// Number of times that it bound or renewed a delegated prefix.
     pub(super) fn answers(&self) -> usize {
         self.events().lines().filter_map(prefix_of).count()
     }
@@ -79,7 +79,7 @@ impl Dhclient6 {
     }
 }
 
-/// The lowest address of the prefix that an event gave, extended or kept.
+/// Returns the network address of the prefix in a bind, renew or rebind event.
 fn prefix_of(event: &str) -> Option<&str> {
     let (reason, rest) = event.split_once(' ')?;
     let (network, _len) = rest.split_whitespace().next_back()?.split_once('/')?;
@@ -94,10 +94,10 @@ pub(super) fn ping6(ns: &str, options: &[&str]) -> Result<()> {
     ping6_at(ns, options, &TARGET6.to_string())
 }
 
-/// The same to another address.
+/// Like [`ping6`], to `target`.
 ///
 /// # Errors
-/// As there.
+/// When there is no reply.
 pub(super) fn ping6_at(ns: &str, options: &[&str], target: &str) -> Result<()> {
     let net = format!("--net=/run/netns/{ns}");
     let ping = [&net, "fping", "-6", "-q", "-r", "0", "-t", "300"];
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_event_with_a_prefix_tells_one() {
+    fn only_lease_events_with_a_prefix_yield_one() {
         assert_eq!(prefix_of("BOUND6  2001:db8:7100:100::/56"), Some("2001:db8:7100:100::"));
         assert_eq!(prefix_of("RENEW6 2001:db8::5 2001:db8:71::/56"), Some("2001:db8:71::"));
         assert_eq!(prefix_of("RENEW6 2001:db8::5 "), None);

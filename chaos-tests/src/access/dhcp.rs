@@ -1,4 +1,4 @@
-//! The life of the DHCP clients that are not ours, across a takeover.
+//! Lease lifecycle of third-party DHCP clients across a failover.
 
 use super::Site;
 use super::checks::Checks;
@@ -10,31 +10,31 @@ use api::types::{SubscriberDetail, SubscriberQuery};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// dhcpcd probes for some 5 s before it believes an address.
+/// dhcpcd probes an address by ARP for about 5 s before using it.
 const BIND: Duration = Duration::from_secs(25);
 const PING: Duration = Duration::from_secs(5);
-/// Half of the lease, and repetitions.
+/// Half the lease time, plus retries.
 const RENEW: Duration = Duration::from_secs(20);
 const RELEASE: Duration = Duration::from_secs(10);
-/// A renewal that was asked for, less than half of a lease.
-const ASKED: Duration = Duration::from_secs(5);
+/// Timeout for a forced renewal; less than half the lease time.
+const FORCED_RENEW: Duration = Duration::from_secs(5);
 
-/// Of the pool, first and for a while.
+/// The pool's original gateway and a temporary replacement.
 const GATEWAY: &str = "100.65.0.1";
 const OTHER_GATEWAY: &str = "100.65.255.254";
 
 const SECTION: &str = "clients";
 
 /// A client and the lease that it got.
-pub(super) struct Guest {
+pub(super) struct TestClient {
     client: RealClient,
     lease: Option<SubscriberDetail>,
     /// Whether a router is between it and the access switch.
     pub(super) is_routed: bool,
 }
 
-impl Guest {
-    /// One that has no lease yet.
+impl TestClient {
+    /// Wraps a client that has no lease yet.
     pub(super) fn new(client: RealClient, is_routed: bool) -> Self {
         Self { client, lease: None, is_routed }
     }
@@ -61,55 +61,55 @@ impl Site {
                 checks.skip(SECTION, name, "package fping is not installed");
             } else {
                 let client = RealClient::start(self.lab.cluster.topology(), program)?;
-                self.clients.push(Guest::new(client, false));
+                self.clients.push(TestClient::new(client, false));
             }
         }
         Ok(())
     }
 
-    async fn lease_of(&self, guest: &Guest) -> Result<Option<SubscriberDetail>> {
-        let query = SubscriberQuery { mac: Some(guest.client.mac), ..SubscriberQuery::default() };
+    async fn lease_of(&self, entry: &TestClient) -> Result<Option<SubscriberDetail>> {
+        let query = SubscriberQuery { mac: Some(entry.client.mac), ..SubscriberQuery::default() };
         self.find(&query).await
     }
 
     /// Checks that each client has a lease and reaches the target.
     pub(super) async fn check_clients_bound(&mut self, checks: &mut Checks) {
-        let mut guests = std::mem::take(&mut self.clients);
-        for guest in &mut guests {
+        let mut clients = std::mem::take(&mut self.clients);
+        for entry in &mut clients {
             let found = eventually("it has a lease and its pings are answered", BIND, || async {
-                let lease = self.lease_of(guest).await?;
+                let lease = self.lease_of(entry).await?;
                 let lease = lease
-                    .with_context(|| format!("no lease; events {:?}", guest.client.events()))?;
-                guest.client.ping()?;
+                    .with_context(|| format!("no lease; events {:?}", entry.client.events()))?;
+                entry.client.ping()?;
                 Ok(lease)
             })
             .await;
             let found = found.map(|lease| {
                 let text = lease.ip_address.to_string();
-                guest.lease = Some(lease);
+                entry.lease = Some(lease);
                 text
             });
-            let name = format!("{} gets a lease and pings the target", guest.name());
+            let name = format!("{} gets a lease and pings the target", entry.name());
             checks.note(SECTION, &name, found);
         }
-        // One without a lease has failed once; all later checks would only repeat it.
-        guests.retain(|g| g.lease.is_some());
-        self.clients = guests;
+        // A client without a lease has already failed; skip it in later checks.
+        clients.retain(|g| g.lease.is_some());
+        self.clients = clients;
     }
 
     /// Checks that each client still reaches the target with the address that it has.
     pub(super) async fn check_clients_ping(&self, checks: &mut Checks, when: &str) {
-        for guest in &self.clients {
+        for entry in &self.clients {
             let found = async {
-                eventually("its ping is answered", PING, || async { guest.client.ping() }).await?;
-                self.same_lease(guest).await.map(|now| now.ip_address.to_string())
+                eventually("its ping is answered", PING, || async { entry.client.ping() }).await?;
+                self.same_lease(entry).await.map(|now| now.ip_address.to_string())
             };
-            checks.note(SECTION, &format!("{} still pings: {when}", guest.name()), found.await);
+            checks.note(SECTION, &format!("{} still pings: {when}", entry.name()), found.await);
         }
         self.check_neighbours(checks, when).await;
     }
 
-    /// Checks that clients of one network reach each other, though the switch keeps them apart.
+    /// Checks that clients in one subnet reach each other despite port isolation on the switch.
     async fn check_neighbours(&self, checks: &mut Checks, when: &str) {
         let [one, other, ..] = self.clients.as_slice() else { return };
         let Some(lease) = &other.lease else { return };
@@ -120,10 +120,10 @@ impl Site {
         checks.note(SECTION, &name, ping.await);
     }
 
-    /// The lease that a client has now, if it is the one that it had first.
-    async fn same_lease(&self, guest: &Guest) -> Result<SubscriberDetail> {
-        let had = guest.lease.as_ref().context("it had no lease")?;
-        let now = self.lease_of(guest).await?.context("its session is gone")?;
+    /// Returns the client's current lease; fails if the session or address has changed.
+    async fn same_lease(&self, entry: &TestClient) -> Result<SubscriberDetail> {
+        let had = entry.lease.as_ref().context("it had no lease")?;
+        let now = self.lease_of(entry).await?.context("its session is gone")?;
         ensure!(
             (now.id, now.ip_address) == (had.id, had.ip_address),
             "it had session {} with {} and has {} with {}",
@@ -135,12 +135,12 @@ impl Site {
         Ok(now)
     }
 
-    /// Checks that clients which take a FORCERENEW or a RECONFIGURE are asked when their pool changes. They have just renewed, or got their
-    /// lease, so they would not by themselves.
-    pub(super) async fn check_client_asked(&self, checks: &mut Checks) {
-        let is_one = |guest: &&Guest| guest.name() == Program::Dhcpcd.name();
-        let Some(guest) = self.clients.iter().find(is_one) else { return };
-        let found = self.asked(&guest.client, "pools.dhcp.dns", "192.0.2.54").await;
+    /// Checks that clients get a FORCERENEW or RECONFIGURE when their pool changes. Their leases are fresh, so they
+    /// would not renew by themselves.
+    pub(super) async fn check_forced_renew(&self, checks: &mut Checks) {
+        let is_one = |entry: &&TestClient| entry.name() == Program::Dhcpcd.name();
+        let Some(entry) = self.clients.iter().find(is_one) else { return };
+        let found = self.force_renew(&entry.client, "pools.dhcp.dns", "192.0.2.54").await;
         checks.note(SECTION, "dhcpcd renews when its pool changes", found);
         let found = async {
             let client = RealClient::start(self.lab.cluster.topology(), Program::Dhcpcd6)?;
@@ -150,20 +150,20 @@ impl Site {
                 Ok(())
             })
             .await?;
-            self.asked(&client, "pools.dhcp.ipv6.dns", "2001:db8::54").await
+            self.force_renew(&client, "pools.dhcp.ipv6.dns", "2001:db8::54").await
         };
         checks.note(SECTION, "dhcpcd renews its IPv6 when its pool changes", found.await);
     }
 
-    /// Checks that clients go on when their pool gets another gateway, whether they have heard of it or not.
+    /// Checks that clients keep working when the pool's gateway changes, whether or not they have renewed.
     pub(super) async fn check_other_gateway(&self, checks: &mut Checks) {
         for (gateway, when) in
-            [(OTHER_GATEWAY, "with another gateway"), (GATEWAY, "with the first")]
+            [(OTHER_GATEWAY, "with another gateway"), (GATEWAY, "with the original gateway")]
         {
             let found = self.commit("pools.dhcp.gateway", gateway.into()).await;
             checks.note(
                 SECTION,
-                &format!("the pool goes on {when}"),
+                &format!("the pool is committed {when}"),
                 found.map(|()| gateway.into()),
             );
             self.check_clients_ping(checks, when).await;
@@ -178,11 +178,11 @@ impl Site {
         Ok(())
     }
 
-    /// Gives the clients of a pool another DNS server, and waits until one has renewed.
-    async fn asked(&self, client: &RealClient, path: &str, dns: &str) -> Result<String> {
+    /// Changes a pool's DNS server and waits until `client` renews.
+    async fn force_renew(&self, client: &RealClient, path: &str, dns: &str) -> Result<String> {
         let before = client.renewals();
         self.commit(path, json!([dns])).await?;
-        eventually("it renews", ASKED, || async {
+        eventually("it renews", FORCED_RENEW, || async {
             let events = client.events();
             ensure!(client.renewals() > before, "its events: {events:?}");
             Ok("at once".to_owned())
@@ -190,35 +190,40 @@ impl Site {
         .await
     }
 
-    /// Checks that each client renews the same address at the node that owns the group now.
+    /// Checks that each client renews the same address at the new active node.
     pub(super) async fn check_clients_renew(&mut self, checks: &mut Checks) {
-        let mut guests = std::mem::take(&mut self.clients);
+        let mut clients = std::mem::take(&mut self.clients);
         let mut before = Vec::new();
-        for guest in &mut guests {
-            before.push(self.same_lease(guest).await.and_then(|lease| {
-                let renewals = guest.client.renewals();
-                guest.client.renew()?;
+        for entry in &mut clients {
+            before.push(self.same_lease(entry).await.and_then(|lease| {
+                let renewals = entry.client.renewals();
+                entry.client.renew()?;
                 Ok((lease.lease_expires_at, renewals))
             }));
         }
-        for (guest, before) in guests.iter().zip(before) {
+        for (entry, before) in clients.iter().zip(before) {
             let found = match before {
-                Ok((expires, renewals)) => self.renewed(guest, expires, renewals).await,
+                Ok((expires, renewals)) => self.renewed(entry, expires, renewals).await,
                 Err(error) => Err(error),
             };
-            let name = format!("{} renews the same address at the new owner", guest.name());
+            let name = format!("{} renews the same address at the new active node", entry.name());
             checks.note(SECTION, &name, found);
         }
-        self.clients = guests;
+        self.clients = clients;
     }
 
-    async fn renewed(&self, guest: &Guest, expires: Option<u64>, said: usize) -> Result<String> {
-        eventually("the lease ends later and the client says so", RENEW, || async {
-            let now = self.same_lease(guest).await?;
+    async fn renewed(
+        &self,
+        entry: &TestClient,
+        expires: Option<u64>,
+        renewals_before: usize,
+    ) -> Result<String> {
+        eventually("the lease is extended and the client logs it", RENEW, || async {
+            let now = self.same_lease(entry).await?;
             let end = now.lease_expires_at;
             ensure!(end > expires, "the lease ends at {end:?} as before");
-            let renewals = guest.client.renewals();
-            ensure!(renewals > said, "its events: {:?}", guest.client.events());
+            let renewals = entry.client.renewals();
+            ensure!(renewals > renewals_before, "its events: {:?}", entry.client.events());
             let node = now.node.unwrap_or_default();
             Ok(format!(
                 "{} at {node}, {} s later",
@@ -229,28 +234,28 @@ impl Site {
         .await
     }
 
-    /// Checks that each client can give its address back.
+    /// Checks that each client can release its lease.
     pub(super) async fn check_clients_release(&mut self, checks: &mut Checks) {
-        let mut guests = std::mem::take(&mut self.clients);
-        for guest in &mut guests {
-            let found = match guest.client.release() {
-                Ok(()) => self.released(guest).await,
+        let mut clients = std::mem::take(&mut self.clients);
+        for entry in &mut clients {
+            let found = match entry.client.release() {
+                Ok(()) => self.released(entry).await,
                 Err(error) => Err(error),
             };
-            checks.note(SECTION, &format!("{} gives its address back", guest.name()), found);
+            checks.note(SECTION, &format!("{} releases its lease", entry.name()), found);
         }
-        self.clients = guests;
+        self.clients = clients;
     }
 
-    async fn released(&self, guest: &Guest) -> Result<String> {
-        let address = guest.lease.as_ref().context("it had no lease")?.ip_address;
+    async fn released(&self, entry: &TestClient) -> Result<String> {
+        let address = entry.lease.as_ref().context("it had no lease")?.ip_address;
         eventually("its session is gone and its address free", RELEASE, || async {
-            let session = self.lease_of(guest).await?;
-            let events = guest.client.events();
+            let session = self.lease_of(entry).await?;
+            let events = entry.client.events();
             let ipv6 = session.as_ref().and_then(|session| session.ipv6.as_ref());
             if let Some(prefix) = ipv6.filter(|i| i.lease_expires_at.is_some()).map(|i| i.delegated)
             {
-                // Another program of the host has a lease of its own on it.
+                // The host's DHCPv6 client still holds a lease in this session.
                 ensure!(events.contains("RELEASE") && prefix.is_some(), "{prefix:?}; {events:?}");
                 return Ok(format!("{address}; the session stays for its IPv6"));
             }

@@ -1,5 +1,4 @@
-//! A host without any DHCP client: its kernel solicits a router and makes itself an address. Nothing renews its session
-//! but that it is there.
+//! A SLAAC-only host without a DHCP client. Only its presence keeps its session alive.
 
 use super::Site;
 use super::checks::Checks;
@@ -15,8 +14,8 @@ use std::time::Duration;
 const SECTION: &str = "ipv6";
 const NAME: &str = "host6";
 const MAC: MacAddr = MacAddr([0x02, 0x75, 0, 0, 0, 6]);
-/// Hosts repeat their solicitations after 4 s, 8 s and so on.
-const COME: Duration = Duration::from_secs(20);
+/// Hosts retry router solicitations after 4 s, 8 s and so on.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The host, and its session as first seen.
 pub(super) struct Host6 {
@@ -25,7 +24,7 @@ pub(super) struct Host6 {
 }
 
 impl Site {
-    /// Plugs the host in.
+    /// Connects the host to the access switch.
     pub(super) fn start_host6(&mut self, checks: &mut Checks) -> Result<()> {
         if is_installed("fping") {
             let ns = self.lab.cluster.topology().add_client(NAME, MAC)?;
@@ -36,18 +35,19 @@ impl Site {
         Ok(())
     }
 
-    /// Checks that the host reaches the target in the session that it had first.
+    /// Checks that the host reaches the target and still has its first session.
     pub(super) async fn check_host6(&mut self, checks: &mut Checks, when: &str) {
         let Some(mut host) = self.host6.take() else { return };
-        // Firewalls watch it.
+        // Customer firewalls monitor the gateway's link-local address.
         let gateway = format!("{}%acc", MacAddr::virtual_router(VRID).link_local());
-        let found = eventually("it has a session and its ping is answered", COME, || async {
-            let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
-            let session = self.find(&query).await?.context("it has no session")?;
-            ping6(&host.ns, &[])?;
-            ping6_at(&host.ns, &[], &gateway)?;
-            Ok(session)
-        });
+        let found =
+            eventually("it has a session and its ping is answered", SESSION_TIMEOUT, || async {
+                let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
+                let session = self.find(&query).await?.context("it has no session")?;
+                ping6(&host.ns, &[])?;
+                ping6_at(&host.ns, &[], &gateway)?;
+                Ok(session)
+            });
         let found = found.await.and_then(|session| {
             let had = *host.session.get_or_insert(session.id);
             ensure!(session.id == had, "it had session {had} and has {}", session.id);

@@ -1,12 +1,12 @@
-//! IPv6 beside IPv4: an address in the subscriber's link, one from DHCPv6, and a delegated prefix, for both kinds of
-//! subscribers and for hosts and clients that are not ours.
+//! Dual-stack checks: SLAAC, DHCPv6 addresses and prefix delegation, for PPPoE and IPoE subscribers and for third-party
+//! clients.
 
 use super::checks::{Checks, until};
 use super::clients::is_installed;
 use super::dhclient6::{Dhclient6, ping6};
 use super::{DHCP, PPPOE, Site};
 use crate::lab::cluster::eventually;
-use crate::lab::subscribers::{Addresses, Ipv6Seen, SOURCES};
+use crate::lab::subscribers::{Addresses, Ipv6State, SOURCES};
 use anyhow::{Context as _, Result, ensure};
 use api::types::{SubscriberQuery, config::Ipv6Config};
 use dataplane::boottime_now;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const SECTION: &str = "ipv6";
 const FLOW: Duration = Duration::from_secs(10);
-/// Half of the lease, and repetitions.
+/// Half the lease time, plus retries.
 const RENEW: Duration = Duration::from_secs(20);
 const KINDS: [(&str, Range<usize>); 2] = [("PPPoE", 0..PPPOE), ("DHCP", PPPOE..PPPOE + DHCP)];
 
@@ -33,8 +33,8 @@ pub(crate) fn config(n: u8) -> Ipv6Config {
     }
 }
 
-/// Fails unless packets from and to each address were heard after `since`.
-fn flows(seen: &Ipv6Seen, since: Tick) -> Result<()> {
+/// Fails unless each address carried traffic in both directions after `since`.
+fn flows(seen: &Ipv6State, since: Tick) -> Result<()> {
     for (n, address) in seen.addresses().into_iter().enumerate() {
         let source = SOURCES[n];
         ensure!(address.is_some(), "no address from {source}");
@@ -45,32 +45,33 @@ fn flows(seen: &Ipv6Seen, since: Tick) -> Result<()> {
 }
 
 impl Site {
-    fn ipv6_of(&self, i: usize) -> &Ipv6Seen {
+    fn ipv6_of(&self, i: usize) -> &Ipv6State {
         &self.lab.subscribers.shared().seen[i].ipv6
     }
 
-    /// Checks IPv6 as it is before anything happens, and starts a DHCPv6 client that is not ours.
+    /// Runs the initial IPv6 checks and starts `dhclient -6`.
     pub(super) async fn check_ipv6_first(&mut self, checks: &mut Checks) {
-        self.check_ipv6(checks, "dialled in").await;
+        self.check_ipv6(checks, "after connecting").await;
         for (service, range) in KINDS {
             let found = self.shown(range.start).await;
             checks.note(SECTION, &format!("the API shows it: {service}"), found);
             let found = self.spoofed(range.start).await;
-            checks.note(SECTION, &format!("sources of others are dropped: {service}"), found);
+            checks.note(SECTION, &format!("spoofed sources are dropped: {service}"), found);
         }
-        let guest = self.clients.iter().find(|guest| !guest.is_routed);
-        let guest = guest.filter(|_| is_installed("dhclient"));
-        let Some(guest) = guest else {
-            return checks.skip(SECTION, "dhclient -6", "there is no client to run it beside");
+        let host = self.clients.iter().find(|host| !host.is_routed);
+        let host = host.filter(|_| is_installed("dhclient"));
+        let Some(host) = host else {
+            return checks.skip(SECTION, "dhclient -6", "no DHCPv4 client host is available");
         };
-        match Dhclient6::start(guest.namespace()) {
+        match Dhclient6::start(host.namespace()) {
             Ok(client) => self.dhclient6 = Some(client),
             Err(error) => checks.note(SECTION, "dhclient -6 starts", Err(error)),
         }
-        self.check_dhclient6(checks, "dialled in").await;
+        self.check_dhclient6(checks, "after connecting").await;
     }
 
-    /// Checks that everybody has IPv6 as before: call it first after a takeover, which it then measures too.
+    /// Checks that IPv6 works with unchanged addresses. Call it first after a failover, because it also measures the
+    /// outage.
     pub(super) async fn check_ipv6(&mut self, checks: &mut Checks, when: &str) {
         for (service, range) in KINDS {
             let since = boottime_now();
@@ -93,14 +94,13 @@ impl Site {
             } else {
                 Err(anyhow::anyhow!("{changed} subscribers have other addresses"))
             };
-            checks.note(SECTION, &format!("everybody has the same addresses: {when}"), same);
+            checks.note(SECTION, &format!("all addresses are unchanged: {when}"), same);
         }
-        for guest in self.clients.iter().filter(|guest| !guest.is_routed) {
-            let found = eventually("its ping is answered", FLOW, || async {
-                ping6(guest.namespace(), &[])
-            })
-            .await;
-            let name = format!("the host of {} pings with its own address: {when}", guest.name());
+        for host in self.clients.iter().filter(|host| !host.is_routed) {
+            let found =
+                eventually("its ping is answered", FLOW, || async { ping6(host.namespace(), &[]) })
+                    .await;
+            let name = format!("the host of {} pings with its own address: {when}", host.name());
             checks.note(SECTION, &name, found.map(|()| String::new()));
         }
     }
@@ -111,7 +111,7 @@ impl Site {
         format!("{count} subscribers with {} addresses each, longest gap {gap} ms", SOURCES.len())
     }
 
-    /// Whether the API shows what the subscriber has, and finds it by an address behind its router.
+    /// Checks that the API shows the subscriber's addresses and finds the session by a delegated address.
     async fn shown(&self, i: usize) -> Result<String> {
         let [link, address, behind] = self.ipv6_of(i).addresses();
         let shown = self.detail_of(i).await?;
@@ -128,7 +128,7 @@ impl Site {
         Ok(ipv6.delegated.map(|net| net.to_string()).unwrap_or_default())
     }
 
-    /// Lets a subscriber send from its neighbour's addresses.
+    /// Sends from a neighbour's addresses and checks that the packets are dropped.
     async fn spoofed(&self, i: usize) -> Result<String> {
         let sources = self.ipv6_of(i + 1).addresses();
         let before = self.dropped_spoofed().await?;
@@ -154,22 +154,21 @@ impl Site {
         Ok(count.context("no such metric")?.trim().parse()?)
     }
 
-    /// Checks that every subscriber's DHCPv6 leases are extended by the node that owns the group now.
+    /// Checks that the new active node renews every subscriber's DHCPv6 leases.
     pub(super) async fn check_ipv6_renews(&self, checks: &mut Checks) {
         let bound = |i: usize| self.ipv6_of(i).bound.load(Ordering::Acquire);
         let before: Vec<u64> = (0..PPPOE + DHCP).map(bound).collect();
-        let found = until("everybody has renewed", RENEW, || {
+        let found = until("all subscribers have renewed", RENEW, || {
             let waiting = before.iter().enumerate().filter(|(i, had)| bound(*i) <= **had).count();
-            ensure!(waiting == 0, "{waiting} have not");
+            ensure!(waiting == 0, "{waiting} have not renewed");
             Ok(())
         });
         let found = found.await.map(|()| format!("{} subscribers", before.len()));
-        checks.note(SECTION, "DHCPv6 leases are renewed at the new owner", found);
-        self.check_dhclient6(checks, "after the takeover").await;
+        checks.note(SECTION, "DHCPv6 leases are renewed at the new active node", found);
+        self.check_dhclient6(checks, "after the failover").await;
     }
 
-    /// Checks that the DHCPv6 client that is not ours gets an answer from now on, and that what is behind it
-    /// reaches the target.
+    /// Checks that `dhclient -6` binds or renews, and that its delegated prefix reaches the target.
     async fn check_dhclient6(&self, checks: &mut Checks, when: &str) {
         let Some(client) = &self.dhclient6 else { return };
         let before = client.answers();

@@ -1,5 +1,5 @@
-//! A leader that stands still for a moment, as virtual machines do, must not take a group from its healthy owner: the
-//! renewals that it has missed are there when it wakes.
+//! Checks that a briefly paused leader does not fail over a healthy group: the lease renewals that it missed are queued
+//! when it resumes.
 
 use super::Site;
 use super::checks::Checks;
@@ -9,42 +9,42 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
-/// Longer than a promise lives without renewal, and hardly an election.
-const STILL: Duration = Duration::from_millis(190);
-/// Between two of them.
+/// Pause length: long enough for a lease promise to lapse, and rarely long enough for an election.
+const PAUSE: Duration = Duration::from_millis(190);
+/// Time between pauses.
 const AWAKE: Duration = Duration::from_millis(500);
 const TIMES: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Site {
-    pub(super) async fn check_standstill(&self, checks: &mut Checks) {
-        let found = self.leader_stands_still().await;
-        checks.note("takeover", "a leader that stands still takes no group", found);
+    pub(super) async fn check_leader_pause(&self, checks: &mut Checks) {
+        let found = self.pause_leader().await;
+        checks.note("takeover", "a paused leader causes no failover", found);
     }
 
-    async fn leader_stands_still(&self) -> Result<String> {
+    async fn pause_leader(&self) -> Result<String> {
         let stalls = Stalls::watch();
         let cluster = &self.lab.cluster;
         let before = cluster.status().await?;
-        let mut struck = 0;
+        let mut pauses = 0;
         for _ in 0..TIMES {
-            let led = cluster.wait("somebody leads", PATIENCE, |s| s.leader.is_some()).await?;
-            let leader = led.leader.context("nobody leads")?;
+            let led = cluster.wait("there is a leader", TIMEOUT, |s| s.leader.is_some()).await?;
+            let leader = led.leader.context("there is no leader")?;
             let leader = cluster.by_name(&leader)?;
             if leader != cluster.owner().await? {
                 cluster.signal(leader, Signal::SIGSTOP)?;
-                pause(STILL).await;
+                pause(PAUSE).await;
                 cluster.signal(leader, Signal::SIGCONT)?;
-                struck += 1;
+                pauses += 1;
             }
             pause(AWAKE).await;
         }
-        self.lab.wait_ready(PATIENCE).await?;
+        self.lab.wait_ready(TIMEOUT).await?;
         let after = cluster.status().await?;
         let epoch = |status: &api::types::ClusterStatus| status.groups.first().map(|g| g.epoch);
         let is_same = epoch(&before) == epoch(&after);
-        ensure!(is_same || stalls.may_have_cost_a_lease(), "the group was taken from its owner");
-        ensure!(struck > 0, "the leader owned the group all the time");
-        Ok(format!("{struck} times {} ms", STILL.as_millis()))
+        ensure!(is_same || stalls.may_have_cost_a_lease(), "the group failed over");
+        ensure!(pauses > 0, "the leader owned the group all the time");
+        Ok(format!("{pauses} times {} ms", PAUSE.as_millis()))
     }
 }

@@ -1,9 +1,9 @@
-//! Subscribers with private addresses.
+//! CGNAT checks: port blocks and inbound filtering.
 
 use super::checks::{Checks, until};
 use super::{PORTS_PER_BLOCK, PPPOE, PRIVATE, Site};
 use crate::lab::netns;
-use crate::lab::subscribers::Seen;
+use crate::lab::subscribers::SubscriberState;
 use crate::lab::topology::TARGET;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use dataplane::boottime_now;
@@ -13,16 +13,16 @@ use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A port of the target from which nobody was sent anything.
-const STRANGER_PORT: u16 = 9001;
-/// Packets of a stranger to each address.
+/// A source port that no subscriber has sent to.
+const UNSOLICITED_PORT: u16 = 9001;
+/// Unsolicited packets per destination.
 const STRAYS: u64 = 5;
 const FLOW: Duration = Duration::from_secs(10);
 
-/// A probe from the subscriber after `since` came from a port of the block.
-fn translated(seen: &Seen, block: NatBlock, since: Tick) -> Result<()> {
+/// Checks that the subscriber has traffic after `since` and is translated into `block`.
+fn translated(seen: &SubscriberState, block: NatBlock, since: Tick) -> Result<()> {
     ensure!(seen.up.last() > since && seen.down.last() > since, "silent");
-    let outside = seen.outside().context("never heard at the core")?;
+    let outside = seen.outside().context("no packet reached the core")?;
     let NatBlock { public, first_port, last_port } = block;
     ensure!(*outside.ip() == public, "came from {outside}, not from {public}");
     ensure!(
@@ -33,13 +33,12 @@ fn translated(seen: &Seen, block: NatBlock, since: Tick) -> Result<()> {
 }
 
 impl Site {
-    /// Checks that each private subscriber is seen behind its own port block, that answers to the port it
-    /// opened come back, and that the block is the one of before.
+    /// Checks that each CGNAT subscriber uses its own, unchanged port block and receives replies.
     pub(super) async fn check_blocks(&mut self, checks: &mut Checks, when: &str) {
         let found = self.blocks_in_force().await;
         checks.note("nat", &format!("each subscriber keeps to its port block: {when}"), found);
         let found = self.block_by_bngctl().await;
-        checks.note("nat", &format!("bngctl session show tells the block: {when}"), found);
+        checks.note("nat", &format!("bngctl session show prints the block: {when}"), found);
     }
 
     async fn blocks_in_force(&mut self) -> Result<String> {
@@ -78,11 +77,11 @@ impl Site {
         Ok(want)
     }
 
-    /// Sends to a port that a subscriber has opened, to one that it has not, and to a private address from the core: only the first may
-    /// reach a subscriber, and nothing may go round.
+    /// Sends from the core to a mapped port, an unmapped port and a private address. Only the first may reach a
+    /// subscriber, and no packet may loop back.
     pub(super) async fn check_strays(&self, checks: &mut Checks) {
         let found = self.strays().await;
-        checks.note("nat", "only ports that a subscriber has opened let strangers in", found);
+        checks.note("nat", "unsolicited packets pass only to mapped ports", found);
     }
 
     async fn strays(&self) -> Result<String> {
@@ -90,34 +89,34 @@ impl Site {
         let block = self.blocks.get(&i).context("no block is known")?;
         let seen = &self.lab.subscribers.shared().seen[i];
         let inside = seen.address().context("no address")?;
-        let open = seen.outside().context("never heard at the core")?;
+        let open = seen.outside().context("no packet reached the core")?;
         let unused =
             if open.port() == block.last_port { block.first_port } else { block.last_port };
         let targets =
             [open, SocketAddrV4::new(block.public, unused), SocketAddrV4::new(inside, 40_000)];
         send_strays(Arc::new(targets), self.probe_of(i)?).await?;
-        let asked = 2 * STRAYS;
+        let expected = 2 * STRAYS;
         until("the packets reach a node", FLOW, || {
             let seen = self.tap.seen();
-            ensure!(seen.to_public >= asked, "{} of {asked} to public ports", seen.to_public);
+            ensure!(seen.to_public >= expected, "{} of {expected} to public ports", seen.to_public);
             ensure!(seen.to_private >= STRAYS, "{} to a private address", seen.to_private);
             Ok(())
         })
         .await?;
-        // What is sent after them takes the same way, so once it has arrived they were dealt with.
+        // Later probes take the same path, so once they arrive the earlier packets have been handled.
         self.lab.flowing(boottime_now()).await?;
         let strays =
             self.lab.subscribers.shared().strays.load(std::sync::atomic::Ordering::Relaxed);
         let looped = self.tap.seen().looped;
         ensure!(
             strays == STRAYS,
-            "{strays} packets of a stranger reached a subscriber, {STRAYS} were for an open port"
+            "{strays} unsolicited packets reached a subscriber, {STRAYS} were for a mapped port"
         );
         ensure!(looped == 0, "{looped} packets went back to the core");
         Ok(format!("{strays} of {} packets arrived", 3 * STRAYS))
     }
 
-    /// A payload that the subscriber would count.
+    /// Returns a payload that the subscriber counts as unsolicited.
     fn probe_of(&self, i: usize) -> Result<Vec<u8>> {
         let session = u32::try_from(i)?;
         Ok(crate::lab::probe::Probe { session, seq: crate::lab::probe::STRAY_SEQ }.emit().to_vec())
@@ -125,8 +124,8 @@ impl Site {
 }
 
 async fn send_strays(targets: Arc<[SocketAddrV4; 3]>, payload: Vec<u8>) -> Result<()> {
-    let thread = netns::thread_in("tdm-core", "stranger", move || async move {
-        let from = SocketAddrV4::new(TARGET, STRANGER_PORT);
+    let thread = netns::thread_in("tdm-core", "unsolicited", move || async move {
+        let from = SocketAddrV4::new(TARGET, UNSOLICITED_PORT);
         let socket = tokio::net::UdpSocket::bind(from).await?;
         for _ in 0..STRAYS {
             for to in targets.iter() {
@@ -136,7 +135,7 @@ async fn send_strays(targets: Arc<[SocketAddrV4; 3]>, payload: Vec<u8>) -> Resul
         Ok(())
     })?;
     let joined = tokio::task::spawn_blocking(move || thread.join()).await?;
-    joined.map_err(|_| anyhow!("the stranger panicked"))?
+    joined.map_err(|_| anyhow!("the sender thread panicked"))?
 }
 
 #[cfg(test)]
@@ -157,7 +156,7 @@ mod tests {
             (Ipv4Addr::new(100, 66, 0, 2), 2048, false),
         ];
         for (address, port, good) in rows {
-            let seen = Seen::default();
+            let seen = SubscriberState::default();
             seen.up.arrived(1, Tick::from_ms(9));
             seen.down.arrived(1, Tick::from_ms(9));
             seen.seen_from(SocketAddrV4::new(address, port));

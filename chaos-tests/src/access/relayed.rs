@@ -1,9 +1,8 @@
-//! DHCP clients behind a router, whose relay agent is ISC's. What holds for the clients on the access switch has to hold
-//! for them, so they are checked with those.
+//! DHCP clients behind a router with ISC's relay agent. They go through the same checks as directly attached clients.
 
 use super::checks::Checks;
 use super::clients::{Program, RealClient, inside, is_installed};
-use super::dhcp::Guest;
+use super::dhcp::TestClient;
 use super::{LEASE_S, Site};
 use crate::lab::cluster::GROUP;
 use crate::lab::topology::WORK_DIR;
@@ -19,16 +18,16 @@ use std::process::{Child, Stdio};
 const SECTION: &str = "clients";
 const AGENT: &str = "dhcrelay";
 const MAC: MacAddr = MacAddr([0x02, 0x75, 0, 0, 1, 0]);
-/// The router in the DHCP pool's network, where it is a static subscriber.
+/// The router's WAN address; it is a static subscriber in the DHCP pool.
 const OUTSIDE: Ipv4Addr = Ipv4Addr::new(100, 65, 200, 1);
-/// The group's address there.
+/// The group's gateway address in that pool.
 const GATEWAY: &str = "100.65.0.1";
-/// The network behind it.
+/// The router's LAN.
 const NET: &str = "100.70.0";
 const CLIENTS: [(Program, &str, u8); 2] =
     [(Program::Dhclient, "routed-dhclient", 1), (Program::Udhcpc, "routed-udhcpc", 2)];
 
-/// The running relay agent. Dropping it ends its process.
+/// The running relay agent, killed on drop.
 pub(super) struct Relay(Child);
 
 impl Drop for Relay {
@@ -49,7 +48,7 @@ impl Relay {
 }
 
 impl Site {
-    /// Makes a pool for a network behind a router, the router, and clients there.
+    /// Creates the relayed pool, the router and its clients.
     pub(super) async fn start_relayed(&mut self, checks: &mut Checks) -> Result<()> {
         let needed = [(AGENT, "isc-dhcp-relay"), ("fping", "fping")];
         let programs = CLIENTS.map(|(program, ..)| (program.name(), program.package()));
@@ -76,7 +75,7 @@ impl Site {
             let mac = MacAddr([0x02, 0x75, 0, 0, 1, n]);
             let ns = topology.add_behind(&router, name, mac)?;
             let client = RealClient::start_in(ns, program, name, mac)?;
-            self.clients.push(Guest::new(client, true));
+            self.clients.push(TestClient::new(client, true));
         }
         Ok(())
     }

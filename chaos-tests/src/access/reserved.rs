@@ -1,4 +1,4 @@
-//! A reserved address, with a DHCP client that is not ours.
+//! DHCP reservation check with a third-party client.
 
 use super::Site;
 use super::checks::Checks;
@@ -12,11 +12,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 const SECTION: &str = "reserved";
-/// Knows its signals: it gives its address back and asks anew when told to.
+/// udhcpc releases and renews on signals.
 const PROGRAM: Program = Program::Udhcpc;
 const NAME: &str = "reserved";
 const MAC: MacAddr = MacAddr([0x02, 0x75, 0, 0, 0, 9]);
-/// In the middle of the pool, where no client would begin.
+/// In the middle of the pool, so dynamic allocation would not pick it.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 65, 77, 7);
 const BIND: Duration = Duration::from_secs(15);
 
@@ -46,7 +46,7 @@ impl Site {
         Ok(())
     }
 
-    /// Checks that the client has its address, and gets it again after it gave it back.
+    /// Checks that the client has the reserved address and gets it again after a release.
     pub(super) async fn check_reserved(&mut self, checks: &mut Checks, when: &str) {
         let Some(mut client) = self.reserved.take() else { return };
         let bound = self.has_reserved(&client).await;
@@ -62,7 +62,7 @@ impl Site {
             client.renew()?;
             self.has_reserved(&client).await
         };
-        checks.note(SECTION, &format!("udhcpc gets it anew: {when}"), again.await);
+        checks.note(SECTION, &format!("udhcpc gets it again after a release: {when}"), again.await);
         self.reserved = Some(client);
     }
 

@@ -1,5 +1,4 @@
-//! The core learns the subscribers' networks by BGP, from real FRR daemons and the sample configuration; and
-//! static routes of the cluster.
+//! Routing checks: BGP to the core with real FRR daemons and the sample configuration, and static routes.
 
 use super::Site;
 use super::checks::Checks;
@@ -22,12 +21,12 @@ const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 254);
 /// A network that the sample announces, and that the lab's DHCP pool has.
 const NETWORK: &str = "100.65.0.0/16";
 const STATIC: &str = "192.0.2.0/24";
-/// Sessions begin some seconds after their daemon.
+/// BGP sessions come up a few seconds after the daemon starts.
 const BGP: Duration = Duration::from_secs(20);
-/// Nodes look at their static routes every 5 s.
+/// Nodes check their static routes every 5 s.
 const REPAIR: Duration = Duration::from_secs(10);
 
-/// The core router: takes every session from the core network, and tells where the target is.
+/// The core router: accepts any neighbour on the core network and announces the probe target.
 const ROUTER_CONF: &str = "\
 router bgp 65000
  bgp router-id 10.254.0.254
@@ -46,7 +45,7 @@ pub(super) struct Routing {
     nodes: Vec<Option<Frr>>,
 }
 
-/// Where the daemons of a node have their sockets.
+/// Returns the FRR socket directory of a node.
 pub(super) fn socket_of(node: usize) -> PathBuf {
     Path::new(WORK_DIR).join(format!("frr-n{}", node + 1))
 }
@@ -61,7 +60,7 @@ async fn start_node(node: usize) -> Result<Frr> {
 }
 
 impl Site {
-    /// Starts the daemons, when they are there.
+    /// Starts FRR, if it is installed.
     pub(super) async fn start_routing(&mut self, checks: &mut Checks) -> Result<()> {
         if !frr::is_installed() {
             checks.skip(SECTION, "bgp", "package frr is not installed");
@@ -77,15 +76,17 @@ impl Site {
         Ok(())
     }
 
-    /// Checks the sessions, what the API says of them, and what the router has learned.
+    /// Checks the BGP sessions, their status in the API, and the router's routes.
     pub(super) async fn check_routing(&self, checks: &mut Checks, when: &str) {
         let Some(routing) = &self.routing else { return };
         for node in (0..DATA_NODES).map(NodeName) {
             let found = eventually("its API shows the session", BGP, || self.bgp_of(node)).await;
-            checks.note(SECTION, &format!("{node} speaks BGP: {when}"), found);
+            checks.note(SECTION, &format!("{node} has an established BGP session: {when}"), found);
         }
         let all: Vec<_> = (0..DATA_NODES).map(own_address).collect();
-        let found = eventually("the router knows the way", BGP, || async { routing.learned(&all) });
+        let found = eventually("the router has the expected paths", BGP, || async {
+            routing.learned(&all)
+        });
         checks.note(SECTION, &format!("the core learns {NETWORK}: {when}"), found.await);
     }
 
@@ -106,23 +107,23 @@ impl Site {
         ))
     }
 
-    /// Lets the routing daemons of the former owner die with it: the new owner's announcement is enough.
+    /// Stops FRR on the former active node and checks that the new one's announcement suffices.
     pub(super) async fn check_router_without(&mut self, checks: &mut Checks, new: NodeName) {
         let Some(routing) = &mut self.routing else { return };
         let old = (0..DATA_NODES).find(|node| *node != new.0).unwrap_or_default();
         routing.nodes[old] = None;
         let only = [own_address(new.0)];
-        let found = eventually("the router hears from the new owner alone", BGP, || async {
+        let found = eventually("the router has only the new active node's path", BGP, || async {
             routing.learned(&only)
         });
-        checks.note(SECTION, "the new owner announces alone", found.await);
+        checks.note(SECTION, "the new active node's announcement suffices", found.await);
         match start_node(old).await {
             Ok(frr) => routing.nodes[old] = Some(frr),
             Err(error) => checks.note(SECTION, "FRR starts again", Err(error)),
         }
     }
 
-    /// Checks that a static route reaches the kernel of every data node, and comes back when it is lost.
+    /// Checks that a static route is installed on every data node and restored after deletion.
     pub(super) async fn check_static_route(&self, checks: &mut Checks) {
         let request = StaticRouteRequest {
             interface: None,
@@ -143,7 +144,7 @@ impl Site {
             run("ip", &["-n", &node_ns(0), "route", "del", STATIC])?;
             eventually("it is back", REPAIR, || async { has_static() }).await
         };
-        checks.note(SECTION, "a lost static route comes back", repaired.await);
+        checks.note(SECTION, "a deleted static route is restored", repaired.await);
     }
 }
 
@@ -156,7 +157,7 @@ fn has_static() -> Result<String> {
 }
 
 impl Routing {
-    /// What the router has learned, from exactly these neighbours, and put into its kernel.
+    /// Checks that the router has learned the network from exactly these neighbours and installed it.
     fn learned(&self, from: &[String]) -> Result<String> {
         let shown = self.router.show(&format!("show bgp ipv4 unicast {NETWORK} json"), "bgpd")?;
         let shown: Value = serde_json::from_str(&shown)?;

@@ -1,11 +1,11 @@
-//! The services beside `bngd`, as a subscriber's machine finds them at its gateway: before a takeover, after it, and after the way
-//! back; and what becomes of one that dies, and of settings that it would not start with. Likewise names in a zone, tunnels and countries.
+//! Managed services test: NTP and DNS as a subscriber sees them, before a failover, after it and after the failback,
+//! plus daemon crashes and invalid settings. Also covers dynamic DNS, WireGuard and GeoIP.
 
 pub mod core;
-mod countries;
-mod stream;
-mod tunnel;
-mod zone;
+mod ddns;
+mod dns_stream;
+mod geoip;
+mod wireguard;
 
 use super::checks::Checks;
 use super::clients::{Program, RealClient, inside, is_installed};
@@ -28,11 +28,11 @@ use std::time::Duration;
 /// Gateway of the lab's DHCP pool.
 const GATEWAY: &str = "100.65.0.1";
 const LEASE_S: u32 = 600;
-/// How long anything here may take; a takeover takes much less.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Users that the Debian package makes.
+/// General timeout; much longer than a failover.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// System users that the Debian package creates.
 const USERS: [&str; 3] = ["tandem-time", "tandem-dns", "tandem-ipsec"];
-/// Programs, and the packages that have them.
+/// Required programs and their Debian packages.
 const NEEDED: [(&str, &str); 7] = [
     ("chronyd", "chrony"),
     ("unbound", "unbound"),
@@ -42,30 +42,30 @@ const NEEDED: [(&str, &str); 7] = [
     ("wg-quick", "wireguard-tools"),
     ("wireguard-go", "wireguard-go"),
 ];
-/// A name of the gateway's own, and its address.
+/// A local DNS record and its address.
 const PORTAL: (&str, &str) = ("portal.isp.example", "192.0.2.80");
-/// Where the lab serves a block list: on the management network.
+/// Address on the management network where the lab serves a block list.
 const LIST_HOST: &str = "10.255.0.254:0";
 const LIST_NAMES: usize = 100_000;
-/// The address that the lab's block list gives to its names.
+/// The address returned for blocked names.
 const BLOCKED: &str = "192.0.2.99";
 
-/// A service, as a subscriber uses it.
+/// A managed service and a query that tests it.
 struct Service {
     name: &'static str,
     program: &'static str,
-    ask: fn(&RealClient) -> Result<()>,
+    query: fn(&RealClient) -> Result<()>,
 }
 
 const SERVICES: [Service; 2] = [
-    Service { name: "time", program: "chronyd", ask: ask_time },
-    Service { name: "dns", program: "unbound", ask: ask_portal },
+    Service { name: "time", program: "chronyd", query: query_ntp },
+    Service { name: "dns", program: "unbound", query: query_dns },
 ];
 
-/// Flags of the scenario.
+/// Command-line options of the scenario.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct CompanionsArgs {
-    /// Print nothing but one line of JSON at the end.
+pub struct ServicesArgs {
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -75,17 +75,17 @@ struct Site {
     client: RealClient,
 }
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// What failed, or how many checks did.
-pub async fn run(args: CompanionsArgs) -> Result<()> {
+/// When a step or a check fails.
+pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
 }
 
-/// Runs a scenario that needs these programs, and tells its checks.
+/// Runs a scenario, or skips it if a `needed` program is missing, and prints the results.
 async fn judge(
-    args: CompanionsArgs,
+    args: ServicesArgs,
     needed: &[(&str, &str)],
     scenario: impl AsyncFnOnce(&mut Checks) -> Result<()>,
 ) -> Result<()> {
@@ -97,20 +97,20 @@ async fn judge(
         return checks.tell(boottime_now().since(started));
     }
     let outcome = scenario(&mut checks).await;
-    checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
+    checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     checks.tell(boottime_now().since(started))
 }
 
 impl Site {
-    /// A cluster, and a subscriber that has its address.
+    /// Starts a cluster and one DHCP subscriber.
     async fn start(settings: Settings, quiet: bool) -> Result<Self> {
         USERS.into_iter().try_for_each(add_user)?;
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        step.finish_with_message("cluster: 2 data nodes and a witness");
+        step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let client = RealClient::start(cluster.topology(), Program::Udhcpc)?;
         let bound = || async { client.ping_at(GATEWAY.parse()?) };
-        eventually("the subscriber has an address", PATIENCE, bound).await?;
+        eventually("the subscriber has an address", TIMEOUT, bound).await?;
         Ok(Self { cluster, client })
     }
 }
@@ -119,35 +119,37 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     let settings = Settings { own_tunnels: true, ..Settings::plain(1, LEASE_S, "policer")? };
     let mut site = Site::start(settings, quiet).await?;
     site.check_closed(checks);
-    site.check_refused(checks).await;
-    site.switch_on().await?;
-    site.check_running(checks, "switched on").await;
-    site.check_answers(checks, "before the takeover").await;
+    site.check_rejected(checks).await;
+    site.enable_services().await?;
+    site.check_running(checks, "after enabling").await;
+    site.check_answers(checks, "before the failover").await;
     site.check_blocked(checks).await;
-    checks.note("dns", "a blocked name is told live", site.sees_block().await);
+    checks.note("dns", "a blocked query appears in the live stream", site.sees_block().await);
     let zone = site.check_zone(checks).await?;
     let peer = site.check_tunnel(checks).await?;
 
     let owner = site.cluster.owner().await?;
-    Fault::Kill.strike(&mut site.cluster, owner).await?;
-    site.check_answers(checks, "after the takeover").await;
+    Fault::Kill.inject(&mut site.cluster, owner).await?;
+    site.check_answers(checks, "after the failover").await;
     site.check_blocked_still(checks);
-    checks.note("vpn", "the peer goes on after the takeover", peer.is_answered().await);
+    checks.note("vpn", "the peer stays reachable after the failover", peer.is_reachable().await);
     site.check_zone_still(checks, &zone).await;
     Fault::Kill.heal(&mut site.cluster, owner)?;
-    site.cluster.wait("whole again", PATIENCE, |s| site.cluster.is_ready(s)).await?;
+    site.cluster
+        .wait("the cluster is healthy again", TIMEOUT, |s| site.cluster.is_ready(s))
+        .await?;
     site.check_running(checks, "after the restart of a node").await;
     site.cluster.planned().await?;
-    site.check_answers(checks, "after the way back").await;
+    site.check_answers(checks, "after the failback").await;
     site.check_tunnel_ends(checks, peer).await;
-    site.check_countries(checks).await;
+    site.check_geoip(checks).await;
 
-    site.check_deaths(checks).await;
-    site.check_off(checks).await;
+    site.check_restarts(checks).await;
+    site.check_disabled(checks).await;
     Ok(())
 }
 
-/// Makes a user that the Debian package would make.
+/// Creates a system user as the Debian package would.
 fn add_user(name: &str) -> Result<()> {
     if User::from_name(name)?.is_none() {
         run_tool("useradd", &["--system", "--no-create-home", name])?;
@@ -155,42 +157,42 @@ fn add_user(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Asks the gateway for the time, as a client does that sets no clock.
-fn ask_time(client: &RealClient) -> Result<()> {
+/// Sends an NTP query to the gateway without setting the clock.
+fn query_ntp(client: &RealClient) -> Result<()> {
     let server = format!("server {GATEWAY} iburst maxsamples 1");
-    let asked = inside(&client.ns)
+    let output = inside(&client.ns)
         .args(["chronyd", "-Q", "-t", "3", "-f", "/dev/null", &server])
         .output()
         .context("cannot run chronyd")?;
-    let said = String::from_utf8_lossy(&asked.stderr);
-    ensure!(said.contains("System clock wrong by"), "no answer: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    ensure!(text.contains("System clock wrong by"), "no answer: {text}");
     Ok(())
 }
 
-/// The address that the gateway tells for a name; empty when it tells none.
+/// Resolves `name` at the gateway; empty if the answer has no address.
 fn look_up(client: &RealClient, name: &str) -> Result<String> {
-    let asked = inside(&client.ns)
+    let output = inside(&client.ns)
         .args(["dig", "+short", "+time=1", "+tries=1", &format!("@{GATEWAY}"), name])
         .output()
         .context("cannot run dig")?;
-    let said = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
-    ensure!(asked.status.success(), "no answer: {said}");
-    Ok(said)
+    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    ensure!(output.status.success(), "no answer: {text}");
+    Ok(text)
 }
 
-fn ask_portal(client: &RealClient) -> Result<()> {
+fn query_dns(client: &RealClient) -> Result<()> {
     let (name, address) = PORTAL;
-    let told = look_up(client, name)?;
-    ensure!(told == address, "{name} is {told:?}");
+    let resolved = look_up(client, name)?;
+    ensure!(resolved == address, "{name} is {resolved:?}");
     Ok(())
 }
 
-/// A name of the lab's block list.
+/// Returns entry `i` of the block list.
 fn listed(i: usize) -> String {
     format!("n{i}.ads.example")
 }
 
-/// Serves the block list; returns where.
+/// Serves the block list over HTTP and returns its URL.
 async fn serve_list() -> Result<String> {
     let listener = tokio::net::TcpListener::bind(LIST_HOST).await?;
     let url = format!("http://{}/", listener.local_addr()?);
@@ -209,14 +211,14 @@ impl Site {
         Ok(done.await?.warnings.into_iter().map(|warning| warning.message).collect())
     }
 
-    async fn switch_on(&self) -> Result<()> {
-        // The nodes of the lab share one clock, which is not theirs.
+    async fn enable_services(&self) -> Result<()> {
+        // The nodes share the host's clock and must not adjust it.
         let time = json!({ "enabled": true, "clock_discipline": false, "local_stratum": 10 });
         let list = json!({
             "name": "lab", "url": serve_list().await?, "format": "domains",
             "action": "redirect", "redirect_ip": BLOCKED,
         });
-        // Nobody signs anything here.
+        // The lab has no signed zones.
         let dns = json!({
             "enabled": true,
             "dnssec": false,
@@ -232,36 +234,36 @@ impl Site {
         Ok(())
     }
 
-    /// A service that is off has no open port.
+    /// Checks that disabled services do not respond.
     fn check_closed(&self, checks: &mut Checks) {
-        for Service { name, ask, .. } in &SERVICES {
-            let closed = match ask(&self.client) {
+        for Service { name, query, .. } in &SERVICES {
+            let closed = match query(&self.client) {
                 Ok(()) => Err(anyhow!("it answers")),
                 Err(_) => Ok(String::new()),
             };
-            checks.note(name, "nobody answers while it is off", closed);
+            checks.note(name, "no response while disabled", closed);
         }
     }
 
-    /// Settings with which a daemon would not start change nothing.
-    async fn check_refused(&self, checks: &mut Checks) {
+    /// Checks that settings which would keep a daemon from starting are rejected.
+    async fn check_rejected(&self, checks: &mut Checks) {
         let sources = json!({ "a": { "address": "192.0.2.1\nallow all" } });
         let host = |kind: &str, value: &str| json!({ "hostname": "a", "domain": "b", "record_type": kind, "value": value });
         let hosts = json!({ "1": host("CNAME", "c.d"), "2": host("A", "192.0.2.1") });
         for (section, what, settings) in [
             ("time", "a line break in a source", json!({ "enabled": true, "sources": sources })),
-            ("dns", "an alias with an address", json!({ "enabled": true, "hosts": hosts })),
+            ("dns", "a CNAME with an A record", json!({ "enabled": true, "hosts": hosts })),
         ] {
             let refused = match self.set(section, settings).await {
                 Ok(_) => Err(anyhow!("it was committed")),
                 Err(error) => Ok(format!("{error:#}").chars().take(120).collect()),
             };
             let dropped = self.cluster.ask(async |c| c.config_discard().await).await;
-            checks.note(section, &format!("{what} is refused"), dropped.and(refused));
+            checks.note(section, &format!("{what} is rejected"), dropped.and(refused));
         }
     }
 
-    /// How a service is on each data node.
+    /// Returns the status of a service on each data node.
     async fn nodes(&self, service: &str) -> Result<Vec<(String, ServiceInfo)>> {
         let list = self.cluster.ask(async |c| c.services().await).await?;
         let of_node = |node: NodeServices| {
@@ -271,10 +273,10 @@ impl Site {
         Ok(list.nodes.into_iter().filter_map(of_node).collect())
     }
 
-    /// Every data node runs the services, the standby too.
+    /// Checks that every data node runs the services, including the standby.
     async fn check_running(&self, checks: &mut Checks, when: &str) {
         for Service { name, .. } in &SERVICES {
-            let running = eventually("both data nodes run it", PATIENCE, || async {
+            let running = eventually("both data nodes run it", TIMEOUT, || async {
                 let nodes = self.nodes(name).await?;
                 let running = nodes.iter().filter(|(_, info)| info.running).count();
                 ensure!(running == DATA_NODES, "{nodes:?}");
@@ -288,87 +290,87 @@ impl Site {
 
     async fn check_answers(&self, checks: &mut Checks, when: &str) {
         let since = boottime_now();
-        for Service { name, ask, .. } in &SERVICES {
+        for Service { name, query, .. } in &SERVICES {
             let answer =
-                eventually("the gateway answers", PATIENCE, || async { ask(&self.client) }).await;
+                eventually("the gateway answers", TIMEOUT, || async { query(&self.client) }).await;
             let took = format!("after {} ms", boottime_now().since(since).as_millis());
-            let what = format!("a subscriber is answered: {when}");
+            let what = format!("a subscriber gets a response: {when}");
             checks.note(name, &what, answer.map(|()| took));
         }
     }
 
     /// Whether the last name of the block list is blocked.
     fn blocks(&self) -> Result<()> {
-        let told = look_up(&self.client, &listed(LIST_NAMES - 1))?;
-        ensure!(told == BLOCKED, "it is {told:?}");
+        let resolved = look_up(&self.client, &listed(LIST_NAMES - 1))?;
+        ensure!(resolved == BLOCKED, "it is {resolved:?}");
         Ok(())
     }
 
     async fn check_blocked(&self, checks: &mut Checks) {
         let since = boottime_now();
-        let blocked = eventually("a name is blocked", PATIENCE, || async { self.blocks() }).await;
+        let blocked = eventually("a name is blocked", TIMEOUT, || async { self.blocks() }).await;
         let took = format!("after {} ms", boottime_now().since(since).as_millis());
         checks.note("dns", &format!("{LIST_NAMES} names are blocked"), blocked.map(|()| took));
-        // The lab has no servers that know it: no answer is right, too.
+        // The lab has no upstream resolver, so a failed lookup also passes.
         let allowed = match look_up(&self.client, &listed(0)) {
-            Ok(told) if told == BLOCKED => Err(anyhow!("it is blocked")),
+            Ok(resolved) if resolved == BLOCKED => Err(anyhow!("it is blocked")),
             Ok(_) | Err(_) => Ok(String::new()),
         };
-        checks.note("dns", "an allowed name is not", allowed);
+        checks.note("dns", "an allowlisted name is not blocked", allowed);
     }
 
     fn check_blocked_still(&self, checks: &mut Checks) {
         let blocked = self.blocks().map(|()| String::new());
-        checks.note("dns", "the same names are blocked after the takeover", blocked);
+        checks.note("dns", "the same names are blocked after the failover", blocked);
     }
 
-    /// A daemon that dies is started again, and counted.
-    async fn check_deaths(&self, checks: &mut Checks) {
+    /// Checks that a killed daemon is restarted and the restart is counted.
+    async fn check_restarts(&self, checks: &mut Checks) {
         for service in &SERVICES {
             let again = self.kill(service).await.map(|()| String::new());
-            checks.note(service.name, "a daemon that dies is started again", again);
+            checks.note(service.name, "a killed daemon is restarted", again);
         }
     }
 
     async fn at(&self, node: NodeName, service: &str) -> Result<ServiceInfo> {
         let nodes = self.nodes(service).await?;
         let there = nodes.into_iter().find(|(name, _)| *name == node.to_string());
-        Ok(there.with_context(|| format!("{node} is silent"))?.1)
+        Ok(there.with_context(|| format!("{node} reports no status"))?.1)
     }
 
     async fn kill(&self, service: &Service) -> Result<()> {
         let owner = self.cluster.owner().await?;
         let before = self.at(owner, service.name).await?;
-        end_program(owner, service.program)?;
-        eventually("it runs again", PATIENCE, || async {
+        kill_program(owner, service.program)?;
+        eventually("it runs again", TIMEOUT, || async {
             let now = self.at(owner, service.name).await?;
             ensure!(now.running && now.restarts > before.restarts, "{now:?}");
             Ok(())
         })
         .await?;
-        // It reads its names first.
-        eventually("the gateway answers", PATIENCE, || async { (service.ask)(&self.client) }).await
+        // The resolver loads its block list before it responds.
+        eventually("the gateway answers", TIMEOUT, || async { (service.query)(&self.client) }).await
     }
 
-    async fn check_off(&self, checks: &mut Checks) {
-        for Service { name, ask, .. } in &SERVICES {
+    async fn check_disabled(&self, checks: &mut Checks) {
+        for Service { name, query, .. } in &SERVICES {
             let outcome = async {
                 self.set(&format!("{name}.enabled"), json!(false)).await?;
-                eventually("it ends", PATIENCE, || async {
+                eventually("the daemon stops", TIMEOUT, || async {
                     let nodes = self.nodes(name).await?;
                     ensure!(nodes.iter().all(|(_, info)| !info.running), "{nodes:?}");
-                    ensure!(ask(&self.client).is_err(), "the gateway answers");
+                    ensure!(query(&self.client).is_err(), "the gateway answers");
                     Ok(String::new())
                 })
                 .await
             };
-            checks.note(name, "it ends when it is switched off", outcome.await);
+            checks.note(name, "the daemon stops when disabled", outcome.await);
         }
     }
 }
 
-/// Kills a program of a node.
-fn end_program(node: NodeName, name: &str) -> Result<()> {
+/// Kills the process `name` in a node's namespace.
+fn kill_program(node: NodeName, name: &str) -> Result<()> {
     for pid in run_tool("ip", &["netns", "pids", &node_ns(node.0)])?.split_whitespace() {
         let command = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         if command.trim() == name {

@@ -1,4 +1,4 @@
-//! Sessions that are offered more than their rate, in both directions.
+//! Shaping checks: offers sessions more than their rate in both directions.
 
 use super::checks::{Checks, until};
 use super::{PPPOE, Site};
@@ -11,30 +11,31 @@ use model::{Rate, SessionId, Tick};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A PPPoE subscriber behind two tags, whose user has a rate.
+/// A QinQ PPPoE subscriber whose rate comes from its user.
 pub(super) const BY_USER: usize = 2;
-/// A DHCP subscriber behind one tag, whose rate is set by hand.
+/// A single-tagged DHCP subscriber whose rate is set with `bngctl`.
 const BY_HAND: usize = PPPOE + 1;
 const SHAPED: [usize; 2] = [BY_USER, BY_HAND];
 
-/// How many times its rate a session is offered.
+/// Offered load as a multiple of the rate.
 const OVERLOAD: u64 = 2;
-/// The shaper's own bucket is empty after this: a policer lets 100 ms through at once.
+/// Time to drain the shaper's burst; a policer passes 100 ms of traffic at once.
 const SETTLE: Duration = Duration::from_millis(700);
-/// How long arrivals are counted.
+/// Measurement window.
 const WINDOW: Duration = Duration::from_millis(2500);
-/// How long the first packet of a load may take.
+/// Timeout for the first load packet.
 const FIRST: Duration = Duration::from_secs(5);
-/// How often rates are measured when the machine stands still, and for how long it may.
+/// Measurement attempts, and the host stall time that invalidates one.
 const TRIES: usize = 5;
-const STILL_MAX: Duration = Duration::from_millis(150);
-/// Largest deviation from the rate, in percent. HTB counts frames and not packets, some 3 % more.
+const STALL_MAX: Duration = Duration::from_millis(150);
+/// Allowed deviation from the rate, in percent. HTB counts Ethernet frames, which are about 3 % larger than the
+/// packets.
 const TOLERANCE_PERCENT: u64 = 15;
 
 /// The rates of both shaped sessions at one time.
 pub(super) struct Rates {
     name: &'static str,
-    /// Of [`BY_USER`] and [`BY_HAND`].
+    /// Rates of [`BY_USER`] and [`BY_HAND`].
     pub(super) rates: [Rate; 2],
 }
 
@@ -42,37 +43,40 @@ const fn mbit(down: u64, up: u64) -> Rate {
     Rate { down_bps: down * 1_000_000, up_bps: up * 1_000_000 }
 }
 
-/// The rates that the sessions have when the owner dies.
+/// Rates before the failover.
 pub(super) const BEFORE: Rates = Rates { name: "first", rates: [mbit(4, 2), mbit(4, 2)] };
-/// The rates that they get after the takeover.
+/// Rates set after the failover.
 pub(super) const AFTER: Rates = Rates { name: "new", rates: [mbit(6, 3), mbit(3, 1)] };
 
-/// Octets that arrived, up and down, at one time.
+/// Bytes received upstream and downstream, at one time.
 #[derive(Clone, Copy)]
 struct Sample {
     at: Tick,
-    octets: [(u64, u64); 2],
+    bytes: [(u64, u64); 2],
 }
 
-/// The rate of `octets` in `time`, in bits per second.
-fn bps(octets: u64, time: Duration) -> u64 {
+/// The rate of `bytes` in `time`, in bits per second.
+fn bps(bytes: u64, time: Duration) -> u64 {
     let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
-    octets.saturating_mul(8_000_000) / us
+    bytes.saturating_mul(8_000_000) / us
 }
 
-/// Fails when a measured rate is too far from the one that was agreed.
-fn near(way: &str, measured_bps: u64, agreed_bps: u64) -> Result<String> {
-    let off_percent = measured_bps.abs_diff(agreed_bps) * 100 / agreed_bps.max(1);
-    let [measured, agreed] = [measured_bps, agreed_bps].map(|b| {
+/// Fails if the measured rate is outside the tolerance.
+fn near(direction: &str, measured_bps: u64, expected_bps: u64) -> Result<String> {
+    let off_percent = measured_bps.abs_diff(expected_bps) * 100 / expected_bps.max(1);
+    let [measured, expected] = [measured_bps, expected_bps].map(|b| {
         let kbps = u32::try_from(b / 1000).unwrap_or(u32::MAX);
         format!("{:.2}", f64::from(kbps) / 1e3)
     });
-    ensure!(off_percent <= TOLERANCE_PERCENT, "{way} {measured} Mbit/s instead of {agreed}");
-    Ok(format!("{way} {measured} of {agreed} Mbit/s"))
+    ensure!(
+        off_percent <= TOLERANCE_PERCENT,
+        "{direction} {measured} Mbit/s instead of {expected}"
+    );
+    Ok(format!("{direction} {measured} of {expected} Mbit/s"))
 }
 
 impl Site {
-    /// Sets rates by `bngctl session rate`: at first of the session that has none, later of both.
+    /// Sets rates with `bngctl session rate`: initially on the session without one, later on both.
     pub(super) async fn limit_by_hand(&self, checks: &mut Checks, rates: &Rates) {
         for (i, rate) in SHAPED.into_iter().zip(rates.rates) {
             if i == BY_USER && rate == BEFORE.rates[0] {
@@ -89,11 +93,11 @@ impl Site {
         let SessionId(id) = self.detail_of(i).await?.id;
         let (down, up) = (rate.down_bps.to_string(), rate.up_bps.to_string());
         let id = id.to_string();
-        let said = self.bngctl.run(&["session", "rate", &id, "--down", &down, "--up", &up])?;
-        Ok(said.trim().to_owned())
+        let output = self.bngctl.run(&["session", "rate", &id, "--down", &down, "--up", &up])?;
+        Ok(output.trim().to_owned())
     }
 
-    /// Checks that both sessions get their rates and not more, on the backend of the owner.
+    /// Checks that the active node's shaper holds both sessions to their rates.
     pub(super) async fn check_rates(&self, checks: &mut Checks, rates: &Rates) {
         let mut measured = self.measure_undisturbed(rates).await;
         for _ in 1..TRIES {
@@ -117,17 +121,17 @@ impl Site {
         }
     }
 
-    /// Fails when the machine stood still meanwhile: a shaper does not make up for that.
+    /// Measures the rates; fails if the host stalled, because a shaper does not catch up afterwards.
     async fn measure_undisturbed(&self, rates: &Rates) -> Result<(&'static str, Vec<(u64, u64)>)> {
         let stalls = Stalls::watch();
         let measured = self.measure_rates(rates).await;
         self.lab.subscribers.load(Vec::new());
-        let still = stalls.total();
-        ensure!(still < STILL_MAX, "the machine stood still for {} ms", still.as_millis());
+        let stalled = stalls.total();
+        ensure!(stalled < STALL_MAX, "the host stalled for {} ms", stalled.as_millis());
         measured
     }
 
-    /// Loads both sessions and returns what arrives, in bits per second up and down.
+    /// Loads both sessions and returns the received rates in bit/s, upstream and downstream.
     async fn measure_rates(&self, rates: &Rates) -> Result<(&'static str, Vec<(u64, u64)>)> {
         let shaper = self.shaper().await?;
         let before = self.sample();
@@ -138,9 +142,9 @@ impl Site {
         });
         self.lab.subscribers.load(loads.collect());
         until("both loads arrive in both directions", FIRST, || {
-            let more = self.sample().octets.into_iter().zip(before.octets);
+            let more = self.sample().bytes.into_iter().zip(before.bytes);
             let all = more.into_iter().all(|((up, down), (u, d))| up > u && down > d);
-            ensure!(all, "not all do");
+            ensure!(all, "some are missing");
             Ok(())
         })
         .await?;
@@ -149,7 +153,7 @@ impl Site {
         pause(WINDOW).await;
         let end = self.sample();
         let time = end.at.since(start.at);
-        let measured = end.octets.into_iter().zip(start.octets);
+        let measured = end.bytes.into_iter().zip(start.bytes);
         let measured =
             measured.map(|((up, down), (u, d))| (bps(up - u, time), bps(down - d, time)));
         Ok((shaper, measured.collect()))
@@ -157,11 +161,11 @@ impl Site {
 
     fn sample(&self) -> Sample {
         let seen = &self.lab.subscribers.shared().seen;
-        let octets = SHAPED.map(|i| {
+        let bytes = SHAPED.map(|i| {
             let load = |n: &std::sync::atomic::AtomicU64| n.load(Ordering::Relaxed);
-            (load(&seen[i].up_octets), load(&seen[i].down_octets))
+            (load(&seen[i].up_bytes), load(&seen[i].down_bytes))
         });
-        Sample { at: boottime_now(), octets }
+        Sample { at: boottime_now(), bytes }
     }
 }
 

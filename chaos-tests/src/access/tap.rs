@@ -1,5 +1,5 @@
-//! A capture at the switch's end of each data node's cables: what the nodes say in which VLAN, and
-//! what must never be seen on the core.
+//! Packet capture at the switch end of each data node's links: announcements per VLAN, and packets that must not reach
+//! the core.
 
 use super::{PRIVATE_NET, PUBLIC_NET};
 use crate::lab::cluster::{DATA_NODES, NodeName};
@@ -16,17 +16,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(20);
-/// Octets that are kept of a frame: all headers.
-const FRAME_OCTETS: usize = 2048;
+/// Capture length in bytes; covers all headers.
+const FRAME_BYTES: usize = 2048;
 /// Announcements remembered per node and VLAN.
 const ANNOUNCEMENTS_MAX: usize = 1000;
 
 /// The tags of a frame, and whether the outer one is a service tag.
 type Tags = (Vlans, bool);
 
-/// What was seen so far.
+/// Statistics of the capture.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct Captured {
     /// Broadcasts from the virtual MAC.
     announced: BTreeMap<(NodeName, Tags), Vec<Tick>>,
     /// Packets that a node sent to the core with a private source.
@@ -41,27 +41,28 @@ pub(super) struct Seen {
 
 /// The running capture.
 pub(super) struct Tap {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Captured>>,
     stop: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<Result<()>>>,
 }
 
 impl Tap {
-    /// Captures on all data cables.
+    /// Starts capturing on all access and core links.
     ///
     /// # Errors
     /// When the thread cannot start.
     pub(super) fn start() -> Result<Self> {
-        let seen = Arc::new(Mutex::new(Seen::default()));
+        let seen = Arc::new(Mutex::new(Captured::default()));
         let stop = Arc::new(AtomicBool::new(false));
         let (shared, until) = (seen.clone(), stop.clone());
         let thread = netns::thread_in("tdm-sw", "tap", move || async move {
             let local = tokio::task::LocalSet::new();
             let mut handles = Vec::new();
             for node in (0..DATA_NODES).map(NodeName) {
-                for (side, on_frame) in
-                    [("acc", Seen::on_access as OnFrame), ("core", Seen::on_core as OnFrame)]
-                {
+                for (side, on_frame) in [
+                    ("acc", Captured::on_access as OnFrame),
+                    ("core", Captured::on_core as OnFrame),
+                ] {
                     let cable = format!("{side}-{node}");
                     let (shared, until) = (shared.clone(), until.clone());
                     handles.push(local.spawn_local(capture(cable, node, on_frame, shared, until)));
@@ -76,8 +77,8 @@ impl Tap {
         Ok(Self { seen, stop, thread: Some(thread) })
     }
 
-    /// What was seen so far.
-    pub(super) fn seen(&self) -> MutexGuard<'_, Seen> {
+    /// Returns the statistics so far.
+    pub(super) fn seen(&self) -> MutexGuard<'_, Captured> {
         lock(&self.seen)
     }
 }
@@ -93,9 +94,9 @@ impl Drop for Tap {
     }
 }
 
-type OnFrame = fn(&mut Seen, NodeName, &Received, &Frame<'_>);
+type OnFrame = fn(&mut Captured, NodeName, &Received, &Frame<'_>);
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<Captured>) -> MutexGuard<'_, Captured> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -103,12 +104,12 @@ async fn capture(
     cable: String,
     node: NodeName,
     on_frame: OnFrame,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Captured>>,
     stop: Arc<AtomicBool>,
 ) -> Result<()> {
     let socket = PacketSocket::open_capture(&cable)?;
     socket.stamp()?;
-    let mut bufs = vec![vec![0u8; FRAME_OCTETS]; 64];
+    let mut bufs = vec![vec![0u8; FRAME_BYTES]; 64];
     let mut received: Vec<Received> = Vec::with_capacity(64);
     while !stop.load(Ordering::Acquire) {
         received.clear();
@@ -124,10 +125,10 @@ async fn capture(
     Ok(())
 }
 
-impl Seen {
+impl Captured {
     fn on_access(&mut self, node: NodeName, received: &Received, frame: &Frame<'_>) {
         let from_group = frame.src == MacAddr::virtual_router(VRID);
-        // What the switch sends towards the node is no word of the node.
+        // Ignore frames that the switch sends to the node.
         if received.outgoing || !from_group || frame.dst != MacAddr::BROADCAST {
             return;
         }
@@ -152,7 +153,7 @@ impl Seen {
         }
     }
 
-    /// When `node` first announced itself behind these tags after `since`.
+    /// Returns the time of the first announcement by `node` in `vlans` after `since`.
     pub(super) fn first_announced(
         &self,
         node: NodeName,
@@ -164,7 +165,7 @@ impl Seen {
     }
 }
 
-/// Whether an address lies in a network that is given by its first octets.
+/// Whether `address` starts with the bytes `net`.
 fn is_in(net: &[u8], address: Ipv4Addr) -> bool {
     address.octets().starts_with(net)
 }

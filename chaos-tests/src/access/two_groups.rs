@@ -1,4 +1,5 @@
-//! Two groups on one access port, each on a data node of its own: the death of one node concerns its group alone.
+//! Active/active test: two groups share an access port, each active on its own node. A node failure affects only that
+//! node's group.
 
 use super::checks::Checks;
 use crate::lab::cluster::{DATA_NODES, GROUP, NodeName, Settings, eventually, pool};
@@ -13,22 +14,22 @@ use dataplane::boottime_now;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The group that has the service tags of [`Tagging::Mixed`]; the other one has the rest.
+/// The second group, which serves the S-VLANs of [`Tagging::Mixed`].
 const OTHER: &str = "g2";
 const OTHER_ACCESS: &str = "\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"g2\"\nport = 2\nvlans = \"200 - 201\"\n";
 const OTHER_OUTER: std::ops::RangeInclusive<u16> = 200..=201;
-/// Address on the core and networks of its pools.
+/// The second group's core address and pool networks.
 const OTHER_CORE: &str = "10.254.0.2";
 const OTHER_NETS: [u8; 2] = [72, 73];
 
 const PPPOE: usize = 6;
 const DHCP: usize = 6;
-/// How long a node has to be fit before its group goes to it.
+/// Time for which a node must be eligible before its group moves to it.
 const HOLD_DOWN_S: u64 = 2;
-/// How long a group may take to get where it should be; the leader looks every second.
+/// Timeout for group placement; the leader checks every second.
 const PLACED: Duration = Duration::from_secs(20);
 
-/// The second group with its pools; each prefers another node, which has yet to join.
+/// Adds the second group and its pools. Each group prefers a different node; the second node has not joined yet.
 fn adjust(request: &mut InitRequest) {
     let first = &mut request.groups[0];
     first.preferred = vec![NodeName(0).to_string()];
@@ -51,7 +52,7 @@ fn is_other(i: usize) -> bool {
     OTHER_OUTER.contains(&Tagging::Mixed.of(i).outer)
 }
 
-/// Runs after the scenario, on new machines.
+/// Runs after the main scenario, on fresh nodes.
 pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
     Topology { nodes: DATA_NODES + 1 }.renew_nodes(DATA_NODES)?;
     let [first, last] = OTHER_NETS;
@@ -79,8 +80,8 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
     checks.note("groups", "subscribers get addresses of their VLAN's group", addresses(&lab));
 
     set(&lab, "preempt", json!(true)).await?;
-    let struck = strike(&mut lab).await;
-    checks.note("groups", "a dead node takes no packet from the other node's subscribers", struck);
+    let struck = kill_first_node(&mut lab).await;
+    checks.note("groups", "a node failure causes no loss in the other group", struck);
 
     let back = async {
         lab.cluster.ensure_running(NodeName(0))?;
@@ -88,11 +89,11 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
         lab.flowing(boottime_now()).await?;
         Ok(String::new())
     };
-    checks.note("groups", "a group with preempt goes back to its node", back.await);
+    checks.note("groups", "a group with preempt fails back to its preferred node", back.await);
     Ok(())
 }
 
-/// Sets a value of both groups.
+/// Sets a configuration key on both groups.
 async fn set(lab: &Lab, key: &str, value: Value) -> Result<()> {
     for group in [GROUP, OTHER] {
         let request = SetRequest { path: format!("groups.{group}.{key}"), value: value.clone() };
@@ -108,7 +109,7 @@ async fn groups(lab: &Lab) -> Result<[GroupStatus; 2]> {
     Ok([find(GROUP)?, find(OTHER)?])
 }
 
-/// Waits until these nodes serve the groups.
+/// Waits until each group is active on its node in `owners`.
 async fn owned(lab: &Lab, owners: [NodeName; 2]) -> Result<[GroupStatus; 2]> {
     eventually("each group is at its node", PLACED, || async {
         let groups = groups(lab).await?;
@@ -133,8 +134,8 @@ fn addresses(lab: &Lab) -> Result<String> {
     Ok(format!("{} and {}", counts[0], counts[1]))
 }
 
-/// Kills the node of the first group; returns what its subscribers missed.
-async fn strike(lab: &mut Lab) -> Result<String> {
+/// Kills the first group's active node and checks that only that group loses packets.
+async fn kill_first_node(lab: &mut Lab) -> Result<String> {
     let before = groups(lab).await?;
     lab.flowing(boottime_now()).await?;
     let mark = lab.subscribers.mark();
@@ -150,6 +151,6 @@ async fn strike(lab: &mut Lab) -> Result<String> {
         missed[usize::from(is_other(i))] += up.lost + down.lost;
     }
     ensure!(missed[1] == 0, "those of {OTHER} missed {} packets", missed[1]);
-    ensure!(missed[0] > 0, "nobody noticed that the node was killed");
+    ensure!(missed[0] > 0, "killing the node caused no loss");
     Ok(format!("0 lost in {OTHER}, {} in {GROUP}", missed[0]))
 }

@@ -1,4 +1,4 @@
-//! Subscribers without tag, with one, and with two on the same port.
+//! VLAN checks: untagged, single-tagged and QinQ subscribers on one port.
 
 use super::checks::{Checks, until};
 use super::{DHCP, PPPOE, Site, Takeover};
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long everything may take to flow again; takeovers themselves are measured elsewhere.
+/// Timeout for traffic to resume; outages are measured elsewhere.
 const FLOW: Duration = Duration::from_secs(10);
 /// Announcements are repeated up to 2 s after a takeover.
 const ANNOUNCE: Duration = Duration::from_secs(4);
@@ -21,22 +21,22 @@ fn kind_of(i: usize) -> (&'static str, &'static str) {
     let tags = match Tagging::Mixed.of(i) {
         Vlans { outer: 0, .. } => "untagged",
         Vlans { inner: 0, .. } => "one tag",
-        Vlans { .. } => "two tags",
+        Vlans { .. } => "QinQ",
     };
     (service, tags)
 }
 
-/// Fails when a subscriber of this kind was not heard in both directions after `since`.
+/// Fails unless every subscriber of this kind carried traffic in both directions after `since`.
 fn flows(shared: &Shared, kind: (&str, &str), since: Tick) -> Result<String> {
-    let mut heard = 0;
+    let mut flowing = 0;
     for (i, seen) in shared.seen.iter().enumerate().filter(|(i, _)| kind_of(*i) == kind) {
         ensure!(seen.address().is_some(), "subscriber {i} has no address");
         ensure!(seen.up.last() > since, "nothing came from subscriber {i}");
         ensure!(seen.down.last() > since, "nothing came to subscriber {i}");
-        heard += 1;
+        flowing += 1;
     }
-    ensure!(heard > 0, "there is no such subscriber");
-    Ok(format!("{heard} subscribers"))
+    ensure!(flowing > 0, "there is no such subscriber");
+    Ok(format!("{flowing} subscribers"))
 }
 
 impl Site {
@@ -54,15 +54,16 @@ impl Site {
         }
     }
 
-    /// Checks on the wire that the new owner has told the switch in each VLAN where the virtual MAC is.
+    /// Checks that the new active node announced the virtual MAC in every VLAN.
     pub(super) async fn check_announced(&self, checks: &mut Checks, takeover: &Takeover) {
         let all: BTreeSet<Vlans> = (0..PPPOE + DHCP).map(|i| Tagging::Mixed.of(i)).collect();
         let announced = || -> Result<Vec<Tick>> {
             let seen = self.tap.seen();
             all.iter()
                 .map(|vlans| {
-                    seen.first_announced(takeover.to, *vlans, takeover.since)
-                        .with_context(|| format!("{} said nothing in VLAN {vlans}", takeover.to))
+                    seen.first_announced(takeover.to, *vlans, takeover.since).with_context(|| {
+                        format!("{} sent no announcement in VLAN {vlans}", takeover.to)
+                    })
                 })
                 .collect()
         };
@@ -77,7 +78,7 @@ impl Site {
         checks.note("vlans", &name, found);
     }
 
-    /// Checks what must hold for the whole run.
+    /// Checks the invariants that cover the whole run.
     pub(super) fn check_wire(&self, checks: &mut Checks) {
         let owners = self.lab.watcher.owners_max();
         let one = if owners == 1 {
@@ -85,7 +86,7 @@ impl Site {
         } else {
             Err(anyhow::anyhow!("{owners} nodes sent from the virtual MAC at the same time"))
         };
-        checks.note("wire", "never more than one owner", one);
+        checks.note("wire", "never more than one active node", one);
         let mistagged = self.lab.subscribers.shared().mistagged.load(Ordering::Relaxed);
         let none = |n: u64, what: &str| -> Result<String> {
             ensure!(n == 0, "{n} {what}");
@@ -93,7 +94,7 @@ impl Site {
         };
         checks.note(
             "wire",
-            "every frame bears the tags of its subscriber",
+            "every frame has its subscriber's VLAN tags",
             none(mistagged, "frames with other tags"),
         );
         let seen = self.tap.seen();

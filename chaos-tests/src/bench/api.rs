@@ -1,4 +1,4 @@
-//! `bench api`: what the API answers per second while subscribers are up, beside etcd in the same run.
+//! `bench api`: API throughput and latency with subscribers connected, compared with etcd.
 
 use super::etcd::{Etcd, Putter, Scratch};
 use super::load::{self, Caller, Tally};
@@ -18,53 +18,53 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// What is not counted at the begin of each turn: connections are made and caches filled.
+/// Unmeasured start of each turn, while connections open and caches fill.
 const WARM_UP: Duration = Duration::from_millis(500);
-/// Networks of static subscribers: what is listed beyond those who dial in.
+/// Networks for the static subscribers that pad the session list.
 const STATIC_NETS: [u8; 2] = [66, 67];
-/// Static subscribers in one of them.
+/// Static subscribers per network.
 const STATICS_PER_NET: usize = 60_000;
-/// How long one of them may take to be made, an election included.
-const MADE_WITHIN: Duration = Duration::from_secs(20);
-/// How often the list is searched for one session in each way.
+/// Timeout for creating one, including a possible election.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of searches by user name and by address.
 const SEARCHES: usize = 20;
 
-/// Flags of the benchmark.
+/// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ApiArgs {
-    /// Sessions that are up meanwhile, half PPPoE and half DHCP.
+    /// Sessions connected during the run, half PPPoE and half DHCP.
     #[arg(long, default_value_t = 5_000)]
     pub sessions: usize,
-    /// Callers at the same time, each with a connection of its own.
+    /// Concurrent API clients, each with its own connection.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=400))]
     pub callers: u16,
-    /// How often each kind of call has its turn.
+    /// Number of rounds; each measures every kind of request.
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
-    /// How long a turn lasts.
+    /// Duration of each measurement.
     #[arg(long, value_name = "S", default_value_t = 2)]
     pub seconds: u64,
-    /// Sessions in the cluster when its list is read in pages; 0 leaves this part out.
+    /// Number of sessions for the pagination benchmark; 0 skips it.
     #[arg(long, default_value_t = 100_000)]
     pub listed: usize,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Whom the callers ask.
+/// The Raft role of the node that receives the requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Place {
+pub(super) enum Target {
     Leader,
     Follower,
 }
 
-/// What they do.
+/// Kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Work {
-    /// Ours and etcd's turns follow each other, so that both meet the same noise.
+    /// Tandem and etcd writes run back to back, so that both see the same noise.
     Write,
     EtcdWrite,
     ReadLocal,
@@ -73,7 +73,7 @@ enum Work {
 
 const WORKS: [Work; 4] = [Work::Write, Work::EtcdWrite, Work::ReadLocal, Work::ReadLinearizable];
 
-/// The last line with `--json`.
+/// The JSON summary printed with `--json`.
 #[derive(Debug, Serialize)]
 struct Report {
     read_local_per_s: f64,
@@ -86,8 +86,8 @@ struct Report {
     sessions: usize,
     sessions_kept: usize,
     callers: u16,
-    /// Of each kind of call through the leader and through a follower.
-    through: BTreeMap<Place, BTreeMap<Work, Figures>>,
+    /// Figures per Raft role and kind of request.
+    through: BTreeMap<Target, BTreeMap<Work, Figures>>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -97,10 +97,10 @@ struct Figures {
     failed: usize,
 }
 
-/// Runs the benchmark on a built network.
+/// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When the lab or etcd fails, a session is lost, or an acknowledged write is not there.
+/// When the lab or etcd fails, or a session or an acknowledged write is lost.
 pub async fn run(args: ApiArgs) -> Result<()> {
     let scratch = Scratch::new()?;
     keep_data_in(&scratch)?;
@@ -110,8 +110,8 @@ pub async fn run(args: ApiArgs) -> Result<()> {
         adjust: with_networks_for_statics,
         ..Settings::plain(plan.pppoe, 3600, "policer")?
     };
-    let lab = Lab::raise_with(plan, settings, args.json).await?;
-    // Their packets would be measured too; the sessions stay, with echoes and renewals.
+    let lab = Lab::start_connected(plan, settings, args.json).await?;
+    // Probes would distort the measurement. LCP echoes and renewals keep the sessions up.
     lab.subscribers.probe(false);
     let mut bench =
         Bench { etcd: Etcd::start(scratch.path()).await?, lab, args, all: BTreeMap::new() };
@@ -134,7 +134,7 @@ pub async fn run(args: ApiArgs) -> Result<()> {
     Ok(())
 }
 
-/// Lets the nodes of the lab keep their data on the disk where etcd keeps its own.
+/// Puts the nodes' data on the same disk as etcd's.
 pub(super) fn keep_data_in(scratch: &Scratch) -> Result<()> {
     let lab = Topology { nodes: DATA_NODES + 1 };
     for node in 0..lab.nodes {
@@ -154,7 +154,7 @@ struct Bench {
     lab: Lab,
     etcd: Etcd,
     args: ApiArgs,
-    all: BTreeMap<(Place, Work), Tally>,
+    all: BTreeMap<(Target, Work), Tally>,
 }
 
 impl Bench {
@@ -163,16 +163,16 @@ impl Bench {
         let sessions = self.sessions().await?;
         for round in 1..=self.args.rounds {
             let step = spinner(self.args.json, &format!("round {round}/{}", self.args.rounds));
-            for place in [Place::Leader, Place::Follower] {
+            for target in [Target::Leader, Target::Follower] {
                 for work in WORKS {
-                    let tally = self.turn(place, work, &sessions).await?;
+                    let tally = self.turn(target, work, &sessions).await?;
                     if let Some(failure) = &tally.failure {
                         eprintln!(
-                            "{work:?} through the {place:?}: {} failed: {failure}",
+                            "{work:?} through the {target:?}: {} failed: {failure}",
                             tally.failed
                         );
                     }
-                    self.all.entry((place, work)).or_default().add(tally);
+                    self.all.entry((target, work)).or_default().add(tally);
                 }
             }
             step.finish_with_message(format!("round {round}/{}: done", self.args.rounds));
@@ -189,12 +189,12 @@ impl Bench {
         Ok(page.sessions.iter().map(|session| session.id).collect())
     }
 
-    async fn turn(&self, place: Place, work: Work, sessions: &[SessionId]) -> Result<Tally> {
+    async fn turn(&self, target: Target, work: Work, sessions: &[SessionId]) -> Result<Tally> {
         let lasts = Duration::from_secs(self.args.seconds);
         let level = match work {
             Work::EtcdWrite => {
                 let leader = self.etcd.leader().await?;
-                let member = if place == Place::Leader { leader } else { (leader + 1) % 3 };
+                let member = if target == Target::Leader { leader } else { (leader + 1) % 3 };
                 let putter = |i| anyhow::Ok(Putter::new(self.etcd.connect(member)?, i));
                 let callers = (0..sessions.len()).map(putter).collect::<Result<Vec<_>>>()?;
                 return Ok(load::run(callers, WARM_UP, lasts).await?.1);
@@ -203,7 +203,7 @@ impl Bench {
             Work::ReadLocal => Some(ReadLevel::Local),
             Work::ReadLinearizable => Some(ReadLevel::Linearizable),
         };
-        let client = client(&self.lab, place).await?;
+        let client = client(&self.lab, target).await?;
         let Some(level) = level else {
             let writer = |id: &SessionId| Writer::new(client.clone(), *id);
             let callers = sessions.iter().map(writer).collect();
@@ -218,13 +218,13 @@ impl Bench {
     }
 }
 
-/// A client of the node that leads Raft, or of a data node that does not.
-pub(super) async fn client(lab: &Lab, place: Place) -> Result<api::Client> {
-    let leader = lab.cluster.status().await?.leader.context("nobody leads")?;
+/// Returns a client of the Raft leader or of a follower data node.
+pub(super) async fn client(lab: &Lab, target: Target) -> Result<api::Client> {
+    let leader = lab.cluster.status().await?.leader.context("there is no leader")?;
     let leader = lab.cluster.by_name(&leader)?;
-    let node = match place {
-        Place::Leader => leader,
-        Place::Follower => NodeName(usize::from(leader == NodeName(0))),
+    let node = match target {
+        Target::Leader => leader,
+        Target::Follower => NodeName(usize::from(leader == NodeName(0))),
     };
     Ok(lab.cluster.client(node).clone())
 }
@@ -243,49 +243,49 @@ impl Caller for Reader {
     }
 }
 
-/// Sets the rates of one session, higher each time.
+/// Writes increasing rates to one session.
 pub(super) struct Writer {
     client: api::Client,
     id: SessionId,
-    asked: u64,
+    sent: u64,
     acked: u64,
 }
 
-/// So that a rate of the benchmark is none that shapes anything.
+/// High enough that the written rates limit no traffic.
 const RATE_MIN: u64 = 1_000_000_000;
 
 impl Caller for Writer {
     async fn call(&mut self) -> Result<()> {
-        self.asked = self.asked.max(RATE_MIN) + 1;
-        let request = RateRequest { rate_down: self.asked, rate_up: self.asked };
+        self.sent = self.sent.max(RATE_MIN) + 1;
+        let request = RateRequest { rate_down: self.sent, rate_up: self.sent };
         self.client.set_rate(self.id, &request).await?;
-        self.acked = self.asked;
+        self.acked = self.sent;
         Ok(())
     }
 }
 
 impl Writer {
     pub(super) fn new(client: api::Client, id: SessionId) -> Self {
-        Self { client, id, asked: 0, acked: 0 }
+        Self { client, id, sent: 0, acked: 0 }
     }
 
-    /// Fails when the session does not show what was acknowledged last.
+    /// Fails unless the session has the last acknowledged rate or a later one.
     async fn check(self) -> Result<()> {
         let what = format!("session {} is read", self.id);
-        let rate = eventually(&what, MADE_WITHIN, || async {
+        let rate = eventually(&what, CREATE_TIMEOUT, || async {
             Ok(self.client.subscriber(self.id, ReadLevel::Linearizable).await?.data.rate_down_bps)
         })
         .await?;
-        // A write without an answer may have been done as well.
-        let known = self.acked..=self.asked;
+        // An unacknowledged write may have been applied too.
+        let known = self.acked..=self.sent;
         ensure!(known.contains(&rate), "session {} has {rate}, not {known:?}", self.id);
         Ok(())
     }
 }
 
-/// Makes static subscribers, as an operator's script would, until the cluster has `listed` sessions.
+/// Creates static subscribers through the API until the cluster has `listed` sessions.
 async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
-    let client = client(lab, Place::Leader).await?;
+    let client = client(lab, Target::Leader).await?;
     let there = client.subscriber_totals(ReadLevel::Linearizable).await?.data.total;
     let missing = listed.saturating_sub(usize::try_from(there)?);
     ensure!(missing <= STATICS_PER_NET * STATIC_NETS.len(), "at most 120,000 more sessions");
@@ -303,7 +303,7 @@ async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
         making.spawn(async move {
             for address in mine {
                 let made = || async { Ok(client.allow(address, true).await.map(drop)?) };
-                eventually("a static subscriber is made", MADE_WITHIN, made).await?;
+                eventually("a static subscriber is made", CREATE_TIMEOUT, made).await?;
             }
             anyhow::Ok(())
         });
@@ -316,15 +316,15 @@ async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
     lab.wait_ready(Duration::from_secs(60)).await
 }
 
-/// How long the pages of the whole list take, and searches in it; the largest pages that there are.
+/// Measures the latency of paging through the session list at the maximum page size, and of searching it.
 async fn list_pages(lab: &Lab, listed: usize) -> Result<Percentiles> {
     let mut took = Vec::new();
-    for place in [Place::Leader, Place::Follower] {
-        let client = client(lab, place).await?;
+    for target in [Target::Leader, Target::Follower] {
+        let client = client(lab, target).await?;
         let mut page = async |query: &SubscriberQuery| {
-            let asked = Instant::now();
+            let sent = Instant::now();
             let page = client.subscribers(query, ReadLevel::Linearizable).await?.data;
-            took.push(asked.elapsed());
+            took.push(sent.elapsed());
             anyhow::Ok(page)
         };
         let limit = Some(SubscriberQuery::LIMIT_MAX);
@@ -356,22 +356,22 @@ async fn list_pages(lab: &Lab, listed: usize) -> Result<Percentiles> {
 
 fn report(
     args: &ApiArgs,
-    mut all: BTreeMap<(Place, Work), Tally>,
+    mut all: BTreeMap<(Target, Work), Tally>,
     kept: Kept,
     pages: Option<Percentiles>,
 ) -> Report {
     let whole = |n: f64| n.round();
     let mean = |work: Work| {
-        let through = [Place::Leader, Place::Follower].map(|place| all.get(&(place, work)));
+        let through = [Target::Leader, Target::Follower].map(|target| all.get(&(target, work)));
         through.iter().flatten().map(|tally| tally.per_s()).sum::<f64>() / 2.0
     };
     let (write, etcd) = (mean(Work::Write), mean(Work::EtcdWrite));
     let (local, linearizable) = (mean(Work::ReadLocal), mean(Work::ReadLinearizable));
     let mut through: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    for ((place, work), tally) in &mut all {
+    for ((target, work), tally) in &mut all {
         let ms = Percentiles::of(&mut tally.answered);
         let figures = Figures { per_s: whole(tally.per_s()), ms, failed: tally.failed };
-        through.entry(*place).or_default().insert(*work, figures);
+        through.entry(*target).or_default().insert(*work, figures);
     }
     Report {
         read_local_per_s: whole(local),
@@ -390,14 +390,14 @@ fn report(
 
 fn print_table(report: &Report) {
     println!("\nTHROUGH    CALL               PER S     p50/p99/max ms        FAILED");
-    for (place, works) in &report.through {
+    for (target, works) in &report.through {
         for (work, f) in works {
-            let (place, work) = (format!("{place:?}"), format!("{work:?}"));
+            let (target, work) = (format!("{target:?}"), format!("{work:?}"));
             let ms = format!("{}/{}/{}", f.ms.p50, f.ms.p99, f.ms.max);
-            println!("{place:<10} {work:<18} {:<9} {ms:<21} {}", f.per_s, f.failed);
+            println!("{target:<10} {work:<18} {:<9} {ms:<21} {}", f.per_s, f.failed);
         }
     }
-    println!("writes of ours for one of etcd: {}", report.write_ratio);
+    println!("write rate relative to etcd: {}", report.write_ratio);
     if let Some(ms) = report.list_page_ms {
         println!(
             "a page of {} sessions: p50 {} ms, p99 {} ms, max {} ms",

@@ -1,14 +1,14 @@
-//! Real connections of subscribers behind NAT: which of them outlive a fault, and how long they are silent.
+//! Real TCP and UDP connections of CGNAT subscribers: measures how many survive a fault and how long they stall.
 //!
-//! Each subscriber is a host of its own with the kernel's TCP, and the server is on the core. Who gets data notes its
-//! arrival: the client of a download, the server of an upload. The server of a UDP flow answers whom it heard first: a
-//! flow that comes from another port is a stranger's.
+//! Each subscriber is a namespace that uses the kernel's TCP; the server is on the core. The receiving end records
+//! arrivals. The UDP server always replies to a flow's first source address, so a flow whose NAT mapping changes counts
+//! as dead.
 
 mod client;
-mod newcomers;
+mod new_flows;
 mod server;
 
-pub(super) use newcomers::{Newcomers, Report as NewFlows};
+pub(super) use new_flows::{FlowGenerator, Report as NewFlows};
 
 use crate::lab::cluster::{GROUP, eventually, pause};
 use crate::lab::netns::{ip_batch, thread_in};
@@ -26,46 +26,46 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Subscribers that share the connections: each has room for many in its port block.
+/// Number of subscribers that share the connections; each has a large port block.
 const HOSTS: u8 = 8;
 const PORTS_PER_BLOCK: u32 = 32_768;
-/// An address for each of them.
+/// One public address per subscriber.
 const PUBLIC: &str = "203.0.113.8-203.0.113.15";
-/// Most connections: the port blocks have room for those of some runs before, too.
+/// Maximum number of connections; leaves room in the port blocks for mappings from earlier runs.
 pub(super) const MAX: usize = 4000;
-/// Messages that all connections together send per second, and the shortest time between two of one.
+/// Total message rate of all connections, and the minimum interval on one connection.
 const MESSAGES_PER_S: u64 = 5000;
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
-const MESSAGE_OCTETS: usize = 100;
-/// How long connections may take to be open, all of them.
+const MESSAGE_BYTES: usize = 100;
+/// Timeout for opening all connections.
 const OPEN_WITHIN: Duration = Duration::from_secs(30);
-/// A connection that lives is heard from within this, once the cluster is whole again.
+/// Timeout for a surviving connection to carry data after the cluster has recovered.
 const ALIVE_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 
-/// What a connection is for.
+/// Traffic pattern of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// The server sends.
     Download,
     /// The client sends.
     Upload,
-    /// Nobody sends until it is asked whether it lives.
+    /// Silent until the liveness check.
     Idle,
-    /// Datagrams and their answers.
+    /// UDP requests and replies.
     Udp,
 }
 
 const KINDS: [Kind; 4] = [Kind::Download, Kind::Upload, Kind::Idle, Kind::Udp];
-/// What those of a kind are called that have died.
+/// Plural names of the kinds, for reports.
 const NAMES: [&str; KINDS.len()] = ["downloads", "uploads", "idle ones", "UDP flows"];
 
-/// What is known of one connection.
+/// State of one connection.
 #[derive(Default)]
 struct Row {
     track: Track,
     count: AtomicU64,
-    /// One of its ends was told that it is over.
+    /// The connection was closed or reset.
     ended: AtomicBool,
 }
 
@@ -79,8 +79,8 @@ impl Row {
 struct Shared {
     rows: Vec<Row>,
     interval: Duration,
-    /// Changes when idle connections are to say something.
-    asked: watch::Sender<()>,
+    /// Signals idle connections to send a liveness check.
+    wake_idle: watch::Sender<()>,
     stop: AtomicBool,
 }
 
@@ -89,7 +89,7 @@ impl Shared {
         KINDS[at % KINDS.len()]
     }
 
-    /// When a message of a connection is due. A busy machine sends fewer, and makes up for none.
+    /// Returns the send timer of a connection. Missed ticks are not made up.
     fn turns(&self) -> tokio::time::Interval {
         let mut turns = tokio::time::interval(self.interval);
         turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -106,17 +106,17 @@ impl Shared {
     }
 }
 
-/// What became of the connections in all runs of a fault.
+/// Connection survival, summed over all runs of a fault.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outcome {
     before: usize,
     after: usize,
-    /// Those that have died, by kind.
+    /// Dead connections by kind.
     dead: [usize; KINDS.len()],
     silences: Vec<Duration>,
 }
 
-/// The same in the report.
+/// [`Outcome`] as it appears in the JSON report.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Survival {
     pub(super) before: usize,
@@ -124,7 +124,7 @@ pub(super) struct Survival {
     pub(super) silence_ms: Silence,
 }
 
-/// The longest time without data of each connection that lives on and was not idle.
+/// Percentiles of the longest stall of each surviving, non-idle connection.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Silence {
     pub(super) p50: f64,
@@ -139,7 +139,7 @@ impl Outcome {
         self.silences.extend(&other.silences);
     }
 
-    /// Nothing when there were none.
+    /// Returns the summary; `None` without connections.
     pub(super) fn survival(&self) -> Option<Survival> {
         let Percentiles { p50, max, .. } = Percentiles::of(&mut self.silences.clone());
         let silence_ms = Silence { p50, max };
@@ -153,7 +153,7 @@ impl fmt::Display for Outcome {
             return f.write_str("-");
         };
         let Silence { p50, max } = silence_ms;
-        write!(f, "{after} of {before} connections live on, silent for {p50}/{max} ms")?;
+        write!(f, "{after} of {before} connections survived, stalled for {p50}/{max} ms")?;
         let dead = self.dead.iter().zip(NAMES).filter(|(dead, _)| **dead > 0);
         let dead: Vec<String> = dead.map(|(dead, name)| format!("{dead} {name}")).collect();
         if dead.is_empty() { Ok(()) } else { write!(f, "; dead: {}", dead.join(", ")) }
@@ -167,10 +167,10 @@ pub(super) fn with_private_pool(request: &mut InitRequest) {
     request.pools.last_mut().into_iter().for_each(|pool| pool.nat = Some(nat.clone()));
 }
 
-/// Adds a pool for the [`Hosts`] whose addresses pass as they are.
+/// Adds a pool without NAT for the [`Hosts`].
 pub(super) fn with_public_pool(request: &mut InitRequest) {
     request.pools.push(PoolInit {
-        // DHCP clients get theirs from the pool whose name comes first.
+        // DHCP clients use the first pool by name, so this name must sort after `dhcp`.
         name: "hosts".into(),
         group: GROUP.into(),
         service: "dhcp".into(),
@@ -185,11 +185,11 @@ pub(super) fn with_public_pool(request: &mut InitRequest) {
     });
 }
 
-/// Hosts with private addresses on the access switch. They stay with the lab.
+/// Static subscribers on the access switch; they last as long as the lab.
 pub(super) struct Hosts(Vec<String>);
 
 impl Hosts {
-    /// Plugs them in and lets the cluster know them.
+    /// Creates the hosts and allows them as static subscribers.
     ///
     /// # Errors
     /// When the lab or the cluster refuses.
@@ -209,7 +209,7 @@ impl Hosts {
     }
 }
 
-/// Open connections. Dropping them ends them.
+/// Open connections, closed on drop.
 pub(super) struct Connections {
     shared: Arc<Shared>,
     threads: Vec<std::thread::JoinHandle<Result<()>>>,
@@ -225,7 +225,7 @@ impl Connections {
         let shared = Arc::new(Shared {
             rows: (0..count).map(|_| Row::default()).collect(),
             interval: apart.max(INTERVAL_MIN),
-            asked: watch::Sender::new(()),
+            wake_idle: watch::Sender::new(()),
             stop: AtomicBool::new(false),
         });
         let (ready, listening) = tokio::sync::oneshot::channel();
@@ -238,7 +238,7 @@ impl Connections {
         this.threads.push(clients);
         let opened = eventually("all connections are open", OPEN_WITHIN, || async {
             let silent = this.silent_since(Tick::ZERO);
-            ensure!(silent == 0, "{silent} of {count} are not");
+            ensure!(silent == 0, "{silent} of {count} are not open");
             Ok(())
         });
         opened.await?;
@@ -254,12 +254,12 @@ impl Connections {
         self.shared.rows.iter().for_each(|row| row.track.arm());
     }
 
-    /// Asks idle connections whether they live, and tells what became of all since the mark.
+    /// Probes the idle connections and returns the outcome of all connections since the mark.
     pub(super) async fn judge(&self) -> Outcome {
         let now = boottime_now();
         let silence = |at: &usize| self.shared.rows[*at].track.silence(now);
         let silences: Vec<Duration> = (0..self.shared.rows.len()).map(|at| silence(&at)).collect();
-        self.shared.asked.send_replace(());
+        self.shared.wake_idle.send_replace(());
         while self.silent_since(now) > 0 && boottime_now().since(now) < ALIVE_WITHIN {
             pause(POLL).await;
         }
@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_became_of_connections_is_summed_over_runs() {
+    fn outcomes_are_summed_over_runs() {
         let mut all = Outcome::default();
         assert!(all.survival().is_none());
         let ms = Duration::from_millis;
@@ -311,7 +311,7 @@ mod tests {
         let silence = serde_json::json!({ "p50": 60.0, "max": 220.0 });
         let wanted = serde_json::json!({ "before": 16, "after": 4, "silence_ms": silence });
         assert_eq!(survival, wanted);
-        let text = "4 of 16 connections live on, silent for 60/220 ms; dead: 4 downloads, 4 uploads, 2 idle ones, 2 UDP flows";
+        let text = "4 of 16 connections survived, stalled for 60/220 ms; dead: 4 downloads, 4 uploads, 2 idle ones, 2 UDP flows";
         assert_eq!(all.to_string(), text);
     }
 }

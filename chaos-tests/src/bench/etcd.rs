@@ -1,5 +1,5 @@
-//! The yardstick for replicated writes: three etcd members beside ours, in the same namespaces and on the same
-//! disk, over TLS with certificates of the same kind.
+//! Baseline for replicated writes: three etcd members in the nodes' namespaces, on the same disk, with the same kind of
+//! TLS certificates.
 
 use super::load::Caller;
 use crate::lab::cluster::eventually;
@@ -18,9 +18,9 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
 const MEMBERS: usize = 3;
-/// How long the members have to find a leader.
+/// Timeout for electing a leader.
 const FORMING: Duration = Duration::from_secs(30);
-/// How long one call may take; as long as one of ours.
+/// Request timeout; the same as Tandem's.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
 /// `etcdserverpb.PutRequest`, as far as it is used.
@@ -32,7 +32,7 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
-/// `etcdserverpb.PutResponse`: that there is one says enough.
+/// `etcdserverpb.PutResponse`; no field is needed.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
@@ -67,7 +67,7 @@ where
     Ok(tokio::time::timeout(CALL_WITHIN, call).await??.into_inner())
 }
 
-/// A running cluster. Dropping it ends the processes.
+/// A running etcd cluster, killed on drop.
 pub(super) struct Etcd {
     members: Vec<Child>,
     identity: Identity,
@@ -116,10 +116,10 @@ impl Etcd {
             .connect_lazy())
     }
 
-    /// Place of the member that leads.
+    /// Returns the index of the leader.
     ///
     /// # Errors
-    /// When none does.
+    /// When there is none.
     pub(super) async fn leader(&self) -> Result<usize> {
         for i in 0..MEMBERS {
             let path = "/etcdserverpb.Maintenance/Status";
@@ -129,7 +129,7 @@ impl Etcd {
                 return Ok(i);
             }
         }
-        anyhow::bail!("no member leads")
+        anyhow::bail!("etcd has no leader")
     }
 }
 
@@ -175,7 +175,7 @@ fn spawn(i: usize, home: &Path) -> Result<Child> {
         .context("cannot run etcd; is the package etcd-server installed?")
 }
 
-/// Writes one key again and again, as the callers of ours write one session.
+/// Writes one key repeatedly, as the Tandem benchmark writes one session.
 pub(super) struct Putter {
     channel: Channel,
     key: Vec<u8>,
@@ -192,7 +192,7 @@ impl Putter {
 impl Caller for Putter {
     async fn call(&mut self) -> Result<()> {
         self.next += 1;
-        // The body of our own request: what etcd is spared is the audit record.
+        // Same body as Tandem's request; etcd just writes no audit record.
         let value = format!("{{\"rate_down\":{},\"rate_up\":{}}}", self.next, self.next);
         let request = PutRequest { key: self.key.clone(), value: value.into_bytes() };
         let PutResponse {} = unary(&self.channel, "/etcdserverpb.KV/Put", request).await?;
@@ -200,22 +200,22 @@ impl Caller for Putter {
     }
 }
 
-/// A folder for the data of both clusters, on a disk and not in memory; removed with the lab.
+/// On-disk data directory for both clusters; removed with the lab.
 pub(super) struct Scratch(PathBuf);
 
 impl Scratch {
-    /// Makes it anew.
+    /// Creates the directory.
     ///
     /// # Errors
     /// When it cannot be made.
     pub(super) fn new() -> Result<Self> {
         let dir = PathBuf::from(SCRATCH_DIR);
         std::fs::create_dir_all(&dir)?;
-        ensure!(dir.is_dir(), "{} is no folder", dir.display());
+        ensure!(dir.is_dir(), "{} is not a directory", dir.display());
         Ok(Self(dir))
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub(super) fn path(&self) -> &Path {
         &self.0
     }

@@ -1,7 +1,7 @@
-//! `bench failover`: the gap on the wire for each fault, beside keepalived's in the same run.
+//! `bench failover`: traffic outage for each fault, compared with keepalived.
 
 use super::connections::{
-    self, Connections, Hosts, NewFlows, Newcomers, Outcome, with_private_pool, with_public_pool,
+    self, Connections, FlowGenerator, Hosts, NewFlows, Outcome, with_private_pool, with_public_pool,
 };
 use crate::lab::cluster::{Profile, Settings};
 use crate::lab::faults::Fault;
@@ -13,34 +13,34 @@ use anyhow::{Result, ensure};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
-/// Flags of the benchmark.
+/// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct FailoverArgs {
     /// Sessions, half PPPoE and half DHCP.
     #[arg(long, default_value_t = 200)]
     pub sessions: usize,
-    /// Does all of it once more when so many sessions are up.
+    /// Repeat the benchmark with this many sessions.
     #[arg(long, value_name = "SESSIONS", default_value_t = 0)]
     pub then: usize,
     /// TCP downloads, uploads, idle connections and UDP flows, a quarter each, of subscribers behind NAT.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub connections: usize,
-    /// The same subscribers begin so many more UDP flows each second, and do not go on with them.
+    /// New single-packet UDP flows per second from the same subscribers.
     #[arg(long, value_name = "N", default_value_t = 0, requires = "connections")]
     pub new_flows: u64,
-    /// These have public addresses instead: nothing is translated.
+    /// Give those subscribers public addresses instead of NAT.
     #[arg(long, requires = "connections")]
     pub public: bool,
-    /// How often each fault strikes.
+    /// Runs per fault.
     #[arg(long, default_value_t = 5)]
     pub runs: usize,
     /// Faults, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "kill,pause,power,partition,planned")]
     pub faults: Vec<Fault>,
-    /// Timers of the cluster.
+    /// Timer profile of the cluster.
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -56,22 +56,22 @@ struct Row {
     connections: Outcome,
 }
 
-/// What was measured with one number of sessions.
+/// Results for one session count.
 struct Series {
     sessions: usize,
     rows: Vec<Row>,
 }
 
-/// Runs the benchmark on a built network.
+/// Runs the benchmark on the lab network.
 ///
 /// # Errors
 /// When a fault is not survived, or the lab fails.
 pub async fn failover(args: FailoverArgs) -> Result<()> {
     let most = connections::MAX;
-    ensure!(args.connections <= most, "--connections is a number up to {most}");
-    ensure!(args.then == 0 || args.then > args.sessions, "--then is more than --sessions");
+    ensure!(args.connections <= most, "--connections must be at most {most}");
+    ensure!(args.then == 0 || args.then > args.sessions, "--then must be greater than --sessions");
     let (pppoe, dhcp) = halves(args.sessions.max(args.then));
-    let plan = Plan { is_punctual: true, ..Plan::new(pppoe, dhcp) };
+    let plan = Plan { is_realtime: true, ..Plan::new(pppoe, dhcp) };
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let mut settings = Settings { profile: args.profile, ..plain };
     if args.connections > 0 {
@@ -82,50 +82,50 @@ pub async fn failover(args: FailoverArgs) -> Result<()> {
         0 => None,
         _ => Some(Hosts::plug_in(&lab).await?),
     };
-    let mut newcomers = match &hosts {
-        Some(hosts) if args.new_flows > 0 => Some(Newcomers::start(hosts, args.new_flows)?),
+    let mut generator = match &hosts {
+        Some(hosts) if args.new_flows > 0 => Some(FlowGenerator::start(hosts, args.new_flows)?),
         Some(_) | None => None,
     };
     let mut all = Vec::new();
     for sessions in [args.sessions, args.then].into_iter().filter(|sessions| *sessions > 0) {
         let (pppoe, dhcp) = halves(sessions);
         lab.dial_in(pppoe, dhcp, args.json).await?;
-        let rows = strike(&mut lab, &args, hosts.as_ref(), newcomers.as_mut()).await?;
+        let rows = measure_faults(&mut lab, &args, hosts.as_ref(), generator.as_mut()).await?;
         all.push(Series { sessions, rows });
     }
-    let new_flows = newcomers.as_ref().map(Newcomers::report);
-    drop(newcomers);
+    let new_flows = generator.as_ref().map(FlowGenerator::report);
+    drop(generator);
     let owners = lab.watcher.owners_max();
     drop(lab);
     let keepalived = Keepalived::start()?;
     let runs = args.runs.max(3);
     let mut gaps = tokio::task::spawn_blocking(move || keepalived.gaps(runs)).await??;
-    let yardstick = Percentiles::of(&mut gaps);
+    let baseline = Percentiles::of(&mut gaps);
     if !args.json {
         for series in &all {
-            print_table(series, yardstick);
+            print_table(series, baseline);
         }
         println!(
             "keepalived (100 ms adverts, cable cut): p50 {} ms, max {} ms",
-            yardstick.p50, yardstick.max
+            baseline.p50, baseline.max
         );
-        println!("owners on the wire at one time, at most: {owners}");
+        println!("active nodes at the same time, at most: {owners}");
     }
-    println!("{}", json_line(&all, yardstick, owners, new_flows));
+    println!("{}", json_line(&all, baseline, owners, new_flows));
     Ok(())
 }
 
-/// PPPoE and DHCP.
+/// Splits `sessions` into PPPoE and DHCP.
 fn halves(sessions: usize) -> (usize, usize) {
     (sessions - sessions / 2, sessions / 2)
 }
 
-/// Lets each fault strike as often as it should.
-async fn strike(
+/// Injects and measures each fault `--runs` times.
+async fn measure_faults(
     lab: &mut Lab,
     args: &FailoverArgs,
     hosts: Option<&Hosts>,
-    mut newcomers: Option<&mut Newcomers>,
+    mut generator: Option<&mut FlowGenerator>,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for &fault in &args.faults {
@@ -135,8 +135,8 @@ async fn strike(
                 Some(hosts) => Some(Connections::open(hosts, args.connections).await?),
                 None => None,
             };
-            if let Some(newcomers) = &mut newcomers {
-                newcomers.look(lab).await?;
+            if let Some(generator) = &mut generator {
+                generator.sample(lab).await?;
             }
             open.iter().for_each(Connections::mark);
             let measured = lab.measure(fault).await?;
@@ -146,7 +146,7 @@ async fn strike(
             };
             if !args.json {
                 let gap = measured.gap();
-                let led = if measured.led { ", the owner led Raft" } else { "" };
+                let led = if measured.led { ", the active node was the Raft leader" } else { "" };
                 let lived = if open.is_some() { format!(", {outcome}") } else { String::new() };
                 println!(
                     "{fault} {run}/{}: p50 {} ms, max {} ms{led}{lived}",
@@ -189,7 +189,7 @@ impl Row {
         Percentiles::of_gaps(&[&self.up, &self.down])
     }
 
-    fn json(&self, yardstick: Percentiles) -> Value {
+    fn json(&self, baseline: Percentiles) -> Value {
         let gap = self.gap();
         let mut value = json!({
             "runs": self.medians.len(),
@@ -202,7 +202,7 @@ impl Row {
             "kept": self.kept.kept,
             "lost": self.kept.lost,
             "redialled": self.kept.redialled,
-            "vs_keepalived": (gap.p50 / yardstick.p50.max(0.001) * 100.0).round() / 100.0,
+            "vs_keepalived": (gap.p50 / baseline.p50.max(0.001) * 100.0).round() / 100.0,
         });
         if let Some(survival) = self.connections.survival() {
             value["connections"] = json!(survival);
@@ -211,7 +211,7 @@ impl Row {
     }
 }
 
-fn print_table(series: &Series, yardstick: Percentiles) {
+fn print_table(series: &Series, baseline: Percentiles) {
     println!("\n{} sessions", series.sessions);
     println!(
         "FAULT      UP p50/p99/max ms        DOWN p50/p99/max ms      PROBES LOST UP, DOWN p50/max  KEPT         LOST  REDIALLED  VS KEEPALIVED  CONNECTIONS"
@@ -220,7 +220,7 @@ fn print_table(series: &Series, yardstick: Percentiles) {
         let text = |p: Percentiles| format!("{}/{}/{}", p.p50, p.p99, p.max);
         let (up, down) = (Percentiles::of_gaps(&[&row.up]), Percentiles::of_gaps(&[&row.down]));
         let lost = |gaps| format!("{}/{}", Losses::of(gaps).p50, Losses::of(gaps).max);
-        let ratio = row.gap().p50 / yardstick.p50.max(0.001);
+        let ratio = row.gap().p50 / baseline.p50.max(0.001);
         let kept = format!("{}/{}", row.kept.kept, row.kept.sessions);
         println!(
             "{:<10} {:<24} {:<24} {:<29} {kept:<12} {:<5} {:<10} {ratio:<14.2} {}",
@@ -235,15 +235,15 @@ fn print_table(series: &Series, yardstick: Percentiles) {
     }
 }
 
-/// The first series stands where it does when there is no other.
+/// Returns the JSON summary: the first series at the top level, the second under `then`.
 fn json_line(
     all: &[Series],
-    yardstick: Percentiles,
+    baseline: Percentiles,
     owners: usize,
     new_flows: Option<NewFlows>,
 ) -> Value {
     let faults = |series: &Series| -> Map<String, Value> {
-        let row = |row: &Row| (row.fault.name().to_owned(), row.json(yardstick));
+        let row = |row: &Row| (row.fault.name().to_owned(), row.json(baseline));
         series.rows.iter().map(row).collect()
     };
     let mut line = Value::default();
@@ -255,7 +255,7 @@ fn json_line(
             line["then"] = value;
         }
     }
-    line["keepalived_gap_ms"] = json!(yardstick);
+    line["keepalived_gap_ms"] = json!(baseline);
     line["owners_on_wire_max"] = json!(owners);
     if let Some(new_flows) = new_flows {
         line["new_flows"] = json!(new_flows);

@@ -1,6 +1,6 @@
-//! `bench forward`: what a packet costs, beside plain kernel routing and NAT of nftables in the same run.
+//! `bench forward`: CPU time per packet, compared with plain kernel routing and nftables NAT.
 //!
-//! Everything happens in namespaces that no one else sees, and they are gone with the process.
+//! Runs in private namespaces, which vanish with the process.
 
 mod frames;
 mod gateway;
@@ -11,7 +11,7 @@ use crate::lab::netns::{enter, hide, ip_batch};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
 use frames::{Access, Subscriber};
-use gateway::{BPF_FS, Direction, Drops, ENDS, Gateway, Kind, Way};
+use gateway::{BPF_FS, Direction, Drops, ENDS, Gateway, Kind, Variant};
 use nix::mount::{MsFlags, mount};
 use nix::sched::sched_setaffinity;
 use nix::unistd::Pid;
@@ -22,31 +22,31 @@ use track::Track;
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
 
-/// Flags of the benchmark.
+/// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ForwardArgs {
-    /// How often each gateway has its turns; medians count.
+    /// Number of rounds; the median is reported.
     #[arg(long, default_value_t = 9)]
     pub rounds: usize,
-    /// Packets of each turn; ten times as many where there are many subscribers, so that each sends some.
+    /// Packets per measurement; ten times as many in the many-subscriber cases, so that each subscriber sends several.
     #[arg(long, default_value_t = 20_000)]
     pub packets: usize,
-    /// Subscribers where there are many; a flow of each.
+    /// Subscribers in the many-subscriber cases, with one flow each.
     #[arg(long, default_value_t = 10_000)]
     pub subscribers: usize,
-    /// Print one line of JSON at the end.
+    /// Print a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// The last line with `--json`.
+/// The JSON summary printed with `--json`.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Report {
     ns: Ns,
     ratio_vs_plain: Ratio,
 }
 
-/// Processor time for a packet without its reception.
+/// CPU time per packet in ns, excluding reception.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Ns {
     plain_up: f64,
@@ -61,7 +61,7 @@ struct Ns {
     ipoe_nat_down: f64,
 }
 
-/// PPPoE with NAT to plain routing.
+/// Cost of PPPoE with NAT, relative to plain routing.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Ratio {
     up: f64,
@@ -73,7 +73,7 @@ const IPOE_NAT: Access = Access { pppoe: false, nat: true };
 const PPPOE: Access = Access { pppoe: true, nat: false };
 const PPPOE_NAT: Access = Access { pppoe: true, nat: true };
 
-// Names of ways that others are compared with, or that have a place in the report.
+// Names of the variants that serve as baselines or appear in the report.
 const DROP_PACKETS: &str = "received only, by the stack";
 const DROP_FRAMES: &str = "received only, by XDP";
 const DROP_PPPOE_FRAMES: &str = "PPPoE received, by XDP";
@@ -83,8 +83,8 @@ const TANDEM_PPPOE: &str = "Tandem, PPPoE";
 const TANDEM_PPPOE_NAT: &str = "Tandem, PPPoE, NAT";
 const TANDEM_IPOE_NAT: &str = "Tandem, IPoE, NAT";
 
-/// All that is compared; `many` subscribers where there is more than one.
-fn ways(many: usize) -> Vec<Way> {
+/// Returns all variants to compare; `many` is the subscriber count of the many-subscriber cases.
+fn variants(many: usize) -> Vec<Variant> {
     let tandem = Kind::Tandem(XdpMode::Auto);
     [
         (DROP_PACKETS, Kind::DropPackets, IPOE, 1),
@@ -101,15 +101,15 @@ fn ways(many: usize) -> Vec<Way> {
         ("kernel, port blocks, many", Kind::Nftables, IPOE_NAT, many),
         ("Tandem, PPPoE, NAT, many", tandem, PPPOE_NAT, many),
     ]
-    .map(|(name, kind, access, subscribers)| Way { name, kind, access, subscribers })
+    .map(|(name, kind, access, subscribers)| Variant { name, kind, access, subscribers })
     .to_vec()
 }
 
-/// Medians of one way in one direction, in ns of processor time for a packet.
+/// Median CPU time per packet in ns, for one variant and direction.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
-    /// With its reception.
-    whole: f64,
+    /// Including reception.
+    total: f64,
     own: f64,
 }
 
@@ -121,9 +121,9 @@ type Costs = BTreeMap<(&'static str, Direction), Cost>;
 /// When the kernel refuses something, or a packet is lost.
 pub fn run(args: &ForwardArgs) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "network namespaces and BPF programs need root");
-    ensure!(args.rounds > 0 && args.packets > 0, "--rounds and --packets are at least 1");
+    ensure!(args.rounds > 0 && args.packets > 0, "--rounds and --packets must be at least 1");
     let most = Subscriber::MAX;
-    ensure!((2..=most).contains(&args.subscribers), "--subscribers is a number from 2 to {most}");
+    ensure!((2..=most).contains(&args.subscribers), "--subscribers must be between 2 and {most}");
     let report = measure(args)?;
     if args.json {
         println!("{}", serde_json::to_string(&report)?);
@@ -141,20 +141,20 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     gateway::silence_ipv6()?;
     let mut drops = Drops::load()?;
     let mut gateways = Vec::new();
-    for (n, way) in ways(args.subscribers).into_iter().enumerate() {
-        let gateway = Gateway::build(n, way, &mut drops)
-            .with_context(|| format!("{}, gateway {n}", way.name))?;
+    for (n, variant) in variants(args.subscribers).into_iter().enumerate() {
+        let gateway = Gateway::build(n, variant, &mut drops)
+            .with_context(|| format!("{}, gateway {n}", variant.name))?;
         gateways.push(gateway);
     }
-    sched_setaffinity(Pid::from_raw(0), &track::processor()?)?;
+    sched_setaffinity(Pid::from_raw(0), &track::cpu()?)?;
     let mut tracks = Vec::new();
     let mut outsides = Vec::new();
     for gateway in &gateways {
         let mut outside = Vec::new();
         for direction in [Direction::Up, Direction::Down] {
             let track = Track::open(gateway, direction, &mut outside, &mut drops)
-                .with_context(|| format!("{}, {direction:?}", gateway.way.name))?;
-            tracks.push((gateway.way.name, track));
+                .with_context(|| format!("{}, {direction:?}", gateway.variant.name))?;
+            tracks.push((gateway.variant.name, track));
         }
         outsides.push(outside);
     }
@@ -162,18 +162,18 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     print_costs(&gateways, &costs, args.subscribers);
     let runs = PROGRAM_RUNS.min(args.packets);
     for (gateway, outside) in gateways.iter().zip(&outsides) {
-        if [TANDEM_IPOE_NAT, TANDEM_PPPOE_NAT].contains(&gateway.way.name) {
+        if [TANDEM_IPOE_NAT, TANDEM_PPPOE_NAT].contains(&gateway.variant.name) {
             let outside = *outside.first().context("no flow")?;
             for program in programs::time(gateway, outside, &mut drops, runs)? {
                 let ns = program.ns.map_or_else(|| "not run".into(), |ns| format!("{ns:.0} ns"));
-                println!("{}: {} alone: {ns}", gateway.way.name, program.name);
+                println!("{}: {} alone: {ns}", gateway.variant.name, program.name);
             }
         }
     }
     Ok(report(&costs))
 }
 
-/// Gives each track its turn in each round, and returns the medians.
+/// Measures every track in each round and returns the medians.
 fn rounds(args: &ForwardArgs, tracks: &[(&'static str, Track)]) -> Result<Costs> {
     let mut times = vec![Vec::new(); tracks.len()];
     for _ in 0..args.rounds {
@@ -182,7 +182,7 @@ fn rounds(args: &ForwardArgs, tracks: &[(&'static str, Track)]) -> Result<Costs>
             times.push(ns.with_context(|| format!("{name}, {:?}", track.direction))?);
         }
     }
-    let whole: BTreeMap<_, f64> = tracks
+    let total: BTreeMap<_, f64> = tracks
         .iter()
         .zip(&mut times)
         .map(|((name, track), times)| ((*name, track.direction), median(times)))
@@ -194,13 +194,13 @@ fn rounds(args: &ForwardArgs, tracks: &[(&'static str, Track)]) -> Result<Costs>
             (true, true) => DROP_PPPOE_FRAMES,
             (false, _) => DROP_PACKETS,
         };
-        let own = whole[&at] - whole[&(reception, track.direction)];
-        (at, Cost { whole: whole[&at], own })
+        let own = total[&at] - total[&(reception, track.direction)];
+        (at, Cost { total: total[&at], own })
     };
     Ok(tracks.iter().map(cost).collect())
 }
 
-/// The middle value, the upper one of two; zero for none.
+/// Returns the median (the upper one for an even count); zero if empty.
 fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or_default()
@@ -208,18 +208,18 @@ fn median(values: &mut [f64]) -> f64 {
 
 fn print_costs(gateways: &[Gateway], costs: &Costs, many: usize) {
     println!(
-        "processor time for a 64-octet packet without its reception, and packets a second on one core with it"
+        "CPU time per 64-byte packet (excluding reception), and packets per second on one core (including it)"
     );
     println!("{:<34} {:>9} {:>12} {:>9} {:>12}", "", "UP ns", "1000/s", "DOWN ns", "1000/s");
     for gateway in gateways {
-        let name = gateway.way.name;
+        let name = gateway.variant.name;
         let text = |direction| {
-            let Cost { whole, own } = costs[&(name, direction)];
-            format!("{own:>9.0} {:>12.0}", 1e6 / whole.max(1.0))
+            let Cost { total, own } = costs[&(name, direction)];
+            format!("{own:>9.0} {:>12.0}", 1e6 / total.max(1.0))
         };
         println!("{name:<34} {} {}", text(Direction::Up), text(Direction::Down));
     }
-    println!("many: {many} subscribers with a flow each; else 64 flows of one");
+    println!("many: {many} subscribers with one flow each; otherwise one subscriber with 64 flows");
 }
 
 fn report(costs: &Costs) -> Report {

@@ -1,4 +1,4 @@
-//! The yardsticks for DHCP: Kea alone, and two of them in hot standby, each on a switch of its own.
+//! DHCP baselines: a single Kea server and a hot-standby pair, each on a separate switch.
 
 use super::perfdhcp::{PREFIX_LEN, RANGE, RELAY, SERVER};
 use crate::lab::cluster::eventually;
@@ -13,12 +13,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// The standby, which answers no client while the first one lives.
+/// Address of the standby server, which answers no client while the primary is up.
 const STANDBY: &str = "10.64.0.3";
-/// How long a server may take until it serves, also after more load than it could bear.
+/// Timeout for a server to become ready, including after overload.
 const READY: Duration = Duration::from_secs(60);
-/// How long it may take to tell about itself.
-const TOLD: Duration = Duration::from_secs(5);
+/// Timeout for a status query.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How Kea is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,13 +28,13 @@ pub(super) enum Mode {
     HotStandby,
 }
 
-/// Running servers with the client's end of their switch. Dropping it ends them.
+/// Running Kea servers and their client namespace. Dropping it kills the servers.
 pub(super) struct Kea {
     mode: Mode,
     servers: Vec<Child>,
-    /// Control socket of the server that answers.
+    /// Control socket of the primary.
     control: PathBuf,
-    /// Where perfdhcp runs.
+    /// Namespace for perfdhcp.
     pub(super) client: String,
 }
 
@@ -42,7 +42,7 @@ impl Kea {
     /// Builds the network and starts the servers, which keep their leases in `dir`.
     ///
     /// # Errors
-    /// When something is missing or they do not come to serve; their logs are in `dir`.
+    /// When Kea is missing or does not become ready; its logs are in `dir`.
     pub(super) async fn start(topology: &Topology, mode: Mode, dir: &Path) -> Result<Self> {
         let (switch, addresses) = match mode {
             Mode::Alone => ("kea", &[SERVER][..]),
@@ -58,8 +58,8 @@ impl Kea {
         for (i, address) in addresses.iter().enumerate() {
             let name = format!("{switch}{}", i + 1);
             let ns = host(&name, address)?;
-            // Kea opens no socket on an interface that does not run yet, and does not look again.
-            eventually("a cable is up", TOLD, || async { is_running(&ns) }).await?;
+            // Kea skips interfaces that are not yet running and does not retry.
+            eventually("a cable is up", STATUS_TIMEOUT, || async { is_running(&ns) }).await?;
             let home = dir.join(&name);
             std::fs::create_dir_all(&home)?;
             std::fs::write(home.join("kea.json"), config(mode, i, &home)?.to_string())?;
@@ -69,20 +69,22 @@ impl Kea {
         Ok(this)
     }
 
-    /// Waits until it serves, in hot standby with both servers in touch.
+    /// Waits until Kea is ready and, in hot standby, both servers are connected.
     ///
     /// # Errors
-    /// When that does not come in time.
+    /// On timeout.
     pub(super) async fn ready(&self) -> Result<()> {
-        eventually("Kea serves", READY, || self.is_whole()).await
+        eventually("Kea serves", READY, || self.is_healthy()).await
     }
 
-    /// Fails unless it serves as its mode says: a server whose partner is gone is faster.
+    /// Checks that Kea runs in its configured mode; a server that has lost its partner is unfairly fast.
     ///
     /// # Errors
-    /// With what it says of itself.
-    pub(super) async fn is_whole(&self) -> Result<()> {
-        let status = tokio::time::timeout(TOLD, ask(&self.control, "status-get")).await??;
+    /// Includes Kea's status.
+    pub(super) async fn is_healthy(&self) -> Result<()> {
+        let status =
+            tokio::time::timeout(STATUS_TIMEOUT, send_command(&self.control, "status-get"))
+                .await??;
         let arguments = &status["arguments"];
         ensure!(arguments["sockets"]["status"] == "ready", "its sockets: {status}");
         if self.mode == Mode::HotStandby {
@@ -104,7 +106,7 @@ impl Drop for Kea {
 }
 
 /// Sends a command to a control socket. Kea closes it after the answer.
-async fn ask(control: &Path, command: &str) -> Result<Value> {
+async fn send_command(control: &Path, command: &str) -> Result<Value> {
     let mut stream = UnixStream::connect(control).await?;
     stream.write_all(json!({ "command": command }).to_string().as_bytes()).await?;
     let mut answer = Vec::new();
@@ -133,7 +135,7 @@ fn spawn(ns: &str, home: &Path) -> Result<Child> {
         .context("cannot run kea-dhcp4; is the package kea-dhcp4-server installed?")
 }
 
-/// Two threads, and leases written to a file, without a flush to disk: Kea has none.
+/// Returns the configuration: two threads and a lease file. Kea has no option to fsync it.
 fn config(mode: Mode, i: usize, home: &Path) -> Result<Value> {
     let hooks = match mode {
         Mode::Alone => vec![],
@@ -168,7 +170,7 @@ fn config(mode: Mode, i: usize, home: &Path) -> Result<Value> {
     } }))
 }
 
-/// Server `i` of the pair. Both speak HTTP to each other without a control agent between.
+/// Returns the HA parameters of server `i`. The servers talk HTTP directly, without a control agent.
 fn pair(i: usize) -> Value {
     let peer = |i: usize, address: &str, role: &str| {
         json!({
@@ -189,9 +191,9 @@ fn pair(i: usize) -> Value {
     }] })
 }
 
-/// Debian keeps libraries in a folder named after the processor.
+/// Finds the hook libraries in Debian's multiarch directory.
 fn hooks_dir() -> Result<PathBuf> {
     let libraries = std::fs::read_dir("/usr/lib")?.flatten();
-    let mut hooks = libraries.map(|folder| folder.path().join("kea/hooks"));
+    let mut hooks = libraries.map(|entry| entry.path().join("kea/hooks"));
     hooks.find(|path| path.is_dir()).context("Kea's hook libraries are missing")
 }

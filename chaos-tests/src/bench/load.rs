@@ -1,41 +1,41 @@
-//! Callers that ask one thing after the other, each for itself: what a number of scripts do.
+//! Closed-loop load generator: each caller sends one request at a time.
 
 use anyhow::Result;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// How long a caller rests after a failure, so that a fault is not answered with a flood.
-const REST: Duration = Duration::from_millis(10);
+/// Delay after a failed request, to avoid a retry flood.
+const BACKOFF: Duration = Duration::from_millis(10);
 
-/// Somebody with one call under way at a time.
+/// A client with one request in flight at a time.
 pub(super) trait Caller: Send + 'static {
-    /// One call and its answer.
+    /// Sends one request and waits for the response.
     fn call(&mut self) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// What the callers of one round, or of several, came to.
+/// Results of one or more rounds.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
-    /// Time from question to answer of each call that succeeded.
+    /// Latency of each successful request.
     pub(super) answered: Vec<Duration>,
     /// Calls that did not succeed.
     pub(super) failed: usize,
-    /// What one of them was told.
+    /// The first error.
     pub(super) failure: Option<String>,
-    /// How long was counted.
+    /// Duration of the measurement.
     pub(super) lasted: Duration,
 }
 
 impl Tally {
-    /// Answers per second.
+    /// Successful requests per second.
     pub(super) fn per_s(&self) -> f64 {
         let answered = u32::try_from(self.answered.len()).unwrap_or(u32::MAX);
         f64::from(answered) / self.lasted.as_secs_f64().max(0.001)
     }
 
-    /// Adds what was counted at the same time.
-    fn beside(&mut self, other: Self) {
+    /// Merges the results of a concurrent caller.
+    fn merge(&mut self, other: Self) {
         self.answered.extend(other.answered);
         self.failed += other.failed;
         self.failure = self.failure.take().or(other.failure);
@@ -44,11 +44,11 @@ impl Tally {
     /// Adds another round.
     pub(super) fn add(&mut self, other: Self) {
         self.lasted += other.lasted;
-        self.beside(other);
+        self.merge(other);
     }
 }
 
-/// Lets all callers call for `warm_up`, which is not counted, and for `lasts` after it.
+/// Runs all callers for an unmeasured `warm_up` and then measures for `lasts`.
 ///
 /// # Errors
 /// When a caller panicked.
@@ -65,7 +65,7 @@ pub(super) async fn run<C: Caller>(
     while let Some(ended) = running.join_next().await {
         let (caller, tally) = ended?;
         callers.push(caller);
-        all.beside(tally);
+        all.merge(tally);
     }
     Ok((callers, all))
 }
@@ -73,21 +73,21 @@ pub(super) async fn run<C: Caller>(
 async fn one<C: Caller>(mut caller: C, from: Instant, until: Instant) -> (C, Tally) {
     let mut tally = Tally::default();
     loop {
-        let asked = Instant::now();
-        if asked >= until {
+        let sent = Instant::now();
+        if sent >= until {
             return (caller, tally);
         }
         let answer = caller.call().await;
         let now = Instant::now();
-        // An answer counts where it falls, so that the number of callers does not matter at the edges.
+        // Count a request by its completion time, so that the window edges do not depend on the number of callers.
         let counts = now >= from && now < until;
         match answer {
-            Ok(()) if counts => tally.answered.push(now - asked),
+            Ok(()) if counts => tally.answered.push(now - sent),
             Ok(()) => {}
             Err(error) => {
                 tally.failed += usize::from(counts);
                 tally.failure.get_or_insert_with(|| format!("{error:#}"));
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(BACKOFF).await;
             }
         }
     }
@@ -97,7 +97,7 @@ async fn one<C: Caller>(mut caller: C, from: Instant, until: Instant) -> (C, Tal
 mod tests {
     use super::*;
 
-    /// Needs 10 ms for an answer, and fails each fourth call.
+    /// Takes 10 ms per request and fails every fourth.
     struct Slow(u32);
 
     impl Caller for Slow {
@@ -110,11 +110,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_count_in_their_time_only() {
+    async fn only_responses_within_the_window_count() {
         let callers = vec![Slow(0), Slow(0)];
         let (callers, tally) =
             run(callers, Duration::from_millis(100), Duration::from_secs(1)).await.unwrap();
-        // Three answers and a failure with its rest in 50 ms, for each of two.
+        // Each of the two callers completes three requests, one failure and its backoff per 50 ms.
         assert!((118..=122).contains(&tally.answered.len()), "{tally:?}");
         assert!((38..=42).contains(&tally.failed), "{tally:?}");
         assert_eq!(tally.failure.as_deref(), Some("the 4th"));

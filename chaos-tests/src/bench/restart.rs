@@ -1,4 +1,4 @@
-//! `bench restart`: how long a data node takes from the start of its process until it has taken a group over by plan.
+//! `bench restart`: time from starting a data node's process until it completes a planned takeover.
 
 use super::api::{Writer, client, keep_data_in};
 use super::etcd::Scratch;
@@ -14,43 +14,43 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Callers that fill the log, each with a session of its own.
+/// Number of writers that fill the Raft log, each on its own session.
 const WRITERS: usize = 64;
-/// How long they may take, and how long one rests after a refusal.
+/// Timeout for the writes, and the delay after a failed one.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
-const REST: Duration = Duration::from_millis(20);
-/// Between two looks at a node that starts.
-const LOOK: Duration = Duration::from_millis(2);
-/// A node that is not back by then will not come.
+const BACKOFF: Duration = Duration::from_millis(20);
+/// Polling interval for a starting node.
+const POLL: Duration = Duration::from_millis(2);
+/// Timeout for a node to return.
 const BACK_WITHIN: Duration = Duration::from_secs(60);
 
-/// Flags of the benchmark.
+/// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestartArgs {
     /// Sessions, half PPPoE and half DHCP.
     #[arg(long, default_value_t = 10_000)]
     pub sessions: usize,
-    /// Entries that the log gets after the sessions are up, smallest first, separated by commas.
+    /// Raft log entries to write after the sessions are up; ascending, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000")]
     pub entries: Vec<u64>,
-    /// How often a node is killed and started at each of these.
+    /// Restarts per log size.
     #[arg(long, default_value_t = 3)]
     pub runs: usize,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// One start, in times since the process was begun.
+/// Milestones of one restart, measured from process start.
 #[derive(Clone, Copy, Debug)]
 struct Start {
-    /// Its API answered.
+    /// The API responded.
     answers: Duration,
-    /// It answered for its cluster: its log was applied.
+    /// The Raft log was applied.
     member: Duration,
-    /// It had programmed its kernel and called itself eligible.
+    /// The kernel was programmed and the node was eligible.
     eligible: Duration,
-    /// It had taken the group, as asked for through the leader.
+    /// The planned failover to the node completed.
     ready: Duration,
 }
 
@@ -66,7 +66,7 @@ impl std::fmt::Display for Start {
     }
 }
 
-/// Runs the benchmark on a built network.
+/// Runs the benchmark on the lab network.
 ///
 /// # Errors
 /// When a node does not come back, or the lab fails.
@@ -76,8 +76,9 @@ pub async fn run(args: RestartArgs) -> Result<()> {
     let half = args.sessions / 2;
     let plan = Plan::new(args.sessions - half, half);
     let mut lab =
-        Lab::raise_with(plan, Settings::plain(plan.pppoe, 3600, "policer")?, args.json).await?;
-    // Their packets would be measured too; the sessions stay, with echoes and renewals.
+        Lab::start_connected(plan, Settings::plain(plan.pppoe, 3600, "policer")?, args.json)
+            .await?;
+    // Probes would distort the measurement. LCP echoes and renewals keep the sessions up.
     lab.subscribers.probe(false);
     let began_at = lab.cluster.status().await?.revision.0;
     let mut ready_ms = Map::new();
@@ -99,13 +100,13 @@ pub async fn run(args: RestartArgs) -> Result<()> {
     Ok(())
 }
 
-/// Changes the rates of sessions until the log has an entry with this index.
+/// Writes session rates until the Raft log reaches `index`.
 async fn write_up_to(lab: &Lab, index: u64, quiet: bool) -> Result<()> {
     let step = spinner(quiet, &format!("writing up to entry {index}"));
-    let client = client(lab, super::api::Place::Leader).await?;
+    let client = client(lab, super::api::Target::Leader).await?;
     let query = SubscriberQuery { limit: Some(u32::try_from(WRITERS)?), ..Default::default() };
     let page = client.subscribers(&query, ReadLevel::Linearizable).await?.data;
-    ensure!(page.count > 0, "nobody is up");
+    ensure!(page.count > 0, "no session is up");
     let missing = index.saturating_sub(lab.cluster.status().await?.revision.0);
     let each = usize::try_from(missing)?.div_ceil(page.count);
     let mut writing = JoinSet::new();
@@ -117,8 +118,8 @@ async fn write_up_to(lab: &Lab, index: u64, quiet: bool) -> Result<()> {
             while written < each {
                 match writer.call().await {
                     Ok(()) => written += 1,
-                    // An election, perhaps.
-                    Err(_) if Instant::now() < give_up => pause(REST).await,
+                    // Possibly an election; retry.
+                    Err(_) if Instant::now() < give_up => pause(BACKOFF).await,
                     Err(error) => return Err(error),
                 }
             }
@@ -132,7 +133,7 @@ async fn write_up_to(lab: &Lab, index: u64, quiet: bool) -> Result<()> {
     Ok(())
 }
 
-/// Kills the data node that owns nothing, starts it, and moves the group to it.
+/// Kills the standby, restarts it, and fails the group over to it.
 async fn restart(lab: &mut Lab) -> Result<Start> {
     lab.wait_ready(BACK_WITHIN).await?;
     let owner = lab.cluster.owner().await?;
@@ -144,16 +145,19 @@ async fn restart(lab: &mut Lab) -> Result<Start> {
     lab.cluster.spawn(node)?;
     let own = lab.cluster.client(node).clone();
     let answers = until(began, async || own.health().await.is_ok()).await?;
-    let mut said = None;
+    let mut error_code = None;
     let member = until(began, async || match own.members().await {
         Ok(_) => true,
         Err(e) => {
-            said = e.code().map(str::to_owned).or(said.take());
+            error_code = e.code().map(str::to_owned).or(error_code.take());
             false
         }
     });
     let member = member.await?;
-    ensure!(said.as_deref().is_none_or(|code| code == "starting"), "it said {said:?} meanwhile");
+    ensure!(
+        error_code.as_deref().is_none_or(|code| code == "starting"),
+        "unexpected error code during startup: {error_code:?}"
+    );
     let name = node.to_string();
     let eligible = until(began, async || {
         let Ok(status) = own.cluster().await else { return false };
@@ -169,10 +173,10 @@ async fn restart(lab: &mut Lab) -> Result<Start> {
     Ok(Start { answers, member, eligible, ready })
 }
 
-async fn until(began: Instant, mut is_so: impl AsyncFnMut() -> bool) -> Result<Duration> {
-    while !is_so().await {
+async fn until(began: Instant, mut condition: impl AsyncFnMut() -> bool) -> Result<Duration> {
+    while !condition().await {
         ensure!(began.elapsed() < BACK_WITHIN, "the node is not back in time");
-        pause(LOOK).await;
+        pause(POLL).await;
     }
     Ok(began.elapsed())
 }

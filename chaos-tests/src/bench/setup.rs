@@ -1,4 +1,4 @@
-//! `bench setup`: how fast subscribers come up by PPPoE and by DHCP, beside Kea in the same run.
+//! `bench setup`: PPPoE and DHCP session setup rate, compared with Kea.
 
 mod cost;
 
@@ -18,43 +18,43 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Sessions that a run may leave behind: the data plane has room for 131,071.
+/// Maximum sessions that a run may create; the data plane holds 131,071.
 const SESSIONS_MAX: usize = 120_000;
-/// More than the subscribers' side can send, so that only the number of those who dial at one time holds them back.
-const DIAL_PER_S: u32 = 50_000;
-/// How often the dialling subscribers are counted.
+/// Above what the simulator can send, so that only `--dialling` limits the rate.
+const CONNECTS_PER_S: u32 = 50_000;
+/// Polling interval for connecting subscribers.
 const POLL: Duration = Duration::from_millis(1);
-/// How long all subscribers of a round may take to come up.
-const DIAL_WITHIN: Duration = Duration::from_secs(120);
-/// How long the cluster may take to be whole after a turn.
+/// Timeout for all subscribers of a round to connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for the cluster to become healthy after a measurement.
 const SETTLE: Duration = Duration::from_secs(60);
-/// No lease ends while this runs.
+/// Longer than the benchmark.
 const LEASE_S: u32 = 4000;
-/// Turns of Kea of which one has to leave its servers whole.
+/// Attempts to get a Kea measurement after which its servers are still healthy.
 const KEA_TRIES: u32 = 3;
 
-/// Flags of the benchmark.
+/// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetupArgs {
     /// PPPoE subscribers that come up in each round.
     #[arg(long, default_value_t = 3_000)]
     pub pppoe: usize,
-    /// How many of them dial at one time.
+    /// Number of PPPoE subscribers connecting concurrently.
     #[arg(long, default_value_t = 200)]
     pub dialling: usize,
-    /// DHCP exchanges begun per second, separated by commas; the best result of each server counts.
+    /// Offered DHCP exchanges per second, separated by commas; each server's best result is reported.
     #[arg(long, value_delimiter = ',', default_value = "3000,9000")]
     pub offered: Vec<u32>,
-    /// How long each server gets each of these in a round.
+    /// Duration per server and offered rate in each round.
     #[arg(long, value_name = "S", default_value_t = 2)]
     pub seconds: u32,
-    /// How often each server has its turns.
+    /// Number of rounds.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
-    /// Keep the nodes' data in memory: a disk that hangs would move the group, and the run fail.
+    /// Keep the nodes' data in memory, so that a disk stall cannot cause a failover and fail the run.
     #[arg(long)]
     pub in_memory: bool,
-    /// Print only one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -75,7 +75,7 @@ impl SetupArgs {
         ensure!((1..=255).contains(&turns), "{turns} turns; there can be 1 to 255");
         ensure!(
             self.pppoe >= 2 * self.dialling && self.dialling > 0,
-            "with {} subscribers, 1 to {} may dial at one time",
+            "with {} subscribers, --dialling must be between 1 and {}",
             self.pppoe,
             self.pppoe / 2
         );
@@ -83,7 +83,7 @@ impl SetupArgs {
     }
 }
 
-/// Who answers DHCP.
+/// The DHCP server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Server {
@@ -94,7 +94,7 @@ enum Server {
 
 const SERVERS: [Server; 3] = [Server::Tandem, Server::Kea, Server::KeaHotStandby];
 
-/// What our cluster was used for.
+/// Session type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Kind {
@@ -102,7 +102,7 @@ enum Kind {
     Dhcp,
 }
 
-/// The last line with `--json`.
+/// The JSON summary printed with `--json`.
 #[derive(Debug, Serialize)]
 struct Report {
     pppoe_per_s: f64,
@@ -114,11 +114,11 @@ struct Report {
     rss_bytes_per_session: cost::Rss,
     sessions: u64,
     per_session: BTreeMap<Kind, PerSession>,
-    /// By server, and by how many exchanges were begun per second.
+    /// Figures per server and offered rate.
     dhcp: BTreeMap<Server, BTreeMap<u32, Figures>>,
 }
 
-/// What a server made of all its turns at one rate.
+/// A server's results at one offered rate, over all rounds.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Figures {
     done_per_s: f64,
@@ -135,17 +135,17 @@ impl Figures {
     }
 }
 
-/// Runs the benchmark on a built network.
+/// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When the lab or Kea fails, a subscriber does not come up, or the group changes its owner.
+/// When the lab or Kea fails, a subscriber does not come up, or the group fails over.
 pub async fn run(args: SetupArgs) -> Result<()> {
     args.check()?;
     let scratch = Scratch::new()?;
     if !args.in_memory {
         keep_data_in(&scratch)?;
     }
-    let plan = Plan { dial_per_s: DIAL_PER_S, ..Plan::new(args.pppoe * args.rounds, 0) };
+    let plan = Plan { connects_per_s: CONNECTS_PER_S, ..Plan::new(args.pppoe * args.rounds, 0) };
     let settings =
         Settings { adjust: with_large_pool, ..Settings::plain(plan.pppoe, LEASE_S, "policer")? };
     let lab = Lab::start(plan, settings, args.json).await?;
@@ -177,7 +177,7 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     Ok(())
 }
 
-/// The network that perfdhcp's clients are in, the same as Kea's.
+/// Adds the pool for perfdhcp's clients, with the same range as Kea's.
 fn with_large_pool(request: &mut InitRequest) {
     request.pools.push(PoolInit {
         name: "perf".into(),
@@ -198,13 +198,13 @@ struct Bench {
     lab: Lab,
     kea: Kea,
     pair: Kea,
-    /// Where perfdhcp runs against ours.
+    /// Namespace in which perfdhcp runs against Tandem.
     client: String,
     /// Sessions per second, of each round.
     pppoe: Vec<f64>,
     dhcp: BTreeMap<(Server, u32), Vec<Exchanges>>,
     costs: BTreeMap<Kind, Cost>,
-    /// Counts what perfdhcp did, so that its clients are always new ones.
+    /// Counts perfdhcp runs, so that each uses new clients.
     turn: u8,
 }
 
@@ -213,10 +213,10 @@ impl Bench {
         let before = Reading::take(&self.lab.cluster).await?;
         let per_s = self.dial(round * args.pppoe, args).await?;
         self.pppoe.push(per_s);
-        self.book(Kind::Pppoe, before).await?;
+        self.record_cost(Kind::Pppoe, before).await?;
         for offer in args.offers() {
             self.turn += 1;
-            // Each comes first once: whoever follows another finds a warmer or a busier machine.
+            // Rotate the order: a server that runs later finds a warmer or busier host.
             for server in SERVERS.iter().cycle().skip(round % SERVERS.len()).take(SERVERS.len()) {
                 self.exchange(*server, offer).await?;
             }
@@ -224,28 +224,32 @@ impl Bench {
         Ok(())
     }
 
-    /// Lets the next subscribers dial, a certain number at one time, and returns how many per second were up
-    /// when the last of them began.
+    /// Connects the next subscribers, `--dialling` at a time. Returns the setup rate up to the start of the last one.
     async fn dial(&self, from: usize, args: &SetupArgs) -> Result<f64> {
         let subscribers = &self.lab.subscribers;
         let all = &subscribers.shared().seen[from..from + args.pppoe];
         let count = || all.iter().filter(|seen| seen.address().is_some()).count();
         let began = boottime_now();
-        let mut dialled = 0;
+        let mut started = 0;
         let (up, took) = loop {
             let (up, took) = (count(), boottime_now().since(began));
-            if dialled == all.len() {
+            if started == all.len() {
                 break (up, took);
             }
-            ensure!(took < DIAL_WITHIN, "{up} of {} are up after {} s", all.len(), took.as_secs());
+            ensure!(
+                took < CONNECT_TIMEOUT,
+                "{up} of {} are up after {} s",
+                all.len(),
+                took.as_secs()
+            );
             subscribers.check()?;
             let next = all.len().min(up + args.dialling);
-            (dialled..next).for_each(|i| subscribers.dial(from + i));
-            dialled = dialled.max(next);
+            (started..next).for_each(|i| subscribers.dial(from + i));
+            started = started.max(next);
             pause(POLL).await;
         };
-        eventually("all who dialled are up", SETTLE, || async {
-            ensure!(count() == all.len(), "{} of {} are", count(), all.len());
+        eventually("all subscribers are up", SETTLE, || async {
+            ensure!(count() == all.len(), "{} of {} are up", count(), all.len());
             Ok(())
         })
         .await?;
@@ -263,7 +267,7 @@ impl Bench {
             loop {
                 kea.ready().await?;
                 let done = perfdhcp::run(ns, self.turn, offer).await?;
-                let Err(error) = kea.is_whole().await else { break done };
+                let Err(error) = kea.is_healthy().await else { break done };
                 eprintln!("{server:?} at {} per s does not count: {error:#}", offer.per_s);
                 left -= 1;
                 if left == 0 {
@@ -273,15 +277,15 @@ impl Bench {
         } else {
             let before = Reading::take(&self.lab.cluster).await?;
             let done = perfdhcp::run(ns, self.turn, offer).await?;
-            self.book(Kind::Dhcp, before).await?;
+            self.record_cost(Kind::Dhcp, before).await?;
             done
         };
         self.dhcp.entry((server, offer.per_s)).or_default().push(done);
         Ok(())
     }
 
-    /// Waits until every node has everything, and notes what that took.
-    async fn book(&mut self, kind: Kind, before: Reading) -> Result<()> {
+    /// Waits until all nodes have caught up and records the resources used since `before`.
+    async fn record_cost(&mut self, kind: Kind, before: Reading) -> Result<()> {
         self.lab.wait_ready(SETTLE).await?;
         let after = Reading::take(&self.lab.cluster).await?;
         self.costs.entry(kind).or_default().add(before, after);
@@ -330,11 +334,11 @@ fn print_table(report: &Report) {
         }
     }
     println!(
-        "DHCP of ours for one of Kea: {}, for one of Kea in hot standby: {}",
+        "DHCP rate relative to Kea: {}, relative to Kea in hot standby: {}",
         report.ratio_vs_kea, report.ratio_vs_hot_standby
     );
     println!("PPPoE sessions per second: {}", report.pppoe_per_s);
-    println!("\nPER SESSION  OWNER BYTES  STANDBY BYTES  SENT BETWEEN NODES  FLUSHES");
+    println!("\nPER SESSION  ACTIVE BYTES STANDBY BYTES  SENT BETWEEN NODES  FLUSHES");
     for (kind, per) in &report.per_session {
         let cost::Rss { owner, standby } = per.rss_bytes;
         println!(

@@ -1,4 +1,4 @@
-//! Tests in guests under Debian's stock kernel; `cargo xtask` builds and runs it.
+//! The `guests` binary: tests under Debian's stock kernel in User-Mode Linux. `cargo xtask` builds and runs it.
 
 use anyhow::{Result, anyhow};
 use chaos_tests::powercut;
@@ -15,9 +15,9 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Cut the power of real nodes while callers write, and look what is there afterwards.
+    /// Cut power to real nodes during API writes and check that no acknowledged write is lost.
     Powercut(powercut::PowercutArgs),
-    /// Run in a guest: switch it off in the midst of its store's work.
+    /// Power off the guest during a storage operation; runs inside the guest.
     #[command(hide = true)]
     Watch(powercut::WatchArgs),
     /// Run the data plane's kernel tests.

@@ -1,4 +1,4 @@
-//! The lab's program; `cargo xtask` builds and runs it.
+//! The `lab` binary; `cargo xtask` builds and runs it.
 
 use anyhow::{Result, anyhow};
 use chaos_tests::lab::{machine, topology};
@@ -14,8 +14,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Warnings of each daemon that a failed run shows, and characters of each.
-const COMPLAINTS: usize = 4;
+/// Number of warnings shown per daemon after a failed run, and their maximum length.
+const WARNINGS_SHOWN: usize = 4;
 const LINE_MAX: usize = 400;
 
 /// Labs in network namespaces: demo, access networks, benchmark, chaos. Needs root.
@@ -30,56 +30,56 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Subscribers dial in, the owner dies, nobody redials.
+    /// Connect subscribers, kill the active node, and show that every session survives.
     Demo(demo::DemoArgs),
-    /// VLANs, NAT, shaping and real DHCP clients, across a takeover.
+    /// Test VLANs, CGNAT, shaping and real DHCP clients across a failover.
     Access(access::AccessArgs),
-    /// The services beside `bngd`, as subscribers find them at their gateway, across a takeover.
-    Companions(access::companions::CompanionsArgs),
-    /// Several uplinks, BGP and IPsec, across a takeover.
-    Core(access::companions::CompanionsArgs),
-    /// Measure the gap of each fault.
+    /// Test managed services (NTP, DNS, dynamic DNS, WireGuard, GeoIP) across a failover.
+    Companions(access::services::ServicesArgs),
+    /// Test multi-WAN, BGP and IPsec across a failover.
+    Core(access::services::ServicesArgs),
+    /// Measure the traffic outage of each fault.
     BenchFailover(bench::FailoverArgs),
-    /// Measure reads and writes through the API, beside etcd.
+    /// Measure API reads and writes, compared with etcd.
     BenchApi(bench::api::ApiArgs),
-    /// Measure how fast subscribers come up, beside Kea.
+    /// Measure the session setup rate, compared with Kea.
     BenchSetup(bench::setup::SetupArgs),
-    /// Measure how soon a node that starts again can take over.
+    /// Measure how soon a restarted node can take over.
     BenchRestart(bench::restart::RestartArgs),
-    /// Measure how soon pages of the console come, and what it costs when people watch them.
+    /// Measure web console page latency and the load of open pages.
     BenchConsole(bench::console::ConsoleArgs),
-    /// Measure what a packet costs, beside plain kernel routing.
+    /// Measure CPU time per packet, compared with plain kernel routing.
     BenchForward(bench::forward::ForwardArgs),
-    /// Seeded random faults, with everything checked.
+    /// Inject seeded random faults and check all invariants.
     Chaos(chaos::ChaosArgs),
     /// Install the Debian package on three machines and run a cluster from it.
     Install(install::InstallArgs),
-    /// Static subscribers, bindings, bans and rates on the wire, before and after a takeover.
+    /// Test static subscribers, MAC bindings, bans and rate limits before and after a failover.
     Policy(policy::PolicyArgs),
-    /// A real FreeRADIUS that lets subscribers in, keeps their accounting and changes their sessions.
+    /// Test authentication, accounting and CoA against a real FreeRADIUS.
     Aaa(aaa::AaaArgs),
-    /// A real FreeRADIUS with its users and accounting in the cluster, while nodes die and hang.
+    /// Test FreeRADIUS with the cluster as its user and accounting backend, while nodes crash and hang.
     Radius(radius::RadiusArgs),
-    /// The console in a browser: people at work, a takeover, and every page.
+    /// Test the web console in a browser: operator tasks, a failover, and every page.
     Console(console::ConsoleArgs),
-    /// Debian's pppd with the kernel's PPPoE in a virtual machine, across a takeover.
+    /// Test Debian's pppd with kernel PPPoE in a virtual machine, across a failover.
     Vm(vm::VmArgs),
-    /// Thousands of subscribers dial in one instant, twice.
+    /// Connect thousands of subscribers at once, twice.
     Storm(storm::StormArgs),
-    /// Interrupt demos while they are built and while they run, and see that nothing of them stays.
+    /// Interrupt the demo at several stages and check that it cleans up.
     Interrupted(interrupted::InterruptedArgs),
     /// Remove what a lab left behind.
     Clean,
-    /// Holds the machine of a node; part of `install`.
+    /// Supervise a node's container; used by `install`.
     #[command(hide = true)]
     Machine {
-        /// The node, from 0.
+        /// Zero-based node index.
         node: usize,
     },
-    /// Process 1 of a machine; part of `install`.
+    /// Run as PID 1 of a node's container; used by `install`.
     #[command(hide = true)]
     MachineInit {
-        /// The node, from 0.
+        /// Zero-based node index.
         node: usize,
     },
 }
@@ -101,7 +101,7 @@ fn run(task: Task) -> Result<()> {
         Task::Clean => {
             let removed = topology::clean()?;
             machine::clean();
-            // Absent is what is wanted.
+            // The directory may not exist.
             let _ = std::fs::remove_dir_all(logs_dir());
             println!("removed {removed} namespaces");
             return Ok(());
@@ -137,7 +137,7 @@ fn run(task: Task) -> Result<()> {
     rustls::crypto::ring::default_provider()
         .install_default()
         .map_err(|_| anyhow::anyhow!("a TLS provider is installed already"))?;
-    // A signal waits until somebody listens: what is half built has to be removed, too.
+    // Block signals until the handlers are installed, so that a half-built lab is cleaned up too.
     let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]);
     signals.thread_block()?;
     let outcome = catch_unwind(AssertUnwindSafe(|| in_lab(task, signals)))
@@ -156,7 +156,7 @@ fn run(task: Task) -> Result<()> {
     }
 }
 
-/// Builds the network and runs a task on it. Returns whether its nodes go on running.
+/// Builds the network and runs a task on it. Returns whether the nodes are left running.
 fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
     demo::prepare()?;
     let runtime =
@@ -164,7 +164,7 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
     runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
-        // As `nohup` asks for.
+        // `nohup` sets SIGHUP to be ignored.
         let outlives_terminal = is_ignored(Signal::SIGHUP);
         let mut hangup = signal(SignalKind::hangup())?;
         signals.thread_unblock()?;
@@ -182,7 +182,7 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
     })
 }
 
-/// Whether whoever started this program has it ignore a signal.
+/// Whether this process inherited `signal` as ignored.
 fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -190,13 +190,13 @@ fn is_ignored(signal: Signal) -> bool {
     mask.is_some_and(|mask| mask >> (signal as i32 - 1) & 1 == 1)
 }
 
-/// Runs a task; returns a lab that is to stay.
+/// Runs a task; returns the lab if it should keep running.
 async fn work(task: Task) -> Result<Option<Lab>> {
     match task {
         Task::Demo(args) => return demo::run(args).await,
         Task::Access(args) => access::run(args).await,
-        Task::Companions(args) => access::companions::run(args).await,
-        Task::Core(args) => access::companions::core::run(args).await,
+        Task::Companions(args) => access::services::run(args).await,
+        Task::Core(args) => access::services::core::run(args).await,
         Task::BenchFailover(args) => bench::failover(args).await,
         Task::BenchApi(args) => bench::api::run(args).await,
         Task::BenchSetup(args) => bench::setup::run(args).await,
@@ -219,7 +219,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
     Ok(None)
 }
 
-/// Copies the daemons' logs out of the lab's folder, so that a failure can be read, and shows what each complained of last.
+/// Saves the daemon logs outside the lab directory and prints the last warnings of each.
 fn keep_logs() {
     let to = logs_dir();
     let _ = std::fs::create_dir_all(&to);
@@ -228,24 +228,24 @@ fn keep_logs() {
         let name = node.file_name().to_string_lossy().into_owned();
         let Ok(log) = std::fs::read(node.path().join("bngd.log")) else { continue };
         let text = String::from_utf8_lossy(&log);
-        let is_complaint = |line: &&str| line.contains("WARN") || line.contains("ERROR");
+        let is_warning = |line: &&str| line.contains("WARN") || line.contains("ERROR");
         let mut last: Vec<&str> =
-            text.lines().rev().filter(is_complaint).take(COMPLAINTS).collect();
+            text.lines().rev().filter(is_warning).take(WARNINGS_SHOWN).collect();
         last.reverse();
         for line in last {
-            say(&format!("{name}: {}", line.chars().take(LINE_MAX).collect::<String>()));
+            print_note(&format!("{name}: {}", line.chars().take(LINE_MAX).collect::<String>()));
         }
         let _ = std::fs::write(to.join(format!("{name}.log")), log);
     }
-    say(&format!("the daemons' logs are in {}", to.display()));
+    print_note(&format!("the daemons' logs are in {}", to.display()));
 }
 
-/// Where the logs of failed runs are.
+/// Directory for the logs of failed runs.
 fn logs_dir() -> PathBuf {
     std::env::temp_dir().join("tandem-lab-logs")
 }
 
-/// After Ctrl-C nobody may read this any more, and the lab has to be cleaned up all the same.
-fn say(text: &str) {
+/// Prints to stderr and ignores errors: after Ctrl-C the pipe may be closed, and cleanup must still run.
+fn print_note(text: &str) {
     let _ = writeln!(std::io::stderr(), "lab: {text}");
 }

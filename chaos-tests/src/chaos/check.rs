@@ -1,8 +1,8 @@
-//! Checks that run while faults strike.
+//! Invariants checked during faults: monotonic epochs and revisions, and unique addresses.
 
 use super::listeners::Listeners;
 use crate::lab::cluster::{ADMIN, client_of, pause};
-use crate::lab::subscribers::Seen;
+use crate::lab::subscribers::SubscriberState;
 use crate::scenario::Lab;
 use anyhow::{Result, bail, ensure};
 use api::ReadLevel;
@@ -13,17 +13,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How often each node is asked.
+/// Polling interval per node.
 const POLL: Duration = Duration::from_millis(150);
 
-/// Epochs and revisions never step back, as each node shows them.
+/// Checks that the epochs and revisions reported by each node never decrease.
 pub(super) struct Checker {
     found: Arc<Mutex<Vec<String>>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl Checker {
-    /// Starts to watch every node by itself.
+    /// Starts one polling task per node.
     pub(super) fn start(lab: &Lab) -> Result<Self> {
         let found = Arc::new(Mutex::new(Vec::new()));
         let mut tasks = Vec::new();
@@ -34,7 +34,7 @@ impl Checker {
         Ok(Self { found, tasks })
     }
 
-    /// Fails when a node stepped back.
+    /// Fails if a value has decreased.
     pub(super) fn verdict(&self) -> Result<()> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         match found.first() {
@@ -60,13 +60,13 @@ async fn watch(
 ) {
     let mut epochs: BTreeMap<String, u64> = BTreeMap::new();
     let mut revision = 0;
-    let mut life = 0;
+    let mut start_count = 0;
     loop {
         pause(POLL).await;
-        // A daemon that started anew replays its log, a replaced one gets it from the others: both count anew.
+        // A restarted daemon replays its Raft log and a replaced one fetches it, so both start again from zero.
         let now = starts[node].load(Ordering::Acquire);
-        if now != life {
-            (life, revision) = (now, 0);
+        if now != start_count {
+            (start_count, revision) = (now, 0);
             epochs.clear();
         }
         let Ok(status) = client.cluster().await.map(|a| a.data) else {
@@ -76,7 +76,7 @@ async fn watch(
             }
             continue;
         };
-        if starts[node].load(Ordering::Acquire) != life {
+        if starts[node].load(Ordering::Acquire) != start_count {
             continue;
         }
         let mut violations = Vec::new();
@@ -104,14 +104,14 @@ async fn watch(
     }
 }
 
-/// No address belongs to two sessions, neither in the log nor at the subscribers; and what a subscriber was given is in the
-/// log.
+/// Checks that no address is used twice, in the cluster or among subscribers, and that the cluster has a session for
+/// every assigned address.
 pub(super) async fn addresses(lab: &Lab, listeners: &Listeners) -> Result<()> {
     let seen = &lab.subscribers.shared().seen;
-    let before: Vec<_> = seen.iter().map(Seen::address).collect();
+    let before: Vec<_> = seen.iter().map(SubscriberState::address).collect();
     let query = SubscriberQuery { limit: Some(1000), ..SubscriberQuery::default() };
     let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
-    let sessions = lab.cluster.ask_again("the session list", read).await?.sessions;
+    let sessions = lab.cluster.request_with_retry("the session list", read).await?.sessions;
     let mut held = BTreeSet::new();
     for session in &sessions {
         ensure!(held.insert(session.ip_address), "{} is held by two sessions", session.ip_address);
@@ -121,11 +121,11 @@ pub(super) async fn addresses(lab: &Lab, listeners: &Listeners) -> Result<()> {
         if let Some(address) = seen.address() {
             ensure!(used.insert(address), "subscriber {i} uses {address}, and so does another");
             let is_known = before != Some(address) || held.contains(&address);
-            let story = || listeners.story(address).join("\n");
+            let history_of = || listeners.history_of(address).join("\n");
             ensure!(
                 is_known,
                 "subscriber {i} was given {address}, and no session has it; what is known of it:\n{}",
-                story()
+                history_of()
             );
         }
     }

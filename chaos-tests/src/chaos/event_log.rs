@@ -1,7 +1,7 @@
-//! What listeners were told of subscriber events, and whether each was told everything, once and in order.
+//! Checks that every listener received every subscriber event, exactly once and in order.
 //!
-//! The listeners judge each other: what one was told and another was not is lost. That all of them together know
-//! everything is seen from the list of sessions: it has to be what the events make of an older list.
+//! Listeners are compared with each other: an event that only some received was lost. To detect events that all of them
+//! missed, the events are applied to an earlier session list and the result is compared with the current one.
 
 use anyhow::{Context as _, Result, ensure};
 use api::types::SubscriberSummary;
@@ -13,18 +13,18 @@ use std::net::Ipv4Addr;
 /// Address and rates of each session.
 pub(super) type Sessions = BTreeMap<SessionId, (Ipv4Addr, u64, u64)>;
 
-/// What one listener was told.
+/// The events that one listener received.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
+pub(super) struct EventLog {
     name: String,
-    /// It listens from here on.
+    /// Stream position at which it started.
     from: EventId,
     events: Vec<SubscriberEvent>,
-    /// After the first place, up to the second, nothing was kept for it any more, as it was told.
+    /// Ranges (exclusive start, inclusive end) that the server reported as no longer retained.
     gaps: Vec<(EventId, EventId)>,
 }
 
-impl Told {
+impl EventLog {
     pub(super) fn new(name: String, from: EventId) -> Self {
         Self { name, from, events: Vec::new(), gaps: Vec::new() }
     }
@@ -33,22 +33,22 @@ impl Told {
         &self.name
     }
 
-    pub(super) fn hear(&mut self, event: SubscriberEvent) {
+    pub(super) fn record(&mut self, event: SubscriberEvent) {
         self.events.push(event);
     }
 
-    /// Notes that events up to `to` are missing, as the listener was told.
-    pub(super) fn miss(&mut self, to: EventId) {
+    /// Records a resync notice: events up to `to` are missing.
+    pub(super) fn record_gap(&mut self, to: EventId) {
         self.gaps.push((self.last(), to));
     }
 
-    /// The last place that it knows of.
+    /// Its latest stream position.
     pub(super) fn last(&self) -> EventId {
         let event = self.events.last().map_or(self.from, |event| event.id);
         self.gaps.last().map_or(event, |(_, to)| event.max(*to))
     }
 
-    /// An event that it was told before.
+    /// Finds a received event.
     pub(super) fn find(&self, id: EventId) -> Option<&SubscriberEvent> {
         self.events.iter().rev().find(|event| event.id == id)
     }
@@ -58,7 +58,7 @@ impl Told {
     }
 
     /// The events of an address, a line each.
-    pub(super) fn story(&self, address: Ipv4Addr) -> Vec<String> {
+    pub(super) fn history_of(&self, address: Ipv4Addr) -> Vec<String> {
         let own = self.events.iter().filter(|event| event.data.ip_address == address);
         let line = |event: &SubscriberEvent| {
             let (data, reason) = (&event.data, event.data.reason.as_deref().unwrap_or_default());
@@ -72,58 +72,58 @@ impl Told {
         self.gaps.len()
     }
 
-    /// Whether it should have been told of this.
-    fn counts_on(&self, id: EventId) -> bool {
+    /// Whether this listener should have received event `id`.
+    fn expects(&self, id: EventId) -> bool {
         id > self.from && !self.gaps.iter().any(|(after, to)| id > *after && id <= *to)
     }
 }
 
-/// Whether two listeners were told the same of an event. Who heard of an end while its node was dying may lack the octets.
+/// Whether two copies of an event match. A session end reported while its node was failing may lack byte counts.
 pub(super) fn agree(one: &SubscriberEvent, other: &SubscriberEvent) -> bool {
-    let octets = |event: &SubscriberEvent| (event.data.bytes_in, event.data.bytes_out);
+    let bytes = |event: &SubscriberEvent| (event.data.bytes_in, event.data.bytes_out);
     let bare = |event: &SubscriberEvent| {
         let data = EventData { bytes_in: None, bytes_out: None, ..event.data.clone() };
         SubscriberEvent { data, ..event.clone() }
     };
-    let lacks = |event| octets(event) == (None, None);
-    bare(one) == bare(other) && (octets(one) == octets(other) || lacks(one) || lacks(other))
+    let lacks = |event| bytes(event) == (None, None);
+    bare(one) == bare(other) && (bytes(one) == bytes(other) || lacks(one) || lacks(other))
 }
 
-/// All events up to `until`, if every listener was told those that it counts on, once and in order.
+/// Returns all events up to `until`, after checking that each listener received its events once and in order.
 ///
 /// # Errors
-/// The first event that was lost, repeated, out of order, or told in two ways.
-pub(super) fn judge(listeners: &[Told], until: EventId) -> Result<Vec<SubscriberEvent>> {
+/// The first event that was lost, duplicated, reordered or inconsistent.
+pub(super) fn judge(listeners: &[EventLog], until: EventId) -> Result<Vec<SubscriberEvent>> {
     let mut all: BTreeMap<EventId, (&str, &SubscriberEvent)> = BTreeMap::new();
-    for told in listeners {
-        let mut last = told.from;
-        for event in told.events.iter().filter(|event| event.id <= until) {
-            ensure!(event.id > last, "{} was told of {} after {last}", told.name, event.id);
+    for log in listeners {
+        let mut last = log.from;
+        for event in log.events.iter().filter(|event| event.id <= until) {
+            ensure!(event.id > last, "{} received {} after {last}", log.name, event.id);
             last = event.id;
-            let (first, same) = *all.entry(event.id).or_insert((&told.name, event));
-            let name = &told.name;
-            ensure!(agree(same, event), "{first} was told {same:?}, and {name} {event:?}");
+            let (first, same) = *all.entry(event.id).or_insert((&log.name, event));
+            let name = &log.name;
+            ensure!(agree(same, event), "{first} received {same:?}, but {name} received {event:?}");
         }
     }
-    for told in listeners {
-        let heard: BTreeSet<EventId> = told.events.iter().map(|event| event.id).collect();
-        let lost = all.iter().find(|(id, _)| told.counts_on(**id) && !heard.contains(id));
+    for log in listeners {
+        let received: BTreeSet<EventId> = log.events.iter().map(|event| event.id).collect();
+        let lost = all.iter().find(|(id, _)| log.expects(**id) && !received.contains(id));
         if let Some((id, (by, event))) = lost {
-            anyhow::bail!("{} was never told of {id}, but {by} was: {event:?}", told.name);
+            anyhow::bail!("{} never received {id}, but {by} did: {event:?}", log.name);
         }
     }
     Ok(all.into_values().map(|(_, event)| event.clone()).collect())
 }
 
-/// What the API lists, in the form of [`after`].
+/// Converts the API's session list for comparison with [`after`].
 pub(super) fn listed(sessions: &[SubscriberSummary]) -> Sessions {
     sessions.iter().map(|s| (s.id, (s.ip_address, s.rate_down, s.rate_up))).collect()
 }
 
-/// The sessions that there are after these events, as somebody knows them who mirrors the list.
+/// Applies `events` to a session list, as a client that mirrors the list would.
 ///
 /// # Errors
-/// An event that does not fit: a session that begins twice, or changes or ends without being there.
+/// When a session starts twice, or an unknown session changes or ends.
 pub(super) fn after(
     mut sessions: Sessions,
     events: impl Iterator<Item = SubscriberEvent>,
@@ -141,20 +141,20 @@ pub(super) fn after(
     Ok(sessions)
 }
 
-/// Fails with the first difference between what the events say and what the API lists.
-pub(super) fn compare(told: &Sessions, listed: &Sessions) -> Result<()> {
-    for id in told.keys().chain(listed.keys()) {
-        let (a, b) = (told.get(id), listed.get(id));
+/// Fails at the first difference between the mirrored and the listed sessions.
+pub(super) fn compare(log: &Sessions, listed: &Sessions) -> Result<()> {
+    for id in log.keys().chain(listed.keys()) {
+        let (a, b) = (log.get(id), listed.get(id));
         ensure!(a == b, "session {id} is {a:?} by the events, and {b:?} in the list");
     }
     Ok(())
 }
 
-/// The place of an event that a write has caused.
+/// Returns the stream position of the event that a write caused.
 ///
 /// # Errors
-/// When the answer names no revision.
-pub(super) fn place_of<T>(answer: &api::Answer<T>) -> Result<EventId> {
+/// When the response has no revision.
+pub(super) fn position_of<T>(answer: &api::Answer<T>) -> Result<EventId> {
     answer.revision.map(EventId::all_of).context("an answer without a revision")
 }
 
@@ -186,44 +186,44 @@ mod tests {
         SubscriberEvent { event: kind, timestamp: String::new(), id: at(id), data }
     }
 
-    fn told(from: u64, ids: &[u64]) -> Told {
-        let mut told = Told::new(format!("from {from}"), at(from));
-        ids.iter().for_each(|id| told.hear(event(*id, EventKind::SessionChanged, 1)));
-        told
+    fn log(from: u64, ids: &[u64]) -> EventLog {
+        let mut log = EventLog::new(format!("from {from}"), at(from));
+        ids.iter().for_each(|id| log.record(event(*id, EventKind::SessionChanged, 1)));
+        log
     }
 
     #[test]
-    fn what_is_lost_repeated_or_out_of_order_is_found() {
+    fn lost_duplicate_and_reordered_events_are_detected() {
         let rows: &[(&[u64], Option<&str>)] = &[
             (&[3, 4, 6], None),
-            (&[3, 4, 6, 9], None), // After the end that is judged.
-            (&[3, 6], Some("never told of 4")),
-            (&[4, 6], Some("never told of 3")),
-            (&[3, 4], Some("never told of 6")),
-            (&[3, 4, 4, 6], Some("told of 4 after 4")),
-            (&[3, 6, 4], Some("told of 4 after 6")),
-            (&[1, 3, 4, 6], Some("told of 1 after 2")),
+            (&[3, 4, 6, 9], None), // After the checked range.
+            (&[3, 6], Some("never received 4")),
+            (&[4, 6], Some("never received 3")),
+            (&[3, 4], Some("never received 6")),
+            (&[3, 4, 4, 6], Some("received 4 after 4")),
+            (&[3, 6, 4], Some("received 4 after 6")),
+            (&[1, 3, 4, 6], Some("received 1 after 2")),
         ];
         for (ids, want) in rows {
-            let judged = judge(&[told(4, &[6]), told(2, &[3, 4, 6]), told(2, ids)], at(6));
+            let judged = judge(&[log(4, &[6]), log(2, &[3, 4, 6]), log(2, ids)], at(6));
             match (judged, want) {
                 (Ok(all), None) => assert_eq!(all.len(), 3, "{ids:?}"),
                 (Err(error), Some(want)) => assert!(error.to_string().contains(want), "{error}"),
                 (judged, _) => panic!("{ids:?}: {judged:?}"),
             }
         }
-        let mut other = told(2, &[3, 4]);
+        let mut other = log(2, &[3, 4]);
         let mut last = event(6, EventKind::SessionChanged, 1);
         last.data.rate_up = 3;
-        other.hear(last);
-        assert!(judge(&[told(2, &[3, 4, 6]), other], at(6)).is_err(), "told in two ways");
+        other.record(last);
+        assert!(judge(&[log(2, &[3, 4, 6]), other], at(6)).is_err(), "inconsistent copies");
     }
 
     #[test]
-    fn octets_may_be_unknown_to_one_but_not_others_for_another() {
-        let down = |octets| {
+    fn byte_counts_may_be_missing_but_must_not_differ() {
+        let down = |bytes| {
             let mut event = event(3, EventKind::SessionDown, 1);
-            (event.data.bytes_in, event.data.bytes_out) = (octets, octets);
+            (event.data.bytes_in, event.data.bytes_out) = (bytes, bytes);
             event
         };
         let rows = [(None, None, true), (None, Some(7), true), (Some(7), Some(7), true)];
@@ -233,18 +233,18 @@ mod tests {
     }
 
     #[test]
-    fn nobody_counts_on_what_it_was_told_is_no_longer_kept() {
-        let mut behind = told(2, &[3]);
-        behind.miss(at(5));
+    fn events_in_a_reported_gap_are_not_expected() {
+        let mut behind = log(2, &[3]);
+        behind.record_gap(at(5));
         assert_eq!(behind.last(), at(5));
-        behind.hear(event(6, EventKind::SessionChanged, 1));
-        assert!(judge(&[told(2, &[3, 4, 6]), behind.clone()], at(6)).is_ok());
-        assert!(judge(&[told(2, &[3, 4, 6, 7]), behind], at(7)).is_err());
+        behind.record(event(6, EventKind::SessionChanged, 1));
+        assert!(judge(&[log(2, &[3, 4, 6]), behind.clone()], at(6)).is_ok());
+        assert!(judge(&[log(2, &[3, 4, 6, 7]), behind], at(7)).is_err());
     }
 
     #[test]
     fn a_mirror_that_lacks_an_event_does_not_fit() {
-        /// Events, and the sessions that are there after them if they fit.
+        /// Events, and the resulting sessions if the events are consistent.
         type Row<'a> = (&'a [(EventKind, u64)], Option<&'a [u64]>);
         use EventKind::{SessionChanged as Changed, SessionDown as Down, SessionUp as Up};
         let rows: &[Row<'_>] = &[

@@ -1,4 +1,4 @@
-//! Histories of registers, and whether they are linearizable.
+//! Linearizability checker for register histories.
 //!
 //! The rate of a session is a register, and so is a value of the configuration: REST writes and
 //! linearizable reads of it, through random nodes,
@@ -7,8 +7,8 @@
 //! memories", 1997): take all operations of one value together; value *a* has to come before value *b*
 //! when an operation of *a* had returned before one of *b* was invoked; the history is linearizable
 //! unless two values each have to come before the other, or a read returned before its write began.
-//! `stateright`'s tester, which tries orders one by one, judges the same in the tests of this module;
-//! on histories of a whole run it would not come to an end.
+//! `stateright`'s brute-force tester cross-checks the result in this module's tests;
+//! it is too slow for the history of a whole run.
 
 use model::{SessionId, Tick};
 use std::collections::BTreeMap;
@@ -30,14 +30,14 @@ pub(super) struct Op {
     pub(super) kind: Kind,
     pub(super) value: u64,
     pub(super) invoked: Tick,
-    /// `None`: the outcome is unknown. A write may have been done, at any time since; a read tells nothing.
+    /// `None` if the outcome is unknown: a write may have taken effect at any later time, and a read is ignored.
     pub(super) returned: Option<Tick>,
 }
 
-/// Why no order of the operations explains what was read.
+/// A violation of linearizability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Anomaly {
-    /// A value was read that nobody wrote.
+    /// A value was read that was never written.
     NeverWritten {
         value: u64,
     },
@@ -57,14 +57,14 @@ pub(super) enum Anomaly {
 impl fmt::Display for Anomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NeverWritten { value } => write!(f, "{value} was read, and nobody wrote it"),
+            Self::NeverWritten { value } => write!(f, "{value} was read but never written"),
             Self::FromTheFuture { value } => write!(f, "{value} was read before it was written"),
             Self::Crossed { values: (a, b) } => write!(
                 f,
                 "{a} was there before {b} and {b} before {a}: an acknowledged write was lost, or an old value came back"
             ),
             Self::DoublyWritten { value } => {
-                write!(f, "{value} was written twice: the checker's own fault")
+                write!(f, "{value} was written twice: a bug in the test")
             }
         }
     }
@@ -74,19 +74,19 @@ impl fmt::Display for Anomaly {
 #[derive(Clone, Copy)]
 struct Zone {
     value: u64,
-    /// When the first of them had returned.
-    settled: Tick,
-    /// When the last of them was invoked.
-    renewed: Tick,
+    /// Earliest response time among them.
+    first_return: Tick,
+    /// Latest invocation time among them.
+    last_invoke: Tick,
 }
 
 impl Zone {
     fn comes_before(&self, other: &Self) -> bool {
-        self.settled < other.renewed
+        self.first_return < other.last_invoke
     }
 }
 
-/// Judges one register that held `initial` before all operations.
+/// Checks one register, whose initial value is `initial`.
 ///
 /// # Errors
 /// The first anomaly.
@@ -97,17 +97,17 @@ pub(super) fn judge(initial: u64, ops: &[Op]) -> Result<(), Anomaly> {
             return Err(Anomaly::DoublyWritten { value: op.value });
         }
     }
-    // A read without an answer tells nothing.
+    // Reads without a response are ignored.
     let reads = || {
         let read = |op: &Op| Some((op.value, op.invoked, op.returned?));
         ops.iter().filter(|op| op.kind == Kind::Read).filter_map(read)
     };
     let mut zones: BTreeMap<u64, Zone> = BTreeMap::new();
     for (value, (invoked, returned)) in &writes {
-        // A write with unknown outcome that nobody has seen need not have happened. One that was seen
-        // happened before the first answer that showed it.
-        if let Some(settled) = *returned {
-            zones.insert(*value, Zone { value: *value, settled, renewed: *invoked });
+        // A write with unknown outcome that was never read may not have happened. One that was read happened before the
+        // first such response.
+        if let Some(first_return) = *returned {
+            zones.insert(*value, Zone { value: *value, first_return, last_invoke: *invoked });
         }
     }
     for (value, invoked, returned) in reads() {
@@ -115,10 +115,10 @@ pub(super) fn judge(initial: u64, ops: &[Op]) -> Result<(), Anomaly> {
         if returned < *written {
             return Err(Anomaly::FromTheFuture { value });
         }
-        let fresh = Zone { value, settled: returned, renewed: *written };
+        let fresh = Zone { value, first_return: returned, last_invoke: *written };
         let zone = zones.entry(value).or_insert(fresh);
-        zone.settled = zone.settled.min(returned);
-        zone.renewed = zone.renewed.max(invoked);
+        zone.first_return = zone.first_return.min(returned);
+        zone.last_invoke = zone.last_invoke.max(invoked);
     }
     let zones: Vec<Zone> = zones.into_values().collect();
     for (i, a) in zones.iter().enumerate() {
@@ -129,7 +129,7 @@ pub(super) fn judge(initial: u64, ops: &[Op]) -> Result<(), Anomaly> {
     Ok(())
 }
 
-/// What is written and read as a register.
+/// Identifies a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     /// The rate of a session.
@@ -147,11 +147,11 @@ impl fmt::Display for Key {
     }
 }
 
-/// Registers and what was done to them.
+/// The operations recorded for each register.
 #[derive(Debug, Default)]
 pub(super) struct History {
     registers: BTreeMap<Key, Register>,
-    /// Writes that were answered only when they were repeated.
+    /// Writes acknowledged only after a retry.
     repeated: usize,
 }
 
@@ -161,7 +161,7 @@ struct Register {
     ops: Vec<Op>,
 }
 
-/// How much a history holds.
+/// Operation counts of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Size {
     pub(super) registers: usize,
@@ -169,12 +169,12 @@ pub(super) struct Size {
     pub(super) reads: usize,
     /// Writes with unknown outcome.
     pub(super) unknown: usize,
-    /// Writes that were answered only when they were repeated.
+    /// Writes acknowledged only after a retry.
     pub(super) repeated: usize,
 }
 
 impl History {
-    /// Begins a register.
+    /// Adds a register.
     pub(super) fn begin(&mut self, register: Key, initial: u64) {
         self.registers.insert(register, Register { initial, ops: Vec::new() });
     }
@@ -184,18 +184,18 @@ impl History {
         self.registers.keys().copied().collect()
     }
 
-    /// Adds an operation of a register that was begun; returns its place.
+    /// Records an operation and returns its index.
     pub(super) fn add(&mut self, register: Key, op: Op) -> usize {
         let ops = &mut self.registers.entry(register).or_default().ops;
         ops.push(op);
         ops.len() - 1
     }
 
-    /// Notes the answer to an operation, which may have been `repeated` until it came.
-    pub(super) fn answer(&mut self, register: Key, place: usize, at: Tick, repeated: bool) {
+    /// Records the response to an operation; `repeated` if it needed retries.
+    pub(super) fn answer(&mut self, register: Key, index: usize, at: Tick, repeated: bool) {
         self.repeated += usize::from(repeated);
         let ops = self.registers.get_mut(&register).map(|r| &mut r.ops);
-        if let Some(op) = ops.and_then(|ops| ops.get_mut(place)) {
+        if let Some(op) = ops.and_then(|ops| ops.get_mut(index)) {
             op.returned = Some(at);
         }
     }
@@ -206,20 +206,20 @@ impl History {
         self.registers.get(&register).is_some_and(|r| r.ops.iter().any(written))
     }
 
-    /// Judges every register.
+    /// Checks every register.
     ///
     /// # Errors
     /// The first register with an anomaly, and the operations of the values in it.
     pub(super) fn verdict(&self) -> anyhow::Result<()> {
         for (key, register) in &self.registers {
             if let Err(anomaly) = judge(register.initial, &register.ops) {
-                anyhow::bail!("{key} is not linearizable: {anomaly}{}", register.told(anomaly));
+                anyhow::bail!("{key} is not linearizable: {anomaly}{}", register.describe(anomaly));
             }
         }
         Ok(())
     }
 
-    /// Counts.
+    /// Returns the operation counts.
     pub(super) fn size(&self) -> Size {
         let (registers, repeated) = (self.registers.len(), self.repeated);
         let mut size = Size { registers, repeated, ..Size::default() };
@@ -236,7 +236,7 @@ impl History {
 }
 
 impl Register {
-    fn told(&self, anomaly: Anomaly) -> String {
+    fn describe(&self, anomaly: Anomaly) -> String {
         let (a, b) = match anomaly {
             Anomaly::NeverWritten { value }
             | Anomaly::FromTheFuture { value }

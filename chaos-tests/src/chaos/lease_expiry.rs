@@ -1,5 +1,5 @@
-//! Ghosts: DHCP clients that get a lease and fall silent for ever. The lease has to end when its time
-//! has passed, by true time: not earlier, and not never, whatever the leader's wall clock says.
+//! Lease expiry check: DHCP clients abandon their leases, which must expire on time by the real clock, regardless of
+//! the leader's wall clock.
 
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -11,87 +11,89 @@ use nix::time::{ClockId, clock_gettime};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// A lease may be gone this long before its time: stamps are whole seconds, and the replicated time
-/// may differ from true time by two in a thousand.
+/// Tolerance for early expiry: timestamps are whole seconds, and the replicated time may drift by 0.2 %.
 const EARLY_MAX: Duration = Duration::from_secs(3);
-/// A lease may live on this long after its time, in a cluster that is whole.
+/// Tolerance for late expiry in a healthy cluster.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
-/// One ghost.
+/// A DHCP client that repeatedly abandons its lease.
 #[derive(Clone, Copy, Debug)]
-struct Ghost {
+struct SilentClient {
     index: usize,
-    grave: Option<Grave>,
+    abandoned: Option<AbandonedLease>,
 }
 
 /// A lease whose client is gone.
 #[derive(Clone, Copy, Debug)]
-struct Grave {
+struct AbandonedLease {
     session: SessionId,
     address: Ipv4Addr,
     due: Tick,
 }
 
-/// All ghosts.
-pub(super) struct Ghosts {
-    ghosts: Vec<Ghost>,
+/// Tracks abandoned leases until they expire.
+pub(super) struct LeaseExpiry {
+    clients: Vec<SilentClient>,
     lease: Duration,
     lapsed: usize,
     started_s: u64,
 }
 
-impl Ghosts {
-    /// Makes ghosts of these subscribers, which nobody else may dial.
+impl LeaseExpiry {
+    /// Takes over these subscribers; no other code may connect them.
     ///
     /// # Errors
-    /// When the machine has no clock.
+    /// When the clock cannot be read.
     pub(super) fn new(indices: impl Iterator<Item = usize>, lease: Duration) -> Result<Self> {
-        let ghosts = indices.map(|index| Ghost { index, grave: None }).collect();
-        Ok(Self { ghosts, lease, lapsed: 0, started_s: started_s()? })
+        let clients = indices.map(|index| SilentClient { index, abandoned: None }).collect();
+        Ok(Self { clients, lease, lapsed: 0, started_s: started_s()? })
     }
 
-    /// Leases that ended in time so far.
+    /// Number of leases that expired on time.
     pub(super) fn lapsed(&self) -> usize {
         self.lapsed
     }
 
-    /// Looks at every ghost; to be called while the cluster is whole.
+    /// Checks every abandoned lease. Call only while the cluster is healthy.
     ///
     /// # Errors
-    /// A lease that ended early or lives on, or a cluster that does not answer.
-    pub(super) async fn look(&mut self, lab: &Lab) -> Result<()> {
-        let clock = lab.cluster.ask_again("the cluster's time", async |c| c.clock().await).await?;
+    /// When a lease expired early or late, or the cluster does not respond.
+    pub(super) async fn check(&mut self, lab: &Lab) -> Result<()> {
+        let clock =
+            lab.cluster.request_with_retry("the cluster's time", async |c| c.clock().await).await?;
         let true_s = self.started_s + boottime_now().as_ms() / 1000;
         ensure!(
             clock.time.abs_diff(true_s) <= EARLY_MAX.as_secs(),
             "the replicated time is {}, and true time {true_s}: {clock:?}",
             clock.time
         );
-        for ghost in &mut self.ghosts {
-            ghost.grave = match ghost.grave {
-                None => bury(lab, ghost.index, self.lease, self.started_s).await?,
-                Some(grave) => {
-                    let there = session_at(lab, grave.address).await?;
-                    if there == Some(grave.session) {
-                        let late = boottime_now().since(grave.due);
+        for client in &mut self.clients {
+            client.abandoned = match client.abandoned {
+                None => abandon(lab, client.index, self.lease, self.started_s).await?,
+                Some(abandoned) => {
+                    let there = session_at(lab, abandoned.address).await?;
+                    if there == Some(abandoned.session) {
+                        let late = boottime_now().since(abandoned.due);
                         if late > LATE_MAX {
                             let read = async |c: &api::Client| {
-                                c.subscriber(grave.session, ReadLevel::Linearizable).await
+                                c.subscriber(abandoned.session, ReadLevel::Linearizable).await
                             };
-                            let session = lab.cluster.ask_again("a session", read).await?;
+                            let session = lab.cluster.request_with_retry("a session", read).await?;
                             let (s, time) = (late.as_secs(), clock.time);
-                            bail!("at {time} a lease lives on {s} s after its end: {session:?}");
+                            bail!(
+                                "at {time} a lease still exists {s} s after its expiry: {session:?}"
+                            );
                         }
-                        Some(grave)
-                    } else if boottime_now() + EARLY_MAX < grave.due {
+                        Some(abandoned)
+                    } else if boottime_now() + EARLY_MAX < abandoned.due {
                         bail!(
-                            "the lease of {} has ended {} s before its time",
-                            grave.address,
-                            grave.due.since(boottime_now()).as_secs()
+                            "the lease of {} expired {} s early",
+                            abandoned.address,
+                            abandoned.due.since(boottime_now()).as_secs()
                         );
                     } else {
                         self.lapsed += 1;
-                        lab.subscribers.dial(ghost.index);
+                        lab.subscribers.dial(client.index);
                         None
                     }
                 }
@@ -101,16 +103,21 @@ impl Ghosts {
     }
 }
 
-/// Lets a client that has an address fall silent.
-async fn bury(lab: &Lab, index: usize, lease: Duration, started_s: u64) -> Result<Option<Grave>> {
+/// Silences a client that has an address and returns its lease.
+async fn abandon(
+    lab: &Lab,
+    index: usize,
+    lease: Duration,
+    started_s: u64,
+) -> Result<Option<AbandonedLease>> {
     let Some(address) = lab.subscribers.shared().seen[index].address() else { return Ok(None) };
     lab.subscribers.vanish(index).await?;
     let session = session_at(lab, address).await?;
     let session =
         session.with_context(|| format!("no session has {address}, which was acknowledged"))?;
     let read = async |c: &api::Client| c.subscriber(session, ReadLevel::Linearizable).await;
-    let detail = lab.cluster.ask_again("a session", read).await?;
-    let ends_s = detail.lease_expires_at.context("a DHCP session without the end of its lease")?;
+    let detail = lab.cluster.request_with_retry("a session", read).await?;
+    let ends_s = detail.lease_expires_at.context("DHCP session has no lease expiry")?;
     let left =
         Duration::from_secs(ends_s.saturating_sub(started_s + boottime_now().as_ms() / 1000));
     ensure!(
@@ -119,18 +126,18 @@ async fn bury(lab: &Lab, index: usize, lease: Duration, started_s: u64) -> Resul
         lease.as_secs(),
         left.as_secs()
     );
-    Ok(Some(Grave { session, address, due: boottime_now() + left }))
+    Ok(Some(AbandonedLease { session, address, due: boottime_now() + left }))
 }
 
 async fn session_at(lab: &Lab, address: Ipv4Addr) -> Result<Option<SessionId>> {
     let query = SubscriberQuery { ip: Some(address), ..SubscriberQuery::default() };
     let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
-    let found = lab.cluster.ask_again("the session with an address", read).await?;
+    let found = lab.cluster.request_with_retry("the session with an address", read).await?;
     Ok(found.sessions.first().map(|s| s.id))
 }
 
-/// When the machine started, by its wall clock of now. The cluster goes on with the time that it began with, whatever
-/// becomes of that clock.
+/// Returns the host's boot time in Unix seconds. The cluster keeps its initial time base even if the wall clock steps
+/// later.
 fn started_s() -> Result<u64> {
     let wall_s = u64::try_from(clock_gettime(ClockId::CLOCK_REALTIME)?.tv_sec())?;
     Ok(wall_s.saturating_sub(boottime_now().as_ms() / 1000))

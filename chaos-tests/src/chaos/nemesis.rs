@@ -1,11 +1,11 @@
-//! What strikes a lab, how it is undone, and how each strike is shown to have acted.
+//! Fault injector (a Jepsen-style nemesis): injects and heals faults, and verifies that each had an effect.
 
 use super::clock_offset_s;
 use crate::lab::cluster::{NodeName, eventually, pause};
 use crate::lab::disk::{self, Stalled};
 use crate::lab::faults::{self, Fault};
-use crate::lab::loss::{Loss, Way};
-use crate::lab::wall;
+use crate::lab::loss::{Direction, Loss};
+use crate::lab::wall_clock;
 use crate::scenario::Lab;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
@@ -17,17 +17,17 @@ use rand_pcg::Pcg64;
 use std::fmt;
 use std::time::Duration;
 
-/// How long a signal may take to show.
+/// Timeout for a signal to take effect.
 const SIGNAL_MAX: Duration = Duration::from_secs(1);
-/// How long a daemon may take to see its new wall clock: it looks once a second.
+/// Timeout for a daemon to notice a clock step; it checks once a second.
 const CLOCK_MAX: Duration = Duration::from_secs(5);
-/// How far the clock that a daemon shows may be from what was set: whole seconds, and a slow answer.
+/// Tolerance for the reported clock offset, covering rounding and a slow response.
 const CLOCK_ERROR_S: u64 = 60;
-/// How long an orderly stop may take, handing over included.
+/// Timeout for a graceful stop, including the handover.
 const STOP_MAX: Duration = Duration::from_secs(4);
-/// How long the others may take to go on without a member.
+/// Timeout for removing a member.
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
-/// What a wall clock is stepped by, in seconds: hours either way, a day, and back to true time.
+/// Wall clock offsets in seconds; 0 restores real time.
 const STEPS_S: [i64; 5] = [-3 * 3600, 3 * 3600, 86_400, -600, 0];
 
 /// A kind of fault, as flags and reports name it.
@@ -37,23 +37,23 @@ pub enum FaultKind {
     Kill,
     /// SIGSTOP of the daemon.
     Pause,
-    /// All cables of a data node go down at once.
+    /// All links of a data node go down at once.
     Power,
-    /// The management cable goes down.
+    /// The management link goes down.
     Partition,
-    /// An operator moves the group.
+    /// Planned failover by an operator.
     Planned,
-    /// The access or the core cable of a data node goes down, and nothing else.
+    /// The access or the core link of a data node goes down.
     Cable,
-    /// A daemon is stopped in order and started again.
+    /// Graceful restart of one daemon.
     Restart,
-    /// Every daemon is stopped in order and started again, one after the other, as for an upgrade.
+    /// Graceful restart of every daemon in turn, as in an upgrade.
     Rolling,
-    /// Packets are lost on one cable: some of them, or all in one direction.
+    /// Packets are lost on one link: some of them, or all in one direction.
     Loss,
     /// The file system of a node's data has no room left.
     DiskFull,
-    /// Every write to a node's data waits.
+    /// All writes to a node's data directory block.
     DiskStall,
     /// The wall clock of a node steps; it stays wrong until the next step.
     Clock,
@@ -62,11 +62,11 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// What this kind needs of the machine.
+    /// Checks that the host supports this kind of fault.
     pub(super) fn available(self) -> Result<()> {
         match self {
             Self::DiskFull | Self::DiskStall => disk::available(),
-            Self::Clock => wall::library().map(|_| ()),
+            Self::Clock => wall_clock::library().map(|_| ()),
             Self::Kill
             | Self::Pause
             | Self::Power
@@ -88,7 +88,7 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// Who is who when a fault is drawn.
+/// Node roles at the time a fault is chosen.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Roles {
     pub(super) owner: Option<NodeName>,
@@ -97,7 +97,7 @@ pub(super) struct Roles {
 }
 
 impl Roles {
-    /// The owner and the leader are drawn more often than the others: there it hurts.
+    /// Picks a target, favouring the active node and the leader.
     fn draw(self, rng: &mut Pcg64, data_only: bool) -> NodeName {
         let count = if data_only { self.nodes - 1 } else { self.nodes };
         let mut targets: Vec<NodeName> = (0..count).map(NodeName).collect();
@@ -107,7 +107,7 @@ impl Roles {
     }
 }
 
-/// What strikes a lab.
+/// A fault and its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Nemesis {
     Node(Fault, NodeName),
@@ -120,17 +120,17 @@ pub(super) enum Nemesis {
     Churn(NodeName),
 }
 
-/// A nemesis at work.
-pub(super) struct Struck {
+/// An injected fault that has not been healed yet.
+pub(super) struct Injected {
     pub(super) nemesis: Nemesis,
-    /// It has shown that it acts.
+    /// Whether an effect was observed.
     pub(super) acted: bool,
     stalled: Option<Stalled>,
     removed: Option<NodeId>,
 }
 
 impl Nemesis {
-    /// Draws one of a kind; none for a rolling restart, which is a series of them.
+    /// Picks a random fault of `kind`; `None` for a rolling restart, which is a series of faults.
     pub(super) fn draw(kind: FaultKind, roles: Roles, rng: &mut Pcg64) -> Option<Self> {
         Some(match kind {
             FaultKind::Kill => Self::Node(Fault::Kill, roles.draw(rng, false)),
@@ -171,7 +171,7 @@ impl Nemesis {
         }
     }
 
-    /// The node that is struck; none for a planned move.
+    /// The target node; `None` for a planned failover.
     fn node(self) -> Option<NodeName> {
         match self {
             Self::Node(Fault::Planned, _) => None,
@@ -186,7 +186,7 @@ impl Nemesis {
         }
     }
 
-    /// The node whose daemon may end by itself because of this.
+    /// The node whose daemon may exit because of this fault.
     pub(super) fn may_end(self) -> Option<NodeName> {
         match self {
             Self::DiskFull(node) | Self::DiskStall(node) => Some(node),
@@ -199,8 +199,8 @@ impl Nemesis {
         }
     }
 
-    /// Whether both may last at one time. A process that waits for a frozen disk cannot even be killed,
-    /// and a replaced machine is in no state to suffer anything else.
+    /// Whether both faults may be active at once. A process blocked on a frozen disk cannot be killed, and a node being
+    /// replaced cannot take another fault.
     pub(super) fn goes_with(self, other: Self) -> bool {
         let exclusive = |n: Self| {
             matches!(n.kind(), FaultKind::DiskFull | FaultKind::DiskStall | FaultKind::Churn)
@@ -209,21 +209,21 @@ impl Nemesis {
         self.kind() != other.kind() && !(same_node && (exclusive(self) || exclusive(other)))
     }
 
-    /// Undone in this order: a join needs the other nodes.
+    /// Whether to heal this fault last: a join needs the other nodes.
     pub(super) fn heals_last(self) -> bool {
         matches!(self, Self::Churn(_))
     }
 
-    /// Strikes.
-    pub(super) async fn strike(self, lab: &mut Lab) -> Result<Struck> {
-        let mut struck = Struck { nemesis: self, acted: false, stalled: None, removed: None };
+    /// Injects the fault.
+    pub(super) async fn inject(self, lab: &mut Lab) -> Result<Injected> {
+        let mut injected = Injected { nemesis: self, acted: false, stalled: None, removed: None };
         match self {
-            // Refused while the cluster is not whole: that is an answer, not a failure.
-            Self::Node(Fault::Planned, _) => struck.acted = lab.cluster.planned().await.is_ok(),
-            Self::Node(fault, node) => struck.acted = strike_node(lab, fault, node).await?,
+            // A degraded cluster rejects it, which is not a failure.
+            Self::Node(Fault::Planned, _) => injected.acted = lab.cluster.planned().await.is_ok(),
+            Self::Node(fault, node) => injected.acted = inject_node_fault(lab, fault, node).await?,
             Self::Cable(node, cable) => {
                 faults::links(node, &[cable], false)?;
-                struck.acted = !faults::is_up(cable, node)?;
+                injected.acted = !faults::is_up(cable, node)?;
             }
             Self::Restart(node) => {
                 let _ = lab.cluster.signal(node, Signal::SIGTERM);
@@ -231,23 +231,23 @@ impl Nemesis {
             Self::Loss(loss) => loss.begin()?,
             Self::DiskFull(node) => {
                 disk::fill(&lab.cluster.data(node))?;
-                struck.acted = true;
+                injected.acted = true;
             }
             Self::DiskStall(node) => {
-                struck.stalled = Some(Stalled::begin(&lab.cluster.data(node))?)
+                injected.stalled = Some(Stalled::begin(&lab.cluster.data(node))?)
             }
-            Self::Clock(node, offset_s) => struck.acted = step(lab, node, offset_s).await?,
+            Self::Clock(node, offset_s) => injected.acted = step(lab, node, offset_s).await?,
             Self::Churn(node) => {
                 // Refused without a majority.
-                struck.removed = lab.cluster.retire(node, REMOVAL_MAX).await.ok();
+                injected.removed = lab.cluster.retire(node, REMOVAL_MAX).await.ok();
             }
         }
-        Ok(struck)
+        Ok(injected)
     }
 }
 
-impl Struck {
-    /// Undoes it; returns whether it has acted.
+impl Injected {
+    /// Heals the fault; returns whether it had an effect.
     ///
     /// # Errors
     /// When it cannot be undone.
@@ -269,7 +269,7 @@ impl Struck {
                 Ok(self.acted)
             }
             Nemesis::Restart(node) => {
-                let ended = end_of(lab, node).await;
+                let ended = wait_for_exit(lab, node).await;
                 lab.cluster.ensure_running(node)?;
                 Ok(ended)
             }
@@ -294,27 +294,27 @@ impl Struck {
 fn draw_loss(roles: Roles, rng: &mut Pcg64) -> Loss {
     let cable = *["mgmt", "acc", "core"].choose(rng).unwrap_or(&"mgmt");
     let node = roles.draw(rng, cable != "mgmt");
-    // Deaf or mute, or a bad cable.
+    // Either total loss in one direction, or partial loss in both.
     if cable == "mgmt" && rng.random_bool(0.4) {
-        let way = if rng.random_bool(0.5) { Way::From } else { Way::To };
-        return Loss { node, cable, way, percent: 100 };
+        let direction = if rng.random_bool(0.5) { Direction::From } else { Direction::To };
+        return Loss { node, cable, direction, percent: 100 };
     }
-    Loss { node, cable, way: Way::Both, percent: rng.random_range(5..=30) }
+    Loss { node, cable, direction: Direction::Both, percent: rng.random_range(5..=30) }
 }
 
-async fn strike_node(lab: &mut Lab, fault: Fault, node: NodeName) -> Result<bool> {
+async fn inject_node_fault(lab: &mut Lab, fault: Fault, node: NodeName) -> Result<bool> {
     if !lab.cluster.is_running(node) && matches!(fault, Fault::Kill | Fault::Pause) {
         return Ok(false);
     }
-    match fault.strike(&mut lab.cluster, node).await {
-        // It ended by itself just now; what that means is judged elsewhere.
+    match fault.inject(&mut lab.cluster, node).await {
+        // The daemon has just exited by itself; the caller checks why.
         Err(_) if !lab.cluster.is_running(node) => return Ok(false),
         other => other?,
     }
     match fault {
         Fault::Kill => Ok(lab.cluster.process_state(node).is_none()),
-        Fault::Pause => Ok(eventually("the daemon stands", SIGNAL_MAX, || async {
-            ensure!(lab.cluster.process_state(node) == Some('T'), "it does not");
+        Fault::Pause => Ok(eventually("the daemon is stopped", SIGNAL_MAX, || async {
+            ensure!(lab.cluster.process_state(node) == Some('T'), "not yet");
             Ok(())
         })
         .await
@@ -324,8 +324,8 @@ async fn strike_node(lab: &mut Lab, fault: Fault, node: NodeName) -> Result<bool
     }
 }
 
-/// Whether a daemon that was told to stop has ended.
-async fn end_of(lab: &mut Lab, node: NodeName) -> bool {
+/// Waits for a daemon to exit after SIGTERM; returns whether it did.
+async fn wait_for_exit(lab: &mut Lab, node: NodeName) -> bool {
     let deadline = tokio::time::Instant::now() + STOP_MAX;
     while lab.cluster.is_running(node) && tokio::time::Instant::now() < deadline {
         pause(Duration::from_millis(25)).await;
@@ -333,7 +333,7 @@ async fn end_of(lab: &mut Lab, node: NodeName) -> bool {
     lab.cluster.ended(node).is_some()
 }
 
-/// Steps one node's wall clock and puts all others right: one clock is wrong at a time.
+/// Steps one node's wall clock and resets all others, so only one clock is wrong at a time.
 async fn step(lab: &mut Lab, node: NodeName, offset_s: i64) -> Result<bool> {
     for other in (0..lab.cluster.nodes()).map(NodeName) {
         lab.cluster.set_clock(other, if other == node { offset_s } else { 0 })?;
@@ -344,14 +344,14 @@ async fn step(lab: &mut Lab, node: NodeName, offset_s: i64) -> Result<bool> {
         ensure!(shown.abs_diff(offset_s) <= CLOCK_ERROR_S, "it is {shown} s off");
         Ok(())
     });
-    // Without an answer there is no proof: the node may be down.
+    // No response proves nothing: the node may be down.
     Ok(shown.await.is_ok())
 }
 
 impl fmt::Display for Nemesis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Node(Fault::Planned, _) => f.write_str("planned switch"),
+            Self::Node(Fault::Planned, _) => f.write_str("planned failover"),
             Self::Node(fault, node) => write!(f, "{fault} {node}"),
             Self::Cable(node, cable) => write!(f, "cable {cable} of {node}"),
             Self::Restart(node) => write!(f, "restart {node}"),
@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frozen_disk_and_a_replaced_machine_suffer_nothing_else() {
+    fn disk_and_replacement_faults_exclude_others_on_the_same_node() {
         let (n1, n2, n3) = (NodeName(0), NodeName(1), NodeName(2));
         let kill = |n| Nemesis::Node(Fault::Kill, n);
         let rows = [

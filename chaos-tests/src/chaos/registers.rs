@@ -15,16 +15,16 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Sessions whose rate is a register: few, so that operations meet.
+/// Number of sessions used as registers; few, so that operations conflict.
 const REGISTERS: usize = 4;
-/// Operations under way at once.
+/// Maximum operations in flight.
 const OPS_MAX: usize = 8;
-/// How long the reads at start and end may take, and a write that is repeated until it is answered.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Before a write is repeated.
+/// Timeout for the final reads and for retrying a write.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay before retrying a write.
 const REPEAT_PAUSE: Duration = Duration::from_millis(100);
 const RATE_STEP: u64 = 1_000_000;
-/// The value of the configuration that is a register: text that nothing acts upon.
+/// The configuration key used as a register; it has no effect on behaviour.
 const SETTING: &str = "system.location";
 
 /// Far above what probes need, and different for each write.
@@ -41,7 +41,7 @@ pub(super) struct Registers {
 }
 
 impl Registers {
-    /// Makes registers of the first PPPoE sessions, which stay up, and of the configuration.
+    /// Creates registers from the first PPPoE sessions, which stay up, and from the configuration.
     ///
     /// # Errors
     /// When they cannot be read.
@@ -51,7 +51,7 @@ impl Registers {
             let query =
                 SubscriberQuery { username: Some(user_name(i)), ..SubscriberQuery::default() };
             let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
-            let found = lab.cluster.ask_again("the session of a user", read).await?;
+            let found = lab.cluster.request_with_retry("the session of a user", read).await?;
             let session =
                 found.sessions.first().with_context(|| format!("no session of user {i}"))?;
             history.begin(Key::Rate(session.id), session.rate_down);
@@ -69,7 +69,7 @@ impl Registers {
         let (key, write) = (self.keys.choose(rng).copied(), rng.random_bool(0.5));
         while self.tasks.try_join_next().is_some() {}
         let Some(key) = key.filter(|_| self.tasks.len() < OPS_MAX) else { return };
-        let client = |turn| lab.cluster.client(NodeName((first + turn) % nodes)).clone();
+        let client = |attempt| lab.cluster.client(NodeName((first + attempt) % nodes)).clone();
         if write {
             self.writes += 1;
             let clients = (0..nodes).map(client).collect();
@@ -79,14 +79,14 @@ impl Registers {
         }
     }
 
-    /// Starts as many as may be under way, for something to strike them.
+    /// Starts the maximum number of operations, so that a fault hits them in flight.
     pub(super) fn burst(&mut self, lab: &Lab, rng: &mut Pcg64) {
         for _ in 0..OPS_MAX {
             self.spawn(lab, rng);
         }
     }
 
-    /// Judges what was recorded so far.
+    /// Checks the history so far.
     ///
     /// # Errors
     /// The first register that is not linearizable.
@@ -94,15 +94,15 @@ impl Registers {
         lock(&self.history).verdict()
     }
 
-    /// Waits for what is under way, reads every register once more, and judges.
+    /// Waits for operations in flight, reads every register once more, and checks the history.
     ///
     /// # Errors
-    /// When a register cannot be read, or is not linearizable: an acknowledged write was lost. Also when a write was
-    /// done twice, or no write of the configuration was ever acknowledged, since then nothing was tried.
+    /// When a register is unreadable or not linearizable, a write was applied twice, or no configuration write was ever
+    /// acknowledged (so nothing was tested).
     pub(super) async fn finish(&mut self, lab: &Lab) -> Result<()> {
         while self.tasks.join_next().await.is_some() {}
         for &key in &self.keys {
-            let (value, invoked) = eventually("a register is read", PATIENCE, || async {
+            let (value, invoked) = eventually("a register is read", TIMEOUT, || async {
                 let invoked = boottime_now();
                 Ok((lab.cluster.ask(async |c| read(c, key).await).await?, invoked))
             })
@@ -112,7 +112,7 @@ impl Registers {
         }
         let committed = lock(&self.history).has_acknowledged_write(Key::Setting);
         ensure!(committed, "no write of the configuration was acknowledged in the whole run");
-        done_once(lab).await?;
+        check_exactly_once(lab).await?;
         self.verdict()
     }
 
@@ -126,42 +126,44 @@ fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
     history.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether the outcome of a write, when it is unknown, stays so; else the write is repeated at the next node under the same
+/// Whether a write with unknown outcome is abandoned. Otherwise it is retried on the next node with the same
 /// `Idempotency-Key`.
-fn is_left_alone(key: Key, value: u64) -> bool {
+fn is_never_retried(key: Key, value: u64) -> bool {
     match key {
         Key::Rate(_) => (value / RATE_STEP).is_multiple_of(2),
-        // Two calls, and what the second one does depends on what others have set meanwhile.
+        // Set and commit are two requests, and the commit depends on concurrent changes.
         Key::Setting => true,
     }
 }
 
-/// Writes through the first of the clients. Any error leaves the outcome unknown: the write may have been passed on
-/// before it.
+/// Writes through the first client. Any error leaves the outcome unknown, since the write may already have been
+/// forwarded.
 async fn set(clients: Vec<api::Client>, key: Key, value: u64, history: Arc<Mutex<History>>) {
     let invoked = boottime_now();
     let op = Op { kind: Kind::Write, value, invoked, returned: None };
-    // Recorded before it is sent, since another may read it before the answer comes.
-    let place = lock(&history).add(key, op);
-    for (turn, client) in clients.iter().cycle().enumerate() {
+    // Record it before sending: a read may see the value before the response arrives.
+    let index = lock(&history).add(key, op);
+    for (attempt, client) in clients.iter().cycle().enumerate() {
         let client = client.with_idempotency_key(format!("write-{value}"));
         if write(&client, key, value).await.unwrap_or(false) {
-            return lock(&history).answer(key, place, boottime_now(), turn > 0);
+            return lock(&history).answer(key, index, boottime_now(), attempt > 0);
         }
-        if is_left_alone(key, value) || boottime_now() > invoked + PATIENCE {
+        if is_never_retried(key, value) || boottime_now() > invoked + TIMEOUT {
             return;
         }
         pause(REPEAT_PAUSE).await;
     }
 }
 
-/// No write of a rate was done more than once, by the audit trail: each has a value of its own.
-async fn done_once(lab: &Lab) -> Result<()> {
+/// Checks in the audit log that no rate write was applied twice; each write has a unique value.
+async fn check_exactly_once(lab: &Lab) -> Result<()> {
     let mut done = BTreeSet::new();
     let mut query = AuditQuery { limit: Some(AuditQuery::LIMIT_MAX), before: None };
     loop {
-        let page =
-            lab.cluster.ask_again("the audit trail", async |c| c.audit(&query).await).await?;
+        let page = lab
+            .cluster
+            .request_with_retry("the audit trail", async |c| c.audit(&query).await)
+            .await?;
         for record in
             page.audit.iter().filter(|r| r.action == "session.rate" && r.outcome == "done")
         {
@@ -183,7 +185,7 @@ async fn get(client: api::Client, key: Key, history: Arc<Mutex<History>>) {
     }
 }
 
-/// Returns whether the answer says that exactly this value was written.
+/// Writes `value`; returns whether the response confirms exactly this value.
 async fn write(client: &api::Client, key: Key, value: u64) -> Result<bool, ClientError> {
     match key {
         Key::Rate(session) => {
@@ -194,7 +196,7 @@ async fn write(client: &api::Client, key: Key, value: u64) -> Result<bool, Clien
             let text = serde_json::Value::from(value.to_string());
             let request = SetRequest { path: SETTING.to_owned(), value: text.clone() };
             client.config_set(&request).await?;
-            // The candidate is everybody's: this may commit what another has set meanwhile.
+            // The candidate configuration is shared, so this may commit another writer's value.
             let committed = client.config_commit(&CommitRequest::default()).await?.data;
             let ours = |c: &ConfigChange| c.path == SETTING && c.after == Some(text.clone());
             Ok(committed.changes.iter().any(ours))
@@ -212,7 +214,7 @@ async fn read(client: &api::Client, key: Key) -> Result<api::Answer<u64>, Client
     }
 }
 
-/// The register's value; text that no write of ours has left is none.
+/// Returns the register's value; `u64::MAX` for text that this test did not write.
 fn setting(view: &ConfigView) -> u64 {
     let text = view.config.pointer("/system/location").and_then(serde_json::Value::as_str);
     text.map_or(0, |text| text.parse().unwrap_or(u64::MAX))

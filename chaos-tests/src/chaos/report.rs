@@ -1,10 +1,10 @@
-//! What a run tells at its end: the timeline, the faults that acted, the line of JSON.
+//! Report of a chaos run: timeline, fault counts and JSON summary.
 
 use super::history::Size;
 use super::listeners;
 use super::nemesis::FaultKind;
 use crate::lab::probe::Percentiles;
-use crate::lab::wire::Judged;
+use crate::lab::wire::FrameReport;
 use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum as _;
 use dataplane::boottime_now;
@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Strikes of one kind that may all fail to show that they acted, before the kind counts as broken.
-const UNSHOWN_MAX: usize = 3;
+/// Injections of one kind that may all show no effect before the kind counts as broken.
+const INEFFECTIVE_MAX: usize = 3;
 
-/// What happened, in order, for the report of a failure.
+/// Event log of the run, printed on failure.
 pub(super) struct Timeline {
     lines: Vec<String>,
     started: Tick,
@@ -35,7 +35,7 @@ impl Timeline {
         boottime_now().since(self.started)
     }
 
-    /// The time on the clock of the wire watcher stands too: its reports use it.
+    /// Adds an entry with the run time and the boot time; the wire watcher reports the latter.
     pub(super) fn note(&mut self, text: &str) {
         let now = boottime_now();
         let seconds = |d: Duration| d.as_secs_f64();
@@ -59,21 +59,21 @@ impl fmt::Display for Timeline {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Count {
-    struck: usize,
+    injected: usize,
     acted: usize,
 }
 
-/// The kinds of faults of a run, and what became of them.
+/// The fault kinds of a run and their counts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Faults {
     counts: BTreeMap<FaultKind, Count>,
     skipped: BTreeMap<FaultKind, String>,
-    /// Daemons that a disk made stop.
+    /// Number of daemon exits caused by disk faults.
     pub(super) stopped_by_disk: usize,
 }
 
 impl Faults {
-    /// The wanted kinds, or all; those that this machine cannot make are set aside with the reason.
+    /// Selects the `wanted` kinds, or all if empty. Kinds that this host does not support are skipped with a reason.
     pub(super) fn choose(wanted: &[FaultKind]) -> Self {
         let wanted = if wanted.is_empty() { FaultKind::value_variants() } else { wanted };
         let mut this = Self::default();
@@ -98,58 +98,61 @@ impl Faults {
         self.skipped.clone().into_iter().collect()
     }
 
-    /// Draws a kind, each as often as any other.
+    /// Picks a kind uniformly at random.
     pub(super) fn draw(&self, rng: &mut Pcg64) -> Result<FaultKind> {
         let kinds: Vec<FaultKind> = self.counts.keys().copied().collect();
-        kinds.choose(rng).copied().ok_or_else(|| anyhow!("nothing to strike: {:?}", self.skipped))
+        kinds
+            .choose(rng)
+            .copied()
+            .ok_or_else(|| anyhow!("no fault is available: {:?}", self.skipped))
     }
 
     pub(super) fn count(&mut self, kind: FaultKind, acted: bool) {
         let count = self.counts.entry(kind).or_default();
-        count.struck += 1;
+        count.injected += 1;
         count.acted += usize::from(acted);
     }
 
-    /// Fails when a kind of fault struck several times and never showed that it acted: then it is no test.
+    /// Fails if a kind was injected several times without any observed effect.
     pub(super) fn all_acted(&self) -> Result<()> {
         for (kind, count) in &self.counts {
             ensure!(
-                count.acted > 0 || count.struck <= UNSHOWN_MAX,
-                "{kind} struck {} times and has never shown that it acted",
-                count.struck
+                count.acted > 0 || count.injected <= INEFFECTIVE_MAX,
+                "{kind} was injected {} times without any observed effect",
+                count.injected
             );
         }
         Ok(())
     }
 }
 
-/// What goes into the line of JSON.
+/// Input of the JSON summary.
 pub(super) struct Summary<'a> {
     pub(super) seed: u64,
     pub(super) violated: bool,
     pub(super) faults: &'a Faults,
     pub(super) recovery: Vec<Duration>,
-    pub(super) judged: &'a Judged,
+    pub(super) frame_report: &'a FrameReport,
     pub(super) history: Size,
     pub(super) events: listeners::Size,
     pub(super) leases_lapsed: usize,
 }
 
-/// The line of JSON. Keys are added, never renamed.
+/// Returns the JSON summary. Keys may be added but never renamed.
 pub(super) fn line(mut run: Summary<'_>) -> Value {
     let recovered = Percentiles::of(&mut run.recovery);
     let counts = &run.faults.counts;
     let by_fault: Map<String, Value> = counts
         .iter()
-        .map(|(kind, c)| (kind.to_string(), json!({"struck": c.struck, "acted": c.acted})))
+        .map(|(kind, c)| (kind.to_string(), json!({"struck": c.injected, "acted": c.acted})))
         .collect();
     let skipped: Map<String, Value> =
         run.faults.skipped.iter().map(|(kind, why)| (kind.to_string(), json!(why))).collect();
     let frames: Map<String, Value> =
-        run.judged.tally.legal.iter().map(|(c, n)| (c.name().to_owned(), json!(n))).collect();
+        run.frame_report.tally.legal.iter().map(|(c, n)| (c.name().to_owned(), json!(n))).collect();
     json!({
         "seed": run.seed,
-        "faults": counts.values().map(|c| c.struck).sum::<usize>(),
+        "faults": counts.values().map(|c| c.injected).sum::<usize>(),
         "violations": usize::from(run.violated),
         "recovery_ms": {"p50": recovered.p50, "max": recovered.max},
         "acted": counts.values().map(|c| c.acted).sum::<usize>(),
@@ -169,9 +172,9 @@ pub(super) fn line(mut run: Summary<'_>) -> Value {
             "webhook_repeated": run.events.repeated,
         },
         "owner_frames": frames,
-        "standby_violations": run.judged.violations.len(),
-        "unjudged_frames": run.judged.tally.unjudged,
-        "fence_unwatched_ms": run.judged.unwatched.as_millis(),
+        "standby_violations": run.frame_report.violations.len(),
+        "unjudged_frames": run.frame_report.tally.unjudged,
+        "fence_unwatched_ms": run.frame_report.unwatched.as_millis(),
         "leases_lapsed": run.leases_lapsed,
     })
 }
@@ -183,12 +186,14 @@ mod tests {
     #[test]
     fn a_fault_that_never_acts_fails_the_run() {
         let mut faults = Faults::choose(&[FaultKind::Kill, FaultKind::Loss]);
-        for _ in 0..UNSHOWN_MAX {
+        for _ in 0..INEFFECTIVE_MAX {
             faults.count(FaultKind::Loss, false);
         }
-        assert!(faults.all_acted().is_ok(), "a few weak strikes may be chance");
+        assert!(faults.all_acted().is_ok(), "a few ineffective faults may be chance");
         faults.count(FaultKind::Loss, false);
-        assert!(faults.all_acted().unwrap_err().to_string().starts_with("loss struck 4 times"));
+        assert!(
+            faults.all_acted().unwrap_err().to_string().starts_with("loss was injected 4 times")
+        );
         faults.count(FaultKind::Loss, true);
         assert!(faults.all_acted().is_ok());
     }
@@ -202,7 +207,7 @@ mod tests {
             violated: true,
             faults: &faults,
             recovery: vec![Duration::from_millis(20)],
-            judged: &Judged::default(),
+            frame_report: &FrameReport::default(),
             history: Size::default(),
             events: listeners::Size::default(),
             leases_lapsed: 2,

@@ -1,4 +1,4 @@
-//! A way from the machine's own loopback into the lab, for a browser: one address for all nodes, as a common name would be.
+//! TCP proxy from the host's loopback into the lab, so that a browser reaches all nodes at one address.
 
 use crate::lab::topology::mgmt;
 use anyhow::{Context as _, Result, anyhow};
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
 const API_PORT: u16 = 8443;
-/// How long a node may take before the next one is asked.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Connect timeout before the next node is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Listens where the program that started the lab is: at the port of the API if that is free.
+/// Listens in the parent process's network namespace, on the API port if it is free.
 fn listen() -> Result<std::net::TcpListener> {
     let outside = File::open(format!("/proc/{}/ns/net", nix::unistd::getppid()))?;
     let bound = std::thread::spawn(move || {
@@ -20,28 +20,30 @@ fn listen() -> Result<std::net::TcpListener> {
         let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         std::net::TcpListener::bind(&[at(API_PORT), at(0)][..])
     });
-    let listener = bound.join().map_err(|_| anyhow!("the thread that listens has panicked"))??;
+    let listener = bound.join().map_err(|_| anyhow!("the listener thread panicked"))??;
     listener.set_nonblocking(true)?;
     Ok(listener)
 }
 
-/// Passes each connection on to the first of so many nodes that takes it, for as long as this process runs.
+/// Starts the proxy, which forwards each connection to the first node that accepts it. Returns its address.
 pub(super) fn open(nodes: usize) -> Result<SocketAddr> {
-    let listener = TcpListener::from_std(listen().context("no address for browsers")?)?;
+    let listener =
+        TcpListener::from_std(listen().context("cannot listen for browser connections")?)?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((browser, _)) = listener.accept().await {
-            tokio::spawn(pass_on(browser, nodes));
+            tokio::spawn(forward(browser, nodes));
         }
     });
     Ok(address)
 }
 
-async fn pass_on(mut browser: TcpStream, nodes: usize) {
+async fn forward(mut browser: TcpStream, nodes: usize) {
     for node in 0..nodes {
-        let connected = tokio::time::timeout(PATIENCE, TcpStream::connect((mgmt(node), API_PORT)));
+        let connected =
+            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((mgmt(node), API_PORT)));
         if let Ok(Ok(mut node)) = connected.await {
-            // However it ends, the browser connects anew.
+            // Errors are ignored: the browser reconnects.
             let _ = tokio::io::copy_bidirectional(&mut browser, &mut node).await;
             return;
         }

@@ -1,6 +1,6 @@
-//! What the API has machines do that run the package: services as units, SSH, name servers, console, updates, and a reboot.
+//! Host management through the API: service units, SSH, DNS resolvers, serial console, updates and reboot.
 
-use super::{ADMIN_PASSWORD, PATIENCE, Site, ctl, field, flowing};
+use super::{ADMIN_PASSWORD, Site, TIMEOUT, ctl, field, flowing};
 use crate::access::checks::until;
 use crate::lab::cluster::eventually;
 use crate::lab::machine::Machine;
@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 
-/// Programs, and the packages that have them.
+/// Required programs and their Debian packages.
 const NEEDED: [(&str, &str); 4] = [
     ("/usr/lib/polkit-1/polkitd", "polkitd"),
     ("/usr/sbin/sshd", "openssh-server"),
     ("/usr/lib/frr/frr-reload.py", "frr-pythontools"),
     ("/usr/sbin/charon-systemd", "charon-systemd"),
 ];
-/// Installs version 1 of a package, and leaves apt no source but a folder with version 2.
+/// Installs version 1 of a test package and makes a local directory with version 2 the only apt source.
 const SOURCES: &str = r#"set -e
 mkdir -p /srv/packages /tmp/probe/DEBIAN; cd /srv/packages
 for version in 1 2; do
@@ -36,11 +36,11 @@ dpkg-scanpackages --multiversion . > Packages
 rm -f /etc/apt/sources.list.d/*
 echo 'deb [trusted=yes] file:/srv/packages ./' > /etc/apt/sources.list
 "#;
-/// In the place of GRUB, which finds no disk here: it reads the settings as `grub-mkconfig` does.
+/// Stub for `update-grub`, which finds no disk here; reads the settings as `grub-mkconfig` does.
 const UPDATE_GRUB: &str = r#"#!/bin/sh
 GRUB_CMDLINE_LINUX="quiet console=ttyS1"
 . /etc/default/grub.d/tandem.cfg
-echo "$GRUB_TERMINAL: $GRUB_CMDLINE_LINUX" > /boot/told
+echo "$GRUB_TERMINAL: $GRUB_CMDLINE_LINUX" > /boot/applied
 "#;
 
 /// The API of one machine, as an administrator.
@@ -52,11 +52,12 @@ struct Admin<'a> {
 impl<'a> Admin<'a> {
     fn of(machine: &'a Machine) -> Result<Self> {
         let login = json!({ "username": "admin", "password": ADMIN_PASSWORD });
-        let answer = Self { machine, token: String::new() }.ask("POST", "auth/login", &login)?;
+        let answer =
+            Self { machine, token: String::new() }.request("POST", "auth/login", &login)?;
         Ok(Self { machine, token: field(&answer, "/access_token")? })
     }
 
-    fn ask(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+    fn request(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let (url, body) = (
             format!("https://127.0.0.1:8443/api/v1/{path}"),
             (!body.is_null()).then(|| body.to_string()),
@@ -67,23 +68,23 @@ impl<'a> Admin<'a> {
         Ok(serde_json::from_str(&self.machine.run("curl", &args)?)?)
     }
 
-    /// What an answer carries.
-    fn done(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
-        let mut answer = self.ask(method, path, body)?;
+    /// Sends a request that must succeed and returns its `data`.
+    fn request_ok(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let mut answer = self.request(method, path, body)?;
         ensure!(answer["status"] == "ok", "{method} {path}: {answer}");
         Ok(answer["data"].take())
     }
 
     fn get(&self, path: &str) -> Result<Value> {
-        self.done("GET", path, &Value::Null)
+        self.request_ok("GET", path, &Value::Null)
     }
 
-    /// Has the machine do what may take long.
-    async fn order(&self, path: &str) -> Result<()> {
+    /// Starts a background job and waits until it is done.
+    async fn run_job(&self, path: &str) -> Result<()> {
         let jobs = || Ok::<_, anyhow::Error>(self.get("updates/history")?["jobs"].take());
         let before = jobs()?;
-        self.done("POST", path, &Value::Null)?;
-        until(path, 4 * PATIENCE, || {
+        self.request_ok("POST", path, &Value::Null)?;
+        until(path, 4 * TIMEOUT, || {
             let now = jobs()?;
             ensure!(now != before && now[0]["is_done"] == true, "{}", now[0]);
             Ok(())
@@ -97,7 +98,7 @@ impl<'a> Admin<'a> {
 
     fn ssh(&self) -> Result<()> {
         let mut set = json!({ "enabled": true, "port": 2222, "password_auth": false, "permit_root_login": false });
-        self.done("PUT", "system/ssh", &set)?;
+        self.request_ok("PUT", "system/ssh", &set)?;
         let options = "-v -p 2222 -o BatchMode=yes -o StrictHostKeyChecking=no";
         let offered = || {
             self.machine.run(
@@ -111,15 +112,15 @@ impl<'a> Admin<'a> {
             self.get("system/ssh")?
         );
         set["password_auth"] = json!(true);
-        self.done("PUT", "system/ssh", &set)?;
+        self.request_ok("PUT", "system/ssh", &set)?;
         ensure!(offered()?.contains("password"), "it takes no password");
-        // The API has that port.
+        // This port is in use by the API.
         let taken = json!({ "enabled": true, "port": 8443, "password_auth": false, "permit_root_login": false });
         fs::write(self.machine.path("etc/ssh/sshd_config.d/ipv4.conf"), "AddressFamily inet\n")?;
-        let refused = self.ask("PUT", "system/ssh", &taken)?;
+        let refused = self.request("PUT", "system/ssh", &taken)?;
         ensure!(refused["code"] == "conflict" && offered()?.contains("password"), "{refused}");
         set["enabled"] = json!(false);
-        self.done("PUT", "system/ssh", &set)?;
+        self.request_ok("PUT", "system/ssh", &set)?;
         ensure!(offered().is_err() && self.get("system/ssh")? == set, "it is not off");
         Ok(())
     }
@@ -128,61 +129,64 @@ impl<'a> Admin<'a> {
         let script = "rm -f /etc/resolv.conf; printf 'search example\\nnameserver 127.0.0.9\\n' > /etc/resolv.conf; \
                       printf %s \"$1\" > /usr/sbin/update-grub; chmod +x /usr/sbin/update-grub; mkdir -p /boot";
         self.machine.run("sh", &["-c", script, "sh", UPDATE_GRUB])?;
-        self.done("PUT", "dns", &json!({ "servers": ["127.0.0.53", "::1"] }))?;
+        self.request_ok("PUT", "dns", &json!({ "servers": ["127.0.0.53", "::1"] }))?;
         let now = fs::read_to_string(self.machine.path("etc/resolv.conf"))?;
         ensure!(now == "search example\nnameserver 127.0.0.53\nnameserver ::1\n", "{now}");
         let console = json!({ "kind": "dual", "baud": 57600 });
-        self.done("PUT", "system/console", &console)?;
-        let told = fs::read_to_string(self.machine.path("boot/told"))?;
-        ensure!(told == "console serial: quiet console=tty0 console=ttyS0,57600n8\n", "{told}");
+        self.request_ok("PUT", "system/console", &console)?;
+        let applied = fs::read_to_string(self.machine.path("boot/applied"))?;
+        ensure!(
+            applied == "console serial: quiet console=tty0 console=ttyS0,57600n8\n",
+            "{applied}"
+        );
         ensure!(self.get("system/console")? == console, "{}", self.get("system/console")?);
-        // Its user may give the orders that there are, and nothing else.
+        // The `bngd` user may start only the predefined jobs.
         for command in [
             "systemd-run --no-ask-password --unit tandem-machine@own true",
             "systemctl --no-ask-password start tandem-machine@ssh_yes_x",
         ] {
-            let done = self.machine.run(
+            let result = self.machine.run(
                 "setpriv",
                 &["--reuid=bngd", "--regid=bngd", "--clear-groups", "sh", "-c", command],
             );
-            ensure!(done.is_err(), "bngd may run {command}");
+            ensure!(result.is_err(), "bngd may run {command}");
         }
         Ok(())
     }
 
     async fn updates(&self) -> Result<()> {
         let old = self.version("tandem")?;
-        self.order("updates/check").await?;
+        self.run_job("updates/check").await?;
         let status = self.get("updates/status")?;
         ensure!(status["pending_packages"] == json!(["probe 1 -> 2"]), "{status}");
-        self.order("updates/install").await?;
+        self.run_job("updates/install").await?;
         ensure!(
             (self.version("probe")?, self.version("tandem")?) == ("2".into(), old.clone()),
-            "not just the one is new"
+            "expected only the test package to be upgraded"
         );
-        self.order("updates/aifw/install").await?;
+        self.run_job("updates/aifw/install").await?;
         let status = self.get("updates/aifw/status")?;
         let is_new = status["current_version"] == format!("{old}+newer")
             && status["restart_pending"] == true;
         ensure!(is_new && status["backup_version"] == old, "{status}");
-        self.order("updates/aifw/rollback").await?;
-        ensure!(self.version("tandem")? == old, "it has not gone back");
+        self.run_job("updates/aifw/rollback").await?;
+        ensure!(self.version("tandem")? == old, "it was not rolled back");
         Ok(())
     }
 
-    /// Daemons beside `bngd` run as their units say, and take what it tells them.
+    /// Checks that managed services run as systemd units with the generated configuration.
     async fn services(&self) -> Result<()> {
         let bgp = json!({ "enabled": true, "asn": 65001, "neighbors": { "core": { "address": "10.254.0.254", "asn": 65000 } } });
         for (path, value) in [("bgp", bgp), ("vpn.address", json!("203.0.113.250"))] {
-            self.done("POST", "system/config/set", &json!({ "path": path, "value": value }))?;
+            self.request_ok("POST", "system/config/set", &json!({ "path": path, "value": value }))?;
         }
-        self.done("POST", "system/config/commit", &json!({}))?;
-        self.done(
+        self.request_ok("POST", "system/config/commit", &json!({}))?;
+        self.request_ok(
             "POST",
             "vpn/ipsec",
             &json!({ "remote_addr": "198.51.100.1", "remote_networks": ["192.168.7.0/24"] }),
         )?;
-        until("they run on both data nodes", PATIENCE, || {
+        until("they run on both data nodes", TIMEOUT, || {
             let nodes = self.get("services")?["nodes"].take();
             let all = nodes
                 .as_array()
@@ -207,31 +211,31 @@ impl<'a> Admin<'a> {
 }
 
 impl Site {
-    pub(super) async fn orders(&mut self, subscribers: &Subscribers) -> Result<()> {
+    pub(super) async fn host_management(&mut self, subscribers: &Subscribers) -> Result<()> {
         if let Some((_, package)) = NEEDED.iter().find(|(program, _)| !Path::new(program).exists())
         {
-            println!("SKIPPED: what the API does to machines: package {package} is not installed");
+            println!("SKIPPED: host management: package {package} is not installed");
             return Ok(());
         }
         let all = self.machines.iter().map(Admin::of).collect::<Result<Vec<_>>>()?;
         let [standby, owner, witness] = &all[..] else { anyhow::bail!("a site is three machines") };
         standby.services().await?;
-        self.say("FRR and strongSwan run as units, and are told their settings");
+        self.print("FRR and strongSwan run as units with the generated configuration");
         witness.ssh()?;
         witness.files()?;
-        self.say("sshd, name servers and console are as the API has set them");
+        self.print("sshd, DNS resolvers and serial console match the API settings");
         for (admin, which) in [(standby, "probe"), (owner, "probe"), (witness, "both")] {
             admin.machine.run("sh", &["-c", SOURCES, "sh", which])?;
         }
         witness.updates().await?;
         let now = standby.machine.run("date", &["-u", "+%a %H:%M"])?.to_lowercase();
         let (day, time) = now.trim().split_once(' ').context("no date")?;
-        standby.done(
+        standby.request_ok(
             "PUT",
             "updates/schedule",
             &json!({ "enabled": true, "day_of_week": day, "time": time, "auto_install": true }),
         )?;
-        until("the window has brought the newer package", 2 * PATIENCE, || {
+        until("the maintenance window installs the newer package", 2 * TIMEOUT, || {
             for admin in [standby, owner] {
                 ensure!(
                     admin.get("updates/history")?["jobs"][0]["action"] == "install"
@@ -242,21 +246,21 @@ impl Site {
             Ok(())
         })
         .await?;
-        self.say(
-            "packages are updated on request and in their window; Tandem only on request, and back",
+        self.print(
+            "packages update on request and in the maintenance window; Tandem updates and rolls back only on request",
         );
-        owner.done("POST", "updates/reboot", &Value::Null)?;
-        let second = witness.ask("POST", "updates/reboot", &Value::Null)?;
-        ensure!(second.to_string().contains("turn of node bng2"), "{second}");
+        owner.request_ok("POST", "updates/reboot", &Value::Null)?;
+        let second = witness.request("POST", "updates/reboot", &Value::Null)?;
+        ensure!(second.to_string().contains("node bng2 is restarting"), "{second}");
         self.reboot(subscribers).await
     }
 
-    /// The owner was told to reboot.
+    /// Checks the reboot of the active node, which the caller has requested.
     async fn reboot(&mut self, subscribers: &Subscribers) -> Result<()> {
         let status = ctl(&self.machines[0], &["cluster", "status"])?;
         ensure!(status["groups"][0]["owner"] == "bng1", "it was not drained first: {status}");
         let mut machine = self.machines.remove(1);
-        eventually("it goes down", 2 * PATIENCE, || {
+        eventually("it goes down", 2 * TIMEOUT, || {
             std::future::ready(machine.has_ended().then_some(()).context("it runs"))
         })
         .await?;
@@ -264,10 +268,12 @@ impl Site {
         flowing(subscribers).await?;
         self.machines.insert(1, Machine::start(1)?);
         self.boot().await?;
-        // These machines boot no further than their basic services.
+        // These containers boot only to basic.target.
         self.machines[1].run("systemctl", &["start", "bngd"])?;
         self.wait("it is a standby again, and drained no more", |_| true).await?;
-        self.say("the owner rebooted: drained first, and no other node meanwhile");
+        self.print(
+            "the active node was drained and rebooted; no other node could reboot meanwhile",
+        );
         Ok(())
     }
 }

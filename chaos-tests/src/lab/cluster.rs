@@ -1,9 +1,9 @@
-//! Real `bngd` processes, one per node namespace, made a cluster through their API.
+//! Runs one `bngd` process per node namespace and forms a cluster through the API.
 
 mod members;
 
 use super::topology::{Topology, mgmt, node_name, node_ns};
-use super::{disk, netns, wall};
+use super::{disk, netns, wall_clock};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::types::{ClusterStatus, FailoverRequest, InitRequest};
 pub(crate) use members::pool;
@@ -23,15 +23,15 @@ pub const ADMIN: (&str, &str) = ("admin", "lab-admin-password");
 /// Password of every simulated PPPoE user.
 pub const PASSWORD: &str = "lab-secret";
 
-/// Data nodes of a lab; a witness comes on top.
+/// Number of data nodes; a lab also has one witness.
 pub const DATA_NODES: usize = 2;
 
-/// How long one node may take to answer before another is asked.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a cluster that is whole may take to answer a read.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How long init and join may take.
-const FORMING: Duration = Duration::from_secs(30);
+/// Request timeout before the next node is tried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a read from a healthy cluster, retries included.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for cluster init and join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client of one node.
 ///
@@ -46,13 +46,13 @@ pub fn client_of(node: usize, timeout: Duration) -> Result<api::Client> {
     })?)
 }
 
-/// The API of each node.
+/// Returns the API URL of each node.
 #[must_use]
 pub fn mgmt_urls(nodes: usize) -> Vec<String> {
     (0..nodes).map(|node| format!("https://{}:8443", mgmt(node))).collect()
 }
 
-/// A node by its place, from 0.
+/// A node, identified by its zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeName(pub usize);
 
@@ -65,7 +65,7 @@ impl std::fmt::Display for NodeName {
 /// Timer profile of a lab cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Profile {
-    /// 10 / 80 ms; refused where the machine cannot keep it.
+    /// 10 / 80 ms; rejected on hosts that cannot meet these timers.
     Fast,
     /// 25 / 200 ms.
     #[default]
@@ -86,35 +86,35 @@ impl Profile {
     }
 }
 
-/// What a lab cluster is made with.
+/// Settings of a lab cluster.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The daemon to run.
     pub bngd: PathBuf,
     /// PPPoE users to create.
     pub users: usize,
-    /// Lease time told to DHCP clients, in seconds.
+    /// DHCP lease time in seconds.
     pub lease_s: u32,
     /// `policer` or `htb`, for each data node.
     pub shapers: [&'static str; DATA_NODES],
     /// Timers.
     pub profile: Profile,
-    /// A small file system of its own for each node's data; see [`disk`].
+    /// Whether each node keeps its data on a separate small file system; see [`disk`].
     pub own_disks: bool,
-    /// A wall clock of its own for each node; see [`wall`].
+    /// Whether each node has a separate wall clock; see [`wall_clock`].
     pub own_clocks: bool,
-    /// Where the routing daemons of each data node have their sockets, when the lab runs some.
+    /// Returns the FRR socket directory of a data node, if the lab runs FRR.
     pub frr_socket: Option<fn(usize) -> PathBuf>,
-    /// What the file of each data node has at its end: more access ports.
+    /// TOML appended to each data node's configuration, for additional access ports.
     pub more_access: &'static str,
-    /// Whether each daemon has a `/run/wireguard` of its own, as on a machine: `wireguard-go` has its sockets there.
+    /// Whether each daemon gets a private `/run/wireguard` for the sockets of `wireguard-go`.
     pub own_tunnels: bool,
-    /// What the cluster starts with besides two plain pools and the users.
+    /// Hook that edits the default `cluster init` request (two plain pools and the users).
     pub adjust: fn(&mut InitRequest),
 }
 
 impl Settings {
-    /// Two plain pools and the users, and one shaper everywhere.
+    /// Returns default settings: two plain pools, the users, and the same shaper on each node.
     ///
     /// # Errors
     /// When the daemon was not built.
@@ -137,25 +137,26 @@ impl Settings {
     }
 }
 
-/// A running cluster. Dropping it ends its processes.
+/// A running cluster. Dropping it kills its processes.
 pub struct Cluster {
     topology: Topology,
     settings: Settings,
     children: Vec<Option<Child>>,
     clients: Vec<api::Client>,
-    /// The node that answered last.
+    /// Index of the node that responded last.
     preferred: AtomicUsize,
-    /// How often each daemon was started.
+    /// Number of starts of each daemon.
     starts: Arc<Vec<AtomicUsize>>,
 }
 
 impl Cluster {
-    /// Starts all nodes, makes the first one a cluster and lets the others join.
+    /// Starts all nodes, bootstraps the cluster on the first and joins the others.
     ///
     /// # Errors
-    /// What failed first; the logs stay in the lab's folder until the next clean-up.
+    /// The first failure; the logs stay in the lab directory until the next cleanup.
     pub async fn start(topology: Topology, settings: Settings) -> Result<Self> {
-        let clients = (0..topology.nodes).map(|i| client_of(i, PATIENCE)).collect::<Result<_>>()?;
+        let clients =
+            (0..topology.nodes).map(|i| client_of(i, REQUEST_TIMEOUT)).collect::<Result<_>>()?;
         let children = (0..topology.nodes).map(|_| None).collect();
         let starts = Arc::new((0..topology.nodes).map(|_| AtomicUsize::new(0)).collect());
         let preferred = AtomicUsize::new(0);
@@ -179,10 +180,10 @@ impl Cluster {
         &self.clients[node.0]
     }
 
-    /// Asks the node that answered last, then the others; one that hangs costs [`PATIENCE`].
+    /// Sends a request to the node that responded last, then to the others. A hung node costs [`REQUEST_TIMEOUT`].
     ///
     /// # Errors
-    /// What each node said.
+    /// The error of each node.
     pub async fn ask<T>(
         &self,
         call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
@@ -202,19 +203,19 @@ impl Cluster {
         Err(anyhow!(errors.join("; ")))
     }
 
-    /// Asks until somebody answers, for reads of a cluster that is whole: a leader may change all the same.
+    /// Like [`Cluster::ask`], with retries: even a healthy cluster may change its leader.
     ///
     /// # Errors
-    /// What each node said last.
-    pub async fn ask_again<T>(
+    /// The last error of each node.
+    pub async fn request_with_retry<T>(
         &self,
         what: &str,
         call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
     ) -> Result<T> {
-        eventually(what, ANSWER_MAX, || self.ask(&call)).await
+        eventually(what, READ_TIMEOUT, || self.ask(&call)).await
     }
 
-    /// The cluster as the first node that answers sees it.
+    /// Returns the cluster status from the first node that responds.
     ///
     /// # Errors
     /// When no node answers.
@@ -222,7 +223,7 @@ impl Cluster {
         self.ask(async |c| c.cluster().await).await
     }
 
-    /// How often each daemon was started, by node.
+    /// Number of starts of each daemon, by node.
     #[must_use]
     pub fn starts(&self) -> Arc<Vec<AtomicUsize>> {
         self.starts.clone()
@@ -234,7 +235,7 @@ impl Cluster {
         &self.topology
     }
 
-    /// How many nodes there are.
+    /// Number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.topology.nodes
@@ -270,10 +271,10 @@ impl Cluster {
     pub fn spawn(&mut self, node: NodeName) -> Result<()> {
         let dir = self.topology.data_dir(node.0);
         let log = File::options().create(true).append(true).open(dir.join("bngd.log"))?;
-        // `nsenter`, not `ip netns exec`: the latter mounts a fresh /sys, where pinned BPF objects are not seen.
+        // `nsenter`, not `ip netns exec`: the latter mounts a fresh /sys, which hides pinned BPF objects.
         let mut command = Command::new("nsenter");
         if self.settings.own_clocks {
-            wall::preload(&mut command, &dir.join("clock"))?;
+            wall_clock::preload(&mut command, &dir.join("clock"))?;
         }
         command.arg(format!("--net=/run/netns/{}", node_ns(node.0)));
         if self.settings.own_tunnels {
@@ -294,12 +295,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Steps the wall clock of a node's daemon, running or not, to the true time and `offset_s`.
+    /// Steps a node's wall clock to real time plus `offset_s`. The daemon need not be running.
     ///
     /// # Errors
     /// When the file cannot be written.
     pub fn set_clock(&self, node: NodeName, offset_s: i64) -> Result<()> {
-        wall::set(&self.topology.data_dir(node.0).join("clock"), offset_s)
+        wall_clock::set(&self.topology.data_dir(node.0).join("clock"), offset_s)
     }
 
     fn is_witness(&self, node: NodeName) -> bool {
@@ -312,13 +313,13 @@ impl Cluster {
         self.topology.data_dir(node.0).join("data")
     }
 
-    /// Every node votes, the group's fence is open, and every data node that is up could take it.
+    /// Whether every node votes, the group's fence is open, and every data node is eligible.
     #[must_use]
     pub fn is_ready(&self, status: &ClusterStatus) -> bool {
         self.missing(status).is_empty()
     }
 
-    /// What a cluster lacks until it is ready, in words.
+    /// Lists the reasons why the cluster is not ready.
     #[must_use]
     pub fn missing(&self, status: &ClusterStatus) -> Vec<String> {
         let mut missing = Vec::new();
@@ -330,7 +331,7 @@ impl Cluster {
         }
         for node in &status.nodes {
             if !node.voter || !node.reachable {
-                missing.push(format!("{} does not vote or answer", node.name));
+                missing.push(format!("{} is not a voter or is unreachable", node.name));
             }
         }
         for group in &status.groups {
@@ -338,7 +339,7 @@ impl Cluster {
                 missing.push(format!("the fence of {} is not open", group.name));
             }
             for node in group.nodes.iter().filter(|n| !n.eligible) {
-                missing.push(format!("{} cannot take {}", node.name, group.name));
+                missing.push(format!("{} is not eligible for {}", node.name, group.name));
             }
         }
         missing
@@ -371,14 +372,14 @@ impl Cluster {
         .await
     }
 
-    /// The node that owns the group.
+    /// Returns the active node of the group.
     ///
     /// # Errors
-    /// When no node answers, or nobody owns it.
+    /// When no node responds or none is active.
     pub async fn owner(&self) -> Result<NodeName> {
         let status = self.status().await?;
         let group = status.groups.iter().find(|g| g.name == GROUP).context("the group is gone")?;
-        let name = group.owner.as_deref().context("nobody owns the group")?;
+        let name = group.owner.as_deref().context("the group has no active node")?;
         self.by_name(name)
     }
 
@@ -393,12 +394,12 @@ impl Cluster {
             .with_context(|| format!("no node {name}"))
     }
 
-    /// Moves the group to the other data node by plan and returns how long the API took, in milliseconds.
+    /// Runs a planned failover to the other data node and returns its duration in milliseconds.
     ///
     /// # Errors
-    /// The API's refusal.
+    /// When the API rejects it.
     pub async fn planned(&self) -> Result<u64> {
-        // By name: a request whose answer got lost is sent again, and must not move the group back.
+        // Name the target, so that a retry after a lost response does not move the group back.
         let owner = self.owner().await.ok();
         let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
         let request = FailoverRequest { to: to.map(|n| n.to_string()) };
@@ -408,10 +409,10 @@ impl Cluster {
     /// Sends a signal to a node's daemon.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When it is not running.
     pub fn signal(&self, node: NodeName, signal: Signal) -> Result<()> {
         let child =
-            self.children[node.0].as_ref().with_context(|| format!("{node} does not run"))?;
+            self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
         kill(Pid::from_raw(i32::try_from(child.id())?), signal)?;
         Ok(())
     }
@@ -419,7 +420,7 @@ impl Cluster {
     /// Kills a node's daemon and waits until it is gone.
     ///
     /// # Errors
-    /// When it does not run.
+    /// When it is not running.
     pub fn kill(&mut self, node: NodeName) -> Result<()> {
         self.signal(node, Signal::SIGKILL)?;
         if let Some(mut child) = self.children[node.0].take() {
@@ -428,7 +429,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node's daemon unless it runs; waits for one that is on its way out.
+    /// Starts a node's daemon. A previous process gets 2 s to exit and is then killed.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -448,7 +449,7 @@ impl Cluster {
         self.spawn(node)
     }
 
-    /// Forgets the processes: they go on until the lab is cleaned.
+    /// Detaches the daemons; they run until the lab is cleaned.
     pub fn leave_running(mut self) {
         self.children.clear();
     }
@@ -458,19 +459,19 @@ impl Cluster {
         self.children[node.0].as_mut().is_some_and(|c| matches!(c.try_wait(), Ok(None)))
     }
 
-    /// How a node's daemon ended by itself; `None` while it runs, and when the lab has ended it.
+    /// Exit status of a daemon that exited by itself; `None` if it is running or the lab killed it.
     pub fn ended(&mut self, node: NodeName) -> Option<ExitStatus> {
         self.children[node.0].as_mut().and_then(|c| c.try_wait().ok().flatten())
     }
 
-    /// Memory of a node's daemon in octets, by its name in proc(5): `VmRSS` is in use, `VmHWM` was the most. The kernel's
-    /// maps are not part of it.
+    /// Memory use of a node's daemon in bytes, by proc(5) field: `VmRSS` (current) or `VmHWM` (peak). Excludes eBPF
+    /// maps.
     ///
     /// # Errors
-    /// When it does not run.
-    pub fn memory_octets(&self, node: NodeName, what: &str) -> Result<u64> {
+    /// When it is not running.
+    pub fn memory_bytes(&self, node: NodeName, what: &str) -> Result<u64> {
         let child =
-            self.children[node.0].as_ref().with_context(|| format!("{node} does not run"))?;
+            self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
         let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix(what)?.strip_prefix(':'));
         let kib = line.and_then(|rest| rest.trim().strip_suffix(" kB"));
@@ -483,7 +484,7 @@ impl Cluster {
     pub fn process_state(&self, node: NodeName) -> Option<char> {
         let pid = self.children[node.0].as_ref()?.id();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name of the program stands in parentheses and may hold anything.
+        // The command name is in parentheses and may contain any character.
         stat.rsplit_once(") ")?.1.chars().next()
     }
 }
@@ -503,10 +504,10 @@ pub fn user_name(i: usize) -> String {
     format!("user{i}@lab")
 }
 
-/// Tries until it succeeds or time is up.
+/// Retries `attempt` until it succeeds or `within` has passed.
 ///
 /// # Errors
-/// The last error, with what was waited for.
+/// The last error, with `what` as context.
 pub async fn eventually<T, F, Fut>(what: &str, within: Duration, mut attempt: F) -> Result<T>
 where
     F: FnMut() -> Fut,
@@ -527,12 +528,12 @@ where
     }
 }
 
-/// Lets a load, a fault or the time between two looks last; nothing is being waited for.
+/// Sleeps for a fixed time. To wait for a condition, use [`eventually`].
 pub async fn pause(time: Duration) {
     tokio::time::sleep(time).await;
 }
 
-/// The daemon beside this program, as cargo lays them.
+/// Returns the path of a binary in the same directory as this executable.
 ///
 /// # Errors
 /// When it was not built.
@@ -546,7 +547,7 @@ pub fn sibling(name: &str) -> Result<PathBuf> {
     }
 }
 
-/// Enters the namespace of operations; call before any other thread runs.
+/// Enters the operator namespace, `tdm-ops`. Call before spawning threads.
 ///
 /// # Errors
 /// When there is no lab.

@@ -1,5 +1,4 @@
-//! A small file system of its own for a node's data, so that it can be filled and stalled without harm
-//! to the machine: an ext4 image behind a loop device.
+//! Disk faults: a small ext4 image on a loop device per node, which can be filled or frozen without affecting the host.
 
 use super::netns::run;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -9,17 +8,17 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Size of a node's file system: several runs of chaos fit.
-const OCTETS: u64 = 256 << 20;
+/// Size of a node's file system; enough for several chaos runs.
+const BYTES: u64 = 256 << 20;
 const FILLER: &str = "filler";
 const PROBE: &str = "probe";
-/// Times that the last free blocks are claimed: the daemon frees some in the meantime.
+/// Attempts to take the last free blocks; the daemon may free some meanwhile.
 const FILL_ROUNDS: usize = 16;
 
-/// Whether this machine can make such file systems.
+/// Checks that the host supports loop devices and ext4.
 ///
 /// # Errors
-/// What is missing.
+/// Names the missing prerequisite.
 pub fn available() -> Result<()> {
     ensure!(Path::new("/dev/loop-control").exists(), "the kernel has no loop devices");
     let known = fs::read_to_string("/proc/filesystems")?;
@@ -32,15 +31,15 @@ pub fn available() -> Result<()> {
 /// # Errors
 /// When a tool fails.
 pub fn mount(image: &Path, data: &Path) -> Result<()> {
-    File::create(image)?.set_len(OCTETS)?;
+    File::create(image)?.set_len(BYTES)?;
     let (image, at) = (text(image)?, text(data)?);
-    // No blocks kept back for root, which the daemon is in a lab.
+    // Reserve no blocks for root, because lab daemons run as root.
     run("mkfs.ext4", &["-q", "-F", "-m", "0", image])?;
     fs::create_dir_all(data)?;
     run("mount", &["-o", "loop", image, at]).map(|_| ())
 }
 
-/// Takes all free space of the file system at `data`, and proves it by a write that fails.
+/// Fills the file system at `data` and verifies that a write fails.
 ///
 /// # Errors
 /// When it cannot be filled.
@@ -49,11 +48,11 @@ pub fn fill(data: &Path) -> Result<()> {
     let mut end = 0;
     for _ in 0..FILL_ROUNDS {
         let free = nix::sys::statvfs::statvfs(data)?;
-        let octets = i64::try_from(free.blocks_available() * free.fragment_size())?;
-        if octets > 0 && fallocate(&filler, FallocateFlags::empty(), end, octets).is_ok() {
-            end += octets;
+        let bytes = i64::try_from(free.blocks_available() * free.fragment_size())?;
+        if bytes > 0 && fallocate(&filler, FallocateFlags::empty(), end, bytes).is_ok() {
+            end += bytes;
         }
-        // What the metadata of a large piece left over goes block by block.
+        // Fill the remainder block by block.
         let block = usize::try_from(free.fragment_size())?;
         while fallocate(&filler, FallocateFlags::empty(), end, i64::try_from(block)?).is_ok() {
             end += i64::try_from(block)?;
@@ -66,7 +65,7 @@ pub fn fill(data: &Path) -> Result<()> {
     bail!("{} could not be filled", data.display())
 }
 
-/// Whether a new file of two blocks finds no room.
+/// Whether writing a new two-block file fails with ENOSPC.
 ///
 /// # Errors
 /// When it fails for another reason.
@@ -81,7 +80,7 @@ pub fn is_full(data: &Path) -> Result<bool> {
     }
 }
 
-/// Gives the space back.
+/// Deletes the filler file.
 ///
 /// # Errors
 /// When there was no filler.
@@ -89,17 +88,17 @@ pub fn free(data: &Path) -> Result<()> {
     fs::remove_file(data.join(FILLER)).with_context(|| data.display().to_string())
 }
 
-/// A file system on which every write waits.
+/// A frozen file system: every write blocks.
 pub struct Stalled {
     data: PathBuf,
     probe: Child,
 }
 
 impl Stalled {
-    /// Freezes the file system at `data` and starts a write to it, which proves that it is.
+    /// Freezes the file system at `data` and starts a probe write, which should block.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// When a kernel operation fails.
     pub fn begin(data: &Path) -> Result<Self> {
         run("fsfreeze", &["-f", text(data)?])?;
         let probe = Command::new("touch")
@@ -110,10 +109,10 @@ impl Stalled {
         Ok(Self { data: data.to_owned(), probe })
     }
 
-    /// Thaws it; returns whether the write had waited until then.
+    /// Thaws the file system; returns whether the probe write was blocked until then.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// When a kernel operation fails.
     pub fn end(mut self) -> Result<bool> {
         let waited = self.probe.try_wait()?.is_none();
         run("fsfreeze", &["-u", text(&self.data)?])?;
@@ -122,18 +121,17 @@ impl Stalled {
     }
 }
 
-/// Thaws and unmounts `dir` and everything below it. Processes that still have files open there only delay the
-/// end of the device.
+/// Thaws and unmounts `dir` and everything below it. Open files only delay the release of the loop device.
 ///
 /// # Errors
 /// When something stays mounted.
 pub fn unmount(dir: &Path) -> Result<()> {
-    // The newest first: one may be mounted inside another.
+    // Newest first, because mounts may be nested.
     for line in fs::read_to_string("/proc/mounts")?.lines().rev() {
         let Some(at) = line.split(' ').nth(1).filter(|at| Path::new(at).starts_with(dir)) else {
             continue;
         };
-        // Refused unless it is frozen.
+        // Fails harmlessly if it is not frozen.
         let _ = run("fsfreeze", &["-u", at]);
         run("umount", &["-l", at])?;
     }

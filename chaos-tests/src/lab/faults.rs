@@ -1,4 +1,4 @@
-//! What can happen to a node, and how it is undone.
+//! Node faults: injection and healing.
 
 use super::cluster::{Cluster, NodeName};
 use super::netns::{ip_batch, run};
@@ -12,7 +12,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fault {
-    /// SIGKILL of the daemon; the machine and its kernel go on.
+    /// SIGKILL of the daemon; the kernel keeps running.
     Kill,
     /// SIGSTOP of the daemon for 5 s.
     Pause,
@@ -20,12 +20,12 @@ pub enum Fault {
     Power,
     /// The management network is cut: no Raft, no lease.
     Partition,
-    /// An operator moves the group.
+    /// Planned failover by an operator.
     Planned,
 }
 
 impl Fault {
-    /// All of them, in the order of the reports.
+    /// All faults, in report order.
     pub const ALL: [Self; 5] =
         [Self::Kill, Self::Pause, Self::Power, Self::Partition, Self::Planned];
 
@@ -41,15 +41,15 @@ impl Fault {
         }
     }
 
-    /// Strikes `node`.
+    /// Injects the fault on `node`.
     ///
     /// # Errors
-    /// When the fault cannot be made.
-    pub async fn strike(self, cluster: &mut Cluster, node: NodeName) -> Result<()> {
+    /// When injection fails.
+    pub async fn inject(self, cluster: &mut Cluster, node: NodeName) -> Result<()> {
         match self {
             Self::Kill => cluster.kill(node),
             Self::Pause => cluster.signal(node, Signal::SIGSTOP),
-            // The way to the others first: a dead machine does not tell them of its dead ports.
+            // Management link first: a machine without power cannot report that its other ports are down.
             Self::Power => links(node, &["mgmt", "acc", "core"], false),
             Self::Partition => links(node, &["mgmt"], false),
             Self::Planned => cluster.planned().await.map(|_| ()),
@@ -83,15 +83,15 @@ impl FromStr for Fault {
     fn from_str(s: &str) -> Result<Self> {
         match Self::ALL.iter().find(|f| f.name() == s) {
             Some(fault) => Ok(*fault),
-            None => bail!("{s:?} is none of kill, pause, power, partition, planned"),
+            None => bail!("unknown fault {s:?}; use kill, pause, power, partition or planned"),
         }
     }
 }
 
-/// Whether a cable of a node is up at the switch's end.
+/// Whether a node's link is up at the switch end.
 ///
 /// # Errors
-/// When `ip` does not tell.
+/// When `ip` fails.
 pub fn is_up(cable: &str, node: NodeName) -> Result<bool> {
     let shown =
         run("ip", &["-n", "tdm-sw", "-o", "link", "show", "dev", &format!("{cable}-{node}")])?;
@@ -99,7 +99,7 @@ pub fn is_up(cable: &str, node: NodeName) -> Result<bool> {
     Ok(flags.is_some_and(|(flags, _)| flags.split(',').any(|f| f == "UP")))
 }
 
-/// Takes cables of a node down or up, in one `ip` process, at the switch's end.
+/// Sets a node's links down or up at the switch end, in one `ip` process.
 ///
 /// # Errors
 /// When `ip` refuses.

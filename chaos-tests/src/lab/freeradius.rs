@@ -1,4 +1,4 @@
-//! A real FreeRADIUS with Debian's configuration, changed by the scenario.
+//! Runs FreeRADIUS with Debian's default configuration, adapted by each scenario.
 
 use super::netns::run;
 use super::topology::WORK_DIR;
@@ -9,9 +9,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Where Debian keeps the configuration.
+/// Debian's configuration directory.
 const DEBIAN: &str = "/etc/freeradius/3.0";
-/// What must be there, and in which package it is.
+/// Required files and their packages.
 const NEEDED: [(&str, &str); 3] = [
     ("/usr/sbin/freeradius", "freeradius"),
     ("/usr/lib/freeradius/rlm_rest.so", "freeradius-rest"),
@@ -25,7 +25,7 @@ pub fn missing() -> Option<&'static str> {
     missing.map(|(_, package)| *package)
 }
 
-/// A server. Dropping it ends its process.
+/// A FreeRADIUS server, killed on drop.
 pub struct FreeRadius {
     dir: PathBuf,
     child: Option<Child>,
@@ -35,15 +35,16 @@ impl FreeRadius {
     /// Copies Debian's configuration without its virtual servers, lets `prepare` complete it, and starts the server.
     ///
     /// # Errors
-    /// When its files or its process cannot be made.
+    /// When its files cannot be written or it does not start.
     pub fn start(prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         let dir = PathBuf::from(WORK_DIR).join("freeradius");
         run("cp", &["-a", DEBIAN, &dir.display().to_string()])?;
         for old in ["sites-enabled/default", "sites-enabled/inner-tunnel", "mods-enabled/eap"] {
-            fs::remove_file(dir.join(old)).with_context(|| format!("{old} is not Debian's"))?;
+            fs::remove_file(dir.join(old))
+                .with_context(|| format!("{old} is missing from Debian's configuration"))?;
         }
         prepare(&dir)?;
-        // Its own folder instead of the machine's, whose rights it would need else.
+        // Use private directories instead of the host's, which would need other permissions.
         let main = dir.join("radiusd.conf");
         let mut text = String::new();
         for line in fs::read_to_string(&main)?.lines() {
@@ -78,7 +79,7 @@ impl FreeRadius {
         Ok(())
     }
 
-    /// Ends its process; what it has written stays.
+    /// Kills the process and keeps its files.
     ///
     /// # Errors
     /// When it does not end.
@@ -90,13 +91,13 @@ impl FreeRadius {
         Ok(())
     }
 
-    /// Where its files are.
+    /// The directory with its configuration and logs.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Whether it takes requests.
+    /// Checks that it is ready for requests.
     ///
     /// # Errors
     /// When it does not, with the end of its log.
@@ -106,10 +107,10 @@ impl FreeRadius {
         Ok(())
     }
 
-    /// Fails when its process has ended by itself.
+    /// Fails if the process has exited.
     ///
     /// # Errors
-    /// That, with the end of its log.
+    /// Includes the end of its log.
     pub fn check(&mut self) -> Result<()> {
         let ended = self.child.as_mut().map(Child::try_wait).transpose()?.flatten();
         ensure!(ended.is_none(), "freeradius has ended: {}", self.log());
@@ -131,8 +132,8 @@ impl Drop for FreeRadius {
     }
 }
 
-/// Sends a request of `kind` (`auth`, `acct`, `coa`, `disconnect`) as `radclient` does, and repeats it as that; gives the
-/// packets back as it prints them.
+/// Sends a request of `kind` (`auth`, `acct`, `coa`, `disconnect`) with `radclient`, with retries, and returns its
+/// output.
 ///
 /// # Errors
 /// When no answer comes.
@@ -144,7 +145,7 @@ pub fn radclient(to: &str, kind: &str, secret: &str, attributes: &str) -> Result
         .stderr(Stdio::null())
         .spawn()
         .context("cannot start radclient")?;
-    client.stdin.take().context("it has an input")?.write_all(attributes.as_bytes())?;
+    client.stdin.take().context("stdin is piped")?.write_all(attributes.as_bytes())?;
     let out = client.wait_with_output()?;
     let text = String::from_utf8_lossy(&out.stdout).into_owned();
     if !text.contains("\nReceived ") {

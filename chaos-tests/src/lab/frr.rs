@@ -1,4 +1,4 @@
-//! FRR in a namespace of the lab, beside the machine's own: zebra and bgpd with sockets in a folder of theirs.
+//! Runs FRR (zebra and bgpd) in a lab namespace, with a private socket directory.
 
 use super::cluster::eventually;
 use super::netns::run;
@@ -10,17 +10,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const DAEMONS: &str = "/usr/lib/frr";
-/// The user that the daemons turn into.
+/// The user that the daemons switch to.
 const USER: &str = "frr";
 const START: Duration = Duration::from_secs(10);
 
-/// Whether the package is there.
+/// Whether FRR is installed.
 #[must_use]
 pub fn is_installed() -> bool {
     Path::new(DAEMONS).join("bgpd").exists() && Path::new("/usr/bin/vtysh").exists()
 }
 
-/// The daemons of one namespace. Dropping it ends them.
+/// The FRR daemons of one namespace, killed on drop.
 pub struct Frr {
     dir: PathBuf,
     daemons: Vec<Child>,
@@ -30,7 +30,7 @@ impl Frr {
     /// Starts the daemons and loads a configuration.
     ///
     /// # Errors
-    /// When they do not start, or do not take it.
+    /// When they do not start or reject the configuration.
     pub async fn start(namespace: &str, dir: &Path, config: &str) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
         let user = User::from_name(USER)?.with_context(|| format!("no user {USER}"))?;
@@ -43,7 +43,7 @@ impl Frr {
         std::fs::write(&file, config)?;
         let file = file.display().to_string();
         eventually("FRR takes its configuration", START, || async {
-            // With one of the daemons missing, its part would be left out without a word.
+            // Both daemons must be up: vtysh silently skips the commands of a missing one.
             this.show("show version", "zebra")?;
             this.show("show version", "bgpd")?;
             run("vtysh", &["--vty_socket", &this.socket(), "-f", &file])
@@ -52,16 +52,16 @@ impl Frr {
         Ok(this)
     }
 
-    /// The folder with the sockets, for `vtysh --vty_socket`.
+    /// The socket directory, for `vtysh --vty_socket`.
     #[must_use]
     pub fn socket(&self) -> String {
         self.dir.display().to_string()
     }
 
-    /// What a daemon answers to a command.
+    /// Runs a `vtysh` command on one daemon and returns its output.
     ///
     /// # Errors
-    /// What `vtysh` says.
+    /// When `vtysh` fails.
     pub fn show(&self, command: &str, daemon: &str) -> Result<String> {
         run("vtysh", &["--vty_socket", &self.socket(), "-d", daemon, "-c", command])
     }

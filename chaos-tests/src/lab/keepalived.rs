@@ -1,4 +1,4 @@
-//! The yardstick: a plain keepalived VRRPv3 address in the same lab, moved by the same kind of fault.
+//! Failover baseline: a keepalived VRRPv3 address in the same lab, moved by a link failure.
 
 use super::netns::{ip_batch, run};
 use super::topology::WORK_DIR;
@@ -11,7 +11,7 @@ const VIP: &str = "10.253.0.100";
 /// Time between two probes of the address.
 const PROBE_MS: &str = "5";
 
-/// Two keepalived routers and a client on a switch of their own.
+/// Two keepalived routers and a client on a separate switch.
 pub struct Keepalived {
     children: Vec<Child>,
 }
@@ -47,10 +47,10 @@ impl Keepalived {
         Ok(Self { children })
     }
 
-    /// Cuts the active router's cable and returns the longest silence of the address, `runs` times.
+    /// Takes the master's link down `runs` times and returns the outage of each run.
     ///
     /// # Errors
-    /// When the address never answers, or fping says nothing.
+    /// When the address never responds or fping's output is malformed.
     pub fn gaps(&self, runs: usize) -> Result<Vec<Duration>> {
         let mut gaps = Vec::new();
         for _ in 0..runs {
@@ -155,7 +155,7 @@ fn longest_silence(output: &str) -> Result<Duration> {
     Ok(Duration::from_secs_f64(longest))
 }
 
-/// Lets a part of the scenario last; nothing is being waited for.
+/// Blocks the thread for a fixed time.
 fn wait(time: Duration) {
     let (_keep, never) = std::sync::mpsc::channel::<()>();
     let _ = never.recv_timeout(time);

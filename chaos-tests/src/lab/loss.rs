@@ -1,4 +1,4 @@
-//! Lost packets: nftables at the switch's end of a cable, below bridges and behind the wire watcher.
+//! Packet loss injection with nftables at the switch end of a link: before the bridge, after the wire watcher.
 
 use super::cluster::NodeName;
 use super::netns::run;
@@ -6,27 +6,27 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 use std::fmt;
 
-/// Which way packets get lost.
+/// Direction of the loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// What the node sends.
+pub enum Direction {
+    /// Packets from the node.
     From,
-    /// What the node should get.
+    /// Packets to the node.
     To,
     /// Both.
     Both,
 }
 
-/// Loss on one cable of a node.
+/// Packet loss on one link of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// The node.
     pub node: NodeName,
     /// `mgmt`, `acc` or `core`.
     pub cable: &'static str,
-    /// Which packets.
-    pub way: Way,
-    /// How many of a hundred.
+    /// Affected direction.
+    pub direction: Direction,
+    /// Loss rate in percent.
     pub percent: u8,
 }
 
@@ -35,7 +35,7 @@ impl Loss {
         format!("chaos_{}_{}", self.cable, self.node)
     }
 
-    /// The rules: a share drawn for each packet, and a counter that shows what was lost.
+    /// Returns nftables rules that drop packets at random and count the drops.
     fn rules(&self) -> String {
         let share = match self.percent {
             100.. => String::new(),
@@ -47,15 +47,15 @@ impl Loss {
                 self.cable, self.node
             )
         };
-        let chains = match self.way {
-            Way::From => chain("ingress"),
-            Way::To => chain("egress"),
-            Way::Both => chain("ingress") + &chain("egress"),
+        let chains = match self.direction {
+            Direction::From => chain("ingress"),
+            Direction::To => chain("egress"),
+            Direction::Both => chain("ingress") + &chain("egress"),
         };
         format!("table netdev {} {{ {chains}}}", self.table())
     }
 
-    /// Begins to lose packets.
+    /// Starts dropping packets.
     ///
     /// # Errors
     /// When nftables refuses.
@@ -63,7 +63,7 @@ impl Loss {
         nft(&[&self.rules()]).map(|_| ())
     }
 
-    /// Ends it; returns how many packets were lost.
+    /// Stops dropping; returns the number of dropped packets.
     ///
     /// # Errors
     /// When nftables refuses.
@@ -76,12 +76,12 @@ impl Loss {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let way = match self.way {
-            Way::From => "from",
-            Way::To => "towards",
-            Way::Both => "from and towards",
+        let direction = match self.direction {
+            Direction::From => "from",
+            Direction::To => "towards",
+            Direction::Both => "from and towards",
         };
-        write!(f, "{} % loss {way} {} on {}", self.percent, self.node, self.cable)
+        write!(f, "{} % loss {direction} {} on {}", self.percent, self.node, self.cable)
     }
 }
 
@@ -102,17 +102,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_name_cable_way_and_share() {
-        let loss = |way, percent| Loss { node: NodeName(0), cable: "acc", way, percent }.rules();
+    fn rules_contain_link_direction_and_rate() {
+        let loss = |direction, percent| {
+            Loss { node: NodeName(0), cable: "acc", direction, percent }.rules()
+        };
         assert_eq!(
-            loss(Way::From, 30),
+            loss(Direction::From, 30),
             "table netdev chaos_acc_n1 { chain ingress { type filter hook ingress device \"acc-n1\" priority 0; \
              numgen random mod 100 < 30 counter drop; }; }"
         );
         assert!(
-            loss(Way::To, 100).contains("hook egress device \"acc-n1\" priority 0; counter drop;")
+            loss(Direction::To, 100)
+                .contains("hook egress device \"acc-n1\" priority 0; counter drop;")
         );
-        assert_eq!(loss(Way::Both, 5).matches("chain").count(), 2);
+        assert_eq!(loss(Direction::Both, 5).matches("chain").count(), 2);
     }
 
     #[test]

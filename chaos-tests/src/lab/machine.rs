@@ -1,7 +1,7 @@
-//! A whole Debian machine for each node: this machine's file system under a layer of its own, with systemd as process 1.
+//! A Debian container for each node: an overlay on the host's root file system, with systemd as PID 1.
 //!
-//! What is installed there is forgotten with the lab, and the real service manager applies the real unit: user,
-//! capabilities, system call filter, read-only paths, watchdog, restarts.
+//! Installed packages vanish with the lab. The real systemd applies the real unit: user, capabilities, system call
+//! filter, read-only paths, watchdog and restarts.
 
 use super::netns;
 use super::topology::{WORK_DIR, node_ns};
@@ -19,9 +19,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const SYSTEMD: &str = "/lib/systemd/systemd";
-/// Prefix of the control groups of machines.
+/// Name prefix of the containers' cgroups.
 const CGROUP: &str = "tandem-lab-";
-/// Units that have no business here: devices are the host's, and nightly jobs would all start at once.
+/// Masked units: devices belong to the host, and all timers would fire at once.
 const MASKED: &[&str] = &[
     "timers.target",
     "systemd-udevd.service",
@@ -30,12 +30,12 @@ const MASKED: &[&str] = &[
     "systemd-udev-trigger.service",
 ];
 const DEVICES: &[&str] = &["null", "zero", "full", "random", "urandom", "tty"];
-/// Seconds after which a command inside a machine is ended.
+/// Timeout in seconds for a command inside a container.
 const COMMAND_S: &str = "60";
-/// How often a control group is asked to go before it is left to the next clean-up.
+/// Attempts to remove a cgroup before leaving it to the next cleanup.
 const CGROUP_TRIES: u32 = 20;
 
-/// Why machines cannot run here; `None` when they can.
+/// Returns the reason why containers cannot run on this host, if any.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
@@ -67,16 +67,16 @@ fn cgroup_of(node: usize) -> Result<PathBuf> {
     Ok(root.join(format!("{CGROUP}n{}", node + 1)))
 }
 
-/// A running machine. Dropping it ends all its processes.
+/// A running container. Dropping it kills all its processes.
 pub struct Machine {
     node: usize,
-    /// The process outside that waits for process 1.
+    /// The supervisor process, which waits for PID 1.
     outer: Child,
     init: Pid,
 }
 
 impl Machine {
-    /// Starts the machine of a node, in the node's network namespace; it boots on its own from here.
+    /// Starts a node's container in the node's network namespace. Does not wait for it to boot.
     ///
     /// # Errors
     /// When a namespace, a mount or systemd fails.
@@ -98,12 +98,12 @@ impl Machine {
         Ok(Self { node, outer, init: Pid::from_raw(init) })
     }
 
-    /// Whether it has gone down by itself. [`start`](Self::start) boots it again once this is dropped.
+    /// Whether it has shut down. After dropping it, [`start`](Self::start) boots it again.
     pub fn has_ended(&mut self) -> bool {
         matches!(self.outer.try_wait(), Ok(Some(_)))
     }
 
-    /// A file of the machine, as this process can open it.
+    /// Returns the host path of a file inside the container.
     #[must_use]
     pub fn path(&self, inside: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root", self.init)).join(inside.trim_start_matches('/'))
@@ -117,7 +117,7 @@ impl Machine {
         self.run_with(program, args, &[])
     }
 
-    /// As [`run`](Self::run), with more environment than a path and a home.
+    /// Like [`run`](Self::run), with additional environment variables.
     ///
     /// # Errors
     /// As [`run`](Self::run).
@@ -153,10 +153,10 @@ impl Machine {
         Ok(value.trim().to_owned())
     }
 
-    /// Copies the journal of `bngd` to where a failed lab leaves its logs.
+    /// Saves the journal of `bngd` as the node's log file.
     ///
     /// # Errors
-    /// When there is none.
+    /// When the journal cannot be read.
     pub fn keep_journal(&self) -> Result<()> {
         let text = self.run(
             "journalctl",
@@ -170,7 +170,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // With process 1 of a PID namespace all others in it end.
+        // Killing PID 1 kills every process in its PID namespace.
         if !self.has_ended() {
             let _ = kill(self.init, Signal::SIGKILL);
         }
@@ -191,7 +191,7 @@ pub fn clean() {
     }
 }
 
-/// Removes a group with those below it, once the processes in them are gone.
+/// Removes a cgroup and its children once their processes have exited.
 fn remove_cgroup(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|t| t.is_dir()) {
@@ -201,7 +201,7 @@ fn remove_cgroup(dir: &Path) {
     for _ in 0..CGROUP_TRIES {
         match fs::remove_dir(dir) {
             Err(e) if e.raw_os_error() == Some(nix::libc::EBUSY) => {
-                // A killed process leaves its group a moment after it is gone.
+                // A killed process leaves its cgroup with a short delay.
                 let (_keep, never) = std::sync::mpsc::channel::<()>();
                 let _ = never.recv_timeout(Duration::from_millis(50));
             }
@@ -210,8 +210,8 @@ fn remove_cgroup(dir: &Path) {
     }
 }
 
-/// The process outside: `lab machine N`. Enters the node's network and makes the other namespaces, tells the
-/// number of process 1, and waits for it.
+/// The supervisor, `lab machine N`: enters the node's network namespace, creates the other namespaces, prints the host
+/// PID of init, and waits for it.
 ///
 /// # Errors
 /// When not root, or the kernel refuses.
@@ -234,7 +234,7 @@ pub fn outer(node: usize) -> Result<()> {
     Ok(())
 }
 
-/// Process 1: `lab machine-init N`. Builds the file system and becomes systemd.
+/// PID 1, `lab machine-init N`: builds the root file system and executes systemd.
 ///
 /// # Errors
 /// When the kernel refuses a mount. On success it does not return.
@@ -243,17 +243,17 @@ pub fn init(node: usize) -> Result<()> {
     fs::create_dir_all(&base)?;
     let nothing: Option<&str> = None;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?;
-    // What it has written outlasts a reboot, as long as the lab's folder does.
+    // The upper layer survives a reboot of the container.
     for dir in ["upper", "work", "root"] {
         fs::create_dir_all(base.join(dir))?;
     }
     let root = base.join("root");
     let layers = format!(
         "lowerdir=/,upperdir={0}/upper,workdir={0}/work",
-        base.to_str().context("the work folder is plain text")?
+        base.to_str().context("the work directory is not UTF-8")?
     );
-    fresh("overlay", &root, &layers)?;
-    system_folders(&root)?;
+    mount_new("overlay", &root, &layers)?;
+    mount_system_dirs(&root)?;
     fs::write(root.join("etc/hostname"), format!("n{}\n", node + 1))?;
     for unit in MASKED {
         symlink("/dev/null", root.join("etc/systemd/system").join(unit)).or_else(|e| {
@@ -261,7 +261,7 @@ pub fn init(node: usize) -> Result<()> {
         })?;
     }
     std::env::set_current_dir(&root)?;
-    // Both in one place: the old root comes to lie on the new one, and goes.
+    // pivot_root(".", ".") stacks the old root on the new one, where it can be detached.
     pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
     std::env::set_current_dir("/")?;
@@ -269,27 +269,27 @@ pub fn init(node: usize) -> Result<()> {
         .args(["--system", "--unit=basic.target", "--log-target=journal"])
         .env_clear()
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-        // systemd leaves alone what a container's host has to do.
+        // Makes systemd skip tasks that belong to the container's host.
         .env("container", "tandem-lab")
         .exec();
     Err(error).context(SYSTEMD)
 }
 
-/// What the kernel shows, and what does not outlive a boot. Settings other than the network's are read-only: they are
-/// the whole host's.
-fn system_folders(root: &Path) -> Result<()> {
-    fresh("proc", &root.join("proc"), "")?;
+/// Mounts the pseudo and temporary file systems. Sysctls other than `net` are read-only because they affect the whole
+/// host.
+fn mount_system_dirs(root: &Path) -> Result<()> {
+    mount_new("proc", &root.join("proc"), "")?;
     let settings = root.join("proc/sys");
     bind(&settings, &settings)?;
     let network = root.join("proc/sys/net");
     bind(&network, &network)?;
     read_only(&settings)?;
-    fresh("sysfs", &root.join("sys"), "")?;
+    mount_new("sysfs", &root.join("sys"), "")?;
     bind(Path::new("/sys/fs/bpf"), &root.join("sys/fs/bpf"))?;
-    fresh("cgroup2", &root.join("sys/fs/cgroup"), "")?;
+    mount_new("cgroup2", &root.join("sys/fs/cgroup"), "")?;
     read_only(&root.join("sys"))?;
     for (dir, mode) in [("run", "mode=755"), ("tmp", "mode=1777"), ("dev", "mode=755")] {
-        fresh("tmpfs", &root.join(dir), mode)?;
+        mount_new("tmpfs", &root.join(dir), mode)?;
     }
     for device in DEVICES {
         let inside = root.join("dev").join(device);
@@ -301,7 +301,7 @@ fn system_folders(root: &Path) -> Result<()> {
     Ok(())
 }
 
-fn fresh(kind: &str, at: &Path, options: &str) -> Result<()> {
+fn mount_new(kind: &str, at: &Path, options: &str) -> Result<()> {
     let mounted = mount(Some(kind), at, Some(kind), MsFlags::empty(), Some(options));
     mounted.with_context(|| format!("cannot mount {kind} on {}", at.display()))
 }

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 /// Prefix of every namespace of a lab.
 pub const PREFIX: &str = "tdm-";
-/// Where the names of namespaces are.
+/// Directory of named network namespaces.
 pub(crate) const NAMES: &str = "/run/netns";
 
 /// Runs a command and returns its output; its error output becomes the error.
@@ -28,10 +28,10 @@ pub fn run(program: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&out.stdout).into_owned())
 }
 
-/// Runs many `ip` commands in one process, in a namespace or in the machine's own.
+/// Runs a batch of `ip` commands in one process, in `namespace` or else the current one.
 ///
 /// # Errors
-/// The first command that fails, by `ip`'s words.
+/// The error output of the first failing command.
 pub fn ip_batch(namespace: Option<&str>, lines: &str) -> Result<()> {
     let mut command = Command::new("ip");
     if let Some(ns) = namespace {
@@ -72,7 +72,7 @@ pub fn enter(namespace: &str) -> Result<()> {
 /// Moves this process into a new mount namespace with an empty tmpfs on `dir`; call before any other thread runs.
 ///
 /// # Errors
-/// When the kernel refuses it.
+/// When a kernel operation fails.
 pub fn hide(dir: &str) -> Result<()> {
     let nothing: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace; are you root?")?;
@@ -82,7 +82,7 @@ pub fn hide(dir: &str) -> Result<()> {
         .with_context(|| format!("cannot mount a tmpfs on {dir}"))
 }
 
-/// Runs `work` on a thread of its own inside a namespace, under a runtime of its own.
+/// Runs `work` on a new thread with its own runtime, inside a namespace.
 pub fn thread_in<F, Fut>(
     namespace: &str,
     name: &str,

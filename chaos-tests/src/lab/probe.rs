@@ -1,4 +1,4 @@
-//! Numbered probes and the silence between them.
+//! Sequence-numbered UDP probes, used to measure outages and loss.
 
 use model::Tick;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,15 +8,15 @@ use std::time::Duration;
 pub const TARGET_PORT: u16 = 9000;
 /// UDP port of a subscriber.
 pub const SUBSCRIBER_PORT: u16 = 40000;
-/// Number of a probe that nobody of the lab should ever get.
+/// Sequence number that marks unsolicited or spoofed test packets.
 pub const STRAY_SEQ: u64 = u64::MAX;
 const MAGIC: u32 = 0x7461_6e64;
-const OCTETS: usize = 16;
+const BYTES: usize = 16;
 
-/// One probe: which session, and its number in that session and direction.
+/// A probe: session index and sequence number, counted per session and direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// The session's place.
+    /// Session index.
     pub session: u32,
     /// Counts up from 1.
     pub seq: u64,
@@ -25,8 +25,8 @@ pub struct Probe {
 impl Probe {
     /// The UDP payload.
     #[must_use]
-    pub fn emit(self) -> [u8; OCTETS] {
-        let mut out = [0; OCTETS];
+    pub fn emit(self) -> [u8; BYTES] {
+        let mut out = [0; BYTES];
         out[..4].copy_from_slice(&MAGIC.to_be_bytes());
         out[4..8].copy_from_slice(&self.session.to_be_bytes());
         out[8..].copy_from_slice(&self.seq.to_be_bytes());
@@ -36,9 +36,9 @@ impl Probe {
     /// Reads a UDP payload; `None` when it is not a probe.
     #[must_use]
     pub fn parse(payload: &[u8]) -> Option<Self> {
-        let octets: &[u8; OCTETS] = payload.first_chunk()?;
+        let bytes: &[u8; BYTES] = payload.first_chunk()?;
         let word = |at: usize| {
-            u32::from_be_bytes([octets[at], octets[at + 1], octets[at + 2], octets[at + 3]])
+            u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
         };
         if word(0) != MAGIC {
             return None;
@@ -47,7 +47,7 @@ impl Probe {
     }
 }
 
-/// Arrivals of one session in one direction. One thread notes them, any may read.
+/// Arrival statistics of one session in one direction. One thread writes; any may read.
 #[derive(Debug, Default)]
 pub struct Track {
     last_ns: AtomicU64,
@@ -59,7 +59,7 @@ pub struct Track {
 }
 
 impl Track {
-    /// Notes the arrival of probe number `seq`.
+    /// Records the arrival of probe `seq`.
     pub fn arrived(&self, seq: u64, now: Tick) {
         let last = self.last_ns.swap(now.as_ns(), Ordering::Relaxed);
         if last != 0 {
@@ -70,20 +70,21 @@ impl Track {
         self.missing.store(highest.saturating_sub(received), Ordering::Relaxed);
     }
 
-    /// Forgets silence and loss so far; the last arrival stays, so a silence that begins now counts whole.
+    /// Resets the outage and loss statistics. Keeps the last arrival time, so an outage that starts now is measured in
+    /// full.
     pub fn arm(&self) {
         self.silence_ns.store(0, Ordering::Relaxed);
         self.missing_before.store(self.missing.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// How many probes since [`Track::arm`] were lost: numbers below the highest one that never came.
+    /// Probes lost since [`Track::arm`]: missing sequence numbers below the highest received.
     #[must_use]
     pub fn lost(&self) -> u64 {
         let before = self.missing_before.load(Ordering::Relaxed);
         self.missing.load(Ordering::Relaxed).saturating_sub(before)
     }
 
-    /// The longest silence since [`Track::arm`], one that still lasts included.
+    /// The longest outage since [`Track::arm`], including one in progress.
     #[must_use]
     pub fn silence(&self, now: Tick) -> Duration {
         let last = self.last_ns.load(Ordering::Relaxed);
@@ -91,27 +92,27 @@ impl Track {
         Duration::from_nanos(self.silence_ns.load(Ordering::Relaxed).max(lasting))
     }
 
-    /// When the last probe arrived.
+    /// Arrival time of the last probe.
     #[must_use]
     pub fn last(&self) -> Tick {
         Tick::from_ns(self.last_ns.load(Ordering::Relaxed))
     }
 
-    /// How many probes arrived.
+    /// Number of probes received.
     #[must_use]
     pub fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
     }
 }
 
-/// The value that `percent` of 100 are not above, by nearest rank; nothing for an empty list.
+/// Returns the nearest-rank percentile; `None` for an empty list.
 fn nearest_rank<T: Copy>(sorted: &[T], percent: usize) -> Option<T> {
     let n = sorted.len();
     let rank = (n * percent).div_ceil(100).clamp(1, n.max(1));
     sorted.get(rank - 1).copied()
 }
 
-/// What became of one session's probes in one direction.
+/// Outage and loss of one session in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
     /// The longest time between two arrivals.
@@ -123,14 +124,14 @@ pub struct Gap {
 /// Probes lost by a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Losses {
-    /// Half of the sessions lost no more.
+    /// Median.
     pub p50: u64,
-    /// The most that one lost.
+    /// Maximum.
     pub max: u64,
 }
 
 impl Losses {
-    /// Of a list of gaps.
+    /// Computes the loss statistics of `gaps`.
     #[must_use]
     pub fn of(gaps: &[Gap]) -> Self {
         let mut lost: Vec<u64> = gaps.iter().map(|gap| gap.lost).collect();
@@ -143,16 +144,16 @@ impl Losses {
 /// Percentiles of a list of durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
 pub struct Percentiles {
-    /// Half are not above.
+    /// Median.
     pub p50: f64,
-    /// 99 of 100 are not above.
+    /// 99th percentile.
     pub p99: f64,
-    /// The largest.
+    /// Maximum.
     pub max: f64,
 }
 
 impl Percentiles {
-    /// Of the silences in some lists of gaps together.
+    /// Computes outage percentiles over all `lists`.
     #[must_use]
     pub fn of_gaps(lists: &[&[Gap]]) -> Self {
         let mut silences: Vec<Duration> =
@@ -160,7 +161,7 @@ impl Percentiles {
         Self::of(&mut silences)
     }
 
-    /// Of a list, which it sorts; zero for an empty one.
+    /// Sorts `values` and computes their percentiles; zero if empty.
     #[must_use]
     pub fn of(values: &mut [Duration]) -> Self {
         values.sort_unstable();
@@ -175,15 +176,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_survives_its_payload() {
+    fn a_probe_round_trips() {
         let probe = Probe { session: 7, seq: 1 << 40 | 3 };
         assert_eq!(Probe::parse(&probe.emit()), Some(probe));
-        assert_eq!(Probe::parse(&[0; OCTETS]), None);
+        assert_eq!(Probe::parse(&[0; BYTES]), None);
         assert_eq!(Probe::parse(&probe.emit()[..15]), None);
     }
 
     #[test]
-    fn a_silence_that_still_lasts_counts() {
+    fn an_ongoing_outage_counts() {
         let track = Track::default();
         track.arrived(1, Tick::from_ms(100));
         track.arrived(2, Tick::from_ms(110));
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_never_came_are_lost_and_late_ones_are_not() {
+    fn missing_probes_count_as_lost_and_reordered_ones_do_not() {
         let track = Track::default();
         let hear = |seqs: &[u64]| seqs.iter().for_each(|seq| track.arrived(*seq, Tick::ZERO));
         hear(&[1, 2, 5]);

@@ -1,10 +1,9 @@
-//! Silent standby, frame by frame: which frames only the owner of the group may send, and whether the
-//! fence of the node that sent one was open at that time.
+//! Checks that a standby is silent: classifies frames that only the active node may send, and verifies that the
+//! sender's fence was open at the time.
 //!
-//! The truth about the fence is the kernel's own map, looked at every millisecond or so. Between two
-//! looks it may have changed at any moment, so in such a gap both readings count; outside gaps there
-//! is no tolerance but [`TRANSIT_MAX`]. A frame in a gap longer than [`GAP_MAX`] cannot be judged,
-//! and is counted as such.
+//! The kernel's fence map is sampled about every millisecond. It may change at any moment between two samples, so both
+//! values are accepted there; elsewhere the only tolerance is [`TRANSIT_MAX`]. Frames in a sampling gap longer than
+//! [`GAP_MAX`] are counted as unjudged.
 
 use super::topology::{CORE_VIP, VRID};
 use ether::{Arp, Frame, ethertype, ip_protocol};
@@ -14,18 +13,18 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// From the look of an egress program at the fence until the switch stamps the frame.
-/// A virtual processor may be taken away in between.
+/// Maximum delay from the egress program's fence check to the switch's timestamp. A virtual CPU may be preempted in
+/// between.
 pub const TRANSIT_MAX: Duration = Duration::from_millis(5);
-/// In a longer pause of the looks, more than one change may have gone unseen.
+/// Longest usable gap between samples; a longer one may hide several changes.
 pub const GAP_MAX: Duration = Duration::from_millis(20);
-/// Frames that wait for the next look at the fence.
+/// Maximum number of frames waiting for the next fence sample.
 const PENDING_MAX: usize = 1 << 20;
 /// Addresses of subscribers, RFC 6598 §7.
 const SUBSCRIBERS: (u32, u32) = (0x6440_0000, 0xffc0_0000);
 const DHCP_SERVER_PORT: u16 = 67;
 
-/// Where a cable leads.
+/// The network that a link connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// To the subscribers.
@@ -34,9 +33,9 @@ pub enum Side {
     Core,
 }
 
-/// What a frame says that only the owner may say.
+/// A class of frames that only the active node may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Claim {
+pub enum FrameClass {
     /// ARP for an address of the group; towards subscribers any ARP.
     Arp,
     /// PADO, PADS or PADT.
@@ -53,11 +52,11 @@ pub enum Claim {
     VirtualMac,
 }
 
-impl Claim {
-    /// What a frame claims that a node sent on this side; `None` when anybody may send it.
+impl FrameClass {
+    /// Classifies a frame sent on `side`; `None` if any node may send it.
     #[must_use]
-    pub fn of(side: Side, octets: &[u8]) -> Option<Self> {
-        let frame = Frame::parse(octets).ok()?;
+    pub fn of(side: Side, bytes: &[u8]) -> Option<Self> {
+        let frame = Frame::parse(bytes).ok()?;
         let virtual_mac = MacAddr::virtual_router(VRID);
         let by_kind = match frame.ethertype {
             ethertype::ARP => arp(side, frame.payload, virtual_mac),
@@ -84,43 +83,44 @@ impl Claim {
     }
 }
 
-fn arp(side: Side, payload: &[u8], virtual_mac: MacAddr) -> Option<Claim> {
-    let claims = match (side, Arp::parse(payload)) {
+fn arp(side: Side, payload: &[u8], virtual_mac: MacAddr) -> Option<FrameClass> {
+    let is_restricted = match (side, Arp::parse(payload)) {
         (Side::Access, _) => true,
         (Side::Core, Ok(arp)) => arp.sender_ip == CORE_VIP || arp.sender_mac == virtual_mac,
         (Side::Core, Err(_)) => false,
     };
-    claims.then_some(Claim::Arp)
+    is_restricted.then_some(FrameClass::Arp)
 }
 
-/// Only the fixed part of the header is read: the watcher keeps the first octets of a frame.
-fn ipv4(side: Side, packet: &[u8]) -> Option<Claim> {
+/// Reads only the leading header fields, because the watcher truncates frames.
+fn ipv4(side: Side, packet: &[u8]) -> Option<FrameClass> {
     let address = |at: usize| {
-        let octets: [u8; 4] = packet.get(at..at + 4)?.try_into().ok()?;
-        Some(Ipv4Addr::from(octets))
+        let bytes: [u8; 4] = packet.get(at..at + 4)?.try_into().ok()?;
+        Some(Ipv4Addr::from(bytes))
     };
     let (protocol, src, dst) = (*packet.get(9)?, address(12)?, address(16)?);
     if protocol == ip_protocol::VRRP {
-        return Some(Claim::Vrrp);
+        return Some(FrameClass::Vrrp);
     }
     let ports = packet.get(usize::from(packet.first()? & 0x0f) * 4..)?;
     if protocol == ip_protocol::UDP && ports.get(..2) == Some(&DHCP_SERVER_PORT.to_be_bytes()[..]) {
-        return Some(Claim::Dhcp);
+        return Some(FrameClass::Dhcp);
     }
     let (net, mask) = SUBSCRIBERS;
     let is_subscriber = |a: Ipv4Addr| u32::from(a) & mask == net;
-    // By way of the core every node may tell a subscriber what became of its packet: unreachable, too late, or wrong (RFC 792).
+    // Any node may send a subscriber an ICMP error via the core: destination unreachable, time exceeded or parameter
+    // problem (RFC 792).
     let is_error = protocol == ip_protocol::ICMP && matches!(ports.first(), Some(3 | 11 | 12));
     let is_error = is_error && side == Side::Core;
-    (is_subscriber(src) || is_subscriber(dst) && !is_error).then_some(Claim::Subscriber)
+    (is_subscriber(src) || is_subscriber(dst) && !is_error).then_some(FrameClass::Subscriber)
 }
 
-/// One value of the fence, as long as looks found it.
+/// A run of samples with the same fence value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reading {
-    /// End of the first look that found it.
+    /// End of the first sample.
     first: Tick,
-    /// Start of the last look that found it.
+    /// Start of the last sample.
     last: Tick,
     until: Tick,
 }
@@ -133,28 +133,28 @@ pub struct FenceLog {
     unwatched: Duration,
 }
 
-/// Whether a node could have sent a frame.
+/// State of a node's fence at the time of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ruling {
-    /// Its fence was open, or opened or shut at that time.
+pub enum FenceState {
+    /// The fence was open or changing.
     Open,
-    /// Its fence was shut for certain.
+    /// The fence was certainly shut.
     Shut,
-    /// Nobody looked at the fence at that time.
+    /// The fence was not sampled around that time.
     Unwatched,
-    /// The looks have not come that far.
+    /// Sampling has not reached that time yet.
     Later,
 }
 
 impl FenceLog {
-    /// Adds a look from `start` to `end` that found `until`.
+    /// Adds a sample, taken between `start` and `end`, with the fence deadline `until`.
     pub fn note(&mut self, start: Tick, end: Tick, until: Tick) {
         let gap = self.readings.last().map_or(Duration::ZERO, |r| end.since(r.last));
         if gap > GAP_MAX {
             self.unwatched += gap;
         }
         match self.readings.last_mut() {
-            // An end of the fence never comes back, so it stood through any gap; shut does come back.
+            // A deadline never repeats, so an equal one held through any gap. Shut (zero) can repeat.
             Some(same) if same.until == until && (until != Tick::ZERO || gap <= GAP_MAX) => {
                 same.last = start;
             }
@@ -162,14 +162,14 @@ impl FenceLog {
         }
     }
 
-    /// Whether the node's programs could have let a frame pass that the switch stamped at `at`.
+    /// Returns whether the fence could have passed a frame with timestamp `at`.
     #[must_use]
-    pub fn rule(&self, at: Tick) -> Ruling {
+    pub fn state_at(&self, at: Tick) -> FenceState {
         if self.readings.last().is_none_or(|newest| newest.last < at) {
-            return Ruling::Later;
+            return FenceState::Later;
         }
         let earliest = at - TRANSIT_MAX;
-        // What was last found before then may still have stood in the gap that follows.
+        // The preceding value may still have held in the gap after its last sample.
         let from = self.readings.partition_point(|r| r.last < earliest).saturating_sub(1);
         let mut watched = true;
         for (i, reading) in self.readings.iter().enumerate().skip(from) {
@@ -180,15 +180,15 @@ impl FenceLog {
             }
             let ended = self.readings.get(i + 1).map_or(at, |next| next.first.min(at));
             if began < ended.min(reading.until) {
-                return Ruling::Open;
+                return FenceState::Open;
             }
             let gap_is_short = before.is_some_and(|b| reading.first.since(b) <= GAP_MAX);
             watched &= gap_is_short || reading.first <= earliest;
         }
-        if watched { Ruling::Shut } else { Ruling::Unwatched }
+        if watched { FenceState::Shut } else { FenceState::Unwatched }
     }
 
-    /// How long nobody looked.
+    /// Total time in sampling gaps.
     #[must_use]
     pub fn unwatched(&self) -> Duration {
         self.unwatched
@@ -218,9 +218,9 @@ impl FenceLog {
 pub struct Violation {
     /// The cable, `acc-n1`.
     pub cable: String,
-    /// What the frame claimed.
-    pub claim: Claim,
-    /// When the switch stamped it.
+    /// The frame's class.
+    pub class: FrameClass,
+    /// The switch's timestamp.
     pub at: Tick,
     /// The fence around that time, relative to the frame.
     pub fence: String,
@@ -230,8 +230,8 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} on {} at {:.6} s while the fence was shut; fence values around it, and until when each opens:{}",
-            self.claim.name(),
+            "{} on {} at {:.6} s while the fence was shut; fence deadlines around that time:{}",
+            self.class.name(),
             self.cable,
             Duration::from_nanos(self.at.as_ns()).as_secs_f64(),
             self.fence
@@ -239,56 +239,56 @@ impl fmt::Display for Violation {
     }
 }
 
-/// How many frames were judged.
+/// Frame counts by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Sent behind an open fence, by claim.
-    pub legal: BTreeMap<Claim, u64>,
-    /// Anybody may send them.
+    /// Sent while the fence was open, by class.
+    pub legal: BTreeMap<FrameClass, u64>,
+    /// Frames that any node may send.
     pub free: u64,
-    /// In a time when nobody looked at the fence.
+    /// Sent during a sampling gap.
     pub unjudged: u64,
 }
 
-/// Judges the frames of one cable.
-pub struct Judge {
+/// Checks the frames of one link against the sender's fence.
+pub struct FrameChecker {
     cable: String,
     side: Side,
-    pending: VecDeque<(Tick, Claim)>,
+    pending: VecDeque<(Tick, FrameClass)>,
     tally: Tally,
 }
 
-impl Judge {
-    /// A judge of the frames that come out of `cable`.
+impl FrameChecker {
+    /// Creates a checker for frames received on `cable`.
     #[must_use]
     pub fn new(cable: &str, side: Side) -> Self {
         Self { cable: cable.to_owned(), side, pending: VecDeque::new(), tally: Tally::default() }
     }
 
-    /// Takes a frame, stamped at `at`.
+    /// Queues a frame with timestamp `at`.
     ///
     /// # Errors
-    /// [`PENDING_MAX`] frames wait: the looks at the fence have stopped.
-    pub fn frame(&mut self, at: Tick, octets: &[u8]) -> anyhow::Result<()> {
-        match Claim::of(self.side, octets) {
-            Some(claim) => self.pending.push_back((at, claim)),
+    /// When [`PENDING_MAX`] frames are queued: fence sampling has stopped.
+    pub fn frame(&mut self, at: Tick, bytes: &[u8]) -> anyhow::Result<()> {
+        match FrameClass::of(self.side, bytes) {
+            Some(class) => self.pending.push_back((at, class)),
             None => self.tally.free += 1,
         }
-        anyhow::ensure!(self.pending.len() <= PENDING_MAX, "nobody looks at the fences any more");
+        anyhow::ensure!(self.pending.len() <= PENDING_MAX, "fence sampling has stopped");
         Ok(())
     }
 
-    /// Judges what can be judged by now; returns what must not have been sent.
+    /// Checks all queued frames that the samples cover and returns the violations.
     pub fn settle(&mut self, fences: &FenceLog) -> Vec<Violation> {
         let mut violations = Vec::new();
-        while let Some(&(at, claim)) = self.pending.front() {
-            match fences.rule(at) {
-                Ruling::Later => break,
-                Ruling::Open => *self.tally.legal.entry(claim).or_default() += 1,
-                Ruling::Unwatched => self.tally.unjudged += 1,
-                Ruling::Shut => violations.push(Violation {
+        while let Some(&(at, class)) = self.pending.front() {
+            match fences.state_at(at) {
+                FenceState::Later => break,
+                FenceState::Open => *self.tally.legal.entry(class).or_default() += 1,
+                FenceState::Unwatched => self.tally.unjudged += 1,
+                FenceState::Shut => violations.push(Violation {
                     cable: self.cable.clone(),
-                    claim,
+                    class,
                     at,
                     fence: fences.around(at),
                 }),
@@ -298,7 +298,7 @@ impl Judge {
         violations
     }
 
-    /// The count so far; begins a new one.
+    /// Returns the counts and resets them.
     pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }
@@ -307,8 +307,8 @@ impl Judge {
 impl Tally {
     /// Adds another count.
     pub fn add(&mut self, other: Self) {
-        for (claim, n) in other.legal {
-            *self.legal.entry(claim).or_default() += n;
+        for (class, n) in other.legal {
+            *self.legal.entry(class).or_default() += n;
         }
         self.free += other.free;
         self.unjudged += other.unjudged;

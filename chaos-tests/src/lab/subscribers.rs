@@ -1,7 +1,6 @@
-//! Simulated subscribers: the protocol crates in the client role, hundreds of them behind one cable.
+//! Subscriber simulator: hundreds of PPPoE and DHCP clients, built on the protocol crates, behind one link.
 //!
-//! One thread in `tdm-sub` speaks for all of them and sends and receives their probes; another in
-//! `tdm-core` is the far end.
+//! One thread in `tdm-sub` runs all clients and their probes; another in `tdm-core` is the far end.
 
 mod core;
 mod core6;
@@ -12,7 +11,7 @@ mod load;
 mod pace;
 
 pub use host::{Host, Kind, mac_of};
-pub use ipv6::{Addresses, Ipv6Seen, SOURCES};
+pub use ipv6::{Addresses, Ipv6State, SOURCES};
 pub use load::Load;
 
 use super::netns;
@@ -27,16 +26,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
-/// How often due probes are sent.
+/// Tick of the probe scheduler.
 const PROBE_TICK: Duration = Duration::from_millis(1);
 
-/// How the frames of subscribers are tagged.
+/// VLAN tagging of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tagging {
-    /// Not at all.
+    /// Untagged.
     None,
-    /// A third untagged, a third in four VLANs, a third each in a VLAN of its own below one of two
-    /// service tags.
+    /// One third untagged, one third in four VLANs, one third QinQ with a C-VLAN each under one of two S-VLANs.
     Mixed,
 }
 
@@ -53,17 +51,17 @@ impl Tagging {
     }
 }
 
-/// How PPPoE subscribers prove who they are.
+/// Authentication protocols that PPPoE subscribers accept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// As the gateway likes: by CHAP-MD5.
+pub enum AuthMode {
+    /// CHAP-MD5 or PAP; the gateway picks CHAP-MD5.
     Any,
-    /// A third each by PAP alone, CHAP-MD5 alone and MS-CHAPv2 alone.
+    /// One third each accepts only PAP, only CHAP-MD5 or only MS-CHAPv2.
     Mixed,
 }
 
-impl Proof {
-    /// What subscriber `i` agrees to.
+impl AuthMode {
+    /// Returns the protocols that subscriber `i` accepts.
     #[must_use]
     pub fn of(self, i: usize) -> Vec<AuthProtocol> {
         match (self, i % 3) {
@@ -75,55 +73,53 @@ impl Proof {
     }
 }
 
-/// How many subscribers of which kind, and how they behave.
+/// Number and behaviour of the simulated subscribers.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// PPPoE subscribers.
     pub pppoe: usize,
     /// DHCP subscribers.
     pub dhcp: usize,
-    /// How many dial in per second.
-    pub dial_per_s: u32,
-    /// Time between two probes of one session and direction, for those that gaps are measured with.
+    /// Connection attempts per second.
+    pub connects_per_s: u32,
+    /// Probe interval, per session and direction, of the sessions used to measure outages.
     pub probe_interval: Duration,
-    /// How many subscribers of each kind gaps are measured with.
+    /// Number of subscribers of each kind used to measure outages.
     pub measured_each: usize,
-    /// How many subscribers of each kind are probed all the time; the others in a roll call.
+    /// Number of subscribers of each kind probed continuously; the rest are probed only by `probe_all`.
     pub probed_each: usize,
     /// Tags of their frames.
     pub tagging: Tagging,
-    /// How they prove who they are.
-    pub proof: Proof,
-    /// How many of the PPPoE subscribers, the last ones, have private addresses: the core knows them
-    /// only by what the translation lets it see.
+    /// Accepted authentication protocols.
+    pub auth: AuthMode,
+    /// Number of PPPoE subscribers (the last ones) behind CGNAT; the core sees only their translated addresses.
     pub private: usize,
-    /// Whether they speak IPv6 too.
+    /// Whether they are dual stack.
     pub ipv6: bool,
-    /// What the names of users and hosts end with.
+    /// Suffix of user names and host names.
     pub suffix: &'static str,
-    /// Whether their threads run in real time. Real subscribers have processors of their own: a probe that waits here for a busy daemon would
-    /// count as a gap.
-    pub is_punctual: bool,
+    /// Whether the threads use real-time scheduling. Without it, a probe delayed by a busy daemon counts as an outage.
+    pub is_realtime: bool,
 }
 
 impl Plan {
-    /// The first of each kind are probed as often as two cores bear without measuring themselves: 10,000
-    /// probes a second in each direction.
+    /// Returns the default plan. It sends 10,000 probes per second in each direction, the most that two cores handle
+    /// without distorting the measurement.
     #[must_use]
     pub fn new(pppoe: usize, dhcp: usize) -> Self {
         Self {
             pppoe,
             dhcp,
-            dial_per_s: 400,
+            connects_per_s: 400,
             probe_interval: Duration::from_millis(5),
             measured_each: 25,
             probed_each: 100,
             tagging: Tagging::None,
-            proof: Proof::Any,
+            auth: AuthMode::Any,
             private: 0,
             ipv6: false,
             suffix: "",
-            is_punctual: false,
+            is_realtime: false,
         }
     }
 
@@ -133,17 +129,17 @@ impl Plan {
         i < self.pppoe && i + self.private >= self.pppoe
     }
 
-    /// All of them.
+    /// Total number of subscribers.
     #[must_use]
     pub fn total(&self) -> usize {
         self.pppoe + self.dhcp
     }
 
-    /// Gives the calling thread the priority that they should have.
+    /// Applies the plan's scheduling priority to the calling thread.
     fn set_priority(&self) {
-        if self.is_punctual && !dataplane::raise_thread_priority() {
+        if self.is_realtime && !dataplane::raise_thread_priority() {
             eprintln!(
-                "lab: no real-time scheduling here, so gaps include the time that probes wait for a processor"
+                "lab: real-time scheduling is unavailable, so outages include the time that probes wait for a CPU"
             );
         }
     }
@@ -156,41 +152,41 @@ impl Plan {
         self.rank(i) < self.measured_each.min(self.probed_each)
     }
 
-    /// Its place among those of its kind.
+    /// Index of subscriber `i` among those of its kind.
     fn rank(&self, i: usize) -> usize {
         if i < self.pppoe { i } else { i - self.pppoe }
     }
 }
 
-/// What others may see of one subscriber.
+/// State and statistics of one subscriber, shared between threads.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct SubscriberState {
     /// Its address as a number, 0 while it has none.
     pub address: AtomicU32,
-    /// How often a session of it ended after it was up.
+    /// Number of established sessions that were lost.
     pub lost: AtomicU64,
-    /// How often it came up.
+    /// Number of sessions established.
     pub came_up: AtomicU64,
-    /// When it dialled last, as nanoseconds since boot.
-    pub(crate) dialled_ns: AtomicU64,
-    /// How long it took from there until it had an address, 0 while it has none.
+    /// Start of the last connection attempt, in nanoseconds since boot.
+    pub(crate) login_started_ns: AtomicU64,
+    /// Nanoseconds from that start until it had an address; 0 while it has none.
     pub(crate) login_ns: AtomicU64,
     /// Probes from it that reached the core.
     pub up: Track,
     /// Probes to it that arrived.
     pub down: Track,
-    /// Octets of a [`Load`] that arrived from it, IP headers included.
-    pub up_octets: AtomicU64,
-    /// Octets of a [`Load`] that arrived at it.
-    pub down_octets: AtomicU64,
-    /// Its IPv6.
-    pub ipv6: Ipv6Seen,
-    /// Address and port from which its last probe came to the core, as a number.
+    /// Upstream [`Load`] bytes received, IP headers included.
+    pub up_bytes: AtomicU64,
+    /// Downstream [`Load`] bytes received.
+    pub down_bytes: AtomicU64,
+    /// IPv6 state.
+    pub ipv6: Ipv6State,
+    /// Source address and port of its last probe as seen by the core, packed into an integer.
     outside: AtomicU64,
 }
 
-impl Seen {
-    /// Where its last probe came from, as the core saw it.
+impl SubscriberState {
+    /// Source address of its last probe, as seen by the core.
     #[must_use]
     pub fn outside(&self) -> Option<SocketAddrV4> {
         let bits = self.outside.load(Ordering::Acquire);
@@ -204,7 +200,7 @@ impl Seen {
         self.outside.store(bits, Ordering::Release);
     }
 
-    /// How long its last login took, from its first word to its address.
+    /// Duration of its last login, from the first packet until it had an address.
     #[must_use]
     pub fn login(&self) -> Option<Duration> {
         let ns = self.login_ns.load(Ordering::Acquire);
@@ -224,79 +220,79 @@ impl Seen {
 /// State shared with the threads.
 pub struct Shared {
     /// Each subscriber; the PPPoE ones first.
-    pub seen: Vec<Seen>,
-    /// Frames for a subscriber that bore other tags than its own.
+    pub seen: Vec<SubscriberState>,
+    /// Frames to a subscriber that had the wrong VLAN tags.
     pub mistagged: AtomicU64,
-    /// Probes of strangers that reached a subscriber.
+    /// Unsolicited probes that reached a subscriber.
     pub strays: AtomicU64,
-    /// IPv6 packets that reached the core from an address that was not their subscriber's.
+    /// IPv6 packets with a spoofed source that reached the core.
     pub spoofed: AtomicU64,
     loads: Mutex<Vec<Load>>,
     probing: AtomicBool,
-    roll_call: AtomicBool,
+    probe_all: AtomicBool,
     stop: AtomicBool,
 }
 
 impl Shared {
-    /// What is to be sent besides probes.
+    /// Returns the load traffic to send in addition to probes.
     fn loads(&self) -> Vec<Load> {
         self.loads.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// What the driver asks of subscribers.
+/// A command for the subscriber thread.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wish {
-    Dial(usize),
-    HangUp(usize),
+pub(crate) enum SubscriberCommand {
+    Connect(usize),
+    Disconnect(usize),
     Vanish(usize),
     Spoof(usize, Ipv6Addr),
 }
 
-/// Running subscribers. Dropping them stops the threads; nobody hangs up.
+/// Running subscribers. Dropping them stops the threads without disconnecting.
 pub struct Subscribers {
     plan: Plan,
     shared: Arc<Shared>,
-    wishes: mpsc::Sender<Wish>,
+    commands: mpsc::Sender<SubscriberCommand>,
     threads: Vec<std::thread::JoinHandle<Result<()>>>,
 }
 
-/// Addresses and counters at one moment, to compare with later.
+/// Snapshot of addresses and loss counters, for later comparison.
 #[derive(Clone, Debug)]
 pub struct Mark {
     sessions: Vec<(Option<Ipv4Addr>, u64)>,
 }
 
-/// What became of the sessions since a [`Mark`].
+/// Session survival since a [`Mark`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Kept {
     /// Sessions that were up.
     pub sessions: usize,
-    /// Of those, still the same session with the same address.
+    /// Sessions that are still up with the same address.
     pub kept: usize,
-    /// Ended and not back.
+    /// Ended and not reconnected.
     pub lost: usize,
-    /// Ended and dialled anew.
+    /// Ended and reconnected.
     pub redialled: usize,
 }
 
 impl Subscribers {
-    /// Starts the threads; nobody dials yet.
+    /// Starts the threads; no subscriber connects yet.
     ///
     /// # Errors
     /// When a thread cannot start.
     pub fn start(plan: Plan) -> Result<Self> {
         let shared = Arc::new(Shared {
-            seen: (0..plan.total()).map(|_| Seen::default()).collect(),
+            seen: (0..plan.total()).map(|_| SubscriberState::default()).collect(),
             mistagged: AtomicU64::new(0),
             strays: AtomicU64::new(0),
             spoofed: AtomicU64::new(0),
             loads: Mutex::default(),
             probing: AtomicBool::new(false),
-            roll_call: AtomicBool::new(false),
+            probe_all: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         });
-        let (wishes, inbox) = mpsc::channel();
+        let (commands, inbox) = mpsc::channel();
         let line_shared = shared.clone();
         let line = netns::thread_in("tdm-sub", "subscribers", move || {
             plan.set_priority();
@@ -312,63 +308,63 @@ impl Subscribers {
             let shared = shared.clone();
             threads.push(netns::thread_in("tdm-core", "core6", move || core6::run(shared))?);
         }
-        Ok(Self { plan, shared, wishes, threads })
+        Ok(Self { plan, shared, commands, threads })
     }
 
-    /// Everybody dials, in order, at the plan's rate.
-    pub fn dial_all(&self) {
+    /// Connects all subscribers in order, at the plan's rate.
+    pub fn connect_all(&self) {
         for i in 0..self.plan.total() {
-            self.wish(Wish::Dial(i));
+            self.send(SubscriberCommand::Connect(i));
         }
     }
 
-    /// One subscriber dials.
+    /// Connects one subscriber.
     pub fn dial(&self, i: usize) {
-        self.wish(Wish::Dial(i));
+        self.send(SubscriberCommand::Connect(i));
     }
 
-    /// Everybody loses power at once, without a word, and dials anew. Returns when all have fallen silent.
+    /// Simulates a power cut: all subscribers drop their state silently, then reconnect. Returns once all are down.
     ///
     /// # Errors
-    /// When the thread does not do it in time.
+    /// On timeout.
     pub async fn power_cut(&self) -> Result<()> {
         for i in 0..self.plan.total() {
-            self.wish(Wish::Vanish(i));
+            self.send(SubscriberCommand::Vanish(i));
         }
-        super::cluster::eventually("all fall silent", Duration::from_secs(10), || async {
+        super::cluster::eventually("all subscribers are down", Duration::from_secs(10), || async {
             anyhow::ensure!(self.up() == (0, 0), "some have an address");
             Ok(())
         })
         .await?;
-        self.dial_all();
+        self.connect_all();
         Ok(())
     }
 
-    /// One subscriber hangs up, in order.
-    pub fn hang_up(&self, i: usize) {
-        self.wish(Wish::HangUp(i));
+    /// Disconnects one subscriber gracefully.
+    pub fn disconnect(&self, i: usize) {
+        self.send(SubscriberCommand::Disconnect(i));
     }
 
-    /// One subscriber falls silent without a word, and stays so until it dials anew. Returns when it has.
+    /// Makes one subscriber go silent without disconnecting, until its next [`dial`](Self::dial).
     ///
     /// # Errors
-    /// When the thread does not do it in time.
+    /// On timeout.
     pub async fn vanish(&self, i: usize) -> Result<()> {
-        self.wish(Wish::Vanish(i));
-        super::cluster::eventually("a subscriber falls silent", Duration::from_secs(5), || async {
+        self.send(SubscriberCommand::Vanish(i));
+        super::cluster::eventually("the subscriber is down", Duration::from_secs(5), || async {
             anyhow::ensure!(self.shared.seen[i].address().is_none(), "it has an address");
             Ok(())
         })
         .await
     }
 
-    /// One subscriber sends a packet from an IPv6 address that may be another's.
+    /// Sends a packet from subscriber `i` with an arbitrary IPv6 source.
     pub fn spoof(&self, i: usize, source: Ipv6Addr) {
-        self.wish(Wish::Spoof(i, source));
+        self.send(SubscriberCommand::Spoof(i, source));
     }
 
-    fn wish(&self, wish: Wish) {
-        let _ = self.wishes.send(wish);
+    fn send(&self, command: SubscriberCommand) {
+        let _ = self.commands.send(command);
     }
 
     /// The plan.
@@ -383,10 +379,11 @@ impl Subscribers {
         &self.shared
     }
 
-    /// How many have an address: PPPoE and DHCP.
+    /// Returns the numbers of PPPoE and DHCP subscribers that have an address.
     #[must_use]
     pub fn up(&self) -> (usize, usize) {
-        let count = |range: &[Seen]| range.iter().filter(|s| s.address().is_some()).count();
+        let count =
+            |range: &[SubscriberState]| range.iter().filter(|s| s.address().is_some()).count();
         let (pppoe, dhcp) = self.shared.seen.split_at(self.plan.pppoe);
         (count(pppoe), count(dhcp))
     }
@@ -396,12 +393,12 @@ impl Subscribers {
         self.shared.probing.store(on, Ordering::Release);
     }
 
-    /// Probes also those that are not probed all the time, or stops to.
-    pub fn roll_call(&self, on: bool) {
-        self.shared.roll_call.store(on, Ordering::Release);
+    /// Starts or stops probing the subscribers that are not probed continuously.
+    pub fn probe_all(&self, on: bool) {
+        self.shared.probe_all.store(on, Ordering::Release);
     }
 
-    /// Those with an address that were not heard in both directions after `since`.
+    /// Returns connected subscribers that lack traffic in either direction after `since`.
     #[must_use]
     pub fn silent(&self, since: Tick) -> Vec<usize> {
         let seen = self.shared.seen.iter().enumerate().filter(|(_, s)| s.address().is_some());
@@ -409,15 +406,15 @@ impl Subscribers {
         silent.map(|(i, _)| i).collect()
     }
 
-    /// Sends these loads from now on, and no others.
+    /// Replaces the load traffic.
     pub fn load(&self, loads: Vec<Load>) {
         *self.shared.loads.lock().unwrap_or_else(PoisonError::into_inner) = loads;
     }
 
-    /// Fails when a thread has ended.
+    /// Checks that the threads are running.
     ///
     /// # Errors
-    /// That it ended.
+    /// When one has exited.
     pub fn check(&self) -> Result<()> {
         if self.threads.iter().any(std::thread::JoinHandle::is_finished) {
             bail!("a subscriber thread has ended; see the messages above");
@@ -434,7 +431,7 @@ impl Subscribers {
             .iter()
             .map(|s| (s.address(), s.lost.load(Ordering::Acquire)))
             .collect();
-        // Gaps count from the end of the walks over all sessions, which keep a processor from the probes.
+        // Arm the probes last: iterating over all sessions takes CPU time from them.
         if self.plan.ipv6 {
             self.shared.seen.iter().for_each(|seen| seen.ipv6.arm());
         }
@@ -445,7 +442,7 @@ impl Subscribers {
         Mark { sessions }
     }
 
-    /// What became of the sessions since `mark`.
+    /// Counts the sessions kept, lost and reconnected since `mark`.
     #[must_use]
     pub fn kept(&self, mark: &Mark) -> Kept {
         let mut kept = Kept::default();
@@ -474,14 +471,14 @@ impl Subscribers {
         seen.address() == address && seen.lost.load(Ordering::Acquire) == lost
     }
 
-    /// Whether every probed session that has an address was heard in both directions after `since`.
+    /// Whether every connected, probed session carried traffic in both directions after `since`.
     #[must_use]
     pub fn all_flowing(&self, since: Tick) -> bool {
         let probed = self.probed().filter(|s| s.address().is_some());
         probed.into_iter().all(|s| s.up.last() > since && s.down.last() > since)
     }
 
-    /// What the mark's sessions that gaps are measured with have missed since then, up and down.
+    /// Returns the upstream and downstream outages of the measured sessions since `mark`.
     #[must_use]
     pub fn gaps(&self, mark: &Mark) -> (Vec<Gap>, Vec<Gap>) {
         let now = boottime_now();
@@ -489,14 +486,14 @@ impl Subscribers {
         let measured: Vec<usize> =
             (0..self.plan.total()).filter(|i| self.plan.is_measured(*i)).filter(had).collect();
         let gap = |track: &Track| Gap { silence: track.silence(now), lost: track.lost() };
-        let of = |track: fn(&Seen) -> &Track| {
+        let of = |track: fn(&SubscriberState) -> &Track| {
             measured.iter().map(|i| gap(track(&self.shared.seen[*i]))).collect()
         };
         (of(|s| &s.up), of(|s| &s.down))
     }
 
-    /// Those that are probed all the time.
-    pub fn probed(&self) -> impl Iterator<Item = &Seen> {
+    /// The subscribers that are probed continuously.
+    pub fn probed(&self) -> impl Iterator<Item = &SubscriberState> {
         let (pppoe, dhcp) = self.shared.seen.split_at(self.plan.pppoe);
         [pppoe, dhcp].into_iter().flat_map(|kind| kind.iter().take(self.plan.probed_each))
     }

@@ -1,7 +1,7 @@
 //! Namespaces, bridges and addresses of a lab.
 
 use super::netns::{self, ip_batch, run};
-use super::{disk, wall};
+use super::{disk, wall_clock};
 use anyhow::{Result, bail};
 use model::MacAddr;
 use nix::sys::signal::{Signal, kill};
@@ -10,19 +10,19 @@ use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
-/// Where the nodes of a lab keep their data: in memory, whatever the machine has there.
+/// Data directory of the lab's nodes, on a tmpfs.
 pub const WORK_DIR: &str = "/run/tandem-lab";
-/// Where benchmarks keep data: below `/var/tmp`, which outlives a boot and so is no memory.
+/// Data directory of benchmarks; `/var/tmp` is persistent and therefore on a real disk.
 pub const SCRATCH_DIR: &str = "/var/tmp/tandem-bench";
 /// BPF objects of lab nodes.
 pub const PIN_ROOT: &str = "/sys/fs/bpf/tandem";
-/// The address on the core that moves with the group.
+/// The group's virtual IP address on the core network.
 pub const CORE_VIP: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 1);
 /// The probe target behind the core router.
 pub const TARGET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
-/// The same for IPv6.
+/// The IPv6 probe target.
 pub const TARGET6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1);
-/// The networks that pools of the lab have their IPv6 from: the core sends them to the group.
+/// IPv6 ranges of the lab's pools; the core routes them to the group.
 const POOLS6: [&str; 2] = ["2001:db8::/48", "2001:db8:6000::/35"];
 /// The core router's IPv6 address on the core network.
 const CORE_ROUTER6: &str = "2001:db8:fe::fe";
@@ -30,13 +30,13 @@ const CORE_ROUTER6: &str = "2001:db8:fe::fe";
 pub const VRID: u8 = 51;
 
 const ACCESS_MTU: u32 = 1600;
-/// What veth hands over and no wire carries: partial checksums, large segments, and VLAN tags beside
-/// the frame, where XDP does not see them. A bridge moves every tag there.
+/// Offloads to disable. With them, veth passes partial checksums, oversized segments and out-of-band VLAN tags, which
+/// XDP cannot see. A bridge moves every tag out of band.
 const OFFLOADS: [&str; 6] = ["tx", "tso", "gso", "gro", "txvlan", "tx-vlan-stag-hw-insert"];
 
 /// A built lab network.
 pub struct Topology {
-    /// How many nodes: the last one is the witness.
+    /// Number of nodes; the last one is the witness.
     pub nodes: usize,
 }
 
@@ -65,7 +65,7 @@ impl Topology {
     /// When not root, or the kernel refuses something.
     pub fn build(data: usize) -> Result<Self> {
         if !nix::unistd::geteuid().is_root() {
-            bail!("the lab makes network namespaces and loads BPF programs: run it as root");
+            bail!("the lab creates network namespaces and loads BPF programs: run it as root");
         }
         clean()?;
         mount_bpf()?;
@@ -79,28 +79,28 @@ impl Topology {
         for i in 0..lab.nodes {
             lab.node(i, i < data)?;
         }
-        lab.ends()?;
+        lab.endpoints()?;
         std::fs::create_dir_all(WORK_DIR)?;
-        // Three nodes on one real disk would fail together when that disk is busy, and with them what has a quorum.
+        // Use a tmpfs: on a shared disk, one I/O stall would stop all three nodes and lose the quorum.
         run("mount", &["-t", "tmpfs", "-o", "mode=755", "tandem-lab", WORK_DIR])?;
         Ok(lab)
     }
 
-    /// Builds the network without nodes, for those that are machines of their own, apart from every lab that runs on this
-    /// machine: nobody else sees its namespaces, and with the process they are gone. Call before any other thread runs.
+    /// Builds the network without nodes, for guests. Its namespaces are private to this process and vanish with it.
+    /// Call before spawning threads.
     ///
     /// # Errors
     /// As [`build`](Self::build).
-    pub fn apart() -> Result<Self> {
+    pub fn build_private() -> Result<Self> {
         if !nix::unistd::geteuid().is_root() {
-            bail!("guests need network namespaces and cards: run this as root");
+            bail!("guests need network namespaces and TAP devices: run this as root");
         }
         netns::hide(netns::NAMES)?;
         let lab = Self { nodes: 0 };
         let namespaces = lab.namespaces().into_iter().map(|ns| format!("netns add {ns}\n"));
         ip_batch(None, &namespaces.collect::<String>())?;
         lab.switch()?;
-        lab.ends()?;
+        lab.endpoints()?;
         Ok(lab)
     }
 
@@ -109,16 +109,16 @@ impl Topology {
         fixed.iter().map(|s| (*s).to_owned()).chain((0..self.nodes).map(node_ns)).collect()
     }
 
-    /// The three bridges: they learn like a switch, and do nothing else.
+    /// Creates the access, core and management bridges as plain learning switches.
     fn switch(&self) -> Result<()> {
         ip_batch(Some("tdm-sw"), "link set lo up\n")?;
         ["acc", "core", "mgmt"].into_iter().try_for_each(|bridge| self.add_switch(bridge))
     }
 
-    /// One more bridge, apart from the others.
+    /// Adds an isolated bridge.
     ///
     /// # Errors
-    /// When the kernel refuses it.
+    /// When a kernel operation fails.
     pub fn add_switch(&self, bridge: &str) -> Result<()> {
         ip_batch(
             Some("tdm-sw"),
@@ -151,13 +151,14 @@ impl Topology {
         Ok(())
     }
 
-    /// Subscribers, core router and operations.
-    fn ends(&self) -> Result<()> {
+    /// Sets up the subscriber, core router and operator namespaces.
+    fn endpoints(&self) -> Result<()> {
         for ns in ["tdm-sub", "tdm-core", "tdm-ops"] {
             ip_batch(Some(ns), "link set lo up\n")?;
         }
         self.plug("tdm-sub", "acc", "acc", "acc-sub")?;
-        // Its own kernel is no subscriber: without an address it solicits no router.
+        // Without a link-local address the namespace's kernel sends no router solicitations, so it does not become a
+        // subscriber.
         let quiet = "link set acc down addrgenmode none\nlink set acc up\n";
         ip_batch(Some("tdm-sub"), quiet)?;
         self.plug("tdm-core", "core", "core", "core-r")?;
@@ -176,12 +177,12 @@ impl Topology {
         ip_batch(Some("tdm-ops"), "addr add 10.255.0.254/24 dev mgmt\n")
     }
 
-    /// One cable between a namespace and a switch of the lab.
+    /// Connects a namespace to a lab switch with a veth pair.
     fn plug(&self, ns: &str, inside: &str, bridge: &str, outside: &str) -> Result<()> {
         self.cable((ns, inside), ("tdm-sw", outside), &format!("br-{bridge}"))
     }
 
-    /// One cable between a namespace and a bridge in another.
+    /// Connects a namespace to a bridge in another namespace with a veth pair.
     fn cable(
         &self,
         (ns, inside): (&str, &str),
@@ -207,11 +208,10 @@ impl Topology {
         Ok(())
     }
 
-    /// One more namespace on the access switch, for a DHCP client that is not ours; returns its name. As in access networks, the switch keeps
-    /// such clients apart from each other.
+    /// Adds a namespace for a third-party DHCP client, on an isolated port of the access switch. Returns its name.
     ///
     /// # Errors
-    /// When the kernel refuses something.
+    /// When a kernel operation fails.
     pub fn add_client(&self, name: &str, mac: MacAddr) -> Result<String> {
         let ns = self.add_namespace("acc", name)?;
         let apart = format!("link set acc-{name} type bridge_slave isolated on\n");
@@ -220,11 +220,11 @@ impl Topology {
         Ok(ns)
     }
 
-    /// A router on the access switch, with these addresses there and in the network behind it, and its way on; returns
-    /// its namespace.
+    /// Adds a router on the access switch with the given WAN address, LAN address and default gateway. Returns its
+    /// namespace.
     ///
     /// # Errors
-    /// When the kernel refuses something.
+    /// When a kernel operation fails.
     pub fn add_router(
         &self,
         name: &str,
@@ -243,10 +243,10 @@ impl Topology {
         Ok(ns)
     }
 
-    /// One more namespace behind a router, for a DHCP client that is not ours; returns its name.
+    /// Adds a namespace for a third-party DHCP client behind `router`. Returns its name.
     ///
     /// # Errors
-    /// When the kernel refuses something.
+    /// When a kernel operation fails.
     pub fn add_behind(&self, router: &str, name: &str, mac: MacAddr) -> Result<String> {
         let ns = format!("{}c-{name}", netns::PREFIX);
         ip_batch(None, &format!("netns add {ns}\n"))?;
@@ -256,20 +256,20 @@ impl Topology {
         Ok(ns)
     }
 
-    /// One more namespace on a bridge, for a machine with an address of its own; returns its name.
+    /// Adds a namespace with a static address on `bridge`. Returns its name.
     ///
     /// # Errors
-    /// When the kernel refuses something.
+    /// When a kernel operation fails.
     pub fn add_host(&self, bridge: &str, name: &str, address: &str) -> Result<String> {
         let ns = self.add_namespace(bridge, name)?;
         ip_batch(Some(&ns), &format!("addr add {address} dev acc\n"))?;
         Ok(ns)
     }
 
-    /// A network card for a virtual machine on a switch of the lab.
+    /// Adds a TAP device for a virtual machine to `bridge`.
     ///
     /// # Errors
-    /// When the kernel refuses it.
+    /// When a kernel operation fails.
     pub fn add_tap(&self, bridge: &str, name: &str) -> Result<()> {
         let lines = format!(
             "tuntap add dev {name} mode tap\nlink set {name} mtu {ACCESS_MTU} master br-{bridge} up\n"
@@ -277,7 +277,7 @@ impl Topology {
         ip_batch(Some("tdm-sw"), &lines)
     }
 
-    /// A namespace with one cable, whose end there is `acc`.
+    /// Adds a namespace with one link, named `acc` inside it.
     fn add_namespace(&self, bridge: &str, name: &str) -> Result<String> {
         let ns = format!("{}c-{name}", netns::PREFIX);
         ip_batch(None, &format!("netns add {ns}\n"))?;
@@ -286,14 +286,14 @@ impl Topology {
         Ok(ns)
     }
 
-    /// Puts new machines in the places of all nodes, `data` of them data nodes: nothing is left of what ran and was kept there.
+    /// Replaces all nodes with empty ones, `data` of them data nodes. Processes and stored state are removed.
     ///
     /// # Errors
-    /// When the kernel refuses something.
+    /// When a kernel operation fails.
     pub fn renew_nodes(&self, data: usize) -> Result<()> {
         for i in 0..self.nodes {
             let (ns, name) = (node_ns(i), node_name(i));
-            end_processes(&ns)?;
+            kill_processes(&ns)?;
             let cables: &[&str] = if i < data { &["mgmt", "acc", "core"] } else { &["mgmt"] };
             let gone = cables.iter().map(|cable| format!("link del {cable}-{name}\n"));
             ip_batch(Some("tdm-sw"), &gone.collect::<String>())?;
@@ -306,7 +306,7 @@ impl Topology {
             run("ip", &["netns", "add", &ns])?;
             self.node(i, i < data)?;
         }
-        // Their neighbours know the former ones.
+        // Neighbour caches still hold the old MAC addresses.
         run("ip", &["-n", "tdm-ops", "neigh", "flush", "dev", "mgmt"])?;
         run("ip", &["-n", "tdm-core", "neigh", "flush", "dev", "core"])?;
         Ok(())
@@ -319,11 +319,11 @@ impl Topology {
     }
 }
 
-/// Octets that all nodes have sent over the management network, as its switch counts them.
+/// Total bytes that the nodes have sent on the management network, from the switch's counters.
 ///
 /// # Errors
-/// When `ip` does not tell.
-pub fn mgmt_octets() -> Result<u64> {
+/// When `ip` fails.
+pub fn mgmt_bytes() -> Result<u64> {
     let shown = run("ip", &["-n", "tdm-sw", "-s", "-j", "link", "show"])?;
     let links: Vec<serde_json::Value> = serde_json::from_str(&shown)?;
     let of_node = |link: &&serde_json::Value| {
@@ -350,8 +350,8 @@ fn mount_bpf() -> Result<()> {
     Ok(())
 }
 
-/// Ends what runs in a namespace of the lab, but never this process.
-fn end_processes(ns: &str) -> Result<()> {
+/// Kills all processes in a lab namespace except this one.
+fn kill_processes(ns: &str) -> Result<()> {
     let me = std::process::id();
     for pid in run("ip", &["netns", "pids", ns])?.split_whitespace() {
         let pid: u32 = pid.parse()?;
@@ -368,12 +368,12 @@ fn end_processes(ns: &str) -> Result<()> {
 /// When something cannot be removed.
 pub fn clean() -> Result<usize> {
     let namespaces = netns::existing()?;
-    namespaces.iter().try_for_each(|ns| end_processes(ns))?;
+    namespaces.iter().try_for_each(|ns| kill_processes(ns))?;
     for ns in &namespaces {
         run("ip", &["netns", "del", ns])?;
     }
     disk::unmount(Path::new(WORK_DIR))?;
-    wall::clean_up()?;
+    wall_clock::clean_up()?;
     for dir in [WORK_DIR, PIN_ROOT, SCRATCH_DIR].map(PathBuf::from) {
         if dir.exists() {
             std::fs::remove_dir_all(&dir)?;

@@ -1,15 +1,15 @@
-//! A wall clock of its own for a node: Debian's libfaketime between the daemon and the C library, told
-//! by a file what to add to `CLOCK_REALTIME`. The monotonic clocks stay those of the kernel.
+//! Per-node wall clock: libfaketime adds an offset, read from a file, to `CLOCK_REALTIME`. Monotonic clocks are
+//! unaffected.
 
 use anyhow::{Context as _, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
-/// How long the library may go by the old content of the file, in seconds; the least that it takes.
+/// Seconds for which libfaketime caches the file; 1 is its minimum.
 const CACHE_S: &str = "1";
 
-/// The library, where Debian puts it for this architecture.
+/// Returns the path of libfaketime for this architecture.
 ///
 /// # Errors
 /// When it is not installed.
@@ -18,7 +18,7 @@ pub fn library() -> Result<PathBuf> {
     dirs.into_iter().find(|path| path.exists()).context("the package libfaketime is missing")
 }
 
-/// Lets `command` run by the wall clock of `file`.
+/// Makes `command` use the clock offset in `file`.
 ///
 /// # Errors
 /// When the library is not installed.
@@ -32,18 +32,18 @@ pub fn preload(command: &mut Command, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Sets what the clock of `file` shows beyond the true time.
+/// Writes the offset from real time to `file`.
 ///
 /// # Errors
 /// When the file cannot be written.
 pub fn set(file: &Path, offset_s: i64) -> Result<()> {
     let next = file.with_extension("next");
     std::fs::write(&next, format!("{offset_s:+}\n"))?;
-    // In one step: the daemon may read it at any time.
+    // Replace atomically: the daemon may read it at any time.
     Ok(std::fs::rename(&next, file)?)
 }
 
-/// Removes what the library leaves in shared memory for each process that was killed.
+/// Removes the shared memory that libfaketime leaks for killed processes.
 ///
 /// # Errors
 /// When the directory cannot be read.
@@ -54,7 +54,7 @@ pub fn clean_up() -> Result<()> {
         let parts = ["faketime_shm_", "sem.faketime_sem_"];
         let pid = parts.iter().find_map(|p| name.strip_prefix(p));
         if pid.is_some_and(|pid| !Path::new("/proc").join(pid).exists()) {
-            // Another clean-up may have been faster.
+            // A concurrent cleanup may have removed it.
             let _ = std::fs::remove_file(entry.path());
         }
     }

@@ -1,12 +1,12 @@
-//! The wire watcher: which nodes send frames from the group's virtual MAC, when, and whether they may.
+//! Wire watcher: detects split brain by recording which nodes send from the group's virtual MAC.
 //!
-//! It listens at the switch's end of each node's cables, behind everything that the node could do
-//! about a frame. *One owner* means: on one side (access or core), the times in which two nodes send
-//! from the virtual MAC never overlap, and no two fences are open at one time. *Silent standby* means:
-//! no frame that only an owner sends comes from a node whose fence is shut; see [`super::silence`].
+//! It captures at the switch end of each node's links, after all of the node's own filters. *One active node* means
+//! that on each side (access or core) two nodes never send from the virtual MAC in overlapping intervals, and no two
+//! fences are open at once. *Silent standby* means that a node with a shut fence sends no frame reserved for the active
+//! node; see [`super::silence`].
 
 use super::netns;
-use super::silence::{FenceLog, Judge, Side, Tally, Violation};
+use super::silence::{FenceLog, FrameChecker, Side, Tally, Violation};
 use super::topology::{PIN_ROOT, VRID, node_name};
 use anyhow::{Result, bail};
 use dataplane::{FenceView, PacketSocket, Received, boottime_now};
@@ -17,27 +17,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// A pause this long ends a stretch.
+/// A pause this long ends an [`Interval`].
 const PAUSE: Duration = Duration::from_millis(3);
 const POLL: Duration = Duration::from_millis(20);
-/// How often the fences are looked at.
-const LOOK: Duration = Duration::from_millis(1);
-/// Violations that are kept; one is a failure already.
+/// Fence sampling interval.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
+/// Maximum number of violations stored; one already fails the run.
 const VIOLATIONS_MAX: usize = 16;
-/// Octets of a frame that are kept: two tags, IPv4 with options, UDP.
-const HEAD_OCTETS: usize = 128;
+/// Capture length in bytes: two VLAN tags, IPv4 with options, UDP.
+const CAPTURE_BYTES: usize = 128;
 
-/// From the first to the last frame of a node without a longer pause.
+/// An interval in which a node sent frames without a pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct Interval {
     /// Time of its first frame.
     pub first: Tick,
     /// Time of its last frame.
     pub last: Tick,
 }
 
-/// Cable name (`acc-n1`) to its stretches, in order.
-pub type Stretches = BTreeMap<String, Vec<Stretch>>;
+/// The sending intervals of each link (`acc-n1`), in order.
+pub type Intervals = BTreeMap<String, Vec<Interval>>;
 
 /// The running watcher.
 pub struct Watcher {
@@ -47,27 +47,27 @@ pub struct Watcher {
 
 #[derive(Default)]
 struct Shared {
-    stretches: Mutex<Stretches>,
+    intervals: Mutex<Intervals>,
     /// One for each data node.
     fences: Mutex<Vec<FenceLog>>,
-    judged: Mutex<Judged>,
+    frame_report: Mutex<FrameReport>,
     stop: AtomicBool,
 }
 
-/// What was found out about single frames.
+/// Results of the per-frame checks.
 #[derive(Clone, Debug, Default)]
-pub struct Judged {
-    /// Frames by what they claim.
+pub struct FrameReport {
+    /// Frame counts by class.
     pub tally: Tally,
-    /// The first frames that a node behind a shut fence sent.
+    /// The first frames sent while the sender's fence was shut.
     pub violations: Vec<Violation>,
-    /// When two fences were open at one time.
+    /// First time at which two fences were open at once.
     pub both_open: Option<Tick>,
-    /// The longest time that any node's fence was not looked at, all gaps together.
+    /// Total time in sampling gaps, for the worst node.
     pub unwatched: Duration,
 }
 
-impl Judged {
+impl FrameReport {
     /// Fails when a standby was not silent, or two fences were open.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ impl Judged {
 }
 
 impl Watcher {
-    /// Watches the cables and the fences of `data` data nodes, which have started.
+    /// Starts watching the links and fences of `data` running data nodes.
     ///
     /// # Errors
     /// When a thread cannot start.
@@ -99,8 +99,8 @@ impl Watcher {
         let views = (0..data)
             .map(|i| FenceView::open(&Path::new(PIN_ROOT).join(node_name(i))))
             .collect::<Result<Vec<_>, _>>()?;
-        let looking = shared.clone();
-        let fences = netns::thread_in("tdm-sw", "fences", move || look(views, looking))?;
+        let sampling = shared.clone();
+        let fences = netns::thread_in("tdm-sw", "fences", move || sample(views, sampling))?;
         let listening = shared.clone();
         let wire = netns::thread_in("tdm-sw", "wire", move || async move {
             let local = tokio::task::LocalSet::new();
@@ -119,31 +119,31 @@ impl Watcher {
         Ok(Self { shared, threads: vec![wire, fences] })
     }
 
-    /// What was seen so far.
+    /// Returns the sending intervals recorded so far.
     #[must_use]
-    pub fn stretches(&self) -> Stretches {
-        lock(&self.shared.stretches).clone()
+    pub fn intervals(&self) -> Intervals {
+        lock(&self.shared.intervals).clone()
     }
 
     /// The largest number of nodes that sent from the virtual MAC at one time on one side.
     #[must_use]
     pub fn owners_max(&self) -> usize {
-        owners_max(&self.stretches())
+        owners_max(&self.intervals())
     }
 
-    /// What was found out about single frames so far.
+    /// Returns the results of the per-frame checks so far.
     #[must_use]
-    pub fn judged(&self) -> Judged {
+    pub fn frame_report(&self) -> FrameReport {
         let unwatched = lock(&self.shared.fences).iter().map(FenceLog::unwatched).max();
-        let mut judged = lock(&self.shared.judged).clone();
-        judged.unwatched = unwatched.unwrap_or_default();
-        judged
+        let mut frame_report = lock(&self.shared.frame_report).clone();
+        frame_report.unwatched = unwatched.unwrap_or_default();
+        frame_report
     }
 
-    /// Fails when a thread has ended: then nothing is watched any more.
+    /// Checks that the watcher threads are running.
     ///
     /// # Errors
-    /// That it ended.
+    /// When one has exited.
     pub fn check(&self) -> Result<()> {
         if self.threads.iter().any(std::thread::JoinHandle::is_finished) {
             bail!("a thread of the wire watcher has ended");
@@ -169,15 +169,15 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// One look at one fence.
+/// One sample of one fence.
 #[derive(Clone, Copy)]
-struct Look {
+struct Sample {
     start: Tick,
     end: Tick,
     until: Tick,
 }
 
-impl Look {
+impl Sample {
     /// The lab has one group, and the first group of a node has slot 0.
     fn at(view: &FenceView) -> Result<Self> {
         let start = boottime_now();
@@ -186,17 +186,16 @@ impl Look {
     }
 }
 
-/// Looks at all fences in turn, and at each once more after the others: what did not change between
-/// is certain for the time of the looks in the middle.
-async fn look(views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
-    let mut tick = tokio::time::interval(LOOK);
+/// Samples all fences in two rounds. A value that is equal in both rounds held for the time between them.
+async fn sample(views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
+    let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     while !shared.stop.load(Ordering::Acquire) {
         tick.tick().await;
-        let first = views.iter().map(Look::at).collect::<Result<Vec<_>>>()?;
-        let again = views.iter().map(Look::at).collect::<Result<Vec<_>>>()?;
+        let first = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
+        let again = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
         if let Some(at) = both_open(&first, &again) {
-            lock(&shared.judged).both_open.get_or_insert(at);
+            lock(&shared.frame_report).both_open.get_or_insert(at);
         }
         let mut logs = lock(&shared.fences);
         for ((log, first), again) in logs.iter_mut().zip(&first).zip(&again) {
@@ -207,9 +206,9 @@ async fn look(views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
     Ok(())
 }
 
-/// When two fences were certainly open at one time: both stood unchanged from the first round of looks
-/// to the second, and neither had passed when the second began.
-fn both_open(first: &[Look], again: &[Look]) -> Option<Tick> {
+/// Returns a time at which two fences were certainly open: both were unchanged across the two rounds and unexpired
+/// after the first.
+fn both_open(first: &[Sample], again: &[Sample]) -> Option<Tick> {
     let middle = first.iter().map(|l| l.end).max()?;
     let stood = first.iter().zip(again).filter(|(a, b)| a.until == b.until && a.until > middle);
     (stood.count() > 1).then_some(middle)
@@ -220,55 +219,55 @@ async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Re
     let vmac = MacAddr::virtual_router(VRID).0;
     let socket = PacketSocket::open_all(&cable)?;
     socket.stamp()?;
-    let mut judge = Judge::new(&cable, side);
-    let mut bufs = vec![vec![0u8; HEAD_OCTETS]; 64];
+    let mut checker = FrameChecker::new(&cable, side);
+    let mut bufs = vec![vec![0u8; CAPTURE_BYTES]; 64];
     let mut received: Vec<Received> = Vec::with_capacity(64);
     while !shared.stop.load(Ordering::Acquire) {
         received.clear();
         let batch = tokio::time::timeout(POLL, socket.recv_batch(&mut bufs, &mut received)).await;
         if let Ok(Err(_)) = batch {
-            // The cable was pulled; it comes back.
+            // The link is down and will come back.
             tokio::task::yield_now().await;
         }
         let n = batch.map_or(0, |arrived| arrived.unwrap_or(0));
         {
-            let mut found = lock(&shared.stretches);
-            let stretches = found.entry(cable.clone()).or_default();
+            let mut found = lock(&shared.intervals);
+            let intervals = found.entry(cable.clone()).or_default();
             for (buf, frame) in bufs.iter().zip(&received).take(n) {
                 let at = frame.at.unwrap_or_else(boottime_now);
                 if buf.get(6..12) == Some(&vmac[..]) {
-                    note(stretches, at);
+                    note(intervals, at);
                 }
-                judge.frame(at, &buf[..frame.len.min(buf.len())])?;
+                checker.frame(at, &buf[..frame.len.min(buf.len())])?;
             }
         }
-        let wrong = judge.settle(&lock(&shared.fences)[node]);
-        let mut judged = lock(&shared.judged);
-        judged.tally.add(judge.take_tally());
-        let room = VIOLATIONS_MAX.saturating_sub(judged.violations.len());
-        judged.violations.extend(wrong.into_iter().take(room));
+        let wrong = checker.settle(&lock(&shared.fences)[node]);
+        let mut frame_report = lock(&shared.frame_report);
+        frame_report.tally.add(checker.take_tally());
+        let room = VIOLATIONS_MAX.saturating_sub(frame_report.violations.len());
+        frame_report.violations.extend(wrong.into_iter().take(room));
     }
     Ok(())
 }
 
-fn note(stretches: &mut Vec<Stretch>, at: Tick) {
-    match stretches.last_mut() {
+fn note(intervals: &mut Vec<Interval>, at: Tick) {
+    match intervals.last_mut() {
         Some(open) if at <= open.last + PAUSE => open.last = open.last.max(at),
-        Some(_) | None => stretches.push(Stretch { first: at, last: at }),
+        Some(_) | None => intervals.push(Interval { first: at, last: at }),
     }
 }
 
-/// See [`Watcher::owners_max`]. Two nodes overlap when a frame of one lies inside a stretch of the other.
+/// See [`Watcher::owners_max`]. Two nodes overlap when a frame of one lies inside an interval of the other.
 #[must_use]
-pub fn owners_max(stretches: &Stretches) -> usize {
+pub fn owners_max(intervals: &Intervals) -> usize {
     let mut most = 0;
     for side in ["acc-", "core-"] {
         let mut edges: Vec<(Tick, i32)> = Vec::new();
-        for stretch in
-            stretches.iter().filter(|(cable, _)| cable.starts_with(side)).flat_map(|(_, s)| s)
+        for interval in
+            intervals.iter().filter(|(cable, _)| cable.starts_with(side)).flat_map(|(_, s)| s)
         {
-            edges.push((stretch.first, 1));
-            edges.push((stretch.last + Duration::from_nanos(1), -1));
+            edges.push((interval.first, 1));
+            edges.push((interval.last + Duration::from_nanos(1), -1));
         }
         edges.sort_unstable();
         let mut now = 0;
@@ -284,36 +283,36 @@ pub fn owners_max(stretches: &Stretches) -> usize {
 mod tests {
     use super::*;
 
-    fn sent(rows: &[(&str, &[u64])]) -> Stretches {
-        let mut stretches = Stretches::new();
+    fn sent(rows: &[(&str, &[u64])]) -> Intervals {
+        let mut intervals = Intervals::new();
         for (cable, times) in rows {
-            let list = stretches.entry((*cable).to_owned()).or_default();
+            let list = intervals.entry((*cable).to_owned()).or_default();
             for ms in *times {
                 note(list, Tick::from_ms(*ms));
             }
         }
-        stretches
+        intervals
     }
 
     #[test]
-    fn two_fences_that_stand_open_through_both_looks_are_found() {
-        let look = |at_ms: u64, until_ms: u64| Look {
+    fn two_fences_open_in_both_rounds_are_detected() {
+        let sample = |at_ms: u64, until_ms: u64| Sample {
             start: Tick::from_ms(at_ms),
             end: Tick::from_ms(at_ms),
             until: Tick::from_ms(until_ms),
         };
-        // Ends of the two fences in the first round of looks, at 10 and 11 ms, and in the second.
+        // Deadlines of the two fences in the first round (at 10 and 11 ms) and in the second.
         let rows = [
             ((200, 0), (200, 0), None),
             ((200, 210), (200, 210), Some(Tick::from_ms(11))),
-            ((200, 210), (0, 210), None), // released between the looks
-            ((200, 0), (0, 210), None),   // handed over between the looks
-            ((9, 210), (9, 210), None),   // one has passed
-            ((11, 210), (11, 210), None), // one passes just then
+            ((200, 210), (0, 210), None), // released between the rounds
+            ((200, 0), (0, 210), None),   // handed over between the rounds
+            ((9, 210), (9, 210), None),   // one has expired
+            ((11, 210), (11, 210), None), // one expires at that moment
         ];
         for (first, again, want) in rows {
-            let first = [look(10, first.0), look(11, first.1)];
-            let again = [look(12, again.0), look(13, again.1)];
+            let first = [sample(10, first.0), sample(11, first.1)];
+            let again = [sample(12, again.0), sample(13, again.1)];
             assert_eq!(both_open(&first, &again), want);
         }
     }

@@ -1,4 +1,4 @@
-//! The host that has its address by DHCP.
+//! The DHCP host of the policy test.
 
 use dataplane::boottime_now;
 use dhcp::client::{Action, Client, Config, Event};
@@ -8,16 +8,16 @@ use std::time::Duration;
 
 const CLIENT_PORT: u16 = 68;
 const SERVER_PORT: u16 = 67;
-/// Wait before the first repetition.
+/// Initial retransmission timeout.
 const RETRY: Duration = Duration::from_millis(500);
 
-pub(super) struct Guest {
+pub(super) struct DhcpHost {
     mac: MacAddr,
     client: Client,
 }
 
-impl Guest {
-    /// Waits for [`Guest::ask_anew`].
+impl DhcpHost {
+    /// Creates an idle client; [`DhcpHost::request_new_lease`] starts it.
     pub(super) fn new(mac: MacAddr) -> Self {
         let cfg = Config { initial_retry: RETRY, ..Config::new(mac) };
         Self { mac, client: Client::new(cfg, 1) }
@@ -27,8 +27,8 @@ impl Guest {
         self.client.address().is_some()
     }
 
-    /// Gives its address back, if it has one, and asks for one. Returns frames, as the others do.
-    pub(super) fn ask_anew(&mut self) -> Vec<Vec<u8>> {
+    /// Releases any lease and requests a new one. Returns the frames to send.
+    pub(super) fn request_new_lease(&mut self) -> Vec<Vec<u8>> {
         [Event::Release, Event::Start].into_iter().flat_map(|event| self.step(event)).collect()
     }
 

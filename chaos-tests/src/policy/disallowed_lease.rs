@@ -1,7 +1,7 @@
-//! A DHCP client that is not allowed: on the wire, over new leases and over a takeover.
+//! Checks that a disallowed DHCP client stays blocked across new leases and a failover.
 
-use super::ends::Channel;
-use super::{MONA, PATIENCE, Run};
+use super::endpoints::Channel;
+use super::{MONA, Run, TIMEOUT};
 use crate::lab::cluster::eventually;
 use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
@@ -11,7 +11,7 @@ use api::types::{SubscriberQuery, SubscriberSummary};
 const BOTH: [Channel; 2] = [Channel::Up, Channel::Down];
 
 impl Run {
-    /// Mona gets the address that is reserved for her, and is kept out on it.
+    /// Gives Mona her reserved address, then disallows it.
     pub(super) async fn lease_and_disallow(&self) -> Result<()> {
         let mona = self.host(MONA);
         let request = DhcpReservationRequest {
@@ -24,28 +24,28 @@ impl Run {
             description: String::new(),
         };
         self.cluster.ask(async |c| c.reserve(&request).await).await?;
-        self.shared().ask_anew();
+        self.shared().request_new_lease();
         self.all_flow(BOTH.into_iter().map(|channel| (MONA, channel))).await?;
         self.allow(MONA, false).await
     }
 
-    /// She is out, comes in when she is allowed, and is out again; a new lease does not help her.
+    /// Checks that Mona's traffic passes only while she is allowed, and that a new lease does not unblock her.
     pub(super) async fn leased(&self) -> Result<()> {
         let both = || BOTH.into_iter().map(|channel| (MONA, channel));
-        self.all_silent(both()).await?;
+        self.all_blocked(both()).await?;
         self.allow(MONA, true).await?;
         self.all_flow(both()).await?;
         self.allow(MONA, false).await?;
         let before = self.session().await?;
-        self.shared().ask_anew();
-        eventually("mona has a new lease", PATIENCE, || async {
+        self.shared().request_new_lease();
+        eventually("mona has a new lease", TIMEOUT, || async {
             let now = self.session().await?;
             ensure!(now.id != before.id, "it is the old one");
             ensure!(now.state == "disallowed", "it is {}", now.state);
             Ok(())
         })
         .await?;
-        self.all_silent(both()).await
+        self.all_blocked(both()).await
     }
 
     async fn session(&self) -> Result<SubscriberSummary> {

@@ -1,8 +1,8 @@
-//! Both ends of the policy run. Every host sends all the time on every channel, and the far end sends to
-//! every host; what arrives is counted. So "passes" is a count that grows, and "is dropped" one that does
-//! not while that of another host does.
+//! Traffic endpoints of the policy test. Every host sends continuously on every channel, the core sends to every host,
+//! and arrivals are counted. Traffic passes if its count grows, and is blocked if it stays constant while another
+//! host's grows.
 
-use super::guest::Guest;
+use super::dhcp_host::DhcpHost;
 use crate::lab::netns;
 use crate::lab::probe::{Probe, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::TARGET;
@@ -20,41 +20,41 @@ use tokio::net::UdpSocket;
 pub(super) const TARGET_2: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
 /// The gateway of the lab's IPoE network.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 65, 0, 1);
-/// How often each host sends on each channel.
-const BEAT: Duration = Duration::from_millis(20);
-/// Beats between two ARP requests of a host.
-const ARP_BEATS: u64 = 25;
-/// UDP payload of a host that sends much, and how many of them a beat has.
-const LARGE_OCTETS: usize = 1000;
-const LARGE_PER_BEAT: u64 = 4;
-/// IPv4 octets of such a packet.
-pub(super) const LARGE_PACKET_OCTETS: u64 = 1028;
+/// Send interval of each host and channel.
+const TICK: Duration = Duration::from_millis(20);
+/// Ticks between two ARP requests of a host.
+const ARP_TICKS: u64 = 25;
+/// UDP payload size and packets per tick of the overloading host.
+const LARGE_BYTES: usize = 1000;
+const LARGE_PER_TICK: u64 = 4;
+/// IPv4 size of such a packet in bytes.
+pub(super) const LARGE_PACKET_BYTES: u64 = 1028;
 
 /// ICMP types, RFC 792.
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
 
-/// What is counted of a host.
+/// A kind of traffic that is counted per host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Channel {
-    /// UDP from the host at the target.
+    /// UDP from the host to the target.
     Up,
-    /// UDP from the host at the other target.
+    /// UDP from the host to the second target.
     Up2,
-    /// UDP from the target at the host.
+    /// UDP from the target to the host.
     Down,
-    /// Answers of the target to the host's pings.
+    /// Echo replies from the target.
     Ping,
-    /// Answers of the gateway to the host's pings.
+    /// Echo replies from the gateway.
     Gateway,
-    /// UDP from the host at the target, under another address than its own.
+    /// UDP from the host that reached the target with a translated source.
     Translated,
 }
 
 const CHANNELS: usize = 6;
 
 impl Channel {
-    fn place(self) -> usize {
+    fn index(self) -> usize {
         match self {
             Self::Up => 0,
             Self::Up2 => 1,
@@ -72,81 +72,81 @@ pub(super) struct Host {
     pub(super) name: &'static str,
     pub(super) address: Ipv4Addr,
     pub(super) mac: MacAddr,
-    /// Whether the far end sends to it; of two hosts with one address, only to one.
+    /// Whether the core sends to it. Of two hosts with the same address, only one receives.
     pub(super) is_called: bool,
-    /// Whether it has its address by DHCP, as one of them has.
+    /// Whether it uses DHCP; exactly one host does.
     pub(super) has_dhcp: bool,
 }
 
 pub(super) struct Shared {
     pub(super) hosts: Vec<Host>,
     counts: Vec<[AtomicU64; CHANNELS]>,
-    /// A host that sends and gets large packets.
+    /// Index of the host that sends and receives large packets.
     large: AtomicU64,
-    /// A host that sends nothing.
+    /// Index of the muted host.
     mute: AtomicU64,
-    /// The host with DHCP shall ask for an address.
-    ask_anew: AtomicBool,
+    /// Set to make the DHCP host request a new lease.
+    request_new_lease: AtomicBool,
     stop: AtomicBool,
 }
 
-/// No host is the one.
-const NOBODY: u64 = u64::MAX;
+/// Host index that matches no host.
+const NO_HOST: u64 = u64::MAX;
 
 impl Shared {
     pub(super) fn count(&self, host: usize, channel: Channel) -> u64 {
-        self.counts[host][channel.place()].load(Ordering::Relaxed)
+        self.counts[host][channel.index()].load(Ordering::Relaxed)
     }
 
     fn add(&self, host: usize, channel: Channel) {
         if let Some(counts) = self.counts.get(host) {
-            counts[channel.place()].fetch_add(1, Ordering::Relaxed);
+            counts[channel.index()].fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Makes one host send and get much, or none.
+    /// Selects the host that sends and receives overload traffic.
     pub(super) fn enlarge(&self, host: Option<usize>) {
-        let host = host.and_then(|h| u64::try_from(h).ok()).unwrap_or(NOBODY);
+        let host = host.and_then(|h| u64::try_from(h).ok()).unwrap_or(NO_HOST);
         self.large.store(host, Ordering::Relaxed);
     }
 
-    /// Silences a host for good.
+    /// Mutes a host permanently.
     pub(super) fn mute(&self, host: usize) {
-        self.mute.store(u64::try_from(host).unwrap_or(NOBODY), Ordering::Relaxed);
+        self.mute.store(u64::try_from(host).unwrap_or(NO_HOST), Ordering::Relaxed);
     }
 
-    /// Makes the host with DHCP give its address back and ask for one.
-    pub(super) fn ask_anew(&self) {
-        self.ask_anew.store(true, Ordering::Relaxed);
+    /// Makes the DHCP host release its lease and request a new one.
+    pub(super) fn request_new_lease(&self) {
+        self.request_new_lease.store(true, Ordering::Relaxed);
     }
 
-    /// Payloads of one beat of a host.
-    fn payloads(&self, host: usize, beat: u64) -> Vec<Vec<u8>> {
-        let probe = Probe { session: u32::try_from(host).unwrap_or(u32::MAX), seq: beat };
+    /// Returns a host's payloads for one tick.
+    fn payloads(&self, host: usize, tick: u64) -> Vec<Vec<u8>> {
+        let probe = Probe { session: u32::try_from(host).unwrap_or(u32::MAX), seq: tick };
         let mut payload = probe.emit().to_vec();
         if u64::try_from(host).ok() == Some(self.large.load(Ordering::Relaxed)) {
-            payload.resize(LARGE_OCTETS, 0);
-            return (0..LARGE_PER_BEAT).map(|_| payload.clone()).collect();
+            payload.resize(LARGE_BYTES, 0);
+            return (0..LARGE_PER_TICK).map(|_| payload.clone()).collect();
         }
         vec![payload]
     }
 }
 
-/// The running ends. Dropping them stops the threads.
-pub(super) struct Ends {
+/// The running endpoints. Dropping them stops the threads.
+pub(super) struct Endpoints {
     pub(super) shared: Arc<Shared>,
     threads: Vec<std::thread::JoinHandle<Result<()>>>,
 }
 
-impl Ends {
+impl Endpoints {
     pub(super) fn start(hosts: Vec<Host>) -> Result<Self> {
         netns::ip_batch(Some("tdm-core"), &format!("addr add {TARGET_2}/32 dev lo\n"))?;
         let shared = Arc::new(Shared {
             counts: hosts.iter().map(|_| Default::default()).collect(),
             hosts,
-            large: AtomicU64::new(NOBODY),
-            mute: AtomicU64::new(NOBODY),
-            ask_anew: AtomicBool::new(false),
+            large: AtomicU64::new(NO_HOST),
+            mute: AtomicU64::new(NO_HOST),
+            request_new_lease: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         });
         let (near, far) = (shared.clone(), shared.clone());
@@ -163,7 +163,7 @@ impl Ends {
     }
 }
 
-impl Drop for Ends {
+impl Drop for Endpoints {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
@@ -176,39 +176,39 @@ impl Drop for Ends {
     }
 }
 
-fn beats() -> tokio::time::Interval {
-    let mut beats = tokio::time::interval(BEAT);
-    beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    beats
+fn ticks() -> tokio::time::Interval {
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    ticks
 }
 
-/// The hosts, all behind one cable.
+/// Access side: runs all hosts on one link.
 async fn access(shared: Arc<Shared>) -> Result<()> {
     let socket = PacketSocket::open_all("acc")?;
     let mut gateways: Vec<Option<MacAddr>> = vec![None; shared.hosts.len()];
     let with_dhcp = shared.hosts.iter().find(|host| host.has_dhcp);
-    let mut guest = Guest::new(with_dhcp.map(|host| host.mac).unwrap_or_default());
-    let (mut buf, mut beats, mut beat) = (vec![0; 2048], beats(), 0);
+    let mut dhcp_host = DhcpHost::new(with_dhcp.map(|host| host.mac).unwrap_or_default());
+    let (mut buf, mut ticks, mut tick) = (vec![0; 2048], ticks(), 0);
     while !shared.stop.load(Ordering::Acquire) {
         tokio::select! {
             got = socket.recv(&mut buf) => {
                 let len = got?.len.min(buf.len());
                 let Ok(frame) = Frame::parse(&buf[..len]) else { continue };
                 on_frame(&shared, &frame, &mut gateways);
-                for frame in guest.on_frame(&frame) {
+                for frame in dhcp_host.on_frame(&frame) {
                     socket.send_async(&frame).await?;
                 }
             }
-            _ = beats.tick() => {
-                let mut out = guest.on_time();
-                if shared.ask_anew.swap(false, Ordering::Relaxed) {
-                    out.extend(guest.ask_anew());
+            _ = ticks.tick() => {
+                let mut out = dhcp_host.on_time();
+                if shared.request_new_lease.swap(false, Ordering::Relaxed) {
+                    out.extend(dhcp_host.request_new_lease());
                 }
-                out.extend(frames(&shared, beat, &gateways, guest.has_lease()));
+                out.extend(frames(&shared, tick, &gateways, dhcp_host.has_lease()));
                 for frame in out {
                     socket.send_async(&frame).await?;
                 }
-                beat += 1;
+                tick += 1;
             }
         }
     }
@@ -233,10 +233,10 @@ fn on_frame(shared: &Shared, frame: &Frame<'_>, gateways: &mut [Option<MacAddr>]
     }
 }
 
-/// What all hosts send in one beat; the one with DHCP only when it has its lease.
+/// Returns the frames of all hosts for one tick. The DHCP host sends only while it has a lease.
 fn frames(
     shared: &Shared,
-    beat: u64,
+    tick: u64,
     gateways: &[Option<MacAddr>],
     has_lease: bool,
 ) -> Vec<Vec<u8>> {
@@ -250,7 +250,7 @@ fn frames(
             Frame { dst, src: host.mac, vlans: Vlans::NONE, s_tag: false, ethertype, payload }
                 .emit()
         };
-        if gateway.is_none() || beat.is_multiple_of(ARP_BEATS) {
+        if gateway.is_none() || tick.is_multiple_of(ARP_TICKS) {
             let arp = Arp {
                 operation: ArpOperation::Request,
                 sender_mac: host.mac,
@@ -261,7 +261,7 @@ fn frames(
             out.push(frame(MacAddr::BROADCAST, ethertype::ARP, &arp.emit()));
         }
         let Some(gateway) = *gateway else { continue };
-        for payload in shared.payloads(i, beat) {
+        for payload in shared.payloads(i, tick) {
             let (src, src_port, dst_port) = (host.address, SUBSCRIBER_PORT, TARGET_PORT);
             for dst in [TARGET, TARGET_2] {
                 let packet = Udp4 { src, dst, src_port, dst_port, ttl: 64, payload: &payload };
@@ -283,19 +283,19 @@ fn echo_request(src: Ipv4Addr, dst: Ipv4Addr) -> Vec<u8> {
     Ipv4 { src, dst, protocol: ip_protocol::ICMP, ttl: 64, payload: &echo }.emit()
 }
 
-/// Who answers an echo request with this packet.
+/// Returns the source address if `packet` is an echo reply.
 fn echo_reply(packet: &[u8]) -> Option<Ipv4Addr> {
     let packet = Ipv4::parse(packet).ok().filter(|p| p.protocol == ip_protocol::ICMP)?;
     (packet.payload.first() == Some(&ECHO_REPLY)).then_some(packet.src)
 }
 
-/// The far end: counts what arrives, and sends to the hosts.
+/// Core side: counts arrivals and sends to the hosts.
 async fn core(shared: Arc<Shared>) -> Result<()> {
     let target = UdpSocket::bind(SocketAddrV4::new(TARGET, TARGET_PORT)).await?;
     let second = UdpSocket::bind(SocketAddrV4::new(TARGET_2, TARGET_PORT)).await?;
     let (mut buf, mut buf_2) = ([0; 2048], [0; 2048]);
-    let (mut beats, mut beat) = (beats(), 0);
-    let heard = |payload: &[u8], from: SocketAddr, channel| {
+    let (mut ticks, mut tick) = (ticks(), 0);
+    let record = |payload: &[u8], from: SocketAddr, channel| {
         if let Some(probe) = Probe::parse(payload)
             && let Ok(host) = usize::try_from(probe.session)
         {
@@ -305,18 +305,18 @@ async fn core(shared: Arc<Shared>) -> Result<()> {
     };
     while !shared.stop.load(Ordering::Acquire) {
         tokio::select! {
-            Ok((len, from)) = target.recv_from(&mut buf) => heard(&buf[..len], from, Channel::Up),
-            Ok((len, from)) = second.recv_from(&mut buf_2) => heard(&buf_2[..len], from, Channel::Up2),
-            _ = beats.tick() => {
+            Ok((len, from)) = target.recv_from(&mut buf) => record(&buf[..len], from, Channel::Up),
+            Ok((len, from)) = second.recv_from(&mut buf_2) => record(&buf_2[..len], from, Channel::Up2),
+            _ = ticks.tick() => {
                 let called = shared.hosts.iter().enumerate().filter(|(_, h)| h.is_called);
                 for (i, host) in called {
                     let to = SocketAddrV4::new(host.address, SUBSCRIBER_PORT);
-                    for payload in shared.payloads(i, beat) {
-                        // What is not sent is not counted.
+                    for payload in shared.payloads(i, tick) {
+                        // A failed send just lowers the count.
                         let _ = target.send_to(&payload, to).await;
                     }
                 }
-                beat += 1;
+                tick += 1;
             }
         }
     }
@@ -328,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_echo_request_is_whole_and_its_answer_is_known() {
+    fn echo_requests_are_valid_and_replies_are_recognised() {
         let mut packet = echo_request(TARGET, GATEWAY);
         assert_eq!(checksum(&[&packet[20..]]), 0);
         assert_eq!(echo_reply(&packet), None);

@@ -1,7 +1,7 @@
-//! The operators' packet filter on the wire.
+//! Firewall and NAT rule checks.
 
-use super::ends::Channel;
-use super::{ALICE, IVAN, KATE, LEO, PATIENCE, Run, WITNESSED};
+use super::endpoints::Channel;
+use super::{ALICE, IVAN, KATE, LEO, Run, TIMEOUT, WITNESSED};
 use crate::lab::cluster::{GROUP, eventually};
 use crate::lab::stalls::Stalls;
 use anyhow::{Context as _, Result, ensure};
@@ -10,13 +10,13 @@ use api::types::config::{CommitRequest, SetRequest};
 use api::types::firewall::{NatRequest, NatType, RuleAction, RuleRequest};
 use serde_json::json;
 
-/// The address under which Leo's packets reach the core.
+/// The source NAT address for Leo.
 pub(super) const OUTSIDE: &str = "203.0.113.77";
 
 impl Run {
-    /// Rules about flows that live already, so all of them are in the first commit: from then on flows are known,
-    /// and what has passed once goes on.
-    pub(super) async fn lay_on_rules(&self) -> Result<()> {
+    /// Adds the rules. Those that target existing flows go into the first commit: it enables conntrack, and established
+    /// flows pass from then on.
+    pub(super) async fn add_rules(&self) -> Result<()> {
         let (ivan, kate) = (self.host(IVAN).address, self.host(KATE).address);
         let value = json!({
             "aliases": { "shut": { "alias_type": "host", "entries": [ivan] } },
@@ -37,13 +37,13 @@ impl Run {
             ..NatRequest::default()
         };
         self.cluster.ask(async |c| c.create_nat_rule(&nat).await).await?;
-        // He begins after the rule is there.
+        // Allow Leo only after his NAT rule exists.
         self.allow(LEO, true).await
     }
 
-    /// Each rule has had packets.
+    /// Waits until every rule has counted packets.
     pub(super) async fn count_hits(&self) -> Result<()> {
-        eventually("all rules have matched", PATIENCE, || async {
+        eventually("all rules have matched", TIMEOUT, || async {
             for (kind, rules) in [("rules", 3), ("nat", 1)] {
                 let hits = self.cluster.ask(async |c| c.hits(kind).await).await?.hits;
                 let hit = hits.values().filter(|hit| hit.packets > 0 && hit.bytes > hit.packets);
@@ -54,7 +54,7 @@ impl Run {
         .await
     }
 
-    /// A reservation is nothing to the kernel, so its rules stay with what they have counted.
+    /// Checks that a DHCP reservation, which changes no kernel rule, keeps the hit counters.
     pub(super) async fn keep_hits(&self) -> Result<()> {
         let hits = async || anyhow::Ok(self.cluster.ask(async |c| c.hits("nat").await).await?.hits);
         let before = hits().await?;
@@ -69,7 +69,7 @@ impl Run {
                 owner.is_some_and(|node| node.programmed_revision >= Some(made))
             })
         };
-        self.cluster.wait("the owner has come to it", PATIENCE, is_programmed).await?;
+        self.cluster.wait("the active node has applied the change", TIMEOUT, is_programmed).await?;
         let after = hits().await?;
         let is_kept = |(id, hit)| after.get(id).is_some_and(|now| now.packets >= hit);
         let mut counted = before.iter().map(|(id, hit)| (id, hit.packets));
@@ -77,9 +77,8 @@ impl Run {
         Ok(())
     }
 
-    /// A rule against everything, and one for the nodes themselves: the cluster goes on, with the same owner and for
-    /// longer than a lease.
-    pub(super) async fn shut_everything(&self) -> Result<()> {
+    /// Blocks all traffic, including to the nodes, for longer than a quorum lease, and checks that no failover occurs.
+    pub(super) async fn block_everything(&self) -> Result<()> {
         let epoch = async || {
             let status = self.cluster.status().await?;
             let group = status.groups.into_iter().find(|g| g.name == GROUP);
@@ -95,10 +94,13 @@ impl Run {
             };
             ids.push(self.cluster.ask(async |c| c.create_rule(&rule).await).await?.id);
         }
-        // Her flow has passed before and goes on.
+        // Her established flow keeps passing.
         let alice = self.shared().count(ALICE, Channel::Up);
-        eventually("alice is still heard", PATIENCE, || async {
-            ensure!(self.shared().count(ALICE, Channel::Up) >= alice + 2 * WITNESSED, "not enough");
+        eventually("alice's traffic still passes", TIMEOUT, || async {
+            ensure!(
+                self.shared().count(ALICE, Channel::Up) >= alice + 2 * WITNESSED,
+                "too few packets"
+            );
             Ok(())
         })
         .await?;
@@ -107,7 +109,7 @@ impl Run {
         }
         let after = epoch().await?;
         let is_same = before == after || stalls.may_have_cost_a_lease();
-        ensure!(is_same, "the owner changed: epoch {before}, then {after}");
+        ensure!(is_same, "the group failed over: epoch {before}, then {after}");
         Ok(())
     }
 }

@@ -1,35 +1,35 @@
-//! A cut while a node becomes a cluster.
+//! Power cut during cluster bootstrap.
 
 use super::node::{BACK_WITHIN, Node};
 use crate::lab::cluster::{eventually, pause};
 use anyhow::Result;
 use std::time::Duration;
 
-/// Cuts the power `after` so long in `cluster init`, and returns with a node that is a cluster, by itself or because an unanswered
-/// `init` could be repeated.
+/// Cuts the power `after` the start of `cluster init`. Returns once the node is bootstrapped, by the first request or
+/// by a retry.
 ///
 /// # Errors
-/// When the node cannot be made a cluster any more, or forgot that it was one.
+/// When the node cannot be bootstrapped, or has lost an acknowledged bootstrap.
 pub(super) async fn cut(node: &mut Node, after: Duration) -> Result<String> {
     node.on()?;
-    node.answers().await?;
+    node.wait_for_api().await?;
     let acknowledged = tokio::select! {
         done = node.init() => { done?; true }
         () = pause(after) => false,
     };
     node.cut()?;
     node.on()?;
-    node.answers().await?;
+    node.wait_for_api().await?;
     let how = if acknowledged {
         node.log_in().await?;
-        "it had been answered, and the cluster is there"
+        "init was acknowledged, and the cluster exists"
     } else {
-        eventually("the node is a cluster, or can be made one", BACK_WITHIN, || async {
+        eventually("the node is or can be bootstrapped", BACK_WITHIN, || async {
             if node.try_log_in().await.is_ok() {
-                return Ok("it had not been answered, and the cluster is there");
+                return Ok("init was not acknowledged, but the cluster exists");
             }
             node.init().await?;
-            Ok("it had not been answered, and could be repeated")
+            Ok("init was not acknowledged, and a retry succeeded")
         })
         .await
         .map_err(|error| node.with_log(&error))?

@@ -1,9 +1,9 @@
-//! What callers were told, to be compared with what is there after a power cut.
+//! Ledger of acknowledged writes, compared with the stored data after a power cut.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Something that callers write. Each has one caller, whose writes follow one another.
+/// An object that is written. Each has a single writer, so its writes are sequential.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     /// A PPPoE user; the value is its rate.
@@ -19,33 +19,33 @@ pub(super) enum Key {
 #[derive(Clone, Copy, Debug, Default)]
 struct Register {
     /// The last value that was acknowledged, or read.
-    told: u64,
-    /// A value that was sent since and has no answer: it may be there instead.
+    acked: u64,
+    /// A later value that was sent but not acknowledged; it may have been stored instead.
     sent: Option<u64>,
 }
 
-/// Everything that was written. A value of 0 is an absent one.
+/// All values written; 0 means absent.
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct Ledger {
     registers: BTreeMap<Key, Register>,
     numbers: u64,
     acknowledged: u64,
-    /// What callers did wrong since the last look, by the words of the node.
+    /// Client errors (4xx) returned since the last comparison.
     refused: Vec<String>,
 }
 
-/// What a look after a power cut has found.
+/// Result of a comparison after a power cut.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// How many different things had been acknowledged.
+    /// Number of objects with an acknowledged value.
     pub(super) acknowledged: usize,
-    /// What of them is not there, in words.
+    /// Descriptions of the lost or wrong values.
     pub(super) missing: Vec<String>,
 }
 
 impl Verdict {
-    /// What is missing, at most a few of them by name.
-    pub(super) fn words(&self) -> String {
+    /// Summarises the losses, naming the first few.
+    pub(super) fn summary(&self) -> String {
         const NAMED: usize = 3;
         let named: Vec<&str> = self.missing.iter().take(NAMED).map(String::as_str).collect();
         let Self { acknowledged, missing } = self;
@@ -53,47 +53,47 @@ impl Verdict {
     }
 }
 
-impl Book {
-    /// A number greater than all before.
+impl Ledger {
+    /// Returns the next unique number.
     pub(super) fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
-    /// Notes a write before it is sent.
+    /// Records a write before it is sent.
     pub(super) fn send(&mut self, key: &Key, value: u64) {
         self.registers.entry(key.clone()).or_default().sent = Some(value);
     }
 
-    /// Notes that a write was acknowledged.
-    pub(super) fn told(&mut self, key: &Key, value: u64) {
-        self.registers.insert(key.clone(), Register { told: value, sent: None });
+    /// Records that a write was acknowledged.
+    pub(super) fn acknowledge(&mut self, key: &Key, value: u64) {
+        self.registers.insert(key.clone(), Register { acked: value, sent: None });
         self.acknowledged += 1;
     }
 
-    /// Notes a write that the node called wrong.
-    pub(super) fn refused(&mut self, words: String) {
-        self.refused.push(words);
+    /// Records a write that the node rejected as invalid.
+    pub(super) fn refused(&mut self, message: String) {
+        self.refused.push(message);
     }
 
-    /// How many writes were acknowledged so far.
+    /// Number of acknowledged writes.
     pub(super) fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
 
-    /// Compares with what is there. What was found counts as told from now on: it may not go away later.
+    /// Compares the ledger with `found`. Values found count as acknowledged from now on and must not disappear later.
     pub(super) fn compare(&mut self, found: &BTreeMap<Key, u64>) -> Verdict {
-        // A caller that is refused writes nothing more, and then nothing of its kind is tried.
+        // Rejections count as failures: a rejected writer stops, so its kind of write goes untested.
         let mut verdict = Verdict { missing: std::mem::take(&mut self.refused), acknowledged: 0 };
         for (key, register) in &mut self.registers {
             let value = found.get(key).copied().unwrap_or_default();
-            verdict.acknowledged += usize::from(register.told > 0);
-            if value != register.told && Some(value) != register.sent {
-                let Register { told, sent } = *register;
+            verdict.acknowledged += usize::from(register.acked > 0);
+            if value != register.acked && Some(value) != register.sent {
+                let Register { acked, sent } = *register;
                 let sent = sent.map(|sent| format!(", and {sent} was sent")).unwrap_or_default();
-                verdict.missing.push(format!("{key:?} is {value}, {told} was acknowledged{sent}"));
+                verdict.missing.push(format!("{key:?} is {value}, {acked} was acknowledged{sent}"));
             }
-            *register = Register { told: value, sent: None };
+            *register = Register { acked: value, sent: None };
         }
         verdict
     }
@@ -104,8 +104,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acknowledged_write_has_to_be_there_and_one_without_an_answer_may_be() {
-        // acknowledged, sent after it, found, whether that is right
+    fn acknowledged_writes_must_survive_and_unacknowledged_ones_may() {
+        // Columns: acknowledged, sent afterwards, found, valid.
         let rows = [
             (3, None, 3, true),
             (3, Some(5), 3, true),
@@ -116,23 +116,23 @@ mod tests {
             (3, Some(5), 2, false),
             (3, None, 4, false),
         ];
-        for row @ (told, sent, found, is_right) in rows {
-            let mut book = Book::default();
-            book.told(&Key::Setting, told);
+        for row @ (acked, sent, found, is_right) in rows {
+            let mut ledger = Ledger::default();
+            ledger.acknowledge(&Key::Setting, acked);
             if let Some(value) = sent {
-                book.send(&Key::Setting, value);
+                ledger.send(&Key::Setting, value);
             }
-            let verdict = book.compare(&BTreeMap::from([(Key::Setting, found)]));
+            let verdict = ledger.compare(&BTreeMap::from([(Key::Setting, found)]));
             assert_eq!(verdict.missing.is_empty(), is_right, "{row:?}");
-            assert_eq!(verdict.acknowledged, usize::from(told > 0), "{row:?}");
+            assert_eq!(verdict.acknowledged, usize::from(acked > 0), "{row:?}");
         }
     }
 
     #[test]
-    fn what_was_read_once_may_not_go_away() {
-        let mut book = Book::default();
-        book.send(&Key::Setting, 7);
-        assert_eq!(book.compare(&BTreeMap::from([(Key::Setting, 7)])), Verdict::default());
-        assert_eq!(book.compare(&BTreeMap::new()).missing.len(), 1);
+    fn a_value_that_was_read_must_not_disappear() {
+        let mut ledger = Ledger::default();
+        ledger.send(&Key::Setting, 7);
+        assert_eq!(ledger.compare(&BTreeMap::from([(Key::Setting, 7)])), Verdict::default());
+        assert_eq!(ledger.compare(&BTreeMap::new()).missing.len(), 1);
     }
 }

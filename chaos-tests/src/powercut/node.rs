@@ -1,4 +1,4 @@
-//! A node on a machine of its own, whose power can be cut.
+//! A node in its own guest, whose power can be cut.
 
 use crate::lab::cluster::{self, ADMIN, GROUP, NodeName, Profile, eventually, pool};
 use crate::lab::topology::{CORE_VIP, Topology, VRID, mgmt};
@@ -9,17 +9,16 @@ use model::{NodeRole, Secret};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where the guest has its disk.
+/// Mount point of the guest's disk.
 pub(super) const DISK: &str = "/run/disk";
 const DISK_MIB: u64 = 1024;
 const MEMORY_MIB: u32 = 768;
-/// Before the bootstrap token of a fresh node, in what its machine says.
+/// Prefix of the console line with a fresh node's bootstrap token.
 const TOKEN_MARK: &str = "guest: bootstrap token ";
-/// How long a machine may take from power on until its daemon answers. It takes some seconds, and much longer where others keep
-/// the processors busy.
+/// Timeout from power-on until the daemon responds. It normally takes seconds, but much longer on a busy host.
 pub(super) const BACK_WITHIN: Duration = Duration::from_secs(180);
-/// How long one call may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Request timeout.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node with its disk, on or off.
 pub(super) struct Node {
@@ -27,18 +26,18 @@ pub(super) struct Node {
     role: NodeRole,
     dir: PathBuf,
     disk: PathBuf,
-    card: String,
+    nic: String,
     script: String,
     guest: Option<Guest>,
-    /// How many wishes its machine was told since it was switched on.
-    wishes: u32,
+    /// Number of command files sent to the guest since power-on.
+    commands_sent: u32,
 }
 
 impl Node {
-    /// Makes a node with an empty disk below `dir`, plugged into the switches; it is off.
+    /// Creates a powered-off node with an empty disk under `dir`, connected to the management switch.
     ///
     /// # Errors
-    /// When the disk or the cards cannot be made.
+    /// When the disk or the TAP device cannot be created.
     pub(super) fn make(
         topology: &Topology,
         dir: &Path,
@@ -49,10 +48,10 @@ impl Node {
         std::fs::create_dir_all(&dir)?;
         let disk = dir.join("disk.img");
         uml::format(&disk, DISK_MIB)?;
-        let card = format!("mgmt-{name}");
-        topology.add_tap("mgmt", &card)?;
+        let nic = format!("mgmt-{name}");
+        topology.add_tap("mgmt", &nic)?;
         let script = script(name, &cluster::sibling("bngd")?, &dir);
-        let node = Self { name, role, dir, disk, card, script, guest: None, wishes: 0 };
+        let node = Self { name, role, dir, disk, nic, script, guest: None, commands_sent: 0 };
         node.configure("")?;
         Ok(node)
     }
@@ -66,7 +65,7 @@ impl Node {
         Ok(std::fs::write(self.dir.join("bngd.toml"), text)?)
     }
 
-    /// Gives it power.
+    /// Powers it on.
     ///
     /// # Errors
     /// When the machine cannot be started.
@@ -74,20 +73,20 @@ impl Node {
         self.on_after("")
     }
 
-    /// The same, with shell commands before the daemon starts.
+    /// Powers it on and runs shell `commands` before the daemon starts.
     ///
     /// # Errors
     /// When the machine cannot be started.
     pub(super) fn on_after(&mut self, commands: &str) -> Result<()> {
         std::fs::write(self.dir.join("before"), commands)?;
-        for wish in 1..=std::mem::take(&mut self.wishes) {
-            std::fs::remove_file(self.wish(wish))?;
+        for number in 1..=std::mem::take(&mut self.commands_sent) {
+            std::fs::remove_file(self.command_file(number))?;
         }
         let machine = Machine {
             dir: &self.dir,
             memory_mib: MEMORY_MIB,
             disk: Some(&self.disk),
-            cards: std::slice::from_ref(&self.card),
+            nics: std::slice::from_ref(&self.nic),
             switch: Some("tdm-sw"),
             script: &self.script,
         };
@@ -95,19 +94,19 @@ impl Node {
         Ok(())
     }
 
-    fn wish(&self, number: u32) -> PathBuf {
+    fn command_file(&self, number: u32) -> PathBuf {
         self.dir.join(format!("wish{number}"))
     }
 
-    /// Has the running machine carry out shell commands, after those that it was told before.
+    /// Queues shell commands for the running guest.
     ///
     /// # Errors
-    /// When they cannot be written down.
-    pub(super) fn tell(&mut self, commands: &str) -> Result<()> {
+    /// When the command file cannot be written.
+    pub(super) fn run_commands(&mut self, commands: &str) -> Result<()> {
         let next = self.dir.join("wish.next");
         std::fs::write(&next, commands)?;
-        self.wishes += 1;
-        Ok(std::fs::rename(&next, self.wish(self.wishes))?)
+        self.commands_sent += 1;
+        Ok(std::fs::rename(&next, self.command_file(self.commands_sent))?)
     }
 
     /// Cuts its power.
@@ -123,9 +122,9 @@ impl Node {
         self.guest.as_mut().is_none_or(Guest::has_ended)
     }
 
-    /// What its machine has said since it was switched on, the daemon's log included.
-    pub(super) fn said(&self) -> Result<String> {
-        self.guest.as_ref().context("the machine is off")?.said()
+    /// Returns the console output since power-on, including the daemon's log.
+    pub(super) fn output(&self) -> Result<String> {
+        self.guest.as_ref().context("the machine is off")?.output()
     }
 
     /// Its name in the cluster.
@@ -140,14 +139,14 @@ impl Node {
 
     /// A client without credentials.
     pub(super) fn client(&self) -> Result<api::Client> {
-        cluster::client_of(self.name.0, PATIENCE)
+        cluster::client_of(self.name.0, TIMEOUT)
     }
 
     /// Waits until the API answers.
     ///
     /// # Errors
     /// With the end of its log.
-    pub(super) async fn answers(&self) -> Result<()> {
+    pub(super) async fn wait_for_api(&self) -> Result<()> {
         let client = self.client()?;
         eventually(&format!("{} answers", self.name), BACK_WITHIN, || async {
             Ok(client.health().await.map(drop)?)
@@ -156,13 +155,13 @@ impl Node {
         .map_err(|error| self.with_log(&error))
     }
 
-    /// Makes the node a cluster of its own.
+    /// Bootstraps a cluster on this node.
     pub(super) async fn init(&self) -> Result<()> {
         self.client()?.cluster_init(&request(), &self.bootstrap().await?).await?;
         Ok(())
     }
 
-    /// Lets the node join through a member's client.
+    /// Joins the node to the cluster of `member`.
     pub(super) async fn join(&self, member: &api::Client) -> Result<()> {
         let request = JoinTokenRequest { role: Some(self.role), ..JoinTokenRequest::default() };
         let bootstrap = self.bootstrap().await?;
@@ -175,17 +174,17 @@ impl Node {
         .map_err(|error| self.with_log(&error))
     }
 
-    /// What a fresh node has to be shown.
+    /// Waits for the fresh node's bootstrap token.
     async fn bootstrap(&self) -> Result<Secret> {
-        let token = eventually("the daemon writes its bootstrap token", PATIENCE, || async {
-            let said = self.said()?;
-            let token = said.lines().rev().find_map(|line| line.strip_prefix(TOKEN_MARK));
-            Ok(Secret::new(token.context("it did not yet")?.trim()))
+        let token = eventually("the daemon writes its bootstrap token", TIMEOUT, || async {
+            let output = self.output()?;
+            let token = output.lines().rev().find_map(|line| line.strip_prefix(TOKEN_MARK));
+            Ok(Secret::new(token.context("not yet")?.trim()))
         });
         token.await
     }
 
-    /// Waits until the node lets the administrator in; returns a client with a token.
+    /// Waits until the administrator can log in; returns a client with a token.
     ///
     /// # Errors
     /// With the end of its log.
@@ -194,7 +193,7 @@ impl Node {
         client.await.map_err(|error| self.with_log(&error))
     }
 
-    /// The same, once.
+    /// Tries to log in once.
     pub(super) async fn try_log_in(&self) -> Result<api::Client> {
         let client = self.client()?;
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
@@ -202,13 +201,13 @@ impl Node {
         Ok(client.with_token(token))
     }
 
-    /// An error with the last of what the machine has said.
+    /// Appends the last console lines to an error.
     pub(super) fn with_log(&self, error: &anyhow::Error) -> anyhow::Error {
         const LINES: usize = 12;
-        let said = self.said().unwrap_or_default();
-        let lines: Vec<&str> = said.lines().rev().take(LINES).collect();
+        let output = self.output().unwrap_or_default();
+        let lines: Vec<&str> = output.lines().rev().take(LINES).collect();
         let last: Vec<&str> = lines.into_iter().rev().collect();
-        anyhow!("{error:#}; {} said last:\n{}", self.name, last.join("\n"))
+        anyhow!("{error:#}; last output of {}:\n{}", self.name, last.join("\n"))
     }
 }
 
@@ -222,7 +221,7 @@ fn daemon_config(name: NodeName, role: NodeRole) -> String {
     );
     match role {
         NodeRole::Witness => text,
-        // Debian builds this kernel without nftables for IP, so the packet side is one in memory.
+        // Debian's UML kernel lacks nftables for IP, so use the simulated data plane.
         NodeRole::Data => {
             let access = format!("[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"");
             format!("{text}\n[dataplane]\nkind = \"simulated\"\n\n{access}\n")
@@ -230,7 +229,7 @@ fn daemon_config(name: NodeName, role: NodeRole) -> String {
     }
 }
 
-/// What process 1 does: mount the disk, plug in, and start the daemon again as its unit does.
+/// Returns the script for PID 1: mount the disk, set up the network, and restart the daemon as its unit would.
 fn script(name: NodeName, bngd: &Path, dir: &Path) -> String {
     let (address, bngd, dir) = (mgmt(name.0), bngd.display(), dir.display());
     let mac = format!("02:75:00:00:00:{:02x}", name.0 + 1);

@@ -1,9 +1,9 @@
-//! Cuts in the midst of what a store does now and then: its snapshots, its purges, and its way from one engine to another.
+//! Power cuts targeted at storage operations: snapshots, log purges and migration between engines.
 
-use super::book::Book;
-use super::callers::{self, Callers, Load, lock};
+use super::ledger::Ledger;
 use super::node::{BACK_WITHIN, DISK, Node};
 use super::watch::{OFF_MARK, Phase};
+use super::writers::{self, Load, Writers, lock};
 use crate::access::checks::Checks;
 use crate::lab::cluster::{NodeName, eventually, pause};
 use crate::lab::topology::Topology;
@@ -17,17 +17,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// How long callers may write until a phase comes.
-const COMES_WITHIN: Duration = Duration::from_secs(180);
-/// How long a node that answers again may take until it goes on with what was cut short. It looks every second.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(4);
-/// What a log of sled is to hold at least when it is carried over.
+/// Timeout for the writes to trigger a phase.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Timeout for a restarted node to resume the interrupted operation; it checks every second.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(4);
+/// Minimum number of writes in the sled log before migration.
 const SLED_WRITES: u64 = 60;
 const SLED: &str = "[storage]\nengine = \"sled\"\n";
-/// The machine of the node with that log.
+/// The node used for the migration test.
 const SLED_NODE: NodeName = NodeName(4);
 
-/// Shell commands for a guest that switch it off in a phase of its store's work.
+/// Returns shell commands that power the guest off at `step` of `phase`.
 pub(super) fn watcher(phase: Phase, step: u32) -> Result<String> {
     let program = std::env::current_exe()?;
     let program = program.display();
@@ -38,28 +38,28 @@ pub(super) fn watcher(phase: Phase, step: u32) -> Result<String> {
     ))
 }
 
-/// How many cuts fell into each phase, by what the machines of a run have said.
+/// Counts the cuts in each phase, from the guests' console logs.
 pub(super) fn tally(dir: &Path) -> Result<BTreeMap<Phase, usize>> {
     let mut counts: BTreeMap<Phase, usize> = Phase::ALL.map(|phase| (phase, 0)).into();
     for node in std::fs::read_dir(dir)? {
-        let said = std::fs::read(node?.path().join("console")).unwrap_or_default();
-        let said = String::from_utf8_lossy(&said);
-        for words in said.lines().filter_map(|line| line.split_once(OFF_MARK)) {
-            let phase = Phase::ALL.iter().find(|phase| words.1.starts_with(&phase.to_string()));
+        let output = std::fs::read(node?.path().join("console")).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        for summary in output.lines().filter_map(|line| line.split_once(OFF_MARK)) {
+            let phase = Phase::ALL.iter().find(|phase| summary.1.starts_with(&phase.to_string()));
             phase.and_then(|phase| counts.get_mut(phase)).into_iter().for_each(|count| *count += 1);
         }
     }
     Ok(counts)
 }
 
-/// Cuts the power of a node that is a cluster `times` in each phase, one directly after the other, while callers write. A single
-/// time is for a short run, which leaves out what needs a second snapshot.
+/// Cuts a bootstrapped node's power `times` in a row in each phase, during writes. With `times` = 1 (a short run),
+/// phases that need a second snapshot are skipped.
 ///
 /// # Errors
-/// When a cut has cost something.
+/// When a cut loses data.
 pub(super) async fn run(
     node: &mut Node,
-    book: &Arc<Mutex<Book>>,
+    ledger: &Arc<Mutex<Ledger>>,
     times: u32,
     rng: &mut Pcg64,
     checks: &mut Checks,
@@ -71,17 +71,17 @@ pub(super) async fn run(
         for time in 0..times {
             let step = rng.random_range(phase.steps());
             node.on_after(&watcher(phase, step)?)?;
-            steps.extend(struck(node, book, time == 0).await?.then_some(step));
+            steps.extend(run_until_cut(node, ledger, time == 0).await?.then_some(step));
         }
-        judged(node, book, checks, phase, &steps).await?;
+        verify(node, ledger, checks, phase, &steps).await?;
     }
     Ok(())
 }
 
-/// Makes a node with a log of sled, and cuts its power `times` while that is carried over.
+/// Creates a node with a sled log and cuts its power `times` during migration.
 ///
 /// # Errors
-/// When a cut has cost something, or there is no such node.
+/// When a cut loses data or the node cannot be created.
 pub(super) async fn carried_over(
     topology: &Topology,
     dir: &Path,
@@ -93,38 +93,42 @@ pub(super) async fn carried_over(
     let mut node = Node::make(topology, dir, SLED_NODE, NodeRole::Data)?;
     node.configure(SLED)?;
     node.on()?;
-    node.answers().await?;
+    node.wait_for_api().await?;
     node.init().await?;
     let client = node.log_in().await?;
-    callers::prepare(&client).await?;
-    let book = Arc::new(Mutex::new(Book::default()));
-    let callers = Callers::start(&client, &node.url(), &book, Load::Large);
-    callers::written(&book, SLED_WRITES).await;
-    drop(callers);
-    // The daemon ends at once and comes back as one that was upgraded. Nobody has told the disk anything meanwhile.
+    writers::prepare(&client).await?;
+    let ledger = Arc::new(Mutex::new(Ledger::default()));
+    let writers = Writers::start(&client, &node.url(), &ledger, Load::Large);
+    writers::written(&ledger, SLED_WRITES).await;
+    drop(writers);
+    // Kill the daemon so that it restarts with the new engine, as after an upgrade. The disk is not flushed in between.
     node.configure("")?;
     let mut steps = Vec::new();
     for time in 0..times {
         let step = rng.random_range(phase.steps());
         let watcher = watcher(phase, step)?;
         let is_hit = if time == 0 {
-            node.tell(&format!("{watcher}kill -KILL $(pidof bngd)\n"))?;
-            goes_off(&mut node, COMES_WITHIN).await?
+            node.run_commands(&format!("{watcher}kill -KILL $(pidof bngd)\n"))?;
+            goes_off(&mut node, PHASE_TIMEOUT).await?
         } else {
             node.on_after(&watcher)?;
-            struck(&mut node, &book, false).await?
+            run_until_cut(&mut node, &ledger, false).await?
         };
         steps.extend(is_hit.then_some(step));
     }
-    judged(&mut node, &book, checks, phase, &steps).await?;
+    verify(&mut node, &ledger, checks, phase, &steps).await?;
     node.cut()
 }
 
-/// Waits until the power of a node goes by itself, and leaves it off; returns whether it did. With `writing`, callers give
-/// its store something to do.
-async fn struck(node: &mut Node, book: &Arc<Mutex<Book>>, writing: bool) -> Result<bool> {
-    let within = if writing { COMES_WITHIN } else { GOES_ON_WITHIN };
-    let answers = async {
+/// Waits for the watcher to power the node off, and returns whether it did. The node is off afterwards. With `writing`,
+/// generates writes meanwhile.
+async fn run_until_cut(
+    node: &mut Node,
+    ledger: &Arc<Mutex<Ledger>>,
+    writing: bool,
+) -> Result<bool> {
+    let within = if writing { PHASE_TIMEOUT } else { RESUME_TIMEOUT };
+    let wait_for_api = async {
         loop {
             match node.try_log_in().await {
                 Ok(client) => return Some(client),
@@ -133,30 +137,30 @@ async fn struck(node: &mut Node, book: &Arc<Mutex<Book>>, writing: bool) -> Resu
             }
         }
     };
-    let client = tokio::time::timeout(BACK_WITHIN, answers).await.ok().flatten();
+    let client = tokio::time::timeout(BACK_WITHIN, wait_for_api).await.ok().flatten();
     let url = node.url();
-    let callers = client.as_ref().filter(|_| writing);
-    let callers = callers.map(|client| Callers::start(client, &url, book, Load::Huge));
+    let writers = client.as_ref().filter(|_| writing);
+    let writers = writers.map(|client| Writers::start(client, &url, ledger, Load::Huge));
     let is_hit = goes_off(node, within).await;
-    drop(callers);
+    drop(writers);
     is_hit
 }
 
-/// Waits until the power of a node goes by itself, and sees to it that it is off.
+/// Waits for the node to power itself off, and returns whether it did. Cuts the power otherwise.
 pub(super) async fn goes_off(node: &mut Node, within: Duration) -> Result<bool> {
-    let gone = eventually("the power goes", within, || {
+    let gone = eventually("the guest powers off", within, || {
         let is_off = node.is_off();
-        std::future::ready(if is_off { Ok(()) } else { Err(anyhow!("it does not")) })
+        std::future::ready(if is_off { Ok(()) } else { Err(anyhow!("not yet")) })
     });
     let is_hit = gone.await.is_ok();
     node.cut()?;
     Ok(is_hit)
 }
 
-/// Starts a node that is off, and notes whether everything is there after cuts at `steps` of a phase.
-async fn judged(
+/// Boots the node and records whether all data survived the cuts at `steps` of `phase`.
+async fn verify(
     node: &mut Node,
-    book: &Mutex<Book>,
+    ledger: &Mutex<Ledger>,
     checks: &mut Checks,
     phase: Phase,
     steps: &[u32],
@@ -164,15 +168,18 @@ async fn judged(
     node.on()?;
     let back = async {
         let client = node.log_in().await?;
-        let found = callers::read(&client).await.map_err(|error| node.with_log(&error))?;
-        let verdict = lock(book).compare(&found);
-        ensure!(verdict.missing.is_empty(), "{}", verdict.words());
-        Ok(format!("at steps {steps:?} of it, all {} things are there", verdict.acknowledged))
+        let found = writers::read(&client).await.map_err(|error| node.with_log(&error))?;
+        let verdict = lock(ledger).compare(&found);
+        ensure!(verdict.missing.is_empty(), "{}", verdict.summary());
+        Ok(format!(
+            "at steps {steps:?} of the phase, all {} objects are intact",
+            verdict.acknowledged
+        ))
     };
     let back = back.await;
     let is_back = back.is_ok();
     if steps.is_empty() && is_back {
-        checks.skip("aimed", &format!("cuts during a {phase}"), "none fell into one");
+        checks.skip("aimed", &format!("cuts during a {phase}"), "no cut hit this phase");
     } else {
         checks.note("aimed", &format!("cuts during a {phase}"), back);
     }

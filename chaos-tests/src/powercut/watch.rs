@@ -1,4 +1,4 @@
-//! The part that runs in a guest: it watches the store of the node there, and switches the machine off in the midst of something.
+//! Runs inside a guest: watches the node's store with inotify and powers off in the middle of a storage operation.
 
 use anyhow::{Context as _, Result};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent};
@@ -8,19 +8,19 @@ use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Before the phase in which the power went, in what the machine says.
+/// Prefix of the console line that names the phase of a power cut.
 pub(super) const OFF_MARK: &str = "guest: the power goes during ";
 
-/// Work of a store that must survive a power cut at any of its steps.
+/// A storage operation that must survive a power cut at any step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Phase {
-    /// A snapshot is written, gets its name, and the oldest goes.
+    /// A snapshot is written and renamed, and the oldest is deleted.
     Snapshot,
-    /// Files of the log go whose entries are in a snapshot.
+    /// Log segments covered by a snapshot are deleted.
     Purge,
-    /// A node takes back entries that only it had, since another leads.
+    /// A deposed leader truncates its uncommitted entries.
     Truncation,
-    /// A log of sled is copied into files of our own.
+    /// A sled log is migrated to segment files.
     CarryOver,
 }
 
@@ -28,7 +28,7 @@ impl Phase {
     pub(super) const ALL: [Self; 4] =
         [Self::Snapshot, Self::Purge, Self::Truncation, Self::CarryOver];
 
-    /// How many steps it has at least, as [`Watch::is_step`] counts them.
+    /// Step numbers that always occur, as counted by [`Watch::is_step`].
     pub(super) fn steps(self) -> Range<u32> {
         match self {
             Self::Snapshot => 1..5,
@@ -50,13 +50,13 @@ impl fmt::Display for Phase {
     }
 }
 
-/// Flags of the watcher.
+/// Command-line options of the watcher.
 #[derive(Clone, Debug, clap::Args)]
 pub struct WatchArgs {
-    /// In which phase the power goes.
+    /// The phase in which to power off.
     #[arg(long)]
     phase: Phase,
-    /// After so many steps of it.
+    /// The step of that phase after which to power off.
     #[arg(long)]
     step: u32,
     /// The node's store.
@@ -64,24 +64,24 @@ pub struct WatchArgs {
     store: PathBuf,
 }
 
-/// Watches, says so on its output, and switches the machine off without a word to its disk.
+/// Prints `watching` when ready, then powers off at the given step without syncing the disk.
 ///
 /// # Errors
-/// When the store cannot be watched, or the kernel does not switch off.
+/// When the store cannot be watched or the power-off fails.
 pub fn run(args: &WatchArgs) -> Result<()> {
     let notify = Inotify::init(InitFlags::IN_CLOEXEC)?;
     let changes = AddWatchFlags::IN_CREATE
         | AddWatchFlags::IN_MODIFY
         | AddWatchFlags::IN_MOVED_TO
         | AddWatchFlags::IN_DELETE;
-    let folders: &[&str] = match args.phase {
+    let dirs: &[&str] = match args.phase {
         Phase::Snapshot => &["snapshots"],
         Phase::Purge | Phase::CarryOver => &["log"],
         Phase::Truncation => &["", "log"],
     };
-    for folder in folders {
-        let folder = args.store.join(folder);
-        notify.add_watch(&folder, changes).with_context(|| folder.display().to_string())?;
+    for dir in dirs {
+        let dir = args.store.join(dir);
+        notify.add_watch(&dir, changes).with_context(|| dir.display().to_string())?;
     }
     let last = last_marked(&args.store);
     let mut watch = Watch { phase: args.phase, store: &args.store, last, has_begun: false };
@@ -92,9 +92,9 @@ pub fn run(args: &WatchArgs) -> Result<()> {
             step += u32::from(watch.is_step(&event));
             if step == args.step {
                 let name = event.name.unwrap_or_default();
-                let words = format!("{OFF_MARK}{}, step {step}, {}\n", args.phase, name.display());
-                // At once: the daemon writes there, too.
-                std::io::stderr().write_all(words.as_bytes())?;
+                let line = format!("{OFF_MARK}{}, step {step}, {}\n", args.phase, name.display());
+                // Use a single write, because the daemon shares the console.
+                std::io::stderr().write_all(line.as_bytes())?;
                 reboot(RebootMode::RB_POWER_OFF)?;
             }
         }
@@ -104,7 +104,7 @@ pub fn run(args: &WatchArgs) -> Result<()> {
 struct Watch<'a> {
     phase: Phase,
     store: &'a Path,
-    /// How far the log reached when it was looked at last.
+    /// Last log index at the previous check.
     last: u64,
     has_begun: bool,
 }
@@ -119,12 +119,12 @@ impl Watch<'_> {
             Phase::Snapshot => name.starts_with("snap-"),
             Phase::Purge => is_gone && is_segment,
             Phase::Truncation => {
-                // The mark says how far the log must reach, so it steps back first.
+                // The mark records the index that the log must reach, so it decreases before a truncation.
                 let last = last_marked(self.store);
                 self.has_begun |= last < std::mem::replace(&mut self.last, last);
                 self.has_begun
             }
-            // What is left of sled goes last.
+            // The sled files are deleted last.
             Phase::CarryOver => is_gone || (is_segment && self.store.join("log/conf").exists()),
         }
     }
@@ -133,10 +133,10 @@ impl Watch<'_> {
 /// The last index in the newer of the two slots of `mark`; 0 without one.
 fn last_marked(store: &Path) -> u64 {
     const SLOT: usize = 4096;
-    let octets = std::fs::read(store.join("mark")).unwrap_or_default();
+    let bytes = std::fs::read(store.join("mark")).unwrap_or_default();
     let number = |at: usize| {
-        let octets = octets.get(at..at + 8).and_then(|octets| octets.try_into().ok());
-        octets.map_or(0, u64::from_le_bytes)
+        let bytes = bytes.get(at..at + 8).and_then(|bytes| bytes.try_into().ok());
+        bytes.map_or(0, u64::from_le_bytes)
     };
     let newer = if number(8) > number(SLOT + 8) { 0 } else { SLOT };
     number(newer + 24)

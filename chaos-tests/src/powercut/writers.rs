@@ -1,6 +1,6 @@
-//! Callers that write through the API until nobody answers any more.
+//! Writers that send API requests until the node stops responding.
 
-use super::book::{Book, Key};
+use super::ledger::{Key, Ledger};
 use super::node::BACK_WITHIN;
 use crate::lab::cluster::{PASSWORD, eventually, pause};
 use anyhow::{Context as _, Result};
@@ -16,92 +16,92 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Callers that make users, one after the other.
-const MAKERS: u64 = 4;
-/// Callers with a static subscriber each, whose session comes, gets other rates and goes.
+/// Number of writers that create users.
+const USER_WRITERS: u64 = 4;
+/// Number of writers that each create, modify and delete a static subscriber in a loop.
 const STATICS: u8 = 3;
-/// Changes of a rate between coming and going.
+/// Rate changes between creation and deletion.
 const CHANGES: usize = 5;
-/// Every written rate is a multiple of this, far above what a check would refuse.
+/// Every rate is a multiple of this, well above the minimum that validation accepts.
 const RATE_STEP: u64 = 1_000_000;
-/// The large value: options of so many addresses, of so many octets each.
+/// Size of the large configuration value: number of addresses, and bytes of DHCP option for each.
 const LARGE: (u16, usize) = (200, 900);
-/// Of one that fills the log soon, the addresses. The whole configuration has at most 2 MiB.
+/// Number of addresses in a value that fills the Raft log quickly. The configuration is limited to 2 MiB.
 const HUGE: u16 = 1_800;
-/// An option that no client asks for.
+/// A DHCP option that no client requests.
 const OPTION: &str = "224";
-/// Users of a batch.
+/// Users per batch.
 const BATCH: usize = 200;
-/// Between two looks at how many writes were acknowledged.
-const LOOK: Duration = Duration::from_millis(2);
-/// How long callers write at most before a cut, unless they have hardly written anything by then.
+/// Polling interval for the number of acknowledged writes.
+const POLL: Duration = Duration::from_millis(2);
+/// Maximum writing time before a cut, unless fewer than `WRITES_MIN` writes have succeeded.
 const WRITING_MAX: Duration = Duration::from_secs(12);
 const WRITES_MIN: u64 = 10;
-/// What the callers of batches show.
+/// API token for the batch endpoint.
 const TOKEN: &str = "powercut-token-0123456789";
 
-/// What callers write.
+/// The mix of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
-    /// Users only, each a new one.
+    /// New users only.
     Users,
     /// Users and sessions.
     Small,
-    /// A configuration and batches of users as well.
+    /// Users, sessions, a large configuration and user batches.
     Large,
-    /// Sessions, and a configuration that fills the log soon.
+    /// Sessions, and a configuration that fills the Raft log quickly.
     Huge,
 }
 
-/// Callers at work. Dropping them ends them.
-pub(super) struct Callers {
+/// Running writers, stopped on drop.
+pub(super) struct Writers {
     _tasks: JoinSet<()>,
 }
 
-impl Callers {
-    /// Lets them write through one node.
+impl Writers {
+    /// Starts writing through one node.
     pub(super) fn start(
         client: &api::Client,
         url: &str,
-        book: &Arc<Mutex<Book>>,
+        ledger: &Arc<Mutex<Ledger>>,
         load: Load,
     ) -> Self {
         let mut tasks = JoinSet::new();
-        for _ in (0..MAKERS).filter(|_| load != Load::Huge) {
-            tasks.spawn(users(client.clone(), book.clone()));
+        for _ in (0..USER_WRITERS).filter(|_| load != Load::Huge) {
+            tasks.spawn(users(client.clone(), ledger.clone()));
         }
         for n in (0..STATICS).filter(|_| load != Load::Users) {
-            tasks.spawn(sessions(client.clone(), address(n), book.clone()));
+            tasks.spawn(sessions(client.clone(), address(n), ledger.clone()));
         }
         if load == Load::Large {
-            tasks.spawn(settings(client.clone(), book.clone(), LARGE.0));
-            tasks.spawn(batches(url.to_owned(), book.clone()));
+            tasks.spawn(settings(client.clone(), ledger.clone(), LARGE.0));
+            tasks.spawn(batches(url.to_owned(), ledger.clone()));
         }
         if load == Load::Huge {
-            tasks.spawn(settings(client.clone(), book.clone(), HUGE));
+            tasks.spawn(settings(client.clone(), ledger.clone(), HUGE));
         }
         Self { _tasks: tasks }
     }
 }
 
-/// Waits until so many more writes were acknowledged, or their callers were stuck for long.
-pub(super) async fn written(book: &Mutex<Book>, more: u64) {
-    let before = lock(book).acknowledged();
+/// Waits for `more` further acknowledged writes, or until a timeout.
+pub(super) async fn written(ledger: &Mutex<Ledger>, more: u64) {
+    let before = lock(ledger).acknowledged();
     for (writes, within) in [(more, WRITING_MAX), (more.min(WRITES_MIN), BACK_WITHIN)] {
         let waiting = async {
-            while lock(book).acknowledged() < before + writes {
-                pause(LOOK).await;
+            while lock(ledger).acknowledged() < before + writes {
+                pause(POLL).await;
             }
         };
         let _ = tokio::time::timeout(within, waiting).await;
     }
 }
 
-/// What the callers need before they start the first time.
+/// Configures the API token; call once before the first writers start.
 pub(super) async fn prepare(client: &api::Client) -> Result<()> {
     let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };
-    // A cluster that has just become larger may elect a leader meanwhile.
-    eventually("callers have a token", BACK_WITHIN, || async {
+    // Retry: a cluster that has just grown may hold an election.
+    eventually("the API token is configured", BACK_WITHIN, || async {
         client.config_set(&set).await?;
         client.config_commit(&CommitRequest::default()).await?;
         Ok(())
@@ -109,18 +109,18 @@ pub(super) async fn prepare(client: &api::Client) -> Result<()> {
     .await
 }
 
-pub(super) fn lock(book: &Mutex<Book>) -> MutexGuard<'_, Book> {
-    book.lock().unwrap_or_else(PoisonError::into_inner)
+pub(super) fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
+    ledger.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn address(n: u8) -> Ipv4Addr {
     Ipv4Addr::new(100, 65, 200, n + 10)
 }
 
-/// Does a write, noted before it is sent and once it is acknowledged. After one that is not, its caller ends: it may have been
-/// done, and what comes after it must not be mistaken for it.
-async fn told<T, E>(
-    book: &Mutex<Book>,
+/// Performs a write and records it in the ledger; returns whether it was acknowledged. If not, the writer must stop,
+/// because the ledger tracks only one unacknowledged value per key.
+async fn tracked_write<T, E>(
+    ledger: &Mutex<Ledger>,
     key: &Key,
     value: u64,
     call: impl Future<Output = Result<T, E>>,
@@ -128,12 +128,12 @@ async fn told<T, E>(
 where
     E: Into<anyhow::Error>,
 {
-    lock(book).send(key, value);
+    lock(ledger).send(key, value);
     match call.await.map_err(Into::into) {
-        Ok(_) => lock(book).told(key, value),
+        Ok(_) => lock(ledger).acknowledge(key, value),
         Err(error) => {
             if is_refusal(&error) {
-                lock(book).refused(format!("{key:?} {value}: {error:#}"));
+                lock(ledger).refused(format!("{key:?} {value}: {error:#}"));
             }
             return false;
         }
@@ -141,7 +141,7 @@ where
     true
 }
 
-/// Whether a caller was told that it is wrong, whatever the state of the node.
+/// Whether the error is a client error (4xx) rather than a node failure.
 fn is_refusal(error: &anyhow::Error) -> bool {
     if let Some(ClientError::Api { status, .. }) = error.downcast_ref() {
         return (400..500).contains(status);
@@ -150,75 +150,79 @@ fn is_refusal(error: &anyhow::Error) -> bool {
     status.is_some_and(|status| status.is_client_error())
 }
 
-async fn users(client: api::Client, book: Arc<Mutex<Book>>) {
+async fn users(client: api::Client, ledger: Arc<Mutex<Ledger>>) {
     loop {
-        let number = lock(&book).number();
+        let number = lock(&ledger).number();
         let name = format!("user{number}@cut");
         let (password, rate) = (Some(Secret::new(PASSWORD)), Some(number * RATE_STEP));
         let request =
             LocalUserRequest { password, rate_down: rate, rate_up: rate, ..Default::default() };
         let key = Key::User(name.clone());
-        if !told(&book, &key, number, client.put_local_user(&name, &request)).await {
+        if !tracked_write(&ledger, &key, number, client.put_local_user(&name, &request)).await {
             return;
         }
     }
 }
 
-async fn sessions(client: api::Client, address: Ipv4Addr, book: Arc<Mutex<Book>>) {
+async fn sessions(client: api::Client, address: Ipv4Addr, ledger: Arc<Mutex<Ledger>>) {
     let key = Key::Session(address);
-    // One that a power cut has left would keep its rate.
+    // Delete any subscriber left from before the cut; it would keep its rate.
     let gone = async {
         match client.remove_static(address).await {
             Err(ClientError::Api { status: 404, .. }) => Ok(()),
             done => done.map(drop),
         }
     };
-    if !told(&book, &key, 0, gone).await {
+    if !tracked_write(&ledger, &key, 0, gone).await {
         return;
     }
     loop {
-        // It comes without a limit, which counts as 1 here because 0 is no session.
-        let came = told(&book, &key, 1, async { client.allow(address, true).await });
+        // A new session has no rate limit; record it as 1, since 0 means no session.
+        let came = tracked_write(&ledger, &key, 1, async { client.allow(address, true).await });
         if !came.await {
             return;
         }
         for _ in 0..CHANGES {
-            let number = lock(&book).number() + 1;
+            let number = lock(&ledger).number() + 1;
             let rate = number * RATE_STEP;
             let request = RateRequest { rate_down: rate, rate_up: rate };
-            if !told(&book, &key, number, async { client.shape(address, &request).await }).await {
+            if !tracked_write(&ledger, &key, number, async {
+                client.shape(address, &request).await
+            })
+            .await
+            {
                 return;
             }
         }
-        if !told(&book, &key, 0, async { client.remove_static(address).await }).await {
+        if !tracked_write(&ledger, &key, 0, async { client.remove_static(address).await }).await {
             return;
         }
     }
 }
 
-async fn settings(client: api::Client, book: Arc<Mutex<Book>>, addresses: u16) {
+async fn settings(client: api::Client, ledger: Arc<Mutex<Ledger>>, addresses: u16) {
     let Ok(running) = client.config().await else { return };
     let mut tree = running.data.config;
     loop {
-        let number = lock(&book).number();
+        let number = lock(&ledger).number();
         tree["dhcp"]["addresses"] = large(number, addresses);
         let commit = CommitRequest::default();
         let call = async {
             client.config_load(&tree).await?;
             client.config_commit(&commit).await
         };
-        if !told(&book, &Key::Setting, number, call).await {
+        if !tracked_write(&ledger, &Key::Setting, number, call).await {
             return;
         }
     }
 }
 
-async fn batches(url: String, book: Arc<Mutex<Book>>) {
+async fn batches(url: String, ledger: Arc<Mutex<Ledger>>) {
     let Ok(http) = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).build() else {
         return;
     };
     loop {
-        let number = lock(&book).number();
+        let number = lock(&ledger).number();
         let name = format!("batch{number}");
         let body = json!({
             "name": name, "strategy": "prefix", "prefix": name, "number_of_users": BATCH,
@@ -226,13 +230,13 @@ async fn batches(url: String, book: Arc<Mutex<Book>>) {
         });
         let call = http.post(format!("{url}/api/v1/batch/")).bearer_auth(TOKEN).json(&body).send();
         let call = async { call.await?.error_for_status() };
-        if !told(&book, &Key::Batch(name), number, call).await {
+        if !tracked_write(&ledger, &Key::Batch(name), number, call).await {
             return;
         }
     }
 }
 
-/// More than 128 KiB that nobody acts upon, and that say which write they are.
+/// Returns more than 128 KiB of inert configuration, tagged with the write's number.
 fn large(number: u64, addresses: u16) -> Value {
     let text = format!("text:{number} {}", "x".repeat(LARGE.1));
     let first = u32::from(Ipv4Addr::new(100, 65, 201, 0));
@@ -240,7 +244,7 @@ fn large(number: u64, addresses: u16) -> Value {
     Value::Object((0..addresses).map(of).collect())
 }
 
-/// The number of the write that a configuration shows; 0 when there is none, and the largest for a mixture.
+/// Returns the number of the write in `config`: 0 if absent, `u64::MAX` if it mixes several writes.
 fn number_in(config: &Value) -> u64 {
     let Some(all) = config.pointer("/dhcp/addresses").and_then(Value::as_object) else { return 0 };
     let number = |options: &Value| -> Option<u64> {
@@ -252,7 +256,7 @@ fn number_in(config: &Value) -> u64 {
     if *all == *large(first, addresses).as_object().unwrap_or(all) { first } else { u64::MAX }
 }
 
-/// Reads everything that the callers write, from the beginning when an election comes between.
+/// Reads all objects that the writers use, and starts over if an election interrupts.
 pub(super) async fn read(client: &api::Client) -> Result<BTreeMap<Key, u64>> {
     eventually("everything is read", BACK_WITHIN, || read_once(client)).await
 }
@@ -282,8 +286,8 @@ async fn read_once(client: &api::Client) -> Result<BTreeMap<Key, u64>> {
     }
     found.insert(Key::Setting, number_in(&client.config().await?.data.config));
     for batch in client.radius_batches().await?.data.batches {
-        let is_whole = batch.is_complete && batch.users == BATCH;
-        let number = batch.name.strip_prefix("batch").filter(|_| is_whole);
+        let is_complete = batch.is_complete && batch.users == BATCH;
+        let number = batch.name.strip_prefix("batch").filter(|_| is_complete);
         let number = number.and_then(|n| n.parse().ok());
         found.insert(Key::Batch(batch.name), number.unwrap_or_default());
     }

@@ -1,4 +1,4 @@
-//! A FreeRADIUS that is set up as `docs/freeradius.md` tells an operator to.
+//! FreeRADIUS configured as described in `docs/api/freeradius.md`.
 
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::topology::mgmt;
@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use std::fs;
 use std::path::Path;
 
-/// The files of `deploy/freeradius`, and where they go.
+/// Destination paths and contents of the files in `deploy/freeradius`.
 const SAMPLE: [(&str, &str); 4] = [
     ("mods-enabled/tandem", include_str!("../../../deploy/freeradius/mods-available/tandem")),
     (
@@ -16,17 +16,17 @@ const SAMPLE: [(&str, &str); 4] = [
     ("policy.d/tandem", include_str!("../../../deploy/freeradius/policy.d/tandem")),
     ("sites-enabled/tandem", include_str!("../../../deploy/freeradius/sites-available/tandem")),
 ];
-/// What the sample has in place of the token and of the nodes.
+/// Placeholders for the token and the node addresses in the sample.
 const TOKEN: &str = "CHANGE-THIS-TOKEN";
 const NODES: [&str; 3] = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
-/// Of the client `localhost` in Debian's `clients.conf`.
+/// Shared secret of the client `localhost` in Debian's `clients.conf`.
 pub(super) const SECRET: &str = "testing123";
 
 /// Sets it up for a cluster and starts it.
 ///
 /// # Errors
-/// When its files or its process cannot be made.
-pub(super) fn start(token: &str, authority: &str) -> Result<FreeRadius> {
+/// When its files cannot be written or it does not start.
+pub(super) fn start(token: &str, ca_pem: &str) -> Result<FreeRadius> {
     FreeRadius::start(|dir: &Path| {
         for (to, text) in SAMPLE {
             let mut text = text.replace(TOKEN, token);
@@ -34,10 +34,10 @@ pub(super) fn start(token: &str, authority: &str) -> Result<FreeRadius> {
                 text = text.replace(address, &mgmt(node).to_string());
             }
             let to = dir.join(to);
-            fs::create_dir_all(to.parent().context("a file has a folder")?)?;
+            fs::create_dir_all(to.parent().context("the path has no parent")?)?;
             fs::write(to, text)?;
         }
-        fs::write(dir.join("certs/tandem-ca.pem"), authority)?;
+        fs::write(dir.join("certs/tandem-ca.pem"), ca_pem)?;
         Ok(())
     })
 }

@@ -1,8 +1,8 @@
-//! True time, and the clocks of nodes that run at their own rates.
+//! True simulation time, and drifting node clocks.
 
 use model::Tick;
 
-/// Nanoseconds of true time since the simulation began: what no node can see.
+/// Nanoseconds of true time since the start of the simulation; not visible to nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TrueNs(pub u64);
 
@@ -14,7 +14,7 @@ impl TrueNs {
     }
 }
 
-/// A node's boot clock. It never stops or steps, but runs fast by some millionths.
+/// A node's boot clock. It never stops or steps, but runs fast by some ppm.
 #[derive(Clone, Copy, Debug)]
 pub struct DriftingClock {
     set_at: TrueNs,
@@ -29,7 +29,7 @@ impl DriftingClock {
         Self { set_at: now, local_ns: local.as_ns(), fast_ppm }
     }
 
-    /// What the clock shows at `now`.
+    /// Returns the clock's reading at `now`.
     #[must_use]
     pub fn at(&self, now: TrueNs) -> Tick {
         let passed = u128::from(now.0 - self.set_at.0);

@@ -1,4 +1,4 @@
-//! The checker: at no true time are two fences of one group open.
+//! Safety checker: two fences of one group are never open at the same true time.
 
 use super::clock::{DriftingClock, TrueNs};
 use model::{GroupId, NodeId, Tick};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// Two nodes that may forward for one group at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// When the second fence opened or went on.
+    /// Time at which the second fence opened or was extended.
     pub at: TrueNs,
     /// The group.
     pub group: GroupId,
@@ -17,19 +17,19 @@ pub struct Violation {
     pub second: NodeId,
 }
 
-/// The fences as the kernels hold them: they outlive the process that set them.
+/// The kernel's fences, which outlive the process that set them.
 #[derive(Clone, Debug, Default)]
 pub struct Fences {
     until: BTreeMap<(GroupId, NodeId), Tick>,
     last_open: BTreeMap<GroupId, NodeId>,
-    /// How often a group's fence opened at another node than before.
+    /// Number of times that a group's fence opened on a different node.
     pub takeovers: u64,
     /// The first violation.
     pub violation: Option<Violation>,
 }
 
 impl Fences {
-    /// Moves a fence forward and checks all others.
+    /// Opens or extends a fence and checks that no other node's is open.
     pub fn open(
         &mut self,
         group: GroupId,

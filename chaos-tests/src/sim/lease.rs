@@ -1,11 +1,11 @@
-//! A cluster of lease engines under an ideal Raft log: true time, events, and what a driver does.
+//! Discrete-event simulation of the quorum lease engines and their driver, over an idealised Raft log.
 //!
-//! Raft itself is not simulated: entries are committed in one order, by whoever proposes, and reach
-//! nodes late. That is more than Raft allows, since even a deposed leader gets its word in.
+//! Raft itself is not simulated: any proposal commits, in one global order, and reaches nodes with a delay. This is
+//! more permissive than Raft, since even a deposed leader can commit.
 
 use super::clock::{DriftingClock, TrueNs};
 use super::fence::Fences;
-use super::lease_chaos::{Blow, any_rate};
+use super::lease_chaos::{Disturbance, any_rate};
 use super::lease_node::{Bug, Process};
 use super::net::{Faults, Net};
 use model::{Epoch, GroupId, NodeId, Tick};
@@ -15,13 +15,13 @@ use rand_pcg::Pcg64Mcg;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// Every clock shows a day or so at the start, so that a tick before the start can be written.
+/// Clocks start at about one day, so that times before the start are representable.
 const BOOT: Tick = Tick::from_ms(86_400_000);
 
-/// How a cluster begins.
+/// Parameters of a simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// Decides everything random.
+    /// Seed for all randomness.
     pub seed: u64,
     /// Voters, numbered from 1.
     pub voters: u64,
@@ -29,15 +29,15 @@ pub struct Setup {
     pub spares: u64,
     /// Redundancy groups, numbered from 1.
     pub groups: u32,
-    /// Times of the protocol; clocks drift by all that it allows.
+    /// Protocol timers; clocks drift by up to the allowed maximum.
     pub timing: Timing,
-    /// What the network does.
+    /// Network fault rates.
     pub faults: Faults,
-    /// Its ordinary delays.
+    /// Range of normal network delays.
     pub delay_us: (u64, u64),
-    /// Pauses between two blows of chaos.
+    /// Range of intervals between injected faults.
     pub chaos_us: (u64, u64),
-    /// What is planted.
+    /// The planted bug.
     pub bug: Bug,
 }
 
@@ -48,9 +48,9 @@ pub(super) enum Entry {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     /// A datagram arrives.
-    Deliver { from: NodeId, to: NodeId, octets: Rc<[u8]> },
+    Deliver { from: NodeId, to: NodeId, bytes: Rc<[u8]> },
     /// A node's own deadline.
     Wake(NodeId),
     /// A node appends and applies the first entries of the log.
@@ -59,9 +59,9 @@ pub(super) enum Happening {
     Restart(NodeId),
     /// The entry that ends a joint membership is proposed.
     LeaveJoint,
-    /// The leader looks for groups without an owner.
+    /// The leader checks for groups without an owner.
     Lead,
-    /// Something unpleasant.
+    /// A random fault is injected.
     Chaos,
 }
 
@@ -72,39 +72,39 @@ pub(super) struct SimNode {
     pub(super) appended: usize,
     pub(super) applied: usize,
     pub(super) paused_until: TrueNs,
-    /// Cut off from Raft, and only from Raft: what is committed reaches it later.
-    pub(super) deaf_until: TrueNs,
+    /// Until this time the node receives no Raft entries; lease messages still arrive.
+    pub(super) log_delayed_until: TrueNs,
     wake_at: Option<TrueNs>,
 }
 
 /// The cluster.
 #[derive(Debug)]
 pub struct World {
-    /// How it began.
+    /// The simulation's parameters.
     pub setup: Setup,
     /// True time.
     pub now: TrueNs,
-    /// What the kernels let through.
+    /// The kernels' fences.
     pub fences: Fences,
     pub(super) rng: Pcg64Mcg,
     pub(super) net: Net,
     pub(super) nodes: BTreeMap<NodeId, SimNode>,
     pub(super) clocks: BTreeMap<NodeId, DriftingClock>,
-    /// Committed entries; the index of an entry is its place, counted from 1.
+    /// Committed entries; indexes start at 1.
     pub(super) log: Vec<Entry>,
     pub(super) owners: BTreeMap<GroupId, (NodeId, Epoch)>,
     pub(super) leader: NodeId,
     pub(super) calm: bool,
-    /// How much more than usual each blow falls.
-    pub(super) zeal: BTreeMap<Blow, u32>,
+    /// Per-seed weight multiplier of each disturbance.
+    pub(super) boost: BTreeMap<Disturbance, u32>,
     pub(super) next_change_at: TrueNs,
-    queue: BTreeMap<(TrueNs, u64), Happening>,
+    queue: BTreeMap<(TrueNs, u64), SimEvent>,
     scheduled: u64,
     seal_seq: u64,
 }
 
 impl World {
-    /// A cluster whose nodes have just started and whose groups nobody owns.
+    /// Creates a cluster of freshly started nodes with unowned groups.
     #[must_use]
     pub fn new(setup: Setup) -> Self {
         let mut rng = Pcg64Mcg::seed_from_u64(setup.seed);
@@ -125,7 +125,7 @@ impl World {
             owners: BTreeMap::new(),
             leader: NodeId(1),
             calm: true,
-            zeal: BTreeMap::new(),
+            boost: BTreeMap::new(),
             next_change_at: TrueNs(0),
             queue: BTreeMap::new(),
             scheduled: 0,
@@ -137,53 +137,54 @@ impl World {
             (node.appended, node.applied) = (1, 1);
             world.start(id);
         }
-        world.schedule(TrueNs(0), Happening::Lead);
+        world.schedule(TrueNs(0), SimEvent::Lead);
         world
     }
 
-    /// Lets everything happen up to a true time, or to the first violation.
+    /// Processes events until `end` or the first violation.
     pub fn run_until(&mut self, end: TrueNs) {
         while self.fences.violation.is_none()
             && let Some(first) = self.queue.first_entry()
             && first.key().0 <= end
         {
-            let ((at, _), happening) = first.remove_entry();
+            let ((at, _), event) = first.remove_entry();
             self.now = at;
-            self.happen(happening);
+            self.handle(event);
         }
         self.now = self.now.max(end);
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Deliver { from, to, octets } => {
+    fn handle(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Deliver { from, to, bytes } => {
                 if let Some(until) = self.paused(to) {
-                    self.schedule(until, Happening::Deliver { from, to, octets });
+                    self.schedule(until, SimEvent::Deliver { from, to, bytes });
                 } else {
-                    self.deliver(from, to, &octets);
+                    self.deliver(from, to, &bytes);
                 }
             }
-            Happening::Wake(id) => {
+            SimEvent::Wake(id) => {
                 if let Some(until) = self.paused(id) {
                     self.node(id).wake_at = Some(until);
-                    self.schedule(until, Happening::Wake(id));
+                    self.schedule(until, SimEvent::Wake(id));
                 } else if self.nodes[&id].wake_at == Some(self.now) {
                     self.node(id).wake_at = None;
                     self.poll(id);
                 }
             }
-            Happening::Apply { node, entries } => {
-                let deaf = Some(self.nodes[&node].deaf_until).filter(|&until| self.now < until);
-                if let Some(until) = self.paused(node).or(deaf) {
-                    self.schedule(until, Happening::Apply { node, entries });
+            SimEvent::Apply { node, entries } => {
+                let delayed =
+                    Some(self.nodes[&node].log_delayed_until).filter(|&until| self.now < until);
+                if let Some(until) = self.paused(node).or(delayed) {
+                    self.schedule(until, SimEvent::Apply { node, entries });
                 } else {
                     self.apply_up_to(node, entries);
                 }
             }
-            Happening::Restart(id) => self.start(id),
-            Happening::LeaveJoint => self.leave_joint(),
-            Happening::Lead => self.lead(),
-            Happening::Chaos => self.chaos(),
+            SimEvent::Restart(id) => self.start(id),
+            SimEvent::LeaveJoint => self.leave_joint(),
+            SimEvent::Lead => self.lead(),
+            SimEvent::Chaos => self.chaos(),
         }
     }
 
@@ -191,9 +192,9 @@ impl World {
         Some(self.nodes[&id].paused_until).filter(|&until| self.now < until)
     }
 
-    pub(super) fn schedule(&mut self, at: TrueNs, happening: Happening) {
+    pub(super) fn schedule(&mut self, at: TrueNs, event: SimEvent) {
         self.scheduled += 1;
-        self.queue.insert((at, self.scheduled), happening);
+        self.queue.insert((at, self.scheduled), event);
     }
 
     pub(super) fn node(&mut self, id: NodeId) -> &mut SimNode {
@@ -204,24 +205,24 @@ impl World {
         self.node(id).process.as_mut()
     }
 
-    /// What the node's clock shows.
+    /// Returns a node's local time.
     #[must_use]
     pub fn local(&self, id: NodeId) -> Tick {
         self.clocks[&id].at(self.now)
     }
 
     fn send(&mut self, from: NodeId, to: impl IntoIterator<Item = NodeId>, message: &Message) {
-        let octets: Rc<[u8]> = message.encode().into();
+        let bytes: Rc<[u8]> = message.encode().into();
         for to in to {
             for at in self.net.arrivals(&mut self.rng, from, to, self.now) {
-                self.schedule(at, Happening::Deliver { from, to, octets: Rc::clone(&octets) });
+                self.schedule(at, SimEvent::Deliver { from, to, bytes: Rc::clone(&bytes) });
             }
         }
     }
 
-    fn deliver(&mut self, from: NodeId, to: NodeId, octets: &[u8]) {
+    fn deliver(&mut self, from: NodeId, to: NodeId, bytes: &[u8]) {
         let (now, true_now) = (self.local(to), self.now);
-        let message = Message::decode(octets).expect("the network does not damage octets");
+        let message = Message::decode(bytes).expect("the network does not damage octets");
         let Some(process) = self.process(to) else { return };
         match &message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
@@ -240,7 +241,7 @@ impl World {
                         Some(until) => {
                             self.fences.open(group, to, until, true_now, &self.clocks);
                         }
-                        // No owner may count on it.
+                        // Safety must not depend on an owner reacting to this.
                         None if self.calm || self.rng.random_bool(0.2) => self.give_up(to, group),
                         None => {}
                     }
@@ -256,7 +257,7 @@ impl World {
         self.arm(to);
     }
 
-    /// What a driver does whenever it wakes up.
+    /// Runs a node's driver loop once.
     pub(super) fn poll(&mut self, id: NodeId) {
         let now = self.local(id);
         let Some(process) = self.process(id) else { return };
@@ -297,15 +298,15 @@ impl World {
         let (now, clock) = (self.now, self.clocks[&id]);
         let node = self.node(id);
         let Some(wakeup) = node.process.as_ref().and_then(Process::next_wakeup) else { return };
-        // A microsecond at least, so that a deadline that does not move cannot stop time.
+        // Advance by at least a microsecond, so that a stuck deadline cannot stop time.
         let at = clock.when(wakeup, now.plus_us(1));
         if node.wake_at.is_none_or(|wake_at| at < wake_at) {
             node.wake_at = Some(at);
-            self.schedule(at, Happening::Wake(id));
+            self.schedule(at, SimEvent::Wake(id));
         }
     }
 
-    /// Lets a node begin to take a group, whatever it knows.
+    /// Starts a takeover of `group` on node `id`, however stale its state.
     pub(super) fn seal(&mut self, id: NodeId, group: GroupId, target: NodeId, epoch: Epoch) {
         let (now, timing) = (self.local(id), self.setup.timing);
         self.seal_seq += 1_000_000;
@@ -320,9 +321,9 @@ impl World {
 
     /// Commits an owner, if the epoch is new.
     pub(super) fn propose(&mut self, by: NodeId, group: GroupId, node: NodeId, epoch: Epoch) {
-        let patient_until = self.local(by) + self.setup.timing.quarantine();
+        let holdoff_end = self.local(by) + self.setup.timing.quarantine();
         if let Some(process) = self.process(by) {
-            process.patience.insert(group, patient_until);
+            process.holdoff_until.insert(group, holdoff_end);
         }
         if self.owners.get(&group).is_none_or(|&(_, current)| current < epoch) {
             self.owners.insert(group, (node, epoch));
@@ -330,14 +331,14 @@ impl World {
         }
     }
 
-    /// Adds an entry that all nodes hear of sooner or later.
+    /// Commits an entry and schedules its delivery to every node.
     pub(super) fn commit(&mut self, entry: Entry) {
         self.log.push(entry);
         let entries = self.log.len();
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for node in ids {
             let at = self.now.plus_us(self.apply_lag_us());
-            self.schedule(at, Happening::Apply { node, entries });
+            self.schedule(at, SimEvent::Apply { node, entries });
         }
     }
 
@@ -364,7 +365,7 @@ impl World {
         self.poll(id);
     }
 
-    /// A node's log grows to at least so many entries, which its voter notices.
+    /// Extends a node's log to at least `entries` and updates its voter's membership index.
     pub(super) fn append(&mut self, id: NodeId, entries: usize) {
         let node = self.node(id);
         node.appended = node.appended.max(entries);
@@ -396,13 +397,13 @@ impl World {
         }
     }
 
-    /// An owner shuts its fence and, mostly, says so.
+    /// Makes an owner shut its fence and, usually, send a release.
     pub(super) fn give_up(&mut self, id: NodeId, group: GroupId) {
         let now = self.local(id);
-        let says_so = self.calm || self.rng.random_bool(0.8);
+        let sends_release = self.calm || self.rng.random_bool(0.8);
         let Some(process) = self.process(id) else { return };
         let voters = process.holder.membership().nodes();
-        let release = if says_so { process.holder.release(group, now) } else { None };
+        let release = if sends_release { process.holder.release(group, now) } else { None };
         process.holder.abandon(group);
         self.fences.shut(group, id);
         if let Some(release) = release {
@@ -410,7 +411,7 @@ impl World {
         }
     }
 
-    /// The newest membership among the first entries of the log.
+    /// Returns the latest membership within the first `entries` log entries.
     pub(super) fn membership(&self, entries: usize) -> Membership {
         let members = |(i, entry): (usize, &Entry)| match entry {
             Entry::Members(voters) => Some((i + 1, voters.clone())),
@@ -425,7 +426,7 @@ impl World {
         Membership { log_index: u64::try_from(index).expect("a log in memory"), voters }
     }
 
-    /// A process starts from what is on its disk. The kernel's fence was not touched.
+    /// Starts a process from its on-disk state. The kernel's fence is unchanged.
     pub(super) fn start(&mut self, id: NodeId) {
         if self.node(id).process.is_some() {
             return;
@@ -448,7 +449,7 @@ impl World {
             }
         }
         let (at, entries) = (self.now.plus_us(self.apply_lag_us()), self.log.len());
-        self.schedule(at, Happening::Apply { node: id, entries });
+        self.schedule(at, SimEvent::Apply { node: id, entries });
         self.arm(id);
     }
 }

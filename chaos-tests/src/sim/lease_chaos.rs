@@ -1,7 +1,7 @@
-//! What befalls the cluster, and the leader that keeps its groups owned.
+//! Fault injection for the lease simulation, and the leader that reassigns groups.
 
 use super::clock::TrueNs;
-use super::lease::{Entry, Happening, World};
+use super::lease::{Entry, SimEvent, World};
 use super::net::Faults;
 use model::{Epoch, GroupId, NodeId};
 use quorum_lease::{Membership, Timing};
@@ -9,17 +9,17 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_pcg::Pcg64Mcg;
 
-/// How often the leader looks at its own promises, in microseconds.
+/// Interval at which the leader checks its promises, in microseconds.
 const LEAD_US: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Blow {
+pub(super) enum Disturbance {
     Acquire,
     Seal,
     Resign,
     Crash,
     Pause,
-    Deafen,
+    DelayLog,
     CutLink,
     Isolate,
     Members,
@@ -29,24 +29,24 @@ pub(super) enum Blow {
     Net,
 }
 
-/// How often each blow falls, before a seed's zeal.
-const BLOWS: [(Blow, u32); 13] = [
-    (Blow::Acquire, 40),
-    (Blow::Seal, 8),
-    (Blow::Resign, 6),
-    (Blow::Crash, 6),
-    (Blow::Pause, 5),
-    (Blow::Deafen, 6),
-    (Blow::CutLink, 4),
-    (Blow::Isolate, 3),
-    (Blow::Members, 7),
-    (Blow::ClockRate, 4),
-    (Blow::Uncommitted, 2),
-    (Blow::Leader, 3),
-    (Blow::Net, 2),
+/// Base weight of each disturbance, before the per-seed multiplier.
+const DISTURBANCES: [(Disturbance, u32); 13] = [
+    (Disturbance::Acquire, 40),
+    (Disturbance::Seal, 8),
+    (Disturbance::Resign, 6),
+    (Disturbance::Crash, 6),
+    (Disturbance::Pause, 5),
+    (Disturbance::DelayLog, 6),
+    (Disturbance::CutLink, 4),
+    (Disturbance::Isolate, 3),
+    (Disturbance::Members, 7),
+    (Disturbance::ClockRate, 4),
+    (Disturbance::Uncommitted, 2),
+    (Disturbance::Leader, 3),
+    (Disturbance::Net, 2),
 ];
 
-/// Mostly at one end of what is allowed, where the bugs are.
+/// Returns a random clock drift, usually at an extreme of the allowed range, where bugs show.
 pub(super) fn any_rate(rng: &mut Pcg64Mcg, timing: Timing) -> u32 {
     match rng.random_range(0..5) {
         0 | 1 => 0,
@@ -56,31 +56,32 @@ pub(super) fn any_rate(rng: &mut Pcg64Mcg, timing: Timing) -> u32 {
 }
 
 impl World {
-    /// Begins to torment the cluster. Each seed leaves some blows out and overdoes others, since
-    /// all of them together hide what a few can do.
+    /// Starts injecting faults. Each seed disables some kinds and boosts others, because a uniform mix hides bugs that
+    /// a few kinds expose.
     pub fn unleash(&mut self) {
         self.calm = false;
-        for (blow, _) in BLOWS {
-            let zeal = *[0, 1, 1, 4].choose(&mut self.rng).unwrap_or(&1);
-            self.zeal.insert(blow, if blow == Blow::Acquire { 1 } else { zeal });
+        for (disturbance, _) in DISTURBANCES {
+            let boost = *[0, 1, 1, 4].choose(&mut self.rng).unwrap_or(&1);
+            self.boost
+                .insert(disturbance, if disturbance == Disturbance::Acquire { 1 } else { boost });
         }
-        self.schedule(self.now, Happening::Chaos);
+        self.schedule(self.now, SimEvent::Chaos);
     }
 
-    /// Ends all faults: the network is whole, all nodes run and have applied all of the log. What
-    /// was sent before is still under way.
+    /// Ends all faults: heals the network, restarts all nodes and applies the whole log. Messages in flight still
+    /// arrive.
     pub fn heal(&mut self) {
         self.calm = true;
         self.net.heal();
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         let (now, entries) = (self.now, self.log.len());
         for node in ids {
-            (self.node(node).paused_until, self.node(node).deaf_until) = (now, now);
+            (self.node(node).paused_until, self.node(node).log_delayed_until) = (now, now);
             self.start(node);
             if let Some(process) = self.process(node) {
                 process.sealers.clear();
             }
-            self.schedule(self.now, Happening::Apply { node, entries });
+            self.schedule(self.now, SimEvent::Apply { node, entries });
         }
     }
 
@@ -90,9 +91,9 @@ impl World {
         self.fences.power_off(id);
     }
 
-    /// Cuts a node off from the log: it hears later what is committed.
+    /// Delays a node's Raft entries for `ms` milliseconds.
     pub fn cut_off_from_log(&mut self, id: NodeId, ms: u64) {
-        self.node(id).deaf_until = self.in_ms(ms);
+        self.node(id).log_delayed_until = self.in_ms(ms);
     }
 
     /// The node that may act for the group, if its fence is open.
@@ -102,7 +103,7 @@ impl World {
         self.fences.open_at(group, self.now, &self.clocks).filter(|&node| node == owner)
     }
 
-    /// Commits a planned switch without a seal.
+    /// Commits a planned failover without a seal.
     pub fn switch(&mut self, group: GroupId, target: NodeId) {
         let by = self.leader;
         let current = self.owners.get(&group).map_or(Epoch(0), |&(_, epoch)| epoch);
@@ -122,11 +123,11 @@ impl World {
         NodeId(self.rng.random_range(1..=self.setup.voters + self.setup.spares))
     }
 
-    /// The leader takes groups that nobody renewed for a lease.
+    /// Makes the leader take over groups whose lease has not been renewed.
     pub(super) fn lead(&mut self) {
-        self.schedule(self.now.plus_us(LEAD_US), Happening::Lead);
+        self.schedule(self.now.plus_us(LEAD_US), SimEvent::Lead);
         if self.calm {
-            // A leader that is no voter any more steps down.
+            // A leader that is not a voter steps down.
             let voters = self.membership(self.log.len()).nodes();
             self.leader = *voters.first().expect("memberships have voters");
         }
@@ -138,9 +139,9 @@ impl World {
             let target = target.or_else(|| up.choose(&mut self.rng).copied()).unwrap_or(id);
             let current = self.owners.get(&group).map_or(Epoch(0), |&(_, epoch)| epoch);
             let Some(process) = self.process(id) else { return };
-            let patient = process.patience.get(&group).is_some_and(|&until| now < until);
+            let in_holdoff = process.holdoff_until.get(&group).is_some_and(|&until| now < until);
             let busy = process.sealers.contains_key(&group);
-            if !patient && !busy && process.voter.suspects(group, now) {
+            if !in_holdoff && !busy && process.voter.suspects(group, now) {
                 let epoch = current.max(process.voter.highest_epoch(group)).next();
                 self.seal(id, group, target, epoch);
             }
@@ -157,30 +158,30 @@ impl World {
         }
         let (low, high) = self.setup.chaos_us;
         let next = self.now.plus_us(self.rng.random_range(low..=high));
-        self.schedule(next, Happening::Chaos);
+        self.schedule(next, SimEvent::Chaos);
         let (id, group) = (self.any_node(), self.any_group());
-        let blow = BLOWS.choose_weighted(&mut self.rng, |&(blow, weight)| {
-            weight * self.zeal.get(&blow).copied().unwrap_or(1)
+        let disturbance = DISTURBANCES.choose_weighted(&mut self.rng, |&(disturbance, weight)| {
+            weight * self.boost.get(&disturbance).copied().unwrap_or(1)
         });
-        match blow.map_or(Blow::Acquire, |&(blow, _)| blow) {
-            Blow::Acquire => self.odd_acquire(id, group),
-            Blow::Seal => self.deluded_seal(id, group),
-            Blow::Resign => self.owner_resigns(group),
-            Blow::Crash => self.crash_some(id),
-            Blow::Pause => {
+        match disturbance.map_or(Disturbance::Acquire, |&(disturbance, _)| disturbance) {
+            Disturbance::Acquire => self.unsealed_acquire(id, group),
+            Disturbance::Seal => self.stale_seal(id, group),
+            Disturbance::Resign => self.owner_resigns(group),
+            Disturbance::Crash => self.crash_some(id),
+            Disturbance::Pause => {
                 self.node(id).paused_until = next.plus_us(self.rng.random_range(0..400_000));
             }
-            Blow::Deafen => self.deafen(id),
-            Blow::CutLink => self.cut_one_link(id),
-            Blow::Isolate => self.isolate(id),
-            Blow::Members => self.change_members(),
-            Blow::ClockRate => {
+            Disturbance::DelayLog => self.delay_log(id),
+            Disturbance::CutLink => self.cut_one_link(id),
+            Disturbance::Isolate => self.isolate(id),
+            Disturbance::Members => self.change_members(),
+            Disturbance::ClockRate => {
                 let (now, ppm) = (self.now, any_rate(&mut self.rng, self.setup.timing));
                 self.clocks.entry(id).and_modify(|clock| clock.set_rate(now, ppm));
             }
-            Blow::Uncommitted => self.uncommitted_members(id),
-            Blow::Leader => self.leader = id,
-            Blow::Net => {
+            Disturbance::Uncommitted => self.uncommitted_members(id),
+            Disturbance::Leader => self.leader = id,
+            Disturbance::Net => {
                 let Faults { lost, doubled, slow } = self.setup.faults;
                 let mut up_to = |most| self.rng.random_range(0..=2 * most);
                 self.net.faults =
@@ -189,7 +190,7 @@ impl World {
         }
     }
 
-    /// As with a carrier lost on the access port; sometimes the process dies of the same cause.
+    /// Makes the owner resign, as on loss of carrier on the access port; sometimes it also crashes.
     fn owner_resigns(&mut self, group: GroupId) {
         let Some(owner) = self.fences.open_at(group, self.now, &self.clocks) else { return };
         self.give_up(owner, group);
@@ -198,8 +199,8 @@ impl World {
         }
     }
 
-    /// Any node, with whatever it knows, takes itself for the leader.
-    fn deluded_seal(&mut self, id: NodeId, group: GroupId) {
+    /// Makes any node act as leader, however stale its state.
+    fn stale_seal(&mut self, id: NodeId, group: GroupId) {
         let (target, jump) = (self.any_node(), self.rng.random_range(1..3));
         if let Some(process) = self.process(id) {
             let own = process.holder.epoch(group).unwrap_or_default();
@@ -208,13 +209,13 @@ impl World {
         }
     }
 
-    /// An owner is committed without a seal: a planned switch, or a leader that did not wait. Its
-    /// predecessor may not hear of it for a while, and goes on as long as it can.
-    fn odd_acquire(&mut self, by: NodeId, group: GroupId) {
+    /// Commits an owner without a seal, as in a planned failover or with a leader that did not wait. The previous owner
+    /// may learn of it late and keep acting.
+    fn unsealed_acquire(&mut self, by: NodeId, group: GroupId) {
         let target = self.any_node();
         let acting = self.fences.open_at(group, self.now, &self.clocks);
         if let Some(owner) = acting.filter(|_| self.rng.random_bool(0.4)) {
-            self.deafen(owner);
+            self.delay_log(owner);
         }
         let current = self.owners.get(&group).map_or(Epoch(0), |&(_, epoch)| epoch);
         let seen = self.process(by).map_or(Epoch(0), |p| p.voter.highest_epoch(group));
@@ -222,11 +223,11 @@ impl World {
         self.propose(by, group, target, epoch.next());
     }
 
-    fn deafen(&mut self, id: NodeId) {
-        self.node(id).deaf_until = self.now.plus_us(self.rng.random_range(0..1_500_000));
+    fn delay_log(&mut self, id: NodeId) {
+        self.node(id).log_delayed_until = self.now.plus_us(self.rng.random_range(0..1_500_000));
     }
 
-    /// Nodes that share a power strip die together.
+    /// Crashes one or more nodes together, as on a shared power strip.
     fn crash_some(&mut self, id: NodeId) {
         self.crash(id);
         while self.rng.random_bool(0.5) {
@@ -243,15 +244,15 @@ impl World {
             self.fences.power_off(id);
         }
         if self.rng.random_bool(0.3) {
-            // What was applied, but not yet in a snapshot, is applied again only when the leader
-            // tells that it is committed.
+            // Entries applied since the last snapshot are reapplied only once the leader confirms that they are
+            // committed.
             let applied = self.node(id).applied;
             self.node(id).applied =
                 self.rng.random_range(applied.saturating_sub(5).max(1)..=applied);
         }
         let longest = if self.rng.random_bool(0.8) { 60_000 } else { 1_000_000 };
         let at = self.now.plus_us(self.rng.random_range(1_000..longest));
-        self.schedule(at, Happening::Restart(id));
+        self.schedule(at, SimEvent::Restart(id));
     }
 
     fn cut_one_link(&mut self, from: NodeId) {
@@ -277,7 +278,7 @@ impl World {
         }
     }
 
-    /// Two changes are a lease apart, as the protocol asks for.
+    /// Starts a membership change. The protocol requires changes to be one lease apart.
     fn change_members(&mut self) {
         let newest = self.membership(self.log.len());
         let [old] = newest.voters.as_slice() else { return };
@@ -291,7 +292,7 @@ impl World {
         if self.commit_members(joint) {
             let longest = if self.rng.random_bool(0.7) { 3_000 } else { 300_000 };
             let at = self.now.plus_us(self.rng.random_range(0..longest));
-            self.schedule(at, Happening::LeaveJoint);
+            self.schedule(at, SimEvent::LeaveJoint);
         }
     }
 
@@ -303,18 +304,18 @@ impl World {
             let us = u64::try_from(pause.as_micros()).expect("a lease of seconds");
             self.next_change_at = self.now.plus_us(us);
         } else {
-            self.schedule(self.now.plus_us(50_000), Happening::LeaveJoint);
+            self.schedule(self.now.plus_us(50_000), SimEvent::LeaveJoint);
         }
     }
 
-    /// Commits a membership when a quorum of running nodes has it in its log, and only these.
+    /// Commits a membership, appending it on just enough running nodes for a quorum. Returns whether there was one.
     fn commit_members(&mut self, voters: Vec<Vec<NodeId>>) -> bool {
         let proposed = Membership { log_index: 0, voters: voters.clone() };
         let now = self.now;
         let mut have = self.up();
         have.retain(|id| {
             let node = &self.nodes[id];
-            node.paused_until.max(node.deaf_until) <= now && proposed.contains(*id)
+            node.paused_until.max(node.log_delayed_until) <= now && proposed.contains(*id)
         });
         have.shuffle(&mut self.rng);
         let enough = (0..=have.len()).find(|&n| proposed.has_quorum(|id| have[..n].contains(&id)));
@@ -327,7 +328,7 @@ impl World {
         true
     }
 
-    /// The true time so many milliseconds from now.
+    /// Returns the true time `ms` milliseconds from now.
     #[must_use]
     pub fn in_ms(&self, ms: u64) -> TrueNs {
         self.now.plus_us(ms * 1_000)

@@ -1,14 +1,14 @@
-//! One simulated node: the lease engines as shipped, with an optional bug planted around them.
+//! A simulated node: the production lease engines, optionally with a planted bug.
 
 use model::{Epoch, GroupId, NodeId, Tick};
 use quorum_lease::{Answer, Event, Holder, Membership, Message, Sealer, Timing, Voter};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A mistake that an engineer could make, which the simulation must find.
+/// A plausible implementation bug that the simulation must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// The engines as they are.
+    /// No bug.
     None,
     /// A voter promises to a second node once half of the first promise has passed.
     PromisesTwice,
@@ -18,13 +18,13 @@ pub enum Bug {
     CountsFromReceipt,
     /// The owner leaves no margin, so clock drift is not covered.
     NoMargin,
-    /// Acknowledgements do not tell of newer memberships.
+    /// Acknowledgements do not report newer memberships.
     HidesMembership,
     /// A holder opens its fence at once under a membership that it just learnt.
     OpensUnsettled,
 }
 
-/// A voter with a bug around it.
+/// A voter with an optional planted bug.
 #[derive(Clone, Debug)]
 pub struct SimVoter {
     inner: Voter,
@@ -76,7 +76,7 @@ impl SimVoter {
     }
 }
 
-/// A holder with a bug around it.
+/// A holder with an optional planted bug.
 #[derive(Clone, Debug)]
 pub struct SimHolder {
     inner: Holder,
@@ -94,7 +94,7 @@ impl SimHolder {
         holder
     }
 
-    /// A driver calls `step` when it starts, as `next_wakeup` asks for it; the bug lies about when.
+    /// A driver calls `step` at startup, as `next_wakeup` requests; this bug backdates that call.
     fn learn(&mut self, now: Tick) {
         if self.bug == Bug::OpensUnsettled {
             self.inner.step(now - self.timing.quarantine());
@@ -127,7 +127,7 @@ impl SimHolder {
         self.inner.step(now)
     }
 
-    /// See [`Holder::on_ack`]; fences that move, and without a time those of groups that are lost.
+    /// See [`Holder::on_ack`]. Returns each group's new fence deadline, or `None` if the group is lost.
     pub fn on_ack(
         &mut self,
         from: NodeId,
@@ -168,17 +168,17 @@ impl SimHolder {
     }
 }
 
-/// What a process of `bngd` keeps in memory; gone when it dies.
+/// In-memory state of a `bngd` process; lost in a crash.
 #[derive(Clone, Debug)]
 pub struct Process {
     /// The node's vote.
     pub voter: SimVoter,
     /// The node as an owner.
     pub holder: SimHolder,
-    /// Takeovers it drives, as a leader or in the belief to be one, with the owner to be.
+    /// Takeovers that it drives as a real or stale leader, each with the intended owner.
     pub sealers: BTreeMap<GroupId, (Sealer, NodeId)>,
-    /// Since when, on its clock, it may suspect a group again after having proposed an owner.
-    pub patience: BTreeMap<GroupId, Tick>,
+    /// Local time until which it does not suspect a group, after proposing an owner for it.
+    pub holdoff_until: BTreeMap<GroupId, Tick>,
 }
 
 impl Process {
@@ -189,11 +189,11 @@ impl Process {
             voter: SimVoter::new(now, timing, bug),
             holder: SimHolder::new(me, timing, membership, now, bug),
             sealers: BTreeMap::new(),
-            patience: BTreeMap::new(),
+            holdoff_until: BTreeMap::new(),
         }
     }
 
-    /// When it has something to do by itself.
+    /// Returns its next timer deadline.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Tick> {
         let sealers = self.sealers.values().filter_map(|(sealer, _)| sealer.next_wakeup());

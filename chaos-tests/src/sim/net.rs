@@ -1,4 +1,4 @@
-//! A network that loses, repeats, delays and so reorders, and that falls apart link by link.
+//! Simulated network with loss, duplication, delay, reordering and per-link partitions.
 
 use super::clock::TrueNs;
 use model::NodeId;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// The longest delay of a slow message.
 pub const SLOW_MAX_US: u64 = 600_000;
 
-/// What the network does to messages, in thousandths of them.
+/// Message fault rates, per thousand.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
     /// Lost.
@@ -23,7 +23,7 @@ pub struct Faults {
 /// Links between nodes, each direction on its own.
 #[derive(Clone, Debug)]
 pub struct Net {
-    /// Present behaviour.
+    /// Current fault rates.
     pub faults: Faults,
     /// Ordinary delays, in microseconds.
     pub delay_us: (u64, u64),
@@ -31,7 +31,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// A network that is whole.
+    /// Creates a network without partitions.
     #[must_use]
     pub fn new(faults: Faults, delay_us: (u64, u64)) -> Self {
         Self { faults, delay_us, cut: BTreeMap::new() }
@@ -48,7 +48,7 @@ impl Net {
         self.cut.clear();
     }
 
-    /// When a message sent now arrives: never, once or twice. To oneself it arrives at once.
+    /// Returns the zero, one or two arrival times of a message sent now. A message to self arrives immediately.
     pub fn arrivals(
         &self,
         rng: &mut Pcg64Mcg,

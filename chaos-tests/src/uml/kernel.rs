@@ -1,4 +1,4 @@
-//! The data plane's kernel tests in a guest: the same program as everywhere else, under another kernel.
+//! Runs the data plane's kernel tests in a guest, to cover a second kernel.
 
 use super::{HOST, Machine};
 use crate::access::checks::Checks;
@@ -9,47 +9,47 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long all tests together may take.
+/// Timeout for all tests together.
 const WITHIN: Duration = Duration::from_secs(600);
 const MEMORY_MIB: u32 = 1024;
 /// Lines of a failed test that are shown.
 const LINES: usize = 12;
 
-/// Flags of the kernel tests.
+/// Command-line options of the kernel tests.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KernelArgs {
-    /// The test program, as cargo builds it.
+    /// The test binary built by cargo.
     #[arg(long)]
     pub tests: PathBuf,
     /// Only tests with this in their name.
     pub filter: Option<String>,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Runs the program in a guest and counts what became of its tests.
+/// Runs the test binary in a guest and reports the results.
 ///
 /// # Errors
-/// When a test fails, or the guest does not come to its end.
+/// When a test fails or the guest does not finish.
 pub async fn run(args: &KernelArgs) -> Result<()> {
     let started = boottime_now();
     let dir = PathBuf::from(format!("/var/tmp/tandem-kernel-{}", std::process::id()));
     std::fs::create_dir_all(&dir)?;
-    let said = in_guest(&dir, args).await;
+    let output = in_guest(&dir, args).await;
     std::fs::remove_dir_all(&dir)?;
-    let (mut checks, said) = (Checks::new(args.json), said?);
-    for (name, outcome) in outcomes(&said) {
+    let (mut checks, output) = (Checks::new(args.json), output?);
+    for (name, outcome) in outcomes(&output) {
         match outcome {
             Outcome::Passed(measured) => checks.note("kernel", &name, Ok(measured)),
             Outcome::Skipped(why) => checks.skip("kernel", &name, &why),
             Outcome::Failed(text) => checks.note("kernel", &name, Err(anyhow!(text))),
         }
     }
-    if !said.lines().any(|line| line.starts_with("test result: ")) {
-        let last: Vec<&str> = said.lines().rev().take(LINES).collect();
+    if !output.lines().any(|line| line.starts_with("test result: ")) {
+        let last: Vec<&str> = output.lines().rev().take(LINES).collect();
         let last: Vec<&str> = last.into_iter().rev().collect();
-        checks.note("kernel", "the tests ran to their end", Err(anyhow!(last.join("\n"))));
+        checks.note("kernel", "the tests completed", Err(anyhow!(last.join("\n"))));
     }
     let took = boottime_now().since(started);
     if args.json {
@@ -71,7 +71,7 @@ async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
         dir,
         memory_mib: MEMORY_MIB,
         disk: None,
-        cards: &[],
+        nics: &[],
         switch: None,
         script: &script,
     };
@@ -80,23 +80,23 @@ async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
         std::future::ready(if guest.has_ended() { Ok(()) } else { Err(anyhow!("they still run")) })
     })
     .await
-    .or_else(|error| if guest.said()?.contains("\ntest ") { Ok(()) } else { Err(error) })?;
-    guest.said()
+    .or_else(|error| if guest.output()?.contains("\ntest ") { Ok(()) } else { Err(error) })?;
+    guest.output()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// With what it has measured.
+    /// Holds the test's `MEASURED:` lines.
     Passed(String),
     Skipped(String),
     Failed(String),
 }
 
-/// What libtest says of each test: a line with its result, and below headings of their own what the tests have printed.
-fn outcomes(said: &str) -> BTreeMap<String, Outcome> {
+/// Parses libtest output: a result line per test, then a section with each test's captured output.
+fn outcomes(output: &str) -> BTreeMap<String, Outcome> {
     let mut all = BTreeMap::new();
     let mut current: Option<String> = None;
-    for line in said.lines().map(str::trim_end) {
+    for line in output.lines().map(str::trim_end) {
         if let Some((name, result)) = line.strip_prefix("test ").and_then(|l| l.split_once(" ... "))
         {
             let outcome = match result {
@@ -132,10 +132,10 @@ mod tests {
 
     #[test]
     fn the_output_of_libtest_is_understood() {
-        let said = "running 4 tests\ntest a::one ... ok\ntest a::two ... ok\ntest b ... FAILED\ntest c ... ignored\n\n\
+        let output = "running 4 tests\ntest a::one ... ok\ntest a::two ... ok\ntest b ... FAILED\ntest c ... ignored\n\n\
             successes:\n\n---- a::one stdout ----\nMEASURED: 3 ms\nsaid\nMEASURED: 4 ms\n\n---- a::two stdout ----\nSKIPPED: no VLAN devices here\n\n\nsuccesses:\n    a::one\n\nfailures:\n\n\
             ---- b stdout ----\npanicked at x\nwhy\n\nfailures:\n    b\n\ntest result: FAILED. 2 passed; 1 failed\n";
-        let all = outcomes(said);
+        let all = outcomes(output);
         assert_eq!(all["a::one"], Outcome::Passed("3 ms; 4 ms".to_owned()));
         assert_eq!(all["a::two"], Outcome::Skipped("no VLAN devices here".to_owned()));
         assert!(

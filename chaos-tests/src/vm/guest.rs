@@ -1,4 +1,4 @@
-//! A virtual machine on the access switch, which speaks by its serial line.
+//! A QEMU guest on the access switch, controlled through its serial console.
 
 use crate::lab::cluster::{PASSWORD, eventually};
 use crate::lab::topology::{TARGET, TARGET6, Topology};
@@ -12,37 +12,37 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const TAP: &str = "acc-vm";
-/// How processors can be had, with the time that the guest may take until its first word. A machine may have a KVM
-/// that starts no guest, and a busy one may lose an emulated guest between two of its processors.
+/// QEMU accelerators to try, each with a timeout for the first output. KVM may be present but unable to boot a guest,
+/// and multi-threaded TCG may hang on a busy host.
 const ACCELERATORS: [(&str, Duration); 3] = [
     ("kvm", Duration::from_secs(6)),
     ("tcg,thread=multi", Duration::from_secs(90)),
     ("tcg,thread=single", Duration::from_secs(90)),
 ];
-/// What `guest.sh` says at the end of its beginning, and how long it may take from the first word until then.
+/// The line that `guest.sh` prints when setup is done, and its timeout after the first output.
 const READY: (&str, Duration) = ("subscribers dial", Duration::from_secs(60));
 
-/// A line that somebody in the guest has said.
+/// A line of console output from the guest.
 #[derive(Clone, Debug)]
-pub(super) struct Said {
+pub(super) struct ConsoleLine {
     pub(super) at: Tick,
     pub(super) by: String,
     pub(super) what: String,
 }
 
-/// A running guest. Dropping it ends it.
+/// A running guest, killed on drop.
 pub(super) struct Guest {
     machine: Child,
-    said: Arc<Mutex<Vec<Said>>>,
-    /// How its processors are made.
+    output: Arc<Mutex<Vec<ConsoleLine>>>,
+    /// The QEMU accelerator in use.
     pub(super) accelerator: &'static str,
 }
 
 impl Guest {
-    /// Plugs it in and starts it. `lines` is for `guest.sh`.
+    /// Connects the guest to the access switch and boots it. `lines` is the subscriber list for `guest.sh`.
     ///
     /// # Errors
-    /// When it does not begin to dial, whatever the accelerator.
+    /// When it does not become ready with any accelerator.
     pub(super) async fn start(
         topology: &Topology,
         kernel: &Path,
@@ -51,9 +51,9 @@ impl Guest {
     ) -> Result<Self> {
         topology.add_tap("acc", TAP)?;
         let mut last = None;
-        for (accelerator, patience) in ACCELERATORS {
+        for (accelerator, timeout) in ACCELERATORS {
             let guest = Self::boot(kernel, initrd, lines, accelerator)?;
-            match guest.ready(patience).await {
+            match guest.ready(timeout).await {
                 Ok(()) => return Ok(guest),
                 Err(error) => last = Some(error.context(format!("with {accelerator}"))),
             }
@@ -62,19 +62,19 @@ impl Guest {
     }
 
     fn boot(kernel: &Path, initrd: &Path, lines: &str, accelerator: &'static str) -> Result<Self> {
-        // The kernel hands words that it does not know on to process 1.
-        let words = format!(
+        // The kernel passes unknown parameters to PID 1 as environment variables.
+        let cmdline = format!(
             "console=ttyS0 quiet panic=-1 nokaslr mitigations=off \
              PASSWORD={PASSWORD} TARGET={TARGET} TARGET6={TARGET6} SUBSCRIBERS={lines}"
         );
         let tap = format!("tap,id=n0,ifname={TAP},script=no,downscript=no");
-        // Without offloads, so that frames are on the switch as a wire would carry them.
-        let card = "virtio-net-pci,netdev=n0,csum=off,gso=off,guest_csum=off,mac=02:76:00:00:00:01";
+        // Disable offloads, so that frames look as they would on a wire.
+        let nic = "virtio-net-pci,netdev=n0,csum=off,gso=off,guest_csum=off,mac=02:76:00:00:00:01";
         let mut machine = Command::new("nsenter")
             .args(["--net=/run/netns/tdm-sw", "qemu-system-x86_64"])
             .args(["-accel", accelerator, "-cpu", "max", "-smp", "2", "-m", "512"])
             .args(["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"])
-            .args(["-netdev", &tap, "-device", card, "-append", &words, "-kernel"])
+            .args(["-netdev", &tap, "-device", nic, "-append", &cmdline, "-kernel"])
             .arg(kernel)
             .arg("-initrd")
             .arg(initrd)
@@ -83,61 +83,62 @@ impl Guest {
             .stderr(Stdio::inherit())
             .spawn()
             .context("cannot run qemu-system-x86_64; is the package qemu-system-x86 installed?")?;
-        let output = machine.stdout.take().context("the serial line is a pipe")?;
-        let said = Arc::new(Mutex::new(Vec::new()));
-        let heard = said.clone();
+        let stdout = machine.stdout.take().context("the serial line is a pipe")?;
+        let output = Arc::new(Mutex::new(Vec::new()));
+        let sink = output.clone();
         std::thread::Builder::new().name("guest".into()).spawn(move || {
-            for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+            for line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
                 let line = String::from_utf8_lossy(&line);
-                // What the kernel says has no name before it that anybody looks for.
+                // Kernel messages have no prefix that any check looks for.
                 let (by, what) = line.trim_end().split_once(": ").unwrap_or(("", line.trim_end()));
-                let said = Said { at: boottime_now(), by: by.to_owned(), what: what.to_owned() };
-                heard.lock().unwrap_or_else(PoisonError::into_inner).push(said);
+                let entry =
+                    ConsoleLine { at: boottime_now(), by: by.to_owned(), what: what.to_owned() };
+                sink.lock().unwrap_or_else(PoisonError::into_inner).push(entry);
             }
         })?;
-        Ok(Self { machine, said, accelerator })
+        Ok(Self { machine, output, accelerator })
     }
 
-    async fn ready(&self, patience: Duration) -> Result<()> {
-        eventually("the guest speaks", patience, || async {
+    async fn ready(&self, timeout: Duration) -> Result<()> {
+        eventually("the guest prints something", timeout, || async {
             ensure!(!self.all().is_empty(), "nothing on its serial line");
             Ok(())
         })
         .await?;
-        let (word, patience) = READY;
-        eventually("the guest dials", patience, || async {
-            let is_ready = self.said_by("guest").iter().any(|said| said.what.ends_with(word));
-            ensure!(is_ready, "it says:\n{}", self.last_words());
+        let (marker, timeout) = READY;
+        eventually("the guest is ready", timeout, || async {
+            let is_ready = self.output_of("guest").iter().any(|line| line.what.ends_with(marker));
+            ensure!(is_ready, "its output:\n{}", self.last_output());
             Ok(())
         })
         .await
     }
 
-    fn all(&self) -> Vec<Said> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn all(&self) -> Vec<ConsoleLine> {
+        self.output.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What one of its programs has said so far.
-    pub(super) fn said_by(&self, name: &str) -> Vec<Said> {
-        self.all().into_iter().filter(|said| said.by == name).collect()
+    /// Returns the lines printed by the program `name`.
+    pub(super) fn output_of(&self, name: &str) -> Vec<ConsoleLine> {
+        self.all().into_iter().filter(|line| line.by == name).collect()
     }
 
-    /// Makes all subscribers hang up.
+    /// Disconnects all subscribers.
     ///
     /// # Errors
     /// When it does not run any more.
-    pub(super) fn hang_up(&mut self) -> Result<()> {
+    pub(super) fn disconnect(&mut self) -> Result<()> {
         let input = self.machine.stdin.as_mut().context("the serial line is a pipe")?;
         input.write_all(b"\n")?;
         Ok(input.flush()?)
     }
 
-    /// The end of everything that it said, to be read after a failure.
-    pub(super) fn last_words(&self) -> String {
+    /// Returns the last lines of output, for failure reports.
+    pub(super) fn last_output(&self) -> String {
         const LINES: usize = 60;
         let all = self.all();
         let last = &all[all.len().saturating_sub(LINES)..];
-        last.iter().map(|said| format!("{}: {}\n", said.by, said.what)).collect()
+        last.iter().map(|line| format!("{}: {}\n", line.by, line.what)).collect()
     }
 }
 

@@ -1,8 +1,8 @@
 #!/bin/sh
-# Process 1 of the guest of `cargo xtask vm`: subscribers with Debian's pppd and the kernel's own PPPoE.
+# PID 1 of the guest of `cargo xtask vm`: subscribers with Debian's pppd and kernel PPPoE.
 #
-# The kernel's command line brings PASSWORD, TARGET, TARGET6 and SUBSCRIBERS: user,device,protocol of each subscriber. Every line of
-# output begins with who says it. A line of input makes all subscribers hang up.
+# The kernel command line sets PASSWORD, TARGET, TARGET6 and SUBSCRIBERS (user,device,protocol of each subscriber).
+# Each output line is prefixed with its source. Any input line disconnects all subscribers.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 /bin/busybox --install -s
 mount -t proc proc /proc
@@ -23,27 +23,27 @@ for device in vlan100 service200 vlan200.11; do
     ip link set "$device" up || echo "guest: no device $device"
 done
 
-said_by() {
+prefix_lines() {
     while read -r line; do echo "$1: $line"; done
 }
 
-# Agrees to one way to log in, so that the server has to offer it.
+# Accepts only one authentication protocol, so that the server has to offer it.
 dial() {
-    ways="pap chap mschap mschap-v2 eap"
+    protocols="pap chap mschap mschap-v2 eap"
     refuse=
-    for way in $ways; do
-        [ "$way" = "$4" ] || refuse="$refuse refuse-$way"
+    for protocol in $protocols; do
+        [ "$protocol" = "$4" ] || refuse="$refuse refuse-$protocol"
     done
     # shellcheck disable=SC2086
     pppd plugin pppoe.so "nic-$3" unit "$1" user "$2" password "$PASSWORD" $refuse \
         nodetach debug debug logfd 1 noauth noipdefault mtu 1492 mru 1492 \
-        lcp-echo-interval 2 lcp-echo-failure 3 persist maxfail 0 holdoff 1 | said_by "pppd$1"
+        lcp-echo-interval 2 lcp-echo-failure 3 persist maxfail 0 holdoff 1 | prefix_lines "pppd$1"
 }
 
-# ping_target UNIT NAME OCTETS TARGET
+# ping_target UNIT NAME BYTES TARGET
 ping_target() {
     while :; do
-        [ -e "/sys/class/net/ppp$1" ] && ping -I "ppp$1" -i 0.2 -s "$3" "$4" 2>&1 | said_by "$2$1"
+        [ -e "/sys/class/net/ppp$1" ] && ping -I "ppp$1" -i 0.2 -s "$3" "$4" 2>&1 | prefix_lines "$2$1"
         sleep 0.2
     done
 }
@@ -53,7 +53,7 @@ for line in $(echo "$SUBSCRIBERS" | tr ';' ' '); do
     user=${line%%,*}
     rest=${line#*,}
     dial "$unit" "$user" "${rest%%,*}" "${rest#*,}" &
-    # Full packets: one octet more would not fit into PPPoE.
+    # Maximum size: one more byte would exceed the PPPoE MTU.
     ping_target "$unit" ping 1464 "$TARGET" &
     ping_target "$unit" ping6- 1444 "$TARGET6" &
     unit=$((unit + 1))

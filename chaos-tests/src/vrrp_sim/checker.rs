@@ -1,4 +1,4 @@
-//! What must hold on the wire, whoever decides.
+//! Observes a VRRP simulation and collects its results.
 
 use super::scenario::Side;
 use super::speaker::{INTERVAL_CS, VRID};
@@ -8,21 +8,20 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use vrrp::{Event, Listener, Received, Router, RouterConfig, Sighting, StateName};
 
-/// What a run showed.
+/// Results of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// How long two or more speakers with a working link were master at a time.
+    /// Total time in which two or more speakers with a working link were master.
     pub two_masters: Duration,
-    /// When that was first so.
+    /// Start of the first such overlap.
     pub first_overlap: Option<Tick>,
-    /// Adverts by which a listener saw that two are active, per side.
+    /// Adverts that revealed two active routers to the listener, per side.
     pub conflicts: [u32; 2],
-    /// How often a listener saw another active router than before, per side.
+    /// Changes of the active router seen by the listener, per side.
     pub takeovers: [u32; 2],
-    /// Whom the listener of each side believes to be active at the end, by number.
+    /// The active router at the end, as seen by each side's listener.
     pub active_at_end: [Option<IpAddr>; 2],
-    /// How often a stock router of priority 1 on each side found nobody active and would have taken
-    /// over itself.
+    /// Number of times that a standard priority-1 backup router would have taken over, per side.
     pub stock_listener_rose: [u32; 2],
     /// Probes that more than one master accepted.
     pub doubled_probes: u32,
@@ -30,7 +29,7 @@ pub struct Report {
     pub probes_accepted: [u32; 2],
     /// Longest time without an accepted probe after the first one, per side.
     pub gap_max: [Duration; 2],
-    /// Frames from the virtual MAC that the kernel's fence kept back.
+    /// Frames from the virtual MAC that the kernel's fence dropped.
     pub frames_fenced: u32,
 }
 
@@ -79,7 +78,7 @@ impl Checker {
         }
     }
 
-    /// The number of masters from `now` on, until told otherwise.
+    /// Records the number of masters as of `now`.
     pub(super) fn masters(&mut self, count: usize, now: Tick) {
         match self.overlap_since {
             Some(since) if count < 2 => {
@@ -112,7 +111,7 @@ impl Checker {
         }
     }
 
-    /// Lets the stock listeners' timers run out. They only listen: what they would send is lost.
+    /// Runs the timers of the standard routers. They only listen; their output is discarded.
     pub(super) fn tick(&mut self, now: Tick) {
         for (observer, rose) in self.sides.iter_mut().zip(&mut self.report.stock_listener_rose) {
             let was = observer.stock.state();

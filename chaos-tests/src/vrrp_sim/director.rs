@@ -1,38 +1,38 @@
-//! Raft and the quorum lease, reduced to what they promise: who owns the group, and until when.
+//! Abstract model of Raft and the quorum lease: the group's owner and its lease expiry.
 //!
 //! The lease protocol itself is simulated elsewhere; here it is a single voter that never fails.
 
 use model::Tick;
 use std::time::Duration;
 
-/// How long a promise holds, as in profile `default`.
+/// Duration of a promise, as in the `default` profile.
 pub const LEASE: Duration = Duration::from_millis(200);
-/// What the owner stays away from the end of the promise.
+/// Safety margin between the fence deadline and the end of the promise.
 pub const MARGIN: Duration = Duration::from_millis(10);
 /// Time between renewals.
 pub(super) const RENEW: Duration = Duration::from_millis(25);
-/// Renewals missing before a director with [`super::Bug::EarlyTakeover`] loses patience.
-const IMPATIENCE: Duration = Duration::from_millis(60);
+/// Time without renewals after which [`super::Bug::EarlyTakeover`] reassigns the group.
+const EARLY_TAKEOVER_AFTER: Duration = Duration::from_millis(60);
 
-/// The voters' memory.
+/// State of the voter.
 #[derive(Clone, Debug)]
 pub(super) struct Director {
     owner: Option<usize>,
     promised_until: Tick,
     heard_at: Tick,
-    /// An `Acquire` is on its way.
+    /// An `Acquire` is in flight.
     choosing: bool,
-    impatient: bool,
+    takes_over_early: bool,
 }
 
 impl Director {
-    pub(super) fn new(impatient: bool) -> Self {
+    pub(super) fn new(takes_over_early: bool) -> Self {
         Self {
             owner: None,
             promised_until: Tick::ZERO,
             heard_at: Tick::ZERO,
             choosing: false,
-            impatient,
+            takes_over_early,
         }
     }
 
@@ -40,7 +40,7 @@ impl Director {
         self.owner
     }
 
-    /// A renewal of `node` has arrived: whether it is acknowledged.
+    /// Handles a renewal from `node`; returns whether it is acknowledged.
     pub(super) fn renew(&mut self, node: usize, now: Tick) -> bool {
         let granted = self.owner == Some(node) && !self.choosing;
         if granted {
@@ -50,10 +50,10 @@ impl Director {
         granted
     }
 
-    /// Whether it is time to choose another owner. From then on the old one is refused.
+    /// Whether to choose a new owner now. If so, the old one's renewals are refused from here on.
     pub(super) fn should_choose(&mut self, now: Tick) -> bool {
         let lapsed = now >= self.promised_until
-            || (self.impatient && now.since(self.heard_at) >= IMPATIENCE);
+            || (self.takes_over_early && now.since(self.heard_at) >= EARLY_TAKEOVER_AFTER);
         let choose = lapsed && !self.choosing;
         if choose {
             self.owner = None;
@@ -80,7 +80,7 @@ impl Director {
         self.choosing = false;
     }
 
-    /// The chosen node could not take it after all.
+    /// The chosen node turned out not to be eligible.
     pub(super) fn declined(&mut self) {
         self.choosing = false;
     }

@@ -1,7 +1,7 @@
 use model::Tick;
 use std::time::Duration;
 
-/// The switch that something hangs on.
+/// One of the two switches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     /// The first switch.
@@ -32,13 +32,13 @@ impl Side {
 /// How the speakers decide who is master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Raft and the quorum lease decide; VRRP only speaks.
+    /// Raft and the quorum lease decide; VRRP only announces.
     Tandem(Option<Bug>),
-    /// RFC 9568, each on its own. The first speaker has the highest priority.
+    /// Standard RFC 9568 election. The first speaker has the highest priority.
     Stock,
 }
 
-/// A mistake put in on purpose, to see that the checker notices.
+/// A planted bug that the checker must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// The kernel does not compare the deadline: a node is master as long as its daemon thinks so.
@@ -47,7 +47,7 @@ pub enum Bug {
     EarlyTakeover,
 }
 
-/// What goes wrong, or is done on purpose.
+/// A fault or an operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The trunk between the switches fails without loss of carrier anywhere else.
@@ -58,15 +58,15 @@ pub enum Fault {
     LinkDown(usize),
     /// The access link has carrier again.
     LinkUp(usize),
-    /// The speaker's daemon dies at once; its kernel goes on.
+    /// The speaker's daemon is killed; its kernel keeps running.
     Kill(usize),
-    /// The daemon starts anew.
+    /// The daemon restarts.
     Start(usize),
     /// Daemon and kernel die at once.
     PowerOff(usize),
-    /// The daemon is stopped (SIGSTOP); its kernel goes on.
+    /// The daemon is stopped (SIGSTOP); its kernel keeps running.
     Pause(usize),
-    /// The daemon goes on where it was.
+    /// The paused daemon resumes.
     Resume(usize),
     /// The speaker loses the cluster's network, but not the access network.
     Isolate(usize),
@@ -81,13 +81,13 @@ pub enum Fault {
 pub struct Scenario {
     /// How mastership is decided.
     pub kind: Kind,
-    /// Where each speaker hangs.
+    /// The switch of each speaker.
     pub speakers: Vec<Side>,
-    /// What happens when.
+    /// Faults and their times.
     pub faults: Vec<(Tick, Fault)>,
     /// Frames lost on each hop, in thousandths.
     pub lost_per_mille: u32,
-    /// How long to play.
+    /// Duration of the run.
     pub length: Duration,
 }
 

@@ -25,19 +25,19 @@ enum Engine {
     Stock { router: Router, installed: bool },
 }
 
-/// What survives the daemon is in the kernel: `fence_until`, `installed`, `powered`.
+/// A node. `fence_until`, `installed` and `powered` are kernel state and survive the daemon.
 #[derive(Clone, Debug)]
 pub(super) struct Speaker {
     engine: Engine,
     pub(super) daemon: Daemon,
     pub(super) powered: bool,
     pub(super) carrier: bool,
-    /// Reaches the other members of the cluster.
+    /// Whether it reaches the other cluster members.
     pub(super) clustered: bool,
     /// The kernel's deadline; master before it, silent from it on.
     pub(super) fence_until: Tick,
-    /// Counts the daemon's lives, so that what a dead one had under way is known as such.
-    pub(super) life: u32,
+    /// Restart counter, used to discard messages in flight for an earlier process.
+    pub(super) incarnation: u32,
 }
 
 pub(super) fn source_of(speaker: usize) -> Ipv4Addr {
@@ -71,12 +71,11 @@ impl Speaker {
             carrier: true,
             clustered: true,
             fence_until: Tick::ZERO,
-            life: 0,
+            incarnation: 0,
         }
     }
 
-    /// Whether it forwards and answers for the group; `fenced` says whether the kernel looks at the
-    /// deadline.
+    /// Whether it forwards and answers for the group; `fenced` is whether the kernel enforces the deadline.
     pub(super) fn is_master(&self, now: Tick, fenced: bool) -> bool {
         self.powered
             && match &self.engine {
@@ -102,7 +101,7 @@ impl Speaker {
         }
     }
 
-    /// The daemon begins to run: a stock router starts up, an announcer waits for its owner.
+    /// Starts the daemon: a standard router initialises, and an announcer waits for ownership.
     pub(super) fn startup(&mut self, now: Tick) -> Vec<Vec<u8>> {
         self.route(&Event::Startup, now)
     }
@@ -114,7 +113,7 @@ impl Speaker {
         self.route(&Event::Deadline, now)
     }
 
-    /// An advert on the wire. An announcer listens to nobody.
+    /// Handles a received advert; an announcer ignores it.
     pub(super) fn hear(&mut self, received: &Received, now: Tick) -> Vec<Vec<u8>> {
         let std::net::IpAddr::V4(src_ip) = received.src_ip else { return vec![] };
         self.route(&Event::Advert { src_ip, advert: &received.advert }, now)
@@ -152,7 +151,7 @@ impl Speaker {
         self.engine = engine(kind, index);
         self.daemon = Daemon::Running;
         self.powered = true;
-        self.life += 1;
+        self.incarnation += 1;
     }
 
     fn route(&mut self, event: &Event<'_>, now: Tick) -> Vec<Vec<u8>> {
@@ -160,7 +159,7 @@ impl Speaker {
         let mut frames = vec![];
         for action in router.step(event, now) {
             match action {
-                Action::Send(octets) => frames.push(octets),
+                Action::Send(bytes) => frames.push(bytes),
                 Action::Became(state) => *installed = state == StateName::Active,
             }
         }

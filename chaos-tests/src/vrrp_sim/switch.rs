@@ -1,10 +1,10 @@
-//! A learning switch: the part of an access network that gratuitous frames are for.
+//! A learning switch, whose MAC table the gratuitous frames update.
 
 use ether::{Frame, WireError};
 use model::MacAddr;
 use std::collections::BTreeMap;
 
-/// What hangs on a port.
+/// The device attached to a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Port {
     Speaker(usize),
@@ -24,8 +24,8 @@ impl Switch {
     }
 
     /// Learns the source and returns the ports that the frame leaves by.
-    pub(super) fn forward(&mut self, from: Port, octets: &[u8]) -> Result<Vec<Port>, WireError> {
-        let frame = Frame::parse(octets)?;
+    pub(super) fn forward(&mut self, from: Port, bytes: &[u8]) -> Result<Vec<Port>, WireError> {
+        let frame = Frame::parse(bytes)?;
         self.learned.insert(frame.src, from);
         let known = self.learned.get(&frame.dst).copied().filter(|_| !frame.dst.is_multicast());
         Ok(match known {
@@ -35,7 +35,7 @@ impl Switch {
         })
     }
 
-    /// Forgets what was learned on a port that lost its carrier.
+    /// Flushes the addresses learned on a port that lost carrier.
     pub(super) fn carrier_lost(&mut self, port: Port) {
         self.learned.retain(|_, learned| *learned != port);
     }

@@ -20,7 +20,7 @@ fn each_seed(scenario: &Scenario, check: impl Fn(&Report, u64)) {
     }
 }
 
-/// What must hold whenever Raft decides.
+/// Asserts the invariants of every Raft-controlled run.
 fn one_master(report: &Report, seed: u64) {
     assert_eq!(report.two_masters, Duration::ZERO, "seed {seed}: {report:#?}");
     assert_eq!(report.doubled_probes, 0, "seed {seed}: {report:#?}");
@@ -38,7 +38,7 @@ fn without_faults_both_kinds_have_one_master_and_reach_both_sides() {
             if kind == TANDEM {
                 one_master(report, seed);
             }
-            // Stock: a backup that started first may be master until the stronger one's advert.
+            // Standard VRRP: a backup that starts first may be master until the higher-priority advert arrives.
             assert!(report.two_masters < ms(2), "{kind:?} seed {seed}: {report:#?}");
             assert_eq!(report.active_at_end, [speaker(0); 2], "{kind:?} seed {seed}");
             assert!(report.probes_accepted.iter().all(|n| *n > 240), "{kind:?}: {report:#?}");
@@ -53,7 +53,7 @@ fn a_partition_of_the_access_network_leaves_one_master_when_raft_decides() {
     each_seed(&scenario, |report, seed| {
         one_master(report, seed);
         assert_eq!(report.active_at_end, [speaker(0); 2], "seed {seed}");
-        // The price: the side without the owner is without service, and nobody hides it.
+        // The trade-off: the side without the owner has no service during the partition.
         assert!(report.gap_max[0] <= ms(12) && report.gap_max[1] >= ms(990), "{report:#?}");
     });
 }
@@ -75,8 +75,8 @@ fn a_killed_daemon_is_replaced_without_overlap_and_a_stock_backup_never_notices(
         assert_eq!(report.active_at_end, [speaker(1); 2], "seed {seed}");
         assert_eq!(report.takeovers, [1, 1], "seed {seed}");
         assert_eq!(report.stock_listener_rose, [0, 0], "seed {seed}: {report:#?}");
-        // The kernel forwards until its deadline, which the last acknowledgement may have missed:
-        // renewal 25, margin 10, way 4, look 5, commit 30, next probe 12.
+        // The kernel forwards until its deadline, which may predate the last acknowledgement. In ms: renewal 25, margin
+        // 10, network 4, polling 5, commit 30, next probe 12.
         assert!(report.gap_max.iter().all(|gap| *gap <= ms(86)), "seed {seed}: {report:#?}");
     });
 }
@@ -100,7 +100,7 @@ fn after_a_power_loss_the_gap_is_about_a_lease() {
 }
 
 #[test]
-fn a_paused_owner_speaks_into_its_fence_when_it_wakes_up() {
+fn the_fence_drops_the_adverts_of_a_resumed_owner() {
     let scenario = Scenario::new(TANDEM).at_ms(1000, Pause(0)).at_ms(1700, Resume(0));
     each_seed(&scenario, |report, seed| {
         one_master(report, seed);

@@ -16,15 +16,15 @@ use vrrp::parse_frame;
 /// Local experimental EtherType (IEEE 802), for the hosts' probes.
 const PROBE: u16 = 0x88b5;
 const PROBE_EVERY: Duration = Duration::from_millis(10);
-/// Delay of one hop of the access network, in microseconds. The whole way stays below the shortest
-/// delay of the cluster's network: an advert cannot arrive after the next owner's first one.
+/// Delay per hop of the access network, in microseconds. A full path is faster than the cluster network, so an advert
+/// cannot arrive after the next owner's first one.
 const HOP_US: std::ops::Range<u64> = 20..500;
-/// One way in the cluster's network, in microseconds.
+/// One-way delay of the cluster network, in microseconds.
 const CLUSTER_US: std::ops::Range<u64> = 1_600..4_000;
 /// From the end of a promise to a committed `Acquire` and its first renewal, in microseconds.
 const COMMIT_US: std::ops::Range<u64> = 4_000..30_000;
-/// How often the director looks at its promise.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Interval at which the director checks its promise.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Debug)]
 enum Event {
@@ -39,19 +39,19 @@ enum Event {
     Renew(usize),
     RenewArrives {
         node: usize,
-        life: u32,
+        incarnation: u32,
         sent: Tick,
     },
     Acknowledged {
         node: usize,
-        life: u32,
+        incarnation: u32,
         sent: Tick,
     },
-    /// The director looks for a lapsed promise; `Acquire` is committed.
-    Look,
+    /// The director checks for a lapsed promise; `Acquire` is committed.
+    CheckLease,
     Acquire(usize),
-    /// Nothing but time: a fence falls.
-    FenceFalls,
+    /// A fence expires; this event only advances time.
+    FenceExpires,
 }
 
 pub(super) struct World<'a> {
@@ -63,7 +63,7 @@ pub(super) struct World<'a> {
     speakers: Vec<Speaker>,
     switches: [Switch; 2],
     trunk: bool,
-    /// When the last frame of each sender into each wire arrives: wires do not reorder.
+    /// Arrival time of the last frame on each wire, to prevent reordering.
     wires: BTreeMap<(Side, Port, bool), Tick>,
     director: Director,
     checker: Checker,
@@ -99,7 +99,7 @@ impl<'a> World<'a> {
             world.within(0..10_000, Event::Probe(side, 0));
         }
         if scenario.kind != Kind::Stock {
-            world.schedule(Tick::ZERO, Event::Look);
+            world.schedule(Tick::ZERO, Event::CheckLease);
         }
         world
     }
@@ -144,18 +144,20 @@ impl<'a> World<'a> {
             }
             Event::Timer(n) => self.timer(n),
             Event::Probe(side, number) => self.send_probe(side, number),
-            Event::IntoSwitch(side, port, octets) => self.switch(side, port, &octets),
-            Event::OutOfSwitch(side, port, octets) => self.deliver(side, port, &octets),
+            Event::IntoSwitch(side, port, bytes) => self.switch(side, port, &bytes),
+            Event::OutOfSwitch(side, port, bytes) => self.deliver(side, port, &bytes),
             Event::Renew(n) => self.renew(n),
-            Event::RenewArrives { node, life, sent } => {
+            Event::RenewArrives { node, incarnation, sent } => {
                 if self.speakers[node].clustered && self.director.renew(node, self.now) {
-                    self.within(CLUSTER_US, Event::Acknowledged { node, life, sent });
+                    self.within(CLUSTER_US, Event::Acknowledged { node, incarnation, sent });
                 }
             }
-            Event::Acknowledged { node, life, sent } => self.acknowledged(node, life, sent),
-            Event::Look => self.look(),
+            Event::Acknowledged { node, incarnation, sent } => {
+                self.acknowledged(node, incarnation, sent)
+            }
+            Event::CheckLease => self.check_lease(),
             Event::Acquire(n) => self.acquire(n),
-            Event::FenceFalls => {}
+            Event::FenceExpires => {}
         }
     }
 
@@ -164,7 +166,7 @@ impl<'a> World<'a> {
             Fault::TrunkDown => self.trunk = false,
             Fault::TrunkUp => self.trunk = true,
             Fault::LinkDown(n) => {
-                // A daemon that still can gives the group up.
+                // A running daemon releases the group.
                 self.speakers[n].carrier = false;
                 let side = self.scenario.speakers[n];
                 self.switches[side.index()].carrier_lost(Port::Speaker(n));
@@ -193,7 +195,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// The daemon wakes up and does first what it was about to do: speak.
+    /// Resumes a paused daemon, which first sends its overdue advert.
     fn resume(&mut self, n: usize) {
         if self.speakers[n].daemon != Daemon::Paused {
             return;
@@ -216,7 +218,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Sends what a speaker's daemon hands to its kernel, and wakes the daemon when it wants to be.
+    /// Sends a speaker's frames through its fence and schedules its next timer.
     fn send(&mut self, n: usize, frames: Vec<Vec<u8>>) {
         if let Some(at) = self.speakers[n].deadline() {
             self.schedule(at, Event::Timer(n));
@@ -224,18 +226,18 @@ impl<'a> World<'a> {
         let speaker = &self.speakers[n];
         let silenced = self.scenario.kind != Kind::Stock && !self.is_master(speaker);
         let carrier = speaker.carrier;
-        for octets in frames {
+        for bytes in frames {
             if silenced {
                 self.checker.fenced();
             } else if carrier {
-                self.transmit(self.scenario.speakers[n], Port::Speaker(n), octets);
+                self.transmit(self.scenario.speakers[n], Port::Speaker(n), bytes);
             }
         }
     }
 
-    fn transmit(&mut self, side: Side, port: Port, octets: Vec<u8>) {
+    fn transmit(&mut self, side: Side, port: Port, bytes: Vec<u8>) {
         if let Some(at) = self.wire(side, port, true) {
-            self.schedule(at, Event::IntoSwitch(side, port, octets));
+            self.schedule(at, Event::IntoSwitch(side, port, bytes));
         }
     }
 
@@ -249,44 +251,44 @@ impl<'a> World<'a> {
         (!lost).then_some(at)
     }
 
-    fn switch(&mut self, side: Side, from: Port, octets: &[u8]) {
-        // The engines only make sound frames; one that is not goes nowhere, as in a real switch.
-        let ports = self.switches[side.index()].forward(from, octets).unwrap_or_default();
+    fn switch(&mut self, side: Side, from: Port, bytes: &[u8]) {
+        // The engines produce only valid frames; an invalid one is dropped, as by a real switch.
+        let ports = self.switches[side.index()].forward(from, bytes).unwrap_or_default();
         for port in ports {
             if port == Port::Trunk && !self.trunk {
                 continue;
             }
             if let Some(at) = self.wire(side, port, false) {
-                self.schedule(at, Event::OutOfSwitch(side, port, octets.to_vec()));
+                self.schedule(at, Event::OutOfSwitch(side, port, bytes.to_vec()));
             }
         }
     }
 
-    fn deliver(&mut self, side: Side, port: Port, octets: &[u8]) {
+    fn deliver(&mut self, side: Side, port: Port, bytes: &[u8]) {
         match port {
             Port::Trunk => {
                 if self.trunk {
-                    self.switch(side.other(), Port::Trunk, octets);
+                    self.switch(side.other(), Port::Trunk, bytes);
                 }
             }
             Port::Host => {
-                if let Ok(Some(received)) = parse_frame(octets) {
+                if let Ok(Some(received)) = parse_frame(bytes) {
                     self.checker.advert(side, &received, self.now);
                 }
             }
-            Port::Speaker(n) => self.hear(n, octets),
+            Port::Speaker(n) => self.hear(n, bytes),
         }
     }
 
-    fn hear(&mut self, n: usize, octets: &[u8]) {
+    fn hear(&mut self, n: usize, bytes: &[u8]) {
         if !self.speakers[n].powered || !self.speakers[n].carrier {
             return;
         }
-        if let Some((side, number)) = read_probe(octets) {
+        if let Some((side, number)) = read_probe(bytes) {
             if self.is_master(&self.speakers[n]) {
                 self.checker.probe(side, number, n, self.now);
             }
-        } else if let Ok(Some(received)) = parse_frame(octets)
+        } else if let Ok(Some(received)) = parse_frame(bytes)
             && self.speakers[n].can_act()
         {
             let frames = self.speakers[n].hear(&received, self.now);
@@ -315,32 +317,33 @@ impl<'a> World<'a> {
         if !speaker.can_act() || !speaker.thinks_open() {
             return;
         }
-        // A refused owner finds out at its deadline; with the bug it never looks.
+        // A refused owner notices at its deadline; with the bug it never checks.
         let fenced = self.scenario.kind != Kind::Tandem(Some(Bug::NoKernelFence));
         if fenced && self.now >= speaker.fence_until {
             self.speakers[n].fall_silent();
             return;
         }
         if speaker.clustered {
-            let event = Event::RenewArrives { node: n, life: speaker.life, sent: self.now };
+            let event =
+                Event::RenewArrives { node: n, incarnation: speaker.incarnation, sent: self.now };
             self.within(CLUSTER_US, event);
         }
         self.schedule(self.now + RENEW, Event::Renew(n));
     }
 
     /// The deadline counts from the time of sending; a paused daemon cannot move it.
-    fn acknowledged(&mut self, n: usize, life: u32, sent: Tick) {
+    fn acknowledged(&mut self, n: usize, incarnation: u32, sent: Tick) {
         let speaker = &mut self.speakers[n];
-        let mine = speaker.can_act() && speaker.clustered && speaker.life == life;
+        let mine = speaker.can_act() && speaker.clustered && speaker.incarnation == incarnation;
         if mine && speaker.thinks_open() {
             speaker.fence_until = speaker.fence_until.max(sent + LEASE - MARGIN);
             let falls_at = speaker.fence_until;
-            self.schedule(falls_at, Event::FenceFalls);
+            self.schedule(falls_at, Event::FenceExpires);
         }
     }
 
-    fn look(&mut self) {
-        self.schedule(self.now + LOOK_EVERY, Event::Look);
+    fn check_lease(&mut self) {
+        self.schedule(self.now + CHECK_INTERVAL, Event::CheckLease);
         let before = self.director.owner();
         if !self.director.should_choose(self.now) {
             return;
@@ -360,12 +363,13 @@ impl<'a> World<'a> {
         self.director.acquired(n, self.now);
         let until = self.now + LEASE - MARGIN;
         let frames = self.speakers[n].open(self.now, until);
-        self.schedule(until, Event::FenceFalls);
+        self.schedule(until, Event::FenceExpires);
         self.send(n, frames);
         self.schedule(self.now + RENEW, Event::Renew(n));
     }
 
-    /// The owner releases: silence, fence, word to the voters; then `to`, or any other, acquires.
+    /// Releases the group: the owner stops announcing, shuts its fence and notifies the voter. Then `to`, or any
+    /// eligible node, acquires it.
     fn give_up(&mut self, n: usize, to: Option<usize>) {
         if self.director.owner() != Some(n) || !self.speakers[n].can_act() {
             return;
@@ -385,8 +389,8 @@ impl<'a> World<'a> {
     }
 }
 
-fn read_probe(octets: &[u8]) -> Option<(Side, u32)> {
-    let frame = Frame::parse(octets).ok().filter(|frame| frame.ethertype == PROBE)?;
+fn read_probe(bytes: &[u8]) -> Option<(Side, u32)> {
+    let frame = Frame::parse(bytes).ok().filter(|frame| frame.ethertype == PROBE)?;
     let (host, rest) = frame.payload.split_first()?;
     let side = if *host == 1 { Side::Left } else { Side::Right };
     rest.first_chunk::<4>().map(|number| (side, u32::from_be_bytes(*number)))

@@ -1,17 +1,17 @@
-//! What a gateway has towards the core, with a subscriber behind NAT and across a takeover: several uplinks, BGP, and IPsec to another site.
+//! Core-side test with a CGNAT subscriber, across a failover: multi-WAN, BGP and site-to-site IPsec.
 
 mod bgp;
 mod ipsec;
 mod uplinks;
 
-use super::{CompanionsArgs, LEASE_S, PATIENCE, Site, judge};
+use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
 use crate::access::checks::Checks;
 use crate::lab::cluster::Settings;
 use crate::lab::faults::Fault;
 use anyhow::Result;
 use api::types::{InitRequest, NatInit};
 
-/// Programs, and the packages that have them.
+/// Required programs and their Debian packages.
 const NEEDED: [(&str, &str); 6] = [
     ("udhcpc", "udhcpc"),
     ("fping", "fping"),
@@ -20,14 +20,14 @@ const NEEDED: [(&str, &str); 6] = [
     ("swanctl", "strongswan-swanctl"),
     ("/usr/lib/ipsec/plugins/libstrongswan-kernel-libipsec.so", "libcharon-extra-plugins"),
 ];
-/// What the subscriber's address is translated to.
+/// The public CGNAT addresses, as a range and as a prefix.
 const PUBLIC: (&str, &str) = ("203.0.113.16-203.0.113.31", "203.0.113.16/28");
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// What failed, or how many checks did.
-pub async fn run(args: CompanionsArgs) -> Result<()> {
+/// When a step or a check fails.
+pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
 }
 
@@ -43,11 +43,21 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     let peer = site.check_ipsec(checks).await?;
 
     let owner = site.cluster.owner().await?;
-    Fault::Kill.strike(&mut site.cluster, owner).await?;
-    checks.note("ipsec", "the site is reached after a takeover", site.reaches_site().await);
-    checks.note("uplinks", "the new owner avoids the dead one, too", uplinks.leaves_by('b').await);
+    Fault::Kill.inject(&mut site.cluster, owner).await?;
+    checks.note(
+        "ipsec",
+        "the remote site is reachable after a failover",
+        site.reaches_site().await,
+    );
+    checks.note(
+        "uplinks",
+        "the new active node also avoids the dead uplink",
+        uplinks.leaves_by('b').await,
+    );
     Fault::Kill.heal(&mut site.cluster, owner)?;
-    site.cluster.wait("whole again", PATIENCE, |s| site.cluster.is_ready(s)).await?;
+    site.cluster
+        .wait("the cluster is healthy again", TIMEOUT, |s| site.cluster.is_ready(s))
+        .await?;
     site.cluster.planned().await?;
     site.check_ipsec_ends(checks, peer).await;
     site.check_uplinks_return(checks, &uplinks).await?;

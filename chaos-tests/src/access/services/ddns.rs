@@ -1,6 +1,6 @@
-//! Names of DHCP clients and of the gateway in Knot DNS.
+//! Dynamic DNS checks against Knot DNS: records for DHCP clients and for the gateway.
 
-use super::{GATEWAY, PATIENCE, Site};
+use super::{GATEWAY, Site, TIMEOUT};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::{Program, RealClient};
 use crate::lab::cluster::eventually;
@@ -15,14 +15,14 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command};
 
-/// On the management network.
+/// Address of the DNS server, on the management network.
 const SERVER: &str = "10.255.0.254";
 const SECRET: &str = "b2YgdGhlIGxhYiwgYW5kIG9mIG5vYm9keSBlbHNl";
 const ZONES: [&str; 2] = ["dyn.example", "65.100.in-addr.arpa"];
-/// What the lab's udhcpc calls itself, as a name.
+/// The FQDN derived from the host name that udhcpc sends.
 const NAME: &str = "kitchen-box.dyn.example";
 
-/// The name server. Dropping it ends its process.
+/// The DNS server, killed on drop.
 pub(super) struct Zone(Child);
 
 impl Drop for Zone {
@@ -56,13 +56,13 @@ impl Zone {
         Ok(Self(knotd.spawn().context("cannot run knotd")?))
     }
 
-    /// Waits until it gives this answer; an empty one is none.
+    /// Waits until the server's answer is `want`; empty means no record.
     async fn answers(&self, question: &[&str], want: &str) -> Result<String> {
         let server = format!("@{SERVER}");
         let args = [&["+short", "+time=1", "+tries=1", &server][..], question].concat();
-        until(&format!("{question:?} is {want:?}"), PATIENCE, || {
-            let told = run("dig", &args)?;
-            ensure!(told.trim() == want, "it is {told:?}");
+        until(&format!("{question:?} is {want:?}"), TIMEOUT, || {
+            let answer = run("dig", &args)?;
+            ensure!(answer.trim() == want, "it is {answer:?}");
             Ok(())
         })
         .await?;
@@ -88,56 +88,68 @@ impl Site {
         });
         self.set("ddns", ddns).await?;
         let address = self.address_of(&self.client).await?.to_string();
-        checks.note("ddns", "a client has its name", zone.answers(&[NAME], &address).await);
+        checks.note("ddns", "a client gets an A record", zone.answers(&[NAME], &address).await);
         let back = zone.answers(&["-x", &address], &format!("{NAME}.")).await;
-        checks.note("ddns", "its address leads back to it", back);
-        checks.note("ddns", "the gateway's name leads to the owner", self.names_owner(&zone).await);
+        checks.note("ddns", "a client gets a PTR record", back);
+        checks.note(
+            "ddns",
+            "the gateway's name resolves to the active node",
+            self.resolves_to_active(&zone).await,
+        );
         Ok(zone)
     }
 
-    async fn names_owner(&self, zone: &Zone) -> Result<String> {
+    async fn resolves_to_active(&self, zone: &Zone) -> Result<String> {
         let owner = crate::lab::topology::mgmt(self.cluster.owner().await?.0);
         zone.answers(&["gw.dyn.example"], &owner.to_string()).await
     }
 
     pub(super) async fn check_zone_still(&mut self, checks: &mut Checks, zone: &Zone) {
-        checks.note("ddns", "it follows a takeover", self.names_owner(zone).await);
-        let twin = self.lets_twin_in(checks).await;
+        checks.note("ddns", "the record follows a failover", self.resolves_to_active(zone).await);
+        let twin = self.start_twin(checks).await;
         let taken = async { self.keeps_name(zone, twin?).await };
-        checks.note("ddns", "a name stays who had it first, and goes with the lease", taken.await);
+        checks.note(
+            "ddns",
+            "a name stays with its first holder and expires with the lease",
+            taken.await,
+        );
     }
 
-    /// A second client of the same name, which has to wait while DHCP is stopped.
-    async fn lets_twin_in(&self, checks: &mut Checks) -> Result<RealClient> {
+    /// Starts a second client with the same host name, and checks that it gets no lease while DHCP is stopped.
+    async fn start_twin(&self, checks: &mut Checks) -> Result<RealClient> {
         self.set("dhcp.stopped", json!(true)).await?;
         let mac = MacAddr([2, 0x75, 0, 0, 1, 1]);
         let twin = RealClient::start_as(self.cluster.topology(), Program::Udhcpc, "twin", mac)?;
         let waits = async {
-            eventually("its question is dropped", PATIENCE, || async {
+            eventually("its request is dropped", TIMEOUT, || async {
                 let metrics = self.cluster.client(self.cluster.owner().await?).metrics().await?;
-                ensure!(metrics.contains("\"stopped\""), "none is counted");
+                ensure!(metrics.contains("\"stopped\""), "no drop is counted");
                 Ok(())
             })
             .await?;
             ensure!(self.address_of(&twin).await.is_err(), "it has an address");
             self.client.ping_at(GATEWAY.parse()?).map(|()| String::new())
         };
-        checks.note("dhcp", "while it is stopped nobody gets in, and leases go on", waits.await);
+        checks.note(
+            "dhcp",
+            "while stopped, no new leases are issued and existing ones keep working",
+            waits.await,
+        );
         self.set("dhcp.stopped", json!(false)).await?;
-        until("the second client has an address", 2 * PATIENCE, || twin.ping_at(GATEWAY.parse()?))
+        until("the second client has an address", 2 * TIMEOUT, || twin.ping_at(GATEWAY.parse()?))
             .await?;
         Ok(twin)
     }
 
     async fn keeps_name(&mut self, zone: &Zone, twin: RealClient) -> Result<String> {
         let first = self.address_of(&self.client).await?.to_string();
-        // Changes are made in order, so the second client has been refused when the name is gone.
+        // Updates are applied in order, so once the name is gone the second client's update has been rejected.
         self.client.release()?;
         zone.answers(&["-x", &first], "").await?;
         zone.answers(&[NAME, "ANY"], "").await?;
         zone.answers(&["-x", &self.address_of(&twin).await?.to_string()], "").await?;
         self.client.renew()?;
-        until("the client is back", PATIENCE, || self.client.ping_at(GATEWAY.parse()?)).await?;
+        until("the client is back", TIMEOUT, || self.client.ping_at(GATEWAY.parse()?)).await?;
         zone.answers(&[NAME], &self.address_of(&self.client).await?.to_string()).await
     }
 }

@@ -1,6 +1,6 @@
-//! The stream of the name service, as AiFw's dashboard opens it.
+//! Checks the DNS resolver's live WebSocket stream, as AiFw's dashboard uses it.
 
-use super::{PATIENCE, Site, listed, look_up};
+use super::{Site, TIMEOUT, listed, look_up};
 use crate::lab::cluster::{ADMIN, eventually};
 use crate::lab::topology::mgmt;
 use anyhow::{Context as _, Result, ensure};
@@ -14,7 +14,7 @@ impl Site {
         let url = format!("http://{}:8080/api/v1", mgmt(self.cluster.owner().await?.0));
         let http = reqwest::Client::builder().no_proxy().build()?;
         let login = json!({ "username": ADMIN.0, "password": ADMIN.1 });
-        let login: Value = eventually("AiFw's address opens", PATIENCE, || async {
+        let login: Value = eventually("the AiFw API accepts a login", TIMEOUT, || async {
             Ok(http.post(format!("{url}/auth/login")).json(&login).send().await?.json().await?)
         })
         .await?;
@@ -25,16 +25,16 @@ impl Site {
             .header(SEC_WEBSOCKET_VERSION, "13")
             .header(SEC_WEBSOCKET_KEY, "dGhlIHNhbXBsZSBub25jZQ==");
         let mut socket = opened.send().await?.upgrade().await?;
-        // A server's frames are not masked, so their text can be read as it comes.
-        let (mut heard, name) = (Vec::new(), listed(77));
-        let told = async {
-            while !String::from_utf8_lossy(&heard).contains(&format!("\"qname\":\"{name}\"")) {
-                ensure!(socket.read_buf(&mut heard).await? > 0, "the stream has ended");
+        // Server frames are unmasked, so the raw bytes can be searched.
+        let (mut received, name) = (Vec::new(), listed(77));
+        let found = async {
+            while !String::from_utf8_lossy(&received).contains(&format!("\"qname\":\"{name}\"")) {
+                ensure!(socket.read_buf(&mut received).await? > 0, "the stream has ended");
                 look_up(&self.client, &name)?;
             }
             Ok(String::new())
         };
-        let told = tokio::time::timeout(PATIENCE, told).await;
-        told.with_context(|| format!("it has told {}", String::from_utf8_lossy(&heard)))?
+        let found = tokio::time::timeout(TIMEOUT, found).await;
+        found.with_context(|| format!("received {}", String::from_utf8_lossy(&received)))?
     }
 }

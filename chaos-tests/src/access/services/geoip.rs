@@ -1,6 +1,6 @@
-//! A rule about a country on the wire, and the list of what it has blocked.
+//! GeoIP checks: a firewall rule on a country, and the log of blocked packets.
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::eventually;
 use crate::lab::netns::run;
@@ -10,28 +10,28 @@ use serde_json::json;
 use std::fs;
 use std::net::Ipv4Addr;
 
-/// It has the lab's [`TARGET`] in NZ, and other addresses in IS.
+/// Sample database with [`TARGET`] in NZ and other addresses in IS.
 const FILE: &[u8] = include_bytes!("../../../../gateway/src/kernel/geoip/sample.mmdb");
 
-/// The same with the two countries in each other's place.
+/// Returns the database with the two countries swapped.
 fn swapped() -> Vec<u8> {
-    // A text of two octets begins with this one.
+    // In MMDB, 0x42 starts a two-byte string.
     let [nz, is] = [b"\x42NZ", b"\x42IS"];
     let mut file = FILE.to_vec();
-    for (at, octets) in FILE.windows(3).enumerate() {
-        if let Some((_, other)) = [(nz, is), (is, nz)].iter().find(|(one, _)| *one == octets) {
+    for (at, bytes) in FILE.windows(3).enumerate() {
+        if let Some((_, other)) = [(nz, is), (is, nz)].iter().find(|(one, _)| *one == bytes) {
             file[at..at + 3].copy_from_slice(*other);
         }
     }
     file
 }
 
-/// Waits until a ping from there to a subscriber is answered, or is not.
+/// Waits until a ping from the target to `subscriber` succeeds or fails, as `want` requires.
 async fn reaches(subscriber: Ipv4Addr, want: bool) -> Result<String> {
     let (from, to) = (TARGET.to_string(), subscriber.to_string());
     let ping =
         ["--net=/run/netns/tdm-core", "fping", "-q", "-r", "0", "-t", "300", "-S", &from, &to];
-    until("the rule holds as it should", PATIENCE, || {
+    until("the rule has the expected effect", TIMEOUT, || {
         ensure!(run("nsenter", &ping).is_ok() == want, "answered: {}", !want);
         Ok(())
     })
@@ -40,16 +40,16 @@ async fn reaches(subscriber: Ipv4Addr, want: bool) -> Result<String> {
 }
 
 impl Site {
-    pub(super) async fn check_countries(&self, checks: &mut Checks) {
+    pub(super) async fn check_geoip(&self, checks: &mut Checks) {
         let file = format!("{WORK_DIR}/countries.mmdb");
         let blocked = self.blocks_country(&file).await;
         let subscriber = blocked.as_ref().ok().copied().unwrap_or(Ipv4Addr::LOCALHOST);
         checks.note(
             "geoip",
-            "a country is blocked, and subscribers still reach it",
+            "inbound traffic from a country is blocked, outbound still works",
             blocked.map(|_| String::new()),
         );
-        let listed = eventually("the packet is listed", PATIENCE, || async {
+        let listed = eventually("the packet is listed", TIMEOUT, || async {
             let all = self.cluster.ask(async |c| c.logged_packets(1).await).await?.packets;
             let shown = all.first().map(|p| {
                 format!(
@@ -60,13 +60,13 @@ impl Site {
             ensure!(shown == Some(format!("nz block core icmp {TARGET} {subscriber}")), "{all:?}");
             Ok(String::new())
         });
-        checks.note("blocked", "the list has the packet", listed.await);
-        let anew = async {
+        checks.note("blocked", "the blocked packet is logged", listed.await);
+        let reloaded = async {
             fs::write(format!("{file}.new"), swapped())?;
             fs::rename(format!("{file}.new"), &file)?;
             reaches(subscriber, true).await
         };
-        checks.note("geoip", "a new file is taken up", anew.await);
+        checks.note("geoip", "a replaced database is reloaded", reloaded.await);
     }
 
     async fn blocks_country(&self, file: &str) -> Result<Ipv4Addr> {

@@ -1,6 +1,6 @@
-//! A peer of WireGuard on the core: `wg-quick` with the file that the API has given out.
+//! WireGuard checks: a `wg-quick` peer on the core, configured with the file exported by the API.
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::netns::run;
@@ -10,9 +10,9 @@ use api::types::config::{PeerConfig, TunnelConfig};
 use dataplane::boottime_now;
 use serde_json::json;
 
-/// What peers dial: the core routes its network to the group.
-const DIALLED: &str = "203.0.113.250";
-/// The gateway within the tunnel.
+/// The VPN endpoint address; the core routes it to the group.
+const VPN_ADDRESS: &str = "203.0.113.250";
+/// The gateway's address inside the tunnel.
 const INSIDE: &str = "10.10.0.1";
 const CORE: &str = "--net=/run/netns/tdm-core";
 
@@ -36,10 +36,10 @@ fn ping(target: &str) -> Result<()> {
 }
 
 impl Peer {
-    /// The gateway answers within the tunnel, and a subscriber behind it.
-    pub(super) async fn is_answered(&self) -> Result<String> {
+    /// Waits until the peer can ping the gateway and a subscriber through the tunnel.
+    pub(super) async fn is_reachable(&self) -> Result<String> {
         let since = boottime_now();
-        until("the peer is answered", 2 * PATIENCE, || {
+        until("the peer's ping succeeds", 2 * TIMEOUT, || {
             ping(INSIDE).and_then(|()| ping(&self.subscriber))
         })
         .await?;
@@ -47,7 +47,7 @@ impl Peer {
     }
 }
 
-/// How many nodes have the device.
+/// Number of nodes that have the WireGuard interface.
 fn devices() -> usize {
     (0..DATA_NODES)
         .filter(|n| run("ip", &["-n", &node_ns(*n), "link", "show", "wg0"]).is_ok())
@@ -56,7 +56,7 @@ fn devices() -> usize {
 
 impl Site {
     pub(super) async fn check_tunnel(&self, checks: &mut Checks) -> Result<Peer> {
-        self.set("vpn.address", json!(DIALLED)).await?;
+        self.set("vpn.address", json!(VPN_ADDRESS)).await?;
         let subscriber = self.address_of(&self.client).await?.to_string();
         let split_routes = vec![subscriber.clone()];
         let tunnel =
@@ -71,36 +71,37 @@ impl Site {
         let peer = Peer { id, file, subscriber };
         checks.note(
             "vpn",
-            "a peer connects by the file that it was given",
-            peer.is_answered().await,
+            "a peer connects with the exported configuration",
+            peer.is_reachable().await,
         );
         checks.note(
             "vpn",
-            "the owner alone has the tunnel, and tells of the peer",
-            self.is_told().await,
+            "only the active node has the tunnel, and it reports the peer",
+            self.reports_peer().await,
         );
         let mut curl = vec![CORE, "curl", "-ks", "--noproxy", "*", "-m", "1"];
-        let url = format!("http://{DIALLED}:8080/");
+        let url = format!("http://{VPN_ADDRESS}:8080/");
         curl.push(&url);
-        let closed = run("nsenter", &[CORE, "fping", "-q", DIALLED]).and_then(|_| {
+        let closed = run("nsenter", &[CORE, "fping", "-q", VPN_ADDRESS]).and_then(|_| {
             ensure!(run("nsenter", &curl).is_err(), "{url} answers");
             Ok(String::new())
         });
-        checks.note("vpn", "nothing else of the node is reached at its address", closed);
+        checks.note("vpn", "no other service is reachable at the VPN address", closed);
         Ok(peer)
     }
 
-    async fn is_told(&self) -> Result<String> {
-        eventually("the status has the peer", PATIENCE, || async {
+    async fn reports_peer(&self) -> Result<String> {
+        eventually("the status has the peer", TIMEOUT, || async {
             let status = self.cluster.ask(async |c| c.tunnel_status("wg0").await).await?;
-            let is_heard =
+            let has_handshake =
                 status.peers.iter().any(|peer| peer.handshake_s_ago.is_some() && peer.bytes_in > 0);
-            // It answers where packets come from, and a node's own address does not move.
-            let dials = run("nsenter", &[CORE, "wg", "show", "tdm-peer", "endpoints"])?;
-            ensure!(dials.contains(DIALLED), "the peer dials {dials}");
+            // A peer replies to the source of the last packet. That must be the VPN address, since a node's own address
+            // does not fail over.
+            let endpoint = run("nsenter", &[CORE, "wg", "show", "tdm-peer", "endpoints"])?;
+            ensure!(endpoint.contains(VPN_ADDRESS), "the peer's endpoint is {endpoint}");
             let owner = Some(self.cluster.owner().await?.to_string());
             ensure!(
-                is_heard && status.node == owner && devices() == 1,
+                has_handshake && status.node == owner && devices() == 1,
                 "{status:?} on {} nodes",
                 devices()
             );
@@ -109,24 +110,24 @@ impl Site {
         .await
     }
 
-    /// After a planned move.
+    /// Checks the tunnel after a planned failover, then removes the peer and the tunnel.
     pub(super) async fn check_tunnel_ends(&self, checks: &mut Checks, peer: Peer) {
         let moved = async {
-            until("the peer is answered", 2 * PATIENCE, || ping(INSIDE))
+            until("the peer's ping succeeds", 2 * TIMEOUT, || ping(INSIDE))
                 .await
-                .and(self.is_told().await)
+                .and(self.reports_peer().await)
         };
         checks.note("vpn", "the tunnel moves with its group", moved.await);
         let revoked = async {
             self.cluster.ask(async |c| c.delete_peer("wg0", &peer.id).await).await?;
-            until("the peer is shut out", PATIENCE, || {
+            until("the peer loses access", TIMEOUT, || {
                 ensure!(ping(INSIDE).is_err(), "it is answered");
                 Ok(())
             })
             .await?;
             self.set("vpn.wireguard.wg0.enabled", json!(false)).await?;
-            until("the device is gone", PATIENCE, || {
-                ensure!(devices() == 0, "it is there");
+            until("the device is gone", TIMEOUT, || {
+                ensure!(devices() == 0, "it still exists");
                 Ok(())
             })
             .await?;
@@ -134,7 +135,7 @@ impl Site {
         };
         checks.note(
             "vpn",
-            "a peer that is removed is shut out, and a tunnel that is off is gone",
+            "a removed peer loses access, and a disabled tunnel is deleted",
             revoked.await,
         );
     }

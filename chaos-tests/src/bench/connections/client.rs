@@ -1,7 +1,8 @@
-//! The subscribers' ends. One thread has them all: a socket stays in the namespace where it was made.
+//! Client side of the connections. One thread runs them all, since a socket stays in the namespace where it was
+//! created.
 
 use super::server::address;
-use super::{Kind, MESSAGE_OCTETS, POLL, Shared};
+use super::{Kind, MESSAGE_BYTES, POLL, Shared};
 use crate::lab::netns::enter;
 use crate::lab::topology::TARGET;
 use anyhow::Result;
@@ -12,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::LocalSet;
 
-/// Opens all connections, in turn from each namespace, and runs until they are to end.
+/// Opens all connections, spread over the namespaces, and runs until stopped.
 pub(super) async fn run(shared: Arc<Shared>, namespaces: Vec<String>) -> Result<()> {
     LocalSet::new()
         .run_until(async move {
@@ -37,10 +38,10 @@ pub(super) async fn run(shared: Arc<Shared>, namespaces: Vec<String>) -> Result<
 }
 
 async fn datagrams(shared: Arc<Shared>, at: usize, socket: UdpSocket) {
-    let mut message = [0; MESSAGE_OCTETS];
-    message[..4].copy_from_slice(&place(at));
+    let mut message = [0; MESSAGE_BYTES];
+    message[..4].copy_from_slice(&encode_index(at));
     let mut turn = shared.turns();
-    let mut buf = [0; MESSAGE_OCTETS];
+    let mut buf = [0; MESSAGE_BYTES];
     loop {
         tokio::select! {
             // An ICMP error is a lost datagram.
@@ -54,25 +55,25 @@ async fn datagrams(shared: Arc<Shared>, at: usize, socket: UdpSocket) {
     }
 }
 
-fn place(at: usize) -> [u8; 4] {
+fn encode_index(at: usize) -> [u8; 4] {
     u32::try_from(at).unwrap_or(u32::MAX).to_be_bytes()
 }
 
 async fn connect(shared: Arc<Shared>, at: usize, socket: TcpSocket) {
     let outcome = async {
         let mut stream = socket.connect(address(TARGET)).await?;
-        // The port is free for the next run at once.
+        // Skip TIME_WAIT, so that the next run can reuse the port.
         stream.set_zero_linger()?;
-        stream.write_all(&place(at)).await?;
-        talk(&shared, at, stream).await
+        stream.write_all(&encode_index(at)).await?;
+        run_stream(&shared, at, stream).await
     };
     if outcome.await.is_err() {
         shared.rows[at].ended.store(true, Ordering::Release);
     }
 }
 
-/// Plays the client's part until the connection ends.
-async fn talk(shared: &Shared, at: usize, mut stream: TcpStream) -> std::io::Result<()> {
+/// Runs the client side until the connection ends.
+async fn run_stream(shared: &Shared, at: usize, mut stream: TcpStream) -> std::io::Result<()> {
     let mut buf = [0; 4096];
     match Shared::kind(at) {
         Kind::Download => loop {
@@ -85,16 +86,16 @@ async fn talk(shared: &Shared, at: usize, mut stream: TcpStream) -> std::io::Res
             let mut turn = shared.turns();
             loop {
                 turn.tick().await;
-                stream.write_all(&[0; MESSAGE_OCTETS]).await?;
+                stream.write_all(&[0; MESSAGE_BYTES]).await?;
             }
         }
         Kind::Idle => {
-            let mut asked = shared.asked.subscribe();
+            let mut wake_idle = shared.wake_idle.subscribe();
             loop {
                 stream.write_all(&[0]).await?;
                 stream.read_exact(&mut buf[..1]).await?;
                 shared.rows[at].heard();
-                asked.changed().await.map_err(std::io::Error::other)?;
+                wake_idle.changed().await.map_err(std::io::Error::other)?;
             }
         }
         Kind::Udp => Ok(()),

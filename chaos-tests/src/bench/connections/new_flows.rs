@@ -1,4 +1,4 @@
-//! Flows that begin all the time: one datagram each, from a port that was not used lately, as those who ask for names send them.
+//! Background load of new flows: one datagram each from a fresh port, like DNS queries.
 
 use super::{HOSTS, Hosts};
 use crate::lab::cluster::NodeName;
@@ -16,25 +16,25 @@ use std::time::Duration;
 
 const DNS: u16 = 53;
 const PORTS: std::ops::RangeInclusive<u16> = 1024..=u16::MAX;
-/// How often a host sends what is due.
+/// Interval between a host's bursts.
 const TURN: Duration = Duration::from_millis(10);
-/// What a node says of its mappings, `docs/metrics.md`.
+/// NAT metrics of a node; see `docs/reference/metrics.md`.
 const MAPPINGS: &str = "tandem_nat_mappings ";
 const BEHIND: &str = "tandem_nat_mappings_behind_milliseconds{";
 
-/// What new flows were there, and how the standby kept up.
+/// Rate of new flows, and the standby's replication lag.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(in crate::bench) struct Report {
-    /// Flows that began in a second.
+    /// New flows per second.
     per_s: f64,
-    /// Ports in use at a node, at most.
+    /// Maximum number of NAT mappings on a node.
     mappings: f64,
-    /// How long a mapping waited until the other node heard of it, at most, as seen before each fault.
+    /// Maximum replication lag of a mapping, sampled before each fault.
     behind_ms: f64,
 }
 
-/// Hosts that begin flows until this is dropped.
-pub(in crate::bench) struct Newcomers {
+/// Generates new flows until dropped.
+pub(in crate::bench) struct FlowGenerator {
     stop: Arc<AtomicBool>,
     begun: Arc<AtomicU64>,
     since: Tick,
@@ -42,8 +42,8 @@ pub(in crate::bench) struct Newcomers {
     report: Report,
 }
 
-impl Newcomers {
-    /// Lets the hosts together begin so many flows in a second.
+impl FlowGenerator {
+    /// Starts `per_s` new flows per second, spread over the hosts.
     ///
     /// # Errors
     /// When a thread cannot start.
@@ -53,16 +53,16 @@ impl Newcomers {
         for namespace in &hosts.0 {
             let (stop, begun, each) = (stop.clone(), begun.clone(), per_s / u64::from(HOSTS));
             let work = async move || send(&stop, &begun, each).await;
-            threads.push(thread_in(namespace, "newcomers", work)?);
+            threads.push(thread_in(namespace, "new-flows", work)?);
         }
         Ok(Self { stop, begun, since: boottime_now(), threads, report: Report::default() })
     }
 
-    /// Notes how the nodes keep up, while nothing is wrong.
+    /// Samples the nodes' NAT metrics; call while the cluster is healthy.
     ///
     /// # Errors
     /// When a node does not answer.
-    pub(in crate::bench) async fn look(&mut self, lab: &Lab) -> Result<()> {
+    pub(in crate::bench) async fn sample(&mut self, lab: &Lab) -> Result<()> {
         let seconds = boottime_now().since(self.since).as_secs_f64();
         let begun = u32::try_from(self.begun.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
         self.report.per_s = (f64::from(begun) / seconds.max(1.0)).round();
@@ -84,18 +84,18 @@ impl Newcomers {
     }
 }
 
-impl Drop for Newcomers {
+impl Drop for FlowGenerator {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
             if !matches!(thread.join(), Ok(Ok(()))) {
-                eprintln!("lab: a host could not begin flows");
+                eprintln!("lab: a host could not start new flows");
             }
         }
     }
 }
 
-/// Sends from one port after the other. A busy machine sends fewer, and makes up for none.
+/// Sends from successive ports. Missed ticks are not made up.
 async fn send(stop: &AtomicBool, begun: &AtomicU64, per_s: u64) -> Result<()> {
     let mut ports = PORTS.cycle();
     let mut turns = tokio::time::interval(TURN);
@@ -105,7 +105,7 @@ async fn send(stop: &AtomicBool, begun: &AtomicU64, per_s: u64) -> Result<()> {
         turns.tick().await;
         for _ in 0..each {
             let port = ports.next().context("no port")?;
-            // One that a connection has is left out.
+            // Skip ports that are in use.
             let Ok(socket) = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) else { continue };
             if socket.send_to(&[0; 32], (TARGET, DNS)).is_ok() {
                 begun.fetch_add(1, Ordering::Relaxed);

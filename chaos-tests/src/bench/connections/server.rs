@@ -1,6 +1,7 @@
-//! The server on the core: what a connection is for, its first octets say.
+//! Server side of the connections, on the core. A connection's first four bytes are its index, which determines its
+//! kind.
 
-use super::{Kind, MAX, MESSAGE_OCTETS, POLL, Shared};
+use super::{Kind, MAX, MESSAGE_BYTES, POLL, Shared};
 use crate::lab::topology::TARGET;
 use anyhow::Result;
 use std::collections::BTreeMap;
@@ -11,19 +12,20 @@ use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-/// Where the server listens, by TCP and by UDP.
+/// TCP and UDP port of the server.
 const PORT: u16 = 9100;
 
 pub(super) fn address(ip: Ipv4Addr) -> SocketAddr {
     SocketAddrV4::new(ip, PORT).into()
 }
 
-/// Runs until the connections are to end.
+/// Runs until stopped.
 pub(super) async fn run(shared: Arc<Shared>, ready: oneshot::Sender<()>) -> Result<()> {
     let listener = TcpSocket::new_v4()?;
     listener.set_reuseaddr(true)?;
     listener.bind(address(TARGET))?;
-    // All come at once, and one that a full queue sends the way of SYN cookies may lose its first octets.
+    // All clients connect at once. If the backlog overflows, a connection accepted by SYN cookie may lose its first
+    // bytes.
     let listener = listener.listen(u32::try_from(MAX)?)?;
     let socket = UdpSocket::bind(address(TARGET)).await?;
     let _ = ready.send(());
@@ -31,7 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>, ready: oneshot::Sender<()>) -> Resu
         .run_until(async move {
             tokio::task::spawn_local(datagrams(shared.clone(), socket));
             while !shared.is_stopped() {
-                // The end is looked for now and then.
+                // Time out periodically to check the stop flag.
                 let accepted = tokio::time::timeout(POLL, listener.accept()).await;
                 if let Ok(Ok((stream, _))) = accepted {
                     tokio::task::spawn_local(serve(shared.clone(), stream));
@@ -42,21 +44,21 @@ pub(super) async fn run(shared: Arc<Shared>, ready: oneshot::Sender<()>) -> Resu
         .await
 }
 
-/// Answers each flow where it was heard first.
+/// Echoes each datagram to the first source address of its flow.
 async fn datagrams(shared: Arc<Shared>, socket: UdpSocket) {
-    let mut homes = BTreeMap::new();
-    let mut buf = [0; MESSAGE_OCTETS];
+    let mut sources = BTreeMap::new();
+    let mut buf = [0; MESSAGE_BYTES];
     loop {
-        // An ICMP error of one flow is no reason to leave the others.
+        // An ICMP error on one flow must not stop the others.
         let Ok((len, from)) = socket.recv_from(&mut buf).await else { continue };
-        let Some(at) = read_place(&buf[..len], &shared) else { continue };
-        let home = homes.entry(at).or_insert(from);
-        let _ = socket.try_send_to(&buf[..len], *home);
+        let Some(at) = read_index(&buf[..len], &shared) else { continue };
+        let source = sources.entry(at).or_insert(from);
+        let _ = socket.try_send_to(&buf[..len], *source);
     }
 }
 
-fn read_place(octets: &[u8], shared: &Shared) -> Option<usize> {
-    let at = usize::try_from(u32::from_be_bytes(*octets.first_chunk()?)).ok()?;
+fn read_index(bytes: &[u8], shared: &Shared) -> Option<usize> {
+    let at = usize::try_from(u32::from_be_bytes(*bytes.first_chunk()?)).ok()?;
     (at < shared.rows.len()).then_some(at)
 }
 
@@ -65,14 +67,14 @@ async fn serve(shared: Arc<Shared>, mut stream: TcpStream) {
     if stream.read_exact(&mut first).await.is_err() {
         return;
     }
-    let Some(at) = read_place(&first, &shared) else { return };
+    let Some(at) = read_index(&first, &shared) else { return };
     let mut buf = [0; 4096];
     match Shared::kind(at) {
         Kind::Download => {
             let mut turn = shared.turns();
             loop {
                 turn.tick().await;
-                if stream.write_all(&[0; MESSAGE_OCTETS]).await.is_err() {
+                if stream.write_all(&[0; MESSAGE_BYTES]).await.is_err() {
                     return;
                 }
             }

@@ -1,4 +1,4 @@
-//! Who sends what to whom: subscribers, their flows, and the 64-octet frames of these.
+//! Test traffic: subscribers, their flows, and 64-byte frames.
 
 use anyhow::{Context as _, Result, ensure};
 use ether::{Frame, Udp4, ethertype};
@@ -12,30 +12,30 @@ use std::net::Ipv4Addr;
 pub(super) const VMAC: MacAddr = MacAddr::virtual_router(51);
 /// The core router.
 pub(super) const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xfe]);
-/// Flows of a subscriber that is alone.
+/// Number of flows in the single-subscriber case.
 const FLOWS_ALONE: usize = 64;
-/// Addresses that many subscribers talk to.
+/// Number of remote addresses in the many-subscriber case.
 const FAR_ENDS: usize = 4096;
 const FIRST_FAR_END: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const FAR_PORT: u16 = 9000;
 const FIRST_SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 10);
-/// Public addresses, and how many ports of one a subscriber has.
+/// First and last public address, and the port block size.
 pub(super) const PUBLIC: [Ipv4Addr; 2] =
     [Ipv4Addr::new(203, 0, 113, 1), Ipv4Addr::new(203, 0, 113, 200)];
 pub(super) const BLOCK_PORTS: u16 = 1024;
-/// The ports below the first block belong to nobody.
+/// Ports below 1024 are not assigned.
 const BLOCKS_PER_ADDRESS: u16 = 63;
-/// Octets after the UDP header of the smallest frame: 14, 20 and 8 octets of headers, 4 of the check sequence.
-const PAYLOAD_OCTETS: usize = 18;
+/// UDP payload of a minimum-size frame: 64 bytes less 14 + 20 + 8 of headers and 4 of FCS.
+const PAYLOAD_BYTES: usize = 18;
 const TTL: u8 = 64;
 const PPP_IPV4: [u8; 2] = [0x00, 0x21];
 
-/// A subscriber by its place, from 0.
+/// A subscriber, identified by its zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Subscriber(pub(super) u16);
 
 impl Subscriber {
-    /// As many as the public addresses have blocks for.
+    /// Limited by the number of port blocks.
     pub(super) const MAX: usize = 200 * BLOCKS_PER_ADDRESS as usize;
 
     pub(super) fn mac(self) -> MacAddr {
@@ -58,7 +58,7 @@ impl Subscriber {
     }
 }
 
-/// How the frames of subscribers are made, and what becomes of their addresses.
+/// Encapsulation and NAT mode of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub(super) pppoe: bool,
@@ -76,7 +76,7 @@ pub(super) struct Flow {
     far: End,
 }
 
-/// The flows of this many subscribers: 64 of one, or one of each in no order.
+/// Returns 64 flows for a single subscriber, or else one flow per subscriber in random order.
 pub(super) fn flows(subscribers: usize) -> Vec<Flow> {
     let flow = |at: usize, subscriber: usize, far: usize| {
         let subscriber = Subscriber(u16::try_from(subscriber).unwrap_or(u16::MAX));
@@ -97,7 +97,7 @@ pub(super) fn flows(subscribers: usize) -> Vec<Flow> {
 }
 
 impl Flow {
-    /// A frame of the subscriber; `at` is the flow's place, which the frame carries.
+    /// Returns an upstream frame that carries the flow index `at`.
     pub(super) fn up(&self, at: usize, access: Access) -> Vec<u8> {
         let packet = datagram(at, self.inside, self.far);
         let src = self.subscriber.mac();
@@ -109,30 +109,30 @@ impl Flow {
         frame(src, ethertype::IPV4, &packet)
     }
 
-    /// A frame of the core router to the subscriber, whom the core knows as `outside`.
+    /// Returns a downstream frame, addressed to the flow's public endpoint `outside`.
     pub(super) fn down(&self, at: usize, outside: End) -> Vec<u8> {
         frame(ROUTER_MAC, ethertype::IPV4, &datagram(at, self.far, outside))
     }
 
-    /// Where the subscriber has it.
+    /// The subscriber-side address and port.
     pub(super) fn inside(&self) -> End {
         self.inside
     }
 
-    /// The subscriber's packet on its way out of the gateway, from one of its two ends.
+    /// Returns an upstream IP packet with the source `from`, before or after NAT.
     pub(super) fn datagram_up(&self, from: End) -> Vec<u8> {
         datagram(0, from, self.far)
     }
 
-    /// The packet for the subscriber on its way out of the gateway.
+    /// Returns a downstream IP packet after NAT.
     pub(super) fn datagram_down(&self) -> Vec<u8> {
         datagram(0, self.far, self.inside)
     }
 
-    /// Checks a frame that came to the core, and returns where it seems to be from.
+    /// Checks a packet that reached the core and returns its source.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// When an address, a port or the TTL is wrong.
     pub(super) fn came_up(&self, packet: &Udp4<'_>, access: Access) -> Result<End> {
         let outside = (packet.src, packet.src_port);
         let block = self.subscriber.block();
@@ -147,10 +147,10 @@ impl Flow {
         Ok(outside)
     }
 
-    /// Checks a frame that came to the subscribers.
+    /// Checks a packet that reached the access side.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// When an address, a port or the PPPoE session is wrong.
     pub(super) fn came_down(
         &self,
         packet: &Udp4<'_>,
@@ -158,7 +158,7 @@ impl Flow {
         access: Access,
     ) -> Result<()> {
         let inside = (packet.dst, packet.dst_port);
-        ensure!(inside == self.inside, "what is for {self:?} reached {inside:?}");
+        ensure!(inside == self.inside, "a packet for {self:?} reached {inside:?}");
         ensure!((packet.src, packet.src_port) == self.far, "{self:?} got {packet:?}");
         let wanted = access.pppoe.then(|| self.subscriber.pppoe_sid());
         ensure!(sid == wanted, "{self:?} got a frame of session {sid:?}");
@@ -172,18 +172,17 @@ fn frame(src: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
 
 fn datagram(at: usize, src: End, dst: End) -> Vec<u8> {
     let mut payload = u32::try_from(at).unwrap_or(u32::MAX).to_be_bytes().to_vec();
-    payload.resize(PAYLOAD_OCTETS, 0);
+    payload.resize(PAYLOAD_BYTES, 0);
     let ((src, src_port), (dst, dst_port)) = (src, dst);
     Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload: &payload }.emit()
 }
 
-/// Reads a frame that a gateway has sent: the place of its flow, the datagram, and the PPPoE session. `None` when it is
-/// something else.
+/// Parses a forwarded frame into flow index, datagram and PPPoE session ID; `None` for other traffic.
 ///
 /// # Errors
 /// When headers or checksums are wrong.
-pub(super) fn read(octets: &[u8]) -> Result<Option<(usize, Udp4<'_>, Option<u16>)>> {
-    let frame = Frame::parse(octets)?;
+pub(super) fn read(bytes: &[u8]) -> Result<Option<(usize, Udp4<'_>, Option<u16>)>> {
+    let frame = Frame::parse(bytes)?;
     let (packet, sid) = match frame.ethertype {
         ethertype::IPV4 => (frame.payload, None),
         ethertype::PPPOE_SESSION => {
@@ -193,7 +192,7 @@ pub(super) fn read(octets: &[u8]) -> Result<Option<(usize, Udp4<'_>, Option<u16>
         _ => return Ok(None),
     };
     let Some(datagram) = Udp4::parse(packet)? else { return Ok(None) };
-    let at = datagram.payload.first_chunk().context("a datagram of nobody")?;
+    let at = datagram.payload.first_chunk().context("datagram without a flow index")?;
     let at = usize::try_from(u32::from_be_bytes(*at))?;
     Ok(Some((at, datagram, sid)))
 }
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_read_as_it_was_made() {
+    fn frames_round_trip() {
         for flow in flows(1).into_iter().chain(flows(300)) {
             for pppoe in [false, true] {
                 let access = Access { pppoe, nat: false };

@@ -1,4 +1,4 @@
-//! The gateways that are compared: each in a network namespace of its own, between the same two ends.
+//! The gateways under comparison, each in its own network namespace between the same two endpoints.
 
 use super::frames::{Access, BLOCK_PORTS, Flow, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows};
 use crate::lab::netns::{enter, ip_batch, run};
@@ -20,9 +20,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// The namespace of everybody who is no gateway.
+/// Namespace of the traffic source and sink.
 pub(super) const ENDS: &str = "ends";
-/// Where the kernel keeps pinned BPF objects.
+/// Mount point of the BPF file system.
 pub(super) const BPF_FS: &str = "/sys/fs/bpf";
 const PORT: PortId = PortId(1);
 const GROUP: GroupId = GroupId(1);
@@ -37,25 +37,25 @@ __attribute__((section("classifier"), used)) int drop_packet(void *ctx) { return
 char LICENSE[] __attribute__((section("license"), used)) = "Dual MIT/GPL";
 "#;
 
-/// What a gateway does with packets.
+/// Forwarding implementation of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Receives frames in the driver and drops them there: what reception costs a program of XDP.
+    /// Drops frames in the driver; measures the reception cost for XDP.
     DropFrames,
-    /// Receives packets and drops them before the stack: what reception costs the stack.
+    /// Drops packets before the IP stack; measures the reception cost for the stack.
     DropPackets,
-    /// Routes by the kernel alone.
+    /// Plain kernel routing.
     Plain,
-    /// The same with port blocks in nftables.
+    /// Kernel routing with port-block NAT in nftables.
     Nftables,
-    /// This product.
+    /// Tandem's data plane.
     Tandem(XdpMode),
 }
 
-/// One of the things that are compared.
+/// A benchmark variant.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Way {
-    /// What it is called in tables.
+pub(super) struct Variant {
+    /// Name in tables.
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) access: Access,
@@ -69,16 +69,16 @@ pub(super) enum Direction {
     Down,
 }
 
-/// One side of a gateway: its own interface, and the other end of the cable.
+/// One side of a gateway: its interface and the veth peer.
 #[derive(Clone, Debug)]
 pub(super) struct Side {
     pub(super) inside: String,
     pub(super) outside: String,
 }
 
-/// A gateway that forwards. Dropping it removes nothing: its namespace goes with the process.
+/// A running gateway. Dropping it cleans up nothing; its namespace vanishes with the process.
 pub(super) struct Gateway {
-    pub(super) way: Way,
+    pub(super) variant: Variant,
     pub(super) namespace: String,
     pub(super) access: Side,
     pub(super) core: Side,
@@ -93,8 +93,8 @@ impl Gateway {
     ///
     /// # Errors
     /// When the kernel or a tool refuses something.
-    pub(super) fn build(n: usize, way: Way, drops: &mut Drops) -> Result<Self> {
-        // The kernel's threads have the names of interfaces, whatever the namespace.
+    pub(super) fn build(n: usize, variant: Variant, drops: &mut Drops) -> Result<Self> {
+        // NAPI threads are named after their interface, so names must be unique across namespaces.
         let side = |letter: char| {
             let (letter, id) = (letter.to_ascii_lowercase(), std::process::id());
             Side { inside: format!("g{id}{letter}{n}"), outside: format!("e{id}{letter}{n}") }
@@ -103,8 +103,8 @@ impl Gateway {
         ip_batch(None, &format!("netns add {namespace}\n"))?;
         enter(&namespace)?;
         silence_ipv6()?;
-        // A router of the kernel's is addressed by its interfaces; ours has the virtual address besides.
-        let own = match way.kind {
+        // A kernel router needs the virtual MAC on its interfaces; Tandem accepts it in addition to its own.
+        let own = match variant.kind {
             Kind::Tandem(_) => String::new(),
             Kind::DropFrames | Kind::DropPackets | Kind::Plain | Kind::Nftables => {
                 format!("address {VMAC}")
@@ -118,7 +118,7 @@ impl Gateway {
             ip_batch(None, &lines)?;
             for (place, dev) in [(&*namespace, inside), (ENDS, outside)] {
                 ip_batch(Some(place), &format!("link set {dev} mtu 1600 up\n"))?;
-                // With these, packets of a socket go past the queue that a thread of the other end's can empty.
+                // With TSO or GSO on, packets from a socket bypass the peer's NAPI queue.
                 ethtool(place, dev, &["tso", "off", "gso", "off"])?;
             }
             ethtool(ENDS, outside, &["gro", "on"])?;
@@ -129,12 +129,12 @@ impl Gateway {
             core = core.inside
         );
         ip_batch(Some(&namespace), &lines)?;
-        // No flow may end while others have their turn.
+        // Flows must not expire while other variants are measured.
         sysctl("net/netfilter/nf_conntrack_udp_timeout", "3600")?;
-        let flows = flows(way.subscribers);
+        let flows = flows(variant.subscribers);
         let mut gateway =
-            Self { way, namespace, access, core, flows, _dataplane: None, _runtime: None };
-        match way.kind {
+            Self { variant, namespace, access, core, flows, _dataplane: None, _runtime: None };
+        match variant.kind {
             Kind::DropFrames => {
                 for side in [&gateway.access, &gateway.core] {
                     drops.frames(&side.inside)?;
@@ -159,7 +159,7 @@ impl Gateway {
         Ok(gateway)
     }
 
-    /// Where packets of a direction come in, and where they leave.
+    /// Returns the ingress and egress side for `direction`.
     pub(super) fn sides(&self, direction: Direction) -> (&Side, &Side) {
         match direction {
             Direction::Up => (&self.access, &self.core),
@@ -168,15 +168,15 @@ impl Gateway {
     }
 
     pub(super) fn forwards(&self) -> bool {
-        !matches!(self.way.kind, Kind::DropFrames | Kind::DropPackets)
+        !matches!(self.variant.kind, Kind::DropFrames | Kind::DropPackets)
     }
 
-    /// Where the data plane keeps its pinned objects.
+    /// Directory of the data plane's pinned objects.
     pub(super) fn pins(&self) -> PathBuf {
         PathBuf::from(BPF_FS).join(&self.namespace)
     }
 
-    /// Makes a router of the kernel, with the least that it needs.
+    /// Configures minimal kernel routing.
     fn route(&self) -> Result<()> {
         sysctl("net/ipv4/ip_forward", "1")?;
         sysctl("net/ipv4/conf/all/rp_filter", "0")?;
@@ -189,7 +189,7 @@ impl Gateway {
         ip_batch(Some(&self.namespace), &lines)
     }
 
-    /// Gives each subscriber its port block, by one rule.
+    /// Adds one SNAT rule that maps each subscriber to its port block.
     fn translate(&self) -> Result<()> {
         let mut blocks = String::new();
         for subscriber in self.subscribers() {
@@ -214,10 +214,10 @@ impl Gateway {
     }
 
     fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
-        (0..self.way.subscribers).map(|n| Subscriber(u16::try_from(n).unwrap_or(u16::MAX)))
+        (0..self.variant.subscribers).map(|n| Subscriber(u16::try_from(n).unwrap_or(u16::MAX)))
     }
 
-    /// Opens the data plane as a node does when it starts, with the sessions that its cluster has.
+    /// Opens the data plane and programs all sessions, as a starting node does.
     async fn open(&self, xdp: XdpMode) -> Result<Dataplane> {
         let cfg = Config {
             access: vec![AccessPort {
@@ -257,15 +257,15 @@ impl Gateway {
                 network,
                 prefix_len,
                 port: PORT,
-                mtu: if self.way.access.pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE },
-                nat: self.way.access.nat.then_some(nat),
+                mtu: if self.variant.access.pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE },
+                nat: self.variant.access.nat.then_some(nat),
             }],
             ipv6: vec![],
         }
     }
 
     fn session(&self, subscriber: Subscriber) -> SessionEntry {
-        let Access { pppoe, nat } = self.way.access;
+        let Access { pppoe, nat } = self.variant.access;
         SessionEntry {
             id: SessionId(u64::from(subscriber.0) + 1),
             group: GROUP,
@@ -282,7 +282,7 @@ impl Gateway {
     }
 }
 
-/// Programs that drop whatever they see, at the first place where they can.
+/// BPF programs that drop all traffic at the earliest hook.
 pub(super) struct Drops(Ebpf);
 
 impl Drops {
@@ -313,7 +313,7 @@ impl Drops {
     /// Drops frames in the driver of an interface of this thread's namespace.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// When a kernel operation fails.
     pub(super) fn frames(&mut self, device: &str) -> Result<()> {
         self.of_frames()?.attach(device, aya::programs::xdp::XdpMode::Driver)?;
         Ok(())
@@ -349,10 +349,10 @@ fn feed(program: &str, args: &[&str], input: &str) -> Result<Vec<u8>> {
     Ok(out.stdout)
 }
 
-/// Keeps the kernel of this namespace from saying anything of its own.
+/// Disables IPv6, so that the namespace sends no packets of its own.
 ///
 /// # Errors
-/// When it refuses.
+/// When the sysctl fails.
 pub(super) fn silence_ipv6() -> Result<()> {
     sysctl("net/ipv6/conf/all/disable_ipv6", "1")
 }
@@ -361,17 +361,17 @@ fn sysctl(path: &str, value: &str) -> Result<()> {
     std::fs::write(format!("/proc/sys/{path}"), value).with_context(|| format!("cannot set {path}"))
 }
 
-/// Switches features of an interface in a namespace.
+/// Sets offload features of an interface in a namespace.
 ///
 /// # Errors
-/// With what `ethtool` says.
+/// When `ethtool` fails.
 pub(super) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Result<()> {
     let net = format!("--net=/run/netns/{namespace}");
     let args = [&[&*net, "ethtool", "-K", device], features].concat();
     run("nsenter", &args).map(drop)
 }
 
-/// Whether a program of XDP is in the driver of an interface of this thread's namespace.
+/// Whether an interface in this thread's namespace has a native XDP program.
 ///
 /// # Errors
 /// When there is no such interface.

@@ -1,4 +1,4 @@
-//! Each program of the data plane alone, by the kernel's test run: one packet, many times, each time as it was.
+//! Times each data plane program on its own with `BPF_PROG_TEST_RUN`, using a fresh copy of one packet per run.
 
 use super::frames::{End, ROUTER_MAC};
 use super::gateway::{Direction, Drops, Gateway};
@@ -19,27 +19,27 @@ use std::path::PathBuf;
 /// A map that each program of the data plane uses.
 const COMMON_MAP: &str = "fences";
 /// Room for a frame that a program has made longer.
-const FRAME_OCTETS_MAX: usize = 2048;
-/// `struct xdp_md` and the first fields of `struct __sk_buff`, of `linux/bpf.h`, and where in the latter the mark and
-/// the interface are.
-const XDP_CONTEXT_OCTETS: usize = 24;
-const SKB_CONTEXT_OCTETS: usize = 192;
+const FRAME_BYTES_MAX: usize = 2048;
+/// Sizes of `struct xdp_md` and the start of `struct __sk_buff` (`linux/bpf.h`), and the offsets of mark and ifindex in
+/// the latter.
+const XDP_CONTEXT_BYTES: usize = 24;
+const SKB_CONTEXT_BYTES: usize = 192;
 const MARK_AT: usize = 8;
 const INTERFACE_AT: usize = 40;
-/// Verdicts that let a packet on: `XDP_PASS`, `XDP_TX`, `XDP_REDIRECT`; `TC_ACT_OK`, `TC_ACT_PIPE`, `TC_ACT_REDIRECT`,
+/// Verdicts that pass a packet: `XDP_PASS`, `XDP_TX`, `XDP_REDIRECT`; `TC_ACT_OK`, `TC_ACT_PIPE`, `TC_ACT_REDIRECT`,
 /// `TC_ACT_UNSPEC`.
-const XDP_LETS_ON: [u32; 3] = [2, 3, 4];
-const TC_LETS_ON: [u32; 4] = [0, 3, 7, u32::MAX];
+const XDP_PASS_VERDICTS: [u32; 3] = [2, 3, 4];
+const TC_PASS_VERDICTS: [u32; 4] = [0, 3, 7, u32::MAX];
 
 /// One program and the time of its median run.
 #[derive(Clone, Debug)]
 pub(super) struct Timed {
     pub(super) name: String,
-    /// In ns, less that of a program that does nothing; `None` when it dropped whatever it was given.
+    /// Nanoseconds above an empty program; `None` if it passed none of the test packets.
     pub(super) ns: Option<f64>,
 }
 
-/// What a program sees.
+/// Input of a test run.
 #[derive(Clone, Debug)]
 struct Packet {
     frame: Vec<u8>,
@@ -47,7 +47,7 @@ struct Packet {
     mark: u32,
 }
 
-/// What became of it.
+/// Result of a test run.
 struct Outcome {
     verdict: u32,
     ns: f64,
@@ -61,22 +61,22 @@ enum Program {
 
 impl Program {
     fn run(&mut self, packet: &Packet) -> Result<Outcome> {
-        let mut frame = vec![0; FRAME_OCTETS_MAX];
-        let octets = u32::try_from(packet.frame.len())?;
+        let mut frame = vec![0; FRAME_BYTES_MAX];
+        let bytes = u32::try_from(packet.frame.len())?;
         let (given, mut context) = match self {
             Self::Xdp(_) => {
-                let fields = [0, octets, 0, packet.interface, 0, 0];
+                let fields = [0, bytes, 0, packet.interface, 0, 0];
                 (
                     fields.iter().flat_map(|field: &u32| field.to_ne_bytes()).collect(),
-                    vec![0; XDP_CONTEXT_OCTETS],
+                    vec![0; XDP_CONTEXT_BYTES],
                 )
             }
             Self::Tc(_) => {
-                let mut given = vec![0; SKB_CONTEXT_OCTETS];
+                let mut given = vec![0; SKB_CONTEXT_BYTES];
                 given[MARK_AT..MARK_AT + 4].copy_from_slice(&packet.mark.to_ne_bytes());
                 given[INTERFACE_AT..INTERFACE_AT + 4]
                     .copy_from_slice(&packet.interface.to_ne_bytes());
-                (given, vec![0; SKB_CONTEXT_OCTETS])
+                (given, vec![0; SKB_CONTEXT_BYTES])
             }
         };
         let options = TestRunOptions {
@@ -105,11 +105,11 @@ impl Program {
         })
     }
 
-    fn lets_on(&mut self, packet: &Packet) -> Result<Option<Packet>> {
+    fn forwarded(&mut self, packet: &Packet) -> Result<Option<Packet>> {
         let outcome = self.run(packet)?;
         let verdicts = match self {
-            Self::Xdp(_) => &XDP_LETS_ON[..],
-            Self::Tc(_) => &TC_LETS_ON[..],
+            Self::Xdp(_) => &XDP_PASS_VERDICTS[..],
+            Self::Tc(_) => &TC_PASS_VERDICTS[..],
         };
         Ok(verdicts.contains(&outcome.verdict).then_some(outcome.packet))
     }
@@ -134,7 +134,7 @@ pub(super) fn time(
     let mut programs = of_gateway(gateway)?;
     let idle = (drops.of_frames()?.info()?, drops.of_packets()?.info()?);
     let mut idle = [
-        Program::Xdp(again(idle.0)?),
+        Program::Xdp(xdp_from_info(idle.0)?),
         Program::Tc(SchedClassifier::from_program_info(idle.1, "".into())?),
     ];
     let packets = packets(gateway, outside, &mut programs)?;
@@ -146,7 +146,7 @@ pub(super) fn time(
         };
         let mut passes = None;
         for packet in candidates {
-            if passes.is_none() && program.lets_on(packet)?.is_some() {
+            if passes.is_none() && program.forwarded(packet)?.is_some() {
                 passes = Some(packet);
             }
         }
@@ -166,7 +166,7 @@ pub(super) fn time(
     Ok(timed)
 }
 
-/// What each program may be given; of several packets, the first counts that it lets on.
+/// Returns candidate packets for each program; the first one that it passes is timed.
 fn packets(
     gateway: &Gateway,
     outside: End,
@@ -183,24 +183,24 @@ fn packets(
     };
     let ((access, access_mac), (core, core_mac)) =
         (device(Direction::Up)?, device(Direction::Down)?);
-    let up = Packet { frame: flow.up(0, gateway.way.access), interface: access, mark: 0 };
+    let up = Packet { frame: flow.up(0, gateway.variant.access), interface: access, mark: 0 };
     let down = Packet { frame: flow.down(0, outside), interface: core, mark: 0 };
     let mut packets = BTreeMap::from([
         ("access_xdp", vec![up.clone()]),
         ("core_xdp", vec![down.clone()]),
         ("core_ingress", vec![down]),
     ]);
-    // What the programs before it have made of the subscriber's frame.
+    // Feed each program the output of the preceding one.
     let accepted = match programs.get_mut("access_xdp") {
-        Some(program) => program.lets_on(&up)?,
+        Some(program) => program.forwarded(&up)?,
         None => None,
     };
     let marked = match (accepted.clone(), programs.get_mut("access_ingress")) {
-        (Some(packet), Some(program)) => program.lets_on(&packet)?,
+        (Some(packet), Some(program)) => program.forwarded(&packet)?,
         (Some(_) | None, _) => None,
     };
     packets.extend(accepted.map(|packet| ("access_ingress", vec![packet])));
-    // Routed packets bear the address of the interface.
+    // Routed packets have the interface's MAC address as source.
     let routed = |datagram: &[u8], dst, src, interface, mark| {
         let payload = datagram;
         let (vlans, s_tag, ethertype) = (Vlans::NONE, false, ethertype::IPV4);
@@ -216,21 +216,21 @@ fn packets(
     Ok(packets)
 }
 
-/// The programs of a gateway's data plane, by name: those that were loaded with one that uses its maps.
+/// Returns a gateway's programs by name: all from the same BPF object as a program that uses its maps.
 fn of_gateway(gateway: &Gateway) -> Result<BTreeMap<String, Program>> {
     let common = MapInfo::from_pin(common_map(gateway)?)?.id();
-    // Others on this machine may unload theirs at any time.
+    // Other processes may unload their programs at any time.
     let loaded: Vec<ProgramInfo> = loaded_programs().flatten().collect();
     let uses =
         |info: &&ProgramInfo| matches!(info.map_ids(), Ok(Some(maps)) if maps.contains(&common));
     let first = loaded.iter().find(uses);
     let first = first.with_context(|| format!("no program of {}", gateway.namespace))?;
-    let types = first.btf_id().context("a program without its types")?;
+    let types = first.btf_id().context("program has no BTF")?;
     let mut found = BTreeMap::new();
     for info in loaded.into_iter().filter(|info| info.btf_id() == Some(types)) {
         let name = info.name_as_str().unwrap_or_default().to_owned();
         let program = if info.program_type() == ProgramType::Xdp.into() {
-            Program::Xdp(again(info)?)
+            Program::Xdp(xdp_from_info(info)?)
         } else {
             Program::Tc(SchedClassifier::from_program_info(info, name.clone().into())?)
         };
@@ -239,7 +239,7 @@ fn of_gateway(gateway: &Gateway) -> Result<BTreeMap<String, Program>> {
     Ok(found)
 }
 
-fn again(info: ProgramInfo) -> Result<Xdp> {
+fn xdp_from_info(info: ProgramInfo) -> Result<Xdp> {
     Ok(Xdp::from_program_info(info, "".into(), XdpAttachType::Interface)?)
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Every packet has to arrive, through every gateway, with the addresses that it should have; `measure` fails otherwise.
+/// `measure` fails unless every packet arrives through every gateway with the right addresses.
 #[test]
 fn every_gateway_forwards_every_packet_both_ways() {
     if !nix::unistd::geteuid().is_root() {
@@ -8,7 +8,7 @@ fn every_gateway_forwards_every_packet_both_ways() {
         return;
     }
     let args = ForwardArgs { rounds: 1, packets: 200, subscribers: 300, json: true };
-    // The namespaces are those of this thread.
+    // Use a separate thread, because `measure` changes its namespaces.
     let report = std::thread::spawn(move || measure(&args)).join().unwrap().unwrap();
     let report = serde_json::to_value(report).unwrap();
     let keys = |value: &serde_json::Value| value.as_object().unwrap().len();

@@ -1,9 +1,9 @@
-//! The way through a gateway: packets are sent in bursts that no queue is too short for, and the processor time of the
-//! kernel's thread that receives at the gateway is what counts.
+//! Measures one direction through a gateway: sends bursts that fit every queue and counts the CPU time of the gateway's
+//! NAPI thread.
 //!
-//! Sender and gateway share one processor, and neither interrupts the other: the gateway finds a whole burst waiting, as
-//! behind a busy card. The far end drops what comes at the first place where it can, in the gateway's thread: with a card,
-//! too, the core that sends a packet frees it.
+//! Sender and gateway share one CPU without preempting each other, so the gateway finds a whole burst queued, as on a
+//! busy NIC. The sink drops packets as early as possible, in the gateway's thread; with a real NIC the transmitting
+//! core also frees them.
 
 use super::frames::{End, Flow, read};
 use super::gateway::{Direction, Drops, ENDS, Gateway, ethtool, has_native_xdp};
@@ -18,36 +18,37 @@ use std::fs;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::time::Duration;
 
-/// Frames that are on their way at one time: a veth holds 256.
+/// Frames per burst; a veth ring holds 256.
 const BURST: usize = 192;
-/// A subscriber of many has its packets between those of all others: a turn that is over before its next one would measure first packets alone.
+/// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
+/// packet.
 const MANY_TURN: usize = 10;
-/// How long the sender leaves the processor to the others before it looks.
+/// Time for which the sender yields the CPU between polls.
 const NAP: Duration = Duration::from_micros(50);
-/// A burst must have arrived within this, however busy the machine is.
+/// Timeout for a burst to arrive, even on a busy host.
 const ARRIVE_WITHIN: Duration = Duration::from_secs(10);
 
 /// One direction through a gateway, ready to be measured.
 pub(super) struct Track {
     pub(super) direction: Direction,
-    /// Whether a program of XDP receives the frames in the driver.
+    /// Whether a native XDP program receives the frames.
     pub(super) native: bool,
     /// Whether its frames are PPPoE, which take longer to receive.
     pub(super) pppoe: bool,
-    /// How many times the usual packets a turn has.
+    /// Multiplier for the packets per measurement.
     pub(super) turn: usize,
     frames: Vec<Vec<u8>>,
     sender: OwnedFd,
-    /// Threads of the kernel that receive at the gateway.
+    /// The gateway's NAPI threads.
     threads: Vec<Pid>,
-    /// Where packets end: namespace and interface.
+    /// Namespace and interface of the sink.
     end: (String, String),
 }
 
 impl Track {
-    /// Prepares a direction of a gateway and sends each flow once, which has to arrive as it should.
+    /// Prepares one direction and verifies that a packet of each flow arrives correctly.
     ///
-    /// `outside` is where the flows come from as the core sees them; the way up finds it out, the way down needs it.
+    /// `outside` holds the flows' public endpoints: the upstream track fills it and the downstream track reads it.
     ///
     /// # Errors
     /// When something is lost or wrong, or the kernel has no thread for an interface.
@@ -60,8 +61,8 @@ impl Track {
         let (from, to) = gateway.sides(direction);
         enter(&gateway.namespace)?;
         let native = has_native_xdp(&from.inside)?;
-        let threads = own_threads(&gateway.namespace, &from.inside)?;
-        let access = gateway.way.access;
+        let threads = napi_threads(&gateway.namespace, &from.inside)?;
+        let access = gateway.variant.access;
         let flows = gateway.flows.iter().enumerate();
         let frames = match direction {
             Direction::Up => flows.map(|(at, flow)| flow.up(at, access)).collect(),
@@ -75,12 +76,12 @@ impl Track {
             true => (ENDS.to_owned(), to.outside.clone()),
             false => (gateway.namespace.clone(), from.inside.clone()),
         };
-        let turn = if gateway.way.subscribers > 1 { MANY_TURN } else { 1 };
-        let pppoe = gateway.way.access.pppoe && direction == Direction::Up;
+        let turn = if gateway.variant.subscribers > 1 { MANY_TURN } else { 1 };
+        let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
         let track = Self { direction, native, pppoe, turn, frames, sender, threads, end };
         if gateway.forwards() {
             track.try_all(gateway, outside)?;
-            track.end_there(gateway, drops)?;
+            track.install_sink(gateway, drops)?;
         } else if direction == Direction::Up {
             *outside = gateway.flows.iter().map(Flow::inside).collect();
         }
@@ -92,7 +93,7 @@ impl Track {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let _entered = runtime.enter();
         let listener = PacketSocket::open_all(&self.end.1)?;
-        let (mut buf, access) = (vec![0; 2048], gateway.way.access);
+        let (mut buf, access) = (vec![0; 2048], gateway.variant.access);
         let mut seen: Vec<Option<End>> = vec![None; self.frames.len()];
         for burst in self.frames.chunks(BURST) {
             self.burst(burst.iter())?;
@@ -116,8 +117,8 @@ impl Track {
         Ok(())
     }
 
-    /// Drops at the far end what is only counted from now on: frames in the driver, packets before the stack.
-    fn end_there(&self, gateway: &Gateway, drops: &mut Drops) -> Result<()> {
+    /// Makes the sink drop packets early from now on: XDP frames in the driver, others before the IP stack.
+    fn install_sink(&self, gateway: &Gateway, drops: &mut Drops) -> Result<()> {
         let (_, to) = gateway.sides(self.direction);
         let before = frames_sent(gateway, &to.inside)?;
         for burst in self.frames.chunks(BURST) {
@@ -131,7 +132,7 @@ impl Track {
         drops.packets(&to.outside)
     }
 
-    /// Sends at least this many packets and returns the time in ns that the gateway had the processor for each.
+    /// Sends at least `packets` packets and returns the gateway's CPU time per packet in ns.
     ///
     /// # Errors
     /// When a packet is lost.
@@ -175,7 +176,7 @@ impl Track {
         if namespace != ENDS {
             enter(namespace)?;
         }
-        // Not /proc/net, which is that of the process's first thread.
+        // /proc/net would show the main thread's namespace.
         let all = fs::read_to_string("/proc/thread-self/net/dev")?;
         if namespace != ENDS {
             enter(ENDS)?;
@@ -193,13 +194,14 @@ impl Track {
         for thread in &self.threads {
             let stat = fs::read_to_string(format!("/proc/{thread}/schedstat"))?;
             let first = stat.split(' ').next().unwrap_or_default();
-            sum += first.parse::<u64>().with_context(|| format!("schedstat says {stat:?}"))?;
+            sum +=
+                first.parse::<u64>().with_context(|| format!("malformed schedstat: {stat:?}"))?;
         }
         Ok(sum)
     }
 }
 
-/// Frames that programs of XDP have sent through an interface of a gateway.
+/// Number of frames that XDP has transmitted on a gateway interface.
 fn frames_sent(gateway: &Gateway, device: &str) -> Result<u64> {
     let net = format!("--net=/run/netns/{}", gateway.namespace);
     let counts = run("nsenter", &[&net, "ethtool", "-S", device])?;
@@ -214,7 +216,7 @@ fn precise(n: u64) -> f64 {
     n as f64
 }
 
-#[expect(clippy::disallowed_methods, reason = "the gateway needs this processor to do its part")]
+#[expect(clippy::disallowed_methods, reason = "yields the CPU to the gateway")]
 fn nap() {
     std::thread::sleep(NAP);
 }
@@ -230,32 +232,32 @@ fn sender(device: &str) -> Result<OwnedFd> {
     Ok(fd)
 }
 
-/// The processor that everything runs on: the last one that this process may use.
-pub(super) fn processor() -> Result<CpuSet> {
+/// Returns the CPU for the benchmark: the last one in this process's affinity mask.
+pub(super) fn cpu() -> Result<CpuSet> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let last = (0..CpuSet::count()).rev().find(|cpu| allowed.is_set(*cpu).unwrap_or(false));
     let mut set = CpuSet::new();
-    set.set(last.context("no processor")?)?;
+    set.set(last.context("no CPU")?)?;
     Ok(set)
 }
 
-/// Gives an interface a kernel thread of its own for what it receives, and returns it.
-fn own_threads(namespace: &str, device: &str) -> Result<Vec<Pid>> {
+/// Enables threaded NAPI on an interface and returns the threads.
+fn napi_threads(namespace: &str, device: &str) -> Result<Vec<Pid>> {
     let line = format!("echo 1 > /sys/class/net/{device}/threaded");
     // `ip netns exec` shows the namespace's own /sys.
-    let ask = || run("ip", &["netns", "exec", namespace, "sh", "-c", &line]);
-    if ask().is_err() {
-        // A veth has a queue that a thread can empty only with XDP in its driver, or with this.
+    let enable = || run("ip", &["netns", "exec", namespace, "sh", "-c", &line]);
+    if enable().is_err() {
+        // A veth uses NAPI only with native XDP or with GRO.
         ethtool(namespace, device, &["gro", "on"])?;
-        ask()?;
+        enable()?;
     }
     let threads = threads_of(device)?;
     ensure!(!threads.is_empty(), "the kernel has no thread for {device}");
-    let processor = processor()?;
+    let cpu = cpu()?;
     for thread in &threads {
-        // A thread of this policy does not interrupt others.
+        // SCHED_BATCH threads do not preempt others.
         run("chrt", &["--batch", "--pid", "0", &thread.to_string()])?;
-        sched_setaffinity(*thread, &processor)?;
+        sched_setaffinity(*thread, &cpu)?;
     }
     Ok(threads)
 }
@@ -267,7 +269,7 @@ fn threads_of(device: &str) -> Result<Vec<Pid>> {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
-        // Threads come and go.
+        // The process may have exited.
         let name = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
         if name.starts_with(&prefix) {
             found.push(Pid::from_raw(pid));

@@ -1,36 +1,36 @@
-//! What sessions cost the cluster: memory, packets between the nodes, flushes of the log.
+//! Resource cost per session: memory, traffic between nodes, and Raft log flushes.
 
 use crate::lab::cluster::{Cluster, DATA_NODES, NodeName};
-use crate::lab::topology::mgmt_octets;
+use crate::lab::topology::mgmt_bytes;
 use anyhow::{Context as _, Result};
 use serde::Serialize;
 
-/// What the cluster has used up to one moment.
+/// Cumulative resource use of the cluster at one time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reading {
     sessions: u64,
-    owner_octets: u64,
-    standby_octets: u64,
-    sent_octets: u64,
+    owner_bytes: u64,
+    standby_bytes: u64,
+    sent_bytes: u64,
     flushes: u64,
 }
 
 impl Reading {
-    /// Asks every node.
+    /// Reads the figures from every node.
     ///
     /// # Errors
-    /// When one does not answer, or nobody owns the group.
+    /// When a node does not respond or the group has no active node.
     pub(super) async fn take(cluster: &Cluster) -> Result<Self> {
         let owner = cluster.owner().await?;
-        let mut this = Self { sent_octets: mgmt_octets()?, ..Self::default() };
+        let mut this = Self { sent_bytes: mgmt_bytes()?, ..Self::default() };
         for node in (0..cluster.nodes()).map(NodeName) {
             let metrics = cluster.client(node).metrics().await?;
             this.flushes += sum(&metrics, "tandem_log_flushes_total")?;
             if node == owner {
                 this.sessions = sum(&metrics, "tandem_sessions")?;
-                this.owner_octets = cluster.memory_octets(node, "VmRSS")?;
+                this.owner_bytes = cluster.memory_bytes(node, "VmRSS")?;
             } else if node.0 < DATA_NODES {
-                this.standby_octets = cluster.memory_octets(node, "VmRSS")?;
+                this.standby_bytes = cluster.memory_bytes(node, "VmRSS")?;
             }
         }
         Ok(this)
@@ -47,13 +47,13 @@ fn sum(metrics: &str, name: &str) -> Result<u64> {
     values.filter(|v| !v.is_empty()).map(|v| v.iter().sum()).with_context(|| format!("no {name}"))
 }
 
-/// What a number of sessions cost.
+/// Resources used by a number of sessions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cost {
     pub(super) sessions: u64,
-    owner_octets: u64,
-    standby_octets: u64,
-    sent_octets: u64,
+    owner_bytes: u64,
+    standby_bytes: u64,
+    sent_bytes: u64,
     flushes: u64,
 }
 
@@ -62,30 +62,30 @@ impl Cost {
     pub(super) fn add(&mut self, before: Reading, after: Reading) {
         *self = self.plus(Self {
             sessions: after.sessions.saturating_sub(before.sessions),
-            owner_octets: after.owner_octets.saturating_sub(before.owner_octets),
-            standby_octets: after.standby_octets.saturating_sub(before.standby_octets),
-            sent_octets: after.sent_octets.saturating_sub(before.sent_octets),
+            owner_bytes: after.owner_bytes.saturating_sub(before.owner_bytes),
+            standby_bytes: after.standby_bytes.saturating_sub(before.standby_bytes),
+            sent_bytes: after.sent_bytes.saturating_sub(before.sent_bytes),
             flushes: after.flushes.saturating_sub(before.flushes),
         });
     }
 
-    /// Both together.
+    /// Returns the sum of both.
     pub(super) fn plus(self, other: Self) -> Self {
         Self {
             sessions: self.sessions + other.sessions,
-            owner_octets: self.owner_octets + other.owner_octets,
-            standby_octets: self.standby_octets + other.standby_octets,
-            sent_octets: self.sent_octets + other.sent_octets,
+            owner_bytes: self.owner_bytes + other.owner_bytes,
+            standby_bytes: self.standby_bytes + other.standby_bytes,
+            sent_bytes: self.sent_bytes + other.sent_bytes,
             flushes: self.flushes + other.flushes,
         }
     }
 
-    /// The share of one session.
+    /// Returns the average per session.
     pub(super) fn per_session(self) -> PerSession {
         let share = |of: u64| of / self.sessions.max(1);
         PerSession {
-            rss_bytes: Rss { owner: share(self.owner_octets), standby: share(self.standby_octets) },
-            cluster_bytes: share(self.sent_octets),
+            rss_bytes: Rss { owner: share(self.owner_bytes), standby: share(self.standby_bytes) },
+            cluster_bytes: share(self.sent_bytes),
             // Many sessions share a flush.
             log_flushes: share_in_hundredths(self.flushes, self.sessions),
         }
@@ -97,13 +97,13 @@ fn share_in_hundredths(of: u64, among: u64) -> f64 {
     f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0
 }
 
-/// What one session costs.
+/// Resources used per session.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct PerSession {
     pub(super) rss_bytes: Rss,
-    /// Sent by all nodes over the management network, renewals of the quorum lease and all else included.
+    /// Bytes sent by all nodes on the management network, including quorum lease renewals.
     pub(super) cluster_bytes: u64,
-    /// Of all nodes together.
+    /// Raft log flushes, summed over all nodes.
     pub(super) log_flushes: f64,
 }
 
@@ -130,16 +130,16 @@ mod tests {
 
     #[test]
     fn the_cost_of_a_session_counts_what_grew_in_all_turns() {
-        let reading = |sessions, octets, flushes| Reading {
+        let reading = |sessions, bytes, flushes| Reading {
             sessions,
-            owner_octets: octets,
-            standby_octets: octets / 2,
-            sent_octets: octets,
+            owner_bytes: bytes,
+            standby_bytes: bytes / 2,
+            sent_bytes: bytes,
             flushes,
         };
         let mut cost = Cost::default();
         cost.add(reading(0, 1_000, 5), reading(10, 21_000, 10));
-        // What other servers did in between is not ours.
+        // Growth between two measurements is excluded.
         cost.add(reading(10, 50_000, 90), reading(20, 70_000, 95));
         let per = cost.per_session();
         assert_eq!(per.rss_bytes, Rss { owner: 2_000, standby: 1_000 });

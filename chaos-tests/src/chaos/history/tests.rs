@@ -5,7 +5,7 @@ use rand_pcg::Pcg64;
 use stateright::semantics::register::{Register as Model, RegisterOp, RegisterRet};
 use stateright::semantics::{ConsistencyTester as _, LinearizabilityTester};
 
-/// Times in ms; 0 as the end is an unknown outcome.
+/// Builds an operation. Times are in ms; an end of 0 means an unknown outcome.
 fn op(kind: Kind, value: u64, from_ms: u64, to_ms: u64) -> Op {
     let returned = (to_ms > 0).then_some(Tick::from_ms(to_ms));
     Op { kind, value, invoked: Tick::from_ms(from_ms), returned }
@@ -76,7 +76,7 @@ fn planted_anomalies_are_found_and_legal_histories_pass() {
             &[write(1, 10, 0), write(2, 20, 30), read(1, 40, 50), read(2, 60, 70)],
             crossed(1, 2),
         ),
-        ("a read without an answer tells nothing", &[write(1, 10, 20), read(0, 30, 0)], Ok(())),
+        ("a read without a response is ignored", &[write(1, 10, 20), read(0, 30, 0)], Ok(())),
         ("a value from nowhere", &[read(7, 10, 20)], Err(Anomaly::NeverWritten { value: 7 })),
         (
             "a value from the future",
@@ -90,7 +90,7 @@ fn planted_anomalies_are_found_and_legal_histories_pass() {
     }
 }
 
-/// What `stateright` says: each operation is a thread of its own, so nothing but time orders them.
+/// Checks the history with `stateright`. Each operation is a separate thread, so only time orders them.
 fn by_stateright(ops: &[Op]) -> bool {
     let mut events: Vec<(Tick, bool, usize)> = Vec::new();
     for (i, op) in ops.iter().enumerate() {
@@ -116,8 +116,8 @@ fn by_stateright(ops: &[Op]) -> bool {
     tester.is_consistent()
 }
 
-/// A random history of a real register: each operation takes effect at a random time within its own. Some
-/// writes never answer, some of those never happen. `lies` answers are then replaced.
+/// Generates a random history of a correct register. Some writes get no response, and some of those never take effect.
+/// Then `lies` read results are corrupted.
 fn random_history(rng: &mut Pcg64, len: usize, lies: usize) -> Vec<Op> {
     let mut effects = Vec::new();
     let mut ops = Vec::new();
@@ -169,7 +169,10 @@ fn the_verdict_is_the_one_of_stateright_on_random_histories() {
         assert!(lies > 0 || ours.is_ok(), "round {round}: a real register gave {ours:?}: {ops:#?}");
         if ours.is_ok() { good += 1 } else { bad += 1 }
     }
-    assert!(good > 1_000 && bad > 300, "{good} good and {bad} bad ones: the test tells little");
+    assert!(
+        good > 1_000 && bad > 300,
+        "{good} good and {bad} bad ones: too few for a meaningful test"
+    );
 }
 
 #[test]

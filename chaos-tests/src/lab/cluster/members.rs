@@ -1,6 +1,8 @@
-//! How nodes become members, and how they leave.
+//! Cluster membership: bootstrap, join and removal of nodes.
 
-use super::{ADMIN, Cluster, FORMING, GROUP, NodeName, PASSWORD, client_of, eventually, user_name};
+use super::{
+    ADMIN, Cluster, GROUP, JOIN_TIMEOUT, NodeName, PASSWORD, client_of, eventually, user_name,
+};
 use crate::lab::topology::{self, VRID};
 use anyhow::{Context as _, Result, anyhow};
 use api::types::{
@@ -12,15 +14,17 @@ use std::time::Duration;
 
 impl Cluster {
     pub(super) async fn form(&mut self) -> Result<()> {
-        self.answering(NodeName(0)).await?;
-        let slow = client_of(0, FORMING)?;
+        self.wait_for_api(NodeName(0)).await?;
+        let slow = client_of(0, JOIN_TIMEOUT)?;
         slow.cluster_init(&self.init_request(), &self.bootstrap(NodeName(0))?).await?;
         self.log_in(&slow).await?;
         for i in 1..self.nodes() {
             self.join(NodeName(i)).await?;
         }
-        self.wait("all nodes vote and a data node owns the group", FORMING, |s| self.is_ready(s))
-            .await?;
+        self.wait("all nodes vote and a data node owns the group", JOIN_TIMEOUT, |s| {
+            self.is_ready(s)
+        })
+        .await?;
         Ok(())
     }
 
@@ -32,42 +36,42 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets a fresh node join through the members.
+    /// Joins a fresh node to the cluster.
     ///
     /// # Errors
-    /// When it is not let in in time.
+    /// On timeout.
     pub async fn join(&self, node: NodeName) -> Result<NodeId> {
         let role = if self.is_witness(node) { NodeRole::Witness } else { NodeRole::Data };
         let request = JoinTokenRequest { role: Some(role), ..JoinTokenRequest::default() };
-        self.answering(node).await?;
+        self.wait_for_api(node).await?;
         let what = format!("{node} joins");
-        let joined = eventually(&what, FORMING, || async {
+        let joined = eventually(&what, JOIN_TIMEOUT, || async {
             let ticket = self.ask(async |c| c.join_token(&request).await).await?;
             let join = JoinRequest { token: ticket.token };
-            let client = client_of(node.0, FORMING)?;
+            let client = client_of(node.0, JOIN_TIMEOUT)?;
             Ok(client.cluster_join(&join, &self.bootstrap(node)?).await?.data.node_id)
         });
         joined.await.with_context(|| format!("its log: {}", self.log_path(node).display()))
     }
 
-    /// Removes a member, waits until Raft goes on without it, ends its daemon and wipes its data, as an
-    /// operator does who replaces the machine; starts a daemon that belongs to no cluster.
+    /// Simulates replacing a machine: removes the member, waits for the membership change, kills the daemon, wipes its
+    /// data and starts it unconfigured.
     ///
     /// # Errors
-    /// When the members do not agree in time; the node is a member then as before.
+    /// When the removal does not commit in time; the node then remains a member.
     pub async fn retire(&mut self, node: NodeName, within: Duration) -> Result<NodeId> {
         let name = node.to_string();
         let members = self.ask(async |c| c.members().await).await?.members;
         let member = members.iter().find(|m| m.name == name);
-        let id = member.with_context(|| format!("{name} is no member"))?.id;
+        let id = member.with_context(|| format!("{name} is not a member"))?.id;
         let removed = self.ask(async |c| c.remove_member(id).await).await;
-        let goes_on = |s: &ClusterStatus| {
+        let is_removed = |s: &ClusterStatus| {
             let leads = |n: &NodeStatus| s.leader.as_ref() == Some(&n.name);
             s.nodes.iter().all(|n| n.id != id) && s.nodes.iter().any(leads)
         };
-        let gone = self.wait("the others go on without the member", within, goes_on).await;
-        // An answer may be lost though the member was removed. And a majority may be missing for the change of Raft's own
-        // membership; it follows when it is back.
+        let gone = self.wait("the member is removed", within, is_removed).await;
+        // The response may be lost although the member was removed. Raft's own membership change may also lack a
+        // quorum; it completes when the quorum returns.
         if removed.is_err() {
             gone?;
         }
@@ -92,8 +96,8 @@ impl Cluster {
     }
 
     /// Waits until a node's API answers.
-    async fn answering(&self, node: NodeName) -> Result<()> {
-        eventually(&format!("{node} answers"), FORMING, || async {
+    async fn wait_for_api(&self, node: NodeName) -> Result<()> {
+        eventually(&format!("{node} answers"), JOIN_TIMEOUT, || async {
             self.clients[node.0].health().await.map(|_| ()).map_err(|e| anyhow!(e))
         })
         .await
@@ -134,7 +138,7 @@ impl Cluster {
     }
 }
 
-/// A pool with the addresses of 100.`net`.0.0/16 but for the last, which its gateway may move to.
+/// Returns a pool for 100.`net`.0.0/16. The last address is left free so that tests can move the gateway there.
 pub(crate) fn pool(name: &str, service: &str, net: u8) -> PoolInit {
     PoolInit {
         name: name.into(),

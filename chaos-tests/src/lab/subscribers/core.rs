@@ -1,6 +1,6 @@
-//! The far end: counts what arrives, and sends to each probed subscriber.
+//! Core-side probe endpoint: counts upstream probes and sends downstream ones.
 
-use super::load::{self, LoadPace, OCTETS};
+use super::load::{self, BYTES, LoadPace};
 use super::pace::Pacer;
 use super::{PROBE_TICK, Plan, Shared};
 use crate::lab::probe::{Probe, SUBSCRIBER_PORT, TARGET_PORT};
@@ -43,8 +43,8 @@ pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
         if !core.shared.probing.load(Ordering::Acquire) {
             continue;
         }
-        let roll_call = core.shared.roll_call.load(Ordering::Acquire);
-        while let Some(i) = pacer.due(now, roll_call) {
+        let probe_all = core.shared.probe_all.load(Ordering::Acquire);
+        while let Some(i) = pacer.due(now, probe_all) {
             core.probe(i)?;
         }
     }
@@ -53,7 +53,7 @@ pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
 
 impl Core {
     fn receive(&self) {
-        let mut buf = [0u8; OCTETS];
+        let mut buf = [0u8; BYTES];
         while let Ok((len, from)) = self.socket.try_recv_from(&mut buf) {
             self.arrived(&buf[..len], from, boottime_now());
         }
@@ -64,7 +64,7 @@ impl Core {
         let session = usize::try_from(probe.session).ok();
         let Some(seen) = session.and_then(|i| self.shared.seen.get(i)) else { return };
         if load::is_load(payload) {
-            seen.up_octets.fetch_add(load::octets(), Ordering::Relaxed);
+            seen.up_bytes.fetch_add(load::packet_bytes(), Ordering::Relaxed);
             return;
         }
         if let SocketAddr::V4(from) = from {
@@ -82,8 +82,7 @@ impl Core {
         Ok(())
     }
 
-    /// Sends to a subscriber. One with a private address is reached only through the port that it has
-    /// opened itself.
+    /// Sends to a subscriber. One behind CGNAT is reached through its existing NAT mapping.
     fn send(&self, i: usize, payload: &[u8]) {
         let seen = &self.shared.seen[i];
         let to = if self.plan.is_private(i) {

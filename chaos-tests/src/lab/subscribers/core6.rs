@@ -1,4 +1,4 @@
-//! The far end of IPv6: counts what arrives, and sends to each address of each subscriber.
+//! Core-side IPv6 probe endpoint: counts upstream probes and probes every address of every subscriber.
 
 use super::ipv6::{PROBE_INTERVAL, SOURCES};
 use super::pace::Pace;
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use tokio::net::UdpSocket;
 
 /// Longer than any probe.
-const OCTETS: usize = 64;
+const BYTES: usize = 64;
 
 /// Runs until the subscribers stop.
 pub(super) async fn run(shared: Arc<Shared>) -> Result<()> {
@@ -26,7 +26,7 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<()> {
             readable = socket.readable() => readable?,
             _ = tick.tick() => {}
         }
-        let mut buf = [0u8; OCTETS];
+        let mut buf = [0u8; BYTES];
         while let Ok((len, from)) = socket.try_recv_from(&mut buf) {
             arrived(&shared, &buf[..len], from);
         }

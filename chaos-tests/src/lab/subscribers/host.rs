@@ -8,17 +8,17 @@ use ppp::InterfaceIds;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-/// How long a subscriber waits before it dials again.
-const REDIAL: Duration = Duration::from_secs(1);
-/// How long a DHCP client waits until it asks for its gateway again.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// How long a client waits for the first answer; real ones take 3 to 5 s.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Delay before reconnecting.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// ARP retry interval for the gateway address.
+const ARP_RETRY: Duration = Duration::from_secs(1);
+/// Initial retransmission timeout; real clients use 3 to 5 s.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// PPP protocol fields of IPv4 and IPv6 packets.
 const PPP_IPV4: [u8; 2] = [0x00, 0x21];
 const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 
-/// What a subscriber speaks.
+/// A subscriber's access protocol and its client state.
 pub enum Kind {
     /// PPPoE and PPP.
     Pppoe {
@@ -33,46 +33,46 @@ pub enum Kind {
     Dhcp {
         /// The client.
         client: Box<dhcp::client::Client>,
-        /// The router that it was told.
+        /// The router option of its lease.
         router: Option<Ipv4Addr>,
     },
 }
 
-/// What a subscriber did.
+/// A session event of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum HostEvent {
     /// It has an address.
     Up(Ipv4Addr),
-    /// Its session ended, without its wish.
+    /// Its session ended unexpectedly.
     Lost,
 }
 
-/// A subscriber: protocol engines, address, and what it is about to do.
+/// A subscriber: protocol clients, address and pending output.
 pub struct Host {
     index: usize,
-    /// What its name ends with.
+    /// Suffix of its user name or host name.
     suffix: &'static str,
     /// Its MAC address.
     pub mac: MacAddr,
     /// Tags of its frames.
     pub vlans: Vlans,
     kind: Kind,
-    wants: bool,
-    redial_at: Option<Tick>,
-    /// When a DHCP client asks for its gateway again.
-    ask_at: Option<Tick>,
+    is_enabled: bool,
+    reconnect_at: Option<Tick>,
+    /// Time of the next ARP request for the gateway.
+    arp_at: Option<Tick>,
     /// The gateway's MAC, learnt from PADS or ARP.
     pub gateway: Option<MacAddr>,
     /// PPPoE SESSION_ID.
     pub sid: Option<u16>,
     /// Its address while the session is up.
     pub address: Option<Ipv4Addr>,
-    /// Its IPv6, if it speaks any.
+    /// IPv6 state, if dual stack.
     pub(super) ipv6: Option<Box<Ipv6Host>>,
     /// Frames to send.
     pub out: Vec<Vec<u8>>,
-    /// What happened, for the driver.
-    pub news: Vec<News>,
+    /// Events for the driver to collect.
+    pub events: Vec<HostEvent>,
 }
 
 /// The MAC address of subscriber `i`.
@@ -86,7 +86,7 @@ pub fn mac_of(i: usize) -> MacAddr {
 fn dhcp_client(index: usize, suffix: &str) -> Box<dhcp::client::Client> {
     let cfg = dhcp::client::Config {
         hostname: format!("cpe{index}{suffix}"),
-        initial_retry: PATIENCE,
+        initial_retry: RETRY_TIMEOUT,
         renew_retry_min: Duration::from_secs(1),
         ..dhcp::client::Config::new(mac_of(index))
     };
@@ -108,7 +108,7 @@ impl Host {
     pub fn pppoe(index: usize) -> Self {
         let uniq = u32::try_from(index).unwrap_or(u32::MAX).to_be_bytes();
         let mut discovery = pppoe::client::Config::new("", uniq);
-        discovery.timeout = PATIENCE;
+        discovery.timeout = RETRY_TIMEOUT;
         let cfg = ppp::client::ClientConfig {
             username: user_name(index),
             password: Secret::new(PASSWORD),
@@ -132,25 +132,25 @@ impl Host {
             mac: mac_of(index),
             vlans: Vlans::NONE,
             kind,
-            wants: false,
-            redial_at: None,
-            ask_at: None,
+            is_enabled: false,
+            reconnect_at: None,
+            arp_at: None,
             gateway: None,
             sid: None,
             address: None,
             ipv6: None,
             out: Vec::new(),
-            news: Vec::new(),
+            events: Vec::new(),
         }
     }
 
-    /// The same subscriber behind these tags.
+    /// Sets the VLAN tags.
     #[must_use]
     pub fn tagged(self, vlans: Vlans) -> Self {
         Self { vlans, ..self }
     }
 
-    /// The same subscriber, whose user name or host name ends with this.
+    /// Appends `suffix` to the user name or host name.
     #[must_use]
     pub fn named(mut self, suffix: &'static str) -> Self {
         match &mut self.kind {
@@ -160,16 +160,16 @@ impl Host {
         Self { suffix, ..self }
     }
 
-    /// The same subscriber, who agrees to no other proof of who it is; without PPP nobody asks for one.
+    /// Sets the accepted PPP authentication protocols; no effect on a DHCP subscriber.
     #[must_use]
-    pub fn proving(mut self, auth: Vec<ppp::AuthProtocol>) -> Self {
+    pub fn with_auth(mut self, auth: Vec<ppp::AuthProtocol>) -> Self {
         if let Kind::Pppoe { cfg, .. } = &mut self.kind {
             cfg.auth = auth;
         }
         self
     }
 
-    /// The same subscriber, with IPv6 beside IPv4.
+    /// Enables dual stack.
     #[must_use]
     pub fn with_ipv6(mut self) -> Self {
         if let Kind::Pppoe { cfg, .. } = &mut self.kind {
@@ -178,23 +178,23 @@ impl Host {
         Self { ipv6: Some(Box::new(Ipv6Host::new(self.mac))), ..self }
     }
 
-    /// Whether a frame bears the tags of this subscriber.
+    /// Whether a frame has this subscriber's VLAN tags.
     #[must_use]
     pub fn has_tags_of(&self, frame: &Frame<'_>) -> bool {
         (frame.vlans, frame.s_tag) == (self.vlans, self.vlans.has_service_tag())
     }
 
-    /// Dials in.
+    /// Starts connecting.
     pub fn dial(&mut self, now: Tick) {
-        if self.wants {
+        if self.is_enabled {
             return;
         }
-        self.wants = true;
+        self.is_enabled = true;
         self.start(now);
     }
 
     fn start(&mut self, now: Tick) {
-        self.redial_at = None;
+        self.reconnect_at = None;
         match &mut self.kind {
             Kind::Pppoe { discovery, .. } => {
                 let actions = discovery.step(pppoe::client::Event::Start, now);
@@ -207,10 +207,10 @@ impl Host {
         }
     }
 
-    /// Hangs up, in order.
-    pub fn hang_up(&mut self, now: Tick) {
-        self.wants = false;
-        self.redial_at = None;
+    /// Disconnects gracefully.
+    pub fn disconnect(&mut self, now: Tick) {
+        self.is_enabled = false;
+        self.reconnect_at = None;
         self.address = None;
         self.link_ipv6(None, now);
         match &mut self.kind {
@@ -225,10 +225,10 @@ impl Host {
         }
     }
 
-    /// Forgets everything, and says nothing more.
+    /// Drops all state without sending anything.
     pub fn vanish(&mut self) {
         let fresh = match &self.kind {
-            Kind::Pppoe { cfg, .. } => Self::pppoe(self.index).proving(cfg.auth.clone()),
+            Kind::Pppoe { cfg, .. } => Self::pppoe(self.index).with_auth(cfg.auth.clone()),
             Kind::Dhcp { .. } => Self::dhcp(self.index),
         };
         let fresh = fresh.tagged(self.vlans).named(self.suffix);
@@ -246,16 +246,16 @@ impl Host {
             Kind::Dhcp { client, .. } => client.deadline(),
         };
         let ipv6 = self.ipv6.as_ref().and_then(|ipv6| ipv6.deadline());
-        [engine, ipv6, self.redial_at, self.ask_at].into_iter().flatten().min()
+        [engine, ipv6, self.reconnect_at, self.arp_at].into_iter().flatten().min()
     }
 
-    /// Does what is due.
+    /// Runs expired timers.
     pub fn on_time(&mut self, now: Tick) {
-        if self.redial_at.is_some_and(|at| at <= now) {
+        if self.reconnect_at.is_some_and(|at| at <= now) {
             return self.start(now);
         }
-        if self.ask_at.is_some_and(|at| at <= now) {
-            self.ask_for_gateway(now);
+        if self.arp_at.is_some_and(|at| at <= now) {
+            self.resolve_gateway(now);
         }
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_time(now);
@@ -341,7 +341,7 @@ impl Host {
         }
     }
 
-    /// Consumes an IPv6 packet that is no probe.
+    /// Handles an IPv6 packet other than a probe.
     pub(super) fn on_ipv6(&mut self, packet: &[u8], now: Tick) {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_packet(packet, now);
@@ -349,7 +349,7 @@ impl Host {
         }
     }
 
-    /// Tells the IPv6 part the subscriber's link-local address, or that there is none.
+    /// Sets or clears the link-local address of the IPv6 stack.
     fn link_ipv6(&mut self, local: Option<Ipv6Addr>, now: Tick) {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_link(local, now);
@@ -365,7 +365,7 @@ impl Host {
         }
     }
 
-    /// An IPv6 packet of this subscriber as a frame, once it knows where to send it.
+    /// Encapsulates an IPv6 packet; `None` until the next hop is known.
     pub(super) fn wrap_ipv6(&self, packet: &[u8]) -> Option<Vec<u8>> {
         if self.sid.is_some() {
             return self.ppp_frame(PPP_IPV6, packet);
@@ -376,7 +376,7 @@ impl Host {
         Some(self.frame(mac, ethertype::IPV6, packet))
     }
 
-    /// A UDP packet of this subscriber as a frame, once it knows where to send it.
+    /// Encapsulates an IPv4 packet; `None` until the gateway is known.
     #[must_use]
     pub fn wrap(&self, packet: &[u8]) -> Option<Vec<u8>> {
         if self.sid.is_some() {
@@ -465,12 +465,12 @@ impl Host {
                     let frame = self.frame(dst, ethertype::IPV4, &packet);
                     self.out.push(frame);
                 }
-                dhcp::client::Action::Bound { address, router: told, .. } => {
+                dhcp::client::Action::Bound { address, router: offered, .. } => {
                     if let Kind::Dhcp { router, .. } = &mut self.kind {
-                        *router = told;
+                        *router = offered;
                     }
                     self.came_up(address);
-                    self.ask_for_gateway(now);
+                    self.resolve_gateway(now);
                     self.link_ipv6(Some(self.mac.link_local()), now);
                 }
                 dhcp::client::Action::Lost => self.ended(now),
@@ -478,17 +478,17 @@ impl Host {
         }
     }
 
-    /// By ARP, until it answers.
-    fn ask_for_gateway(&mut self, now: Tick) {
-        self.ask_at = None;
+    /// Resolves the gateway by ARP, retrying until it replies.
+    fn resolve_gateway(&mut self, now: Tick) {
+        self.arp_at = None;
         let Kind::Dhcp { router: Some(router), .. } = &self.kind else { return };
         if let (None, Some(own), router) = (self.gateway, self.address, *router) {
-            self.ask_for(router, own);
-            self.ask_at = Some(now + ASK_AGAIN);
+            self.send_arp_request(router, own);
+            self.arp_at = Some(now + ARP_RETRY);
         }
     }
 
-    fn ask_for(&mut self, router: Ipv4Addr, own: Ipv4Addr) {
+    fn send_arp_request(&mut self, router: Ipv4Addr, own: Ipv4Addr) {
         let arp = Arp {
             operation: ArpOperation::Request,
             sender_mac: self.mac,
@@ -502,7 +502,7 @@ impl Host {
 
     fn came_up(&mut self, address: Ipv4Addr) {
         if self.address.replace(address) != Some(address) {
-            self.news.push(News::Up(address));
+            self.events.push(HostEvent::Up(address));
         }
     }
 
@@ -512,11 +512,11 @@ impl Host {
             self.sid = None;
         }
         self.link_ipv6(None, now);
-        if self.address.take().is_some() && self.wants {
-            self.news.push(News::Lost);
+        if self.address.take().is_some() && self.is_enabled {
+            self.events.push(HostEvent::Lost);
         }
-        if self.wants && self.redial_at.is_none() {
-            self.redial_at = Some(now + REDIAL);
+        if self.is_enabled && self.reconnect_at.is_none() {
+            self.reconnect_at = Some(now + RECONNECT_DELAY);
         }
     }
 }

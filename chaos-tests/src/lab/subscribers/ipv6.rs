@@ -1,5 +1,4 @@
-//! IPv6 of a simulated subscriber: it listens to its router, makes itself an address in its link, and asks DHCPv6 for
-//! an address and a prefix for a host behind it.
+//! IPv6 stack of a simulated subscriber: router discovery, SLAAC, and DHCPv6 for an address and a delegated prefix.
 
 use crate::lab::probe::Track;
 use dhcp::nd::wire::{ALL_ROUTERS, Message, Packet};
@@ -14,29 +13,29 @@ use std::time::Duration;
 
 /// Time between two probes from one address.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a subscriber asks for a router until it has heard one; RFC 4861 §6.3.7 says 4 s, three times.
+/// Router solicitation interval; RFC 4861 §6.3.7 specifies 4 s, three times.
 const SOLICIT: Duration = Duration::from_secs(1);
-/// The host behind the subscriber's router.
+/// Host part of the simulated host in the delegated prefix.
 const BEHIND: u128 = 0x7_0001;
 
-/// Where the addresses of a subscriber come from, in their order everywhere.
+/// Origins of a subscriber's addresses; all per-address arrays use this order.
 pub const SOURCES: [&str; 3] = ["the link's prefix", "DHCPv6", "the delegated prefix"];
 /// An address of each source.
 pub type Addresses = [Option<Ipv6Addr>; SOURCES.len()];
 
-/// What others may see of a subscriber's IPv6.
+/// IPv6 state and statistics of a subscriber, shared between threads.
 #[derive(Debug, Default)]
-pub struct Ipv6Seen {
+pub struct Ipv6State {
     addresses: Mutex<Addresses>,
     /// Probes from each address that reached the core.
     pub up: [Track; SOURCES.len()],
     /// Probes to each address that arrived.
     pub down: [Track; SOURCES.len()],
-    /// How often DHCPv6 gave leases or extended them.
+    /// Number of DHCPv6 bindings and renewals.
     pub bound: AtomicU64,
 }
 
-impl Ipv6Seen {
+impl Ipv6State {
     /// The addresses that it has now.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
@@ -48,12 +47,12 @@ impl Ipv6Seen {
         self.bound.store(host.bound, Ordering::Release);
     }
 
-    /// Which of its addresses this is.
+    /// Returns the index of `address` in [`SOURCES`].
     pub(super) fn source_of(&self, address: Ipv6Addr) -> Option<usize> {
         self.addresses().iter().position(|own| *own == Some(address))
     }
 
-    /// The longest silence from or to one of its addresses, as [`Track::silence`].
+    /// The longest outage of any of its addresses; see [`Track::silence`].
     #[must_use]
     pub fn silence(&self, now: Tick) -> Duration {
         self.up.iter().chain(&self.down).map(|track| track.silence(now)).max().unwrap_or_default()
@@ -64,17 +63,17 @@ impl Ipv6Seen {
     }
 }
 
-/// The protocol engines, and what they found out.
+/// IPv6 protocol clients and the addresses that they obtained.
 pub(super) struct Ipv6Host {
     mac: MacAddr,
-    /// Its address on the link, `None` while the link speaks no IPv6.
+    /// Link-local address; `None` while IPv6 is down on the link.
     local: Option<Ipv6Addr>,
     client: Client,
     solicit_at: Option<Tick>,
     /// Its addresses.
     pub(super) addresses: Addresses,
     bound: u64,
-    /// Where frames for others go, as the router says; nowhere on a PPP link.
+    /// The router's MAC address from its advertisement; `None` on a PPP link.
     pub(super) router: Option<MacAddr>,
     /// Packets to send.
     pub(super) out: Vec<Vec<u8>>,
@@ -97,7 +96,7 @@ impl Ipv6Host {
         }
     }
 
-    /// Consumes what the link is: `None` when it is gone, or speaks no IPv6 any more.
+    /// Handles a link change; `None` means that the link or its IPv6 is down.
     pub(super) fn on_link(&mut self, local: Option<Ipv6Addr>, now: Tick) {
         if self.local == local {
             return;
@@ -129,7 +128,7 @@ impl Ipv6Host {
         self.act(actions);
     }
 
-    /// Consumes a packet that is no probe.
+    /// Handles a packet other than a probe.
     pub(super) fn on_packet(&mut self, packet: &[u8], now: Tick) {
         let Some(local) = self.local else { return };
         if let Ok(Some(udp)) = Udp6::parse(packet) {

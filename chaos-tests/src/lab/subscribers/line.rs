@@ -1,10 +1,10 @@
-//! The cable that all simulated subscribers share.
+//! Event loop of the access link that all simulated subscribers share.
 
-use super::host::{Host, News, index_of};
+use super::host::{Host, HostEvent, index_of};
 use super::ipv6::{self, SOURCES};
 use super::load::{self, LoadPace};
 use super::pace::{Pace, Pacer};
-use super::{PROBE_TICK, Plan, Shared, Wish};
+use super::{PROBE_TICK, Plan, Shared, SubscriberCommand};
 use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::{TARGET, TARGET6};
 use anyhow::Result;
@@ -18,8 +18,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 const BATCH: usize = 64;
-const FRAME_OCTETS: usize = 2048;
-/// Subscribers that dial at once after a stall.
+const FRAME_BYTES: usize = 2048;
+/// Maximum burst of connection attempts after a stall.
 const CATCH_UP: u32 = 10;
 
 pub(super) struct Line {
@@ -30,8 +30,8 @@ pub(super) struct Line {
     armed: Vec<Option<Tick>>,
     socket: PacketSocket,
     out: Vec<Vec<u8>>,
-    dialling: VecDeque<usize>,
-    dial_next: Tick,
+    connect_queue: VecDeque<usize>,
+    next_connect: Tick,
     pacer: Pacer,
     ipv6_pace: Pace,
     load_pace: LoadPace,
@@ -42,12 +42,12 @@ impl Line {
     pub(super) async fn run(
         plan: Plan,
         shared: Arc<Shared>,
-        wishes: mpsc::Receiver<Wish>,
+        commands: mpsc::Receiver<SubscriberCommand>,
     ) -> Result<()> {
         let hosts = (0..plan.total())
             .map(|i| if i < plan.pppoe { Host::pppoe(i) } else { Host::dhcp(i) })
             .enumerate()
-            .map(|(i, host)| host.tagged(plan.tagging.of(i)).proving(plan.proof.of(i)))
+            .map(|(i, host)| host.tagged(plan.tagging.of(i)).with_auth(plan.auth.of(i)))
             .map(|host| host.named(plan.suffix))
             .map(|host| if plan.ipv6 { host.with_ipv6() } else { host })
             .collect();
@@ -59,18 +59,18 @@ impl Line {
             armed: vec![None; plan.total()],
             socket: PacketSocket::open_all("acc")?,
             out: Vec::new(),
-            dialling: VecDeque::new(),
-            dial_next: Tick::ZERO,
+            connect_queue: VecDeque::new(),
+            next_connect: Tick::ZERO,
             pacer: Pacer::new(&plan),
             ipv6_pace: Pace::new(ipv6::PROBE_INTERVAL),
             load_pace: LoadPace::default(),
             seq: vec![0; plan.total()],
         };
-        line.serve(wishes).await
+        line.serve(commands).await
     }
 
-    async fn serve(&mut self, wishes: mpsc::Receiver<Wish>) -> Result<()> {
-        let mut bufs = vec![vec![0u8; FRAME_OCTETS]; BATCH];
+    async fn serve(&mut self, commands: mpsc::Receiver<SubscriberCommand>) -> Result<()> {
+        let mut bufs = vec![vec![0u8; FRAME_BYTES]; BATCH];
         let mut received: Vec<Received> = Vec::with_capacity(BATCH);
         let mut tick = tokio::time::interval(PROBE_TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -84,25 +84,25 @@ impl Line {
             for (buf, frame) in bufs.iter().zip(&received).take(arrived) {
                 self.on_frame(&buf[..frame.len], now);
             }
-            while let Ok(wish) = wishes.try_recv() {
-                match wish {
-                    Wish::Dial(i) => self.dialling.push_back(i),
-                    Wish::HangUp(i) => {
-                        self.dialling.retain(|d| *d != i);
-                        self.hosts[i].hang_up(now);
+            while let Ok(command) = commands.try_recv() {
+                match command {
+                    SubscriberCommand::Connect(i) => self.connect_queue.push_back(i),
+                    SubscriberCommand::Disconnect(i) => {
+                        self.connect_queue.retain(|d| *d != i);
+                        self.hosts[i].disconnect(now);
                         self.shared.seen[i].address.store(0, Ordering::Release);
                         self.settle(i);
                     }
-                    Wish::Vanish(i) => {
-                        self.dialling.retain(|d| *d != i);
+                    SubscriberCommand::Vanish(i) => {
+                        self.connect_queue.retain(|d| *d != i);
                         self.hosts[i].vanish();
                         self.settle(i);
                         self.shared.seen[i].address.store(0, Ordering::Release);
                     }
-                    Wish::Spoof(i, source) => self.send_ipv6(i, source, STRAY_SEQ),
+                    SubscriberCommand::Spoof(i, source) => self.send_ipv6(i, source, STRAY_SEQ),
                 }
             }
-            self.dial_due(now);
+            self.connects_due(now);
             self.timers_due(now);
             self.loads_due(now);
             self.probes_due(now);
@@ -112,12 +112,12 @@ impl Line {
         Ok(())
     }
 
-    fn on_frame(&mut self, octets: &[u8], now: Tick) {
-        let Ok(frame) = Frame::parse(octets) else { return };
-        // Broadcasts (gratuitous ARP, adverts) concern nobody: the gateway's MAC never changes.
+    fn on_frame(&mut self, bytes: &[u8], now: Tick) {
+        let Ok(frame) = Frame::parse(bytes) else { return };
+        // Ignore broadcasts (gratuitous ARP, VRRP): the gateway's MAC never changes.
         let Some(i) = index_of(frame.dst).filter(|i| *i < self.hosts.len()) else { return };
         if !self.hosts[i].has_tags_of(&frame) {
-            // Lost on a real line, where another VLAN is another customer.
+            // On a real network this frame would reach another customer's VLAN.
             self.shared.mistagged.fetch_add(1, Ordering::Relaxed);
             return;
         }
@@ -125,7 +125,7 @@ impl Line {
             self.on_ipv6(i, packet, now);
         } else if let Some(payload) = self.hosts[i].on_frame(&frame, now) {
             if load::is_load(payload) {
-                self.shared.seen[i].down_octets.fetch_add(load::octets(), Ordering::Relaxed);
+                self.shared.seen[i].down_bytes.fetch_add(load::packet_bytes(), Ordering::Relaxed);
             } else if let Some(probe) = Probe::parse(payload) {
                 if probe.seq == STRAY_SEQ {
                     self.shared.strays.fetch_add(1, Ordering::Relaxed);
@@ -151,21 +151,21 @@ impl Line {
         }
     }
 
-    /// Collects what a host wants to send and tell, and arms its timer.
+    /// Collects a host's frames and events, and arms its timer.
     fn settle(&mut self, i: usize) {
         let host = &mut self.hosts[i];
         self.out.append(&mut host.out);
-        for news in host.news.drain(..) {
+        for event in host.events.drain(..) {
             let seen = &self.shared.seen[i];
-            match news {
-                News::Up(address) => {
-                    let dialled = Tick::from_ns(seen.dialled_ns.load(Ordering::Acquire));
-                    let took = boottime_now().since(dialled).as_nanos();
+            match event {
+                HostEvent::Up(address) => {
+                    let started = Tick::from_ns(seen.login_started_ns.load(Ordering::Acquire));
+                    let took = boottime_now().since(started).as_nanos();
                     seen.login_ns.store(took.try_into().unwrap_or(u64::MAX), Ordering::Release);
                     seen.address.store(u32::from(address), Ordering::Release);
                     seen.came_up.fetch_add(1, Ordering::AcqRel);
                 }
-                News::Lost => {
+                HostEvent::Lost => {
                     seen.address.store(0, Ordering::Release);
                     seen.lost.fetch_add(1, Ordering::AcqRel);
                 }
@@ -186,16 +186,16 @@ impl Line {
         }
     }
 
-    fn dial_due(&mut self, now: Tick) {
-        let pause = Duration::from_secs(1) / self.plan.dial_per_s.max(1);
-        // After a stall no more than these are made up for.
-        self.dial_next = self.dial_next.max(now - pause * CATCH_UP);
-        while now >= self.dial_next {
-            let Some(i) = self.dialling.pop_front() else { return };
-            self.dial_next = self.dial_next + pause;
+    fn connects_due(&mut self, now: Tick) {
+        let pause = Duration::from_secs(1) / self.plan.connects_per_s.max(1);
+        // Limit the burst after a stall.
+        self.next_connect = self.next_connect.max(now - pause * CATCH_UP);
+        while now >= self.next_connect {
+            let Some(i) = self.connect_queue.pop_front() else { return };
+            self.next_connect = self.next_connect + pause;
             let seen = &self.shared.seen[i];
             seen.login_ns.store(0, Ordering::Release);
-            seen.dialled_ns.store(now.as_ns(), Ordering::Release);
+            seen.login_started_ns.store(now.as_ns(), Ordering::Release);
             self.hosts[i].dial(now);
             self.settle(i);
         }
@@ -217,8 +217,8 @@ impl Line {
         if !self.shared.probing.load(Ordering::Acquire) {
             return;
         }
-        let roll_call = self.shared.roll_call.load(Ordering::Acquire);
-        while let Some(i) = self.pacer.due(now, roll_call) {
+        let probe_all = self.shared.probe_all.load(Ordering::Acquire);
+        while let Some(i) = self.pacer.due(now, probe_all) {
             if self.hosts[i].address.is_some() {
                 self.seq[i] += 1;
                 let session = u32::try_from(i).unwrap_or(u32::MAX);
@@ -281,7 +281,7 @@ impl Line {
 
     fn flush(&mut self) {
         let frames: Vec<&[u8]> = self.out.iter().map(Vec::as_slice).collect();
-        // What does not fit is lost, as on a wire; clients repeat.
+        // Frames that do not fit are dropped; clients retransmit.
         let _ = self.socket.send_batch(&frames);
         self.out.clear();
     }

@@ -1,20 +1,20 @@
-//! More traffic than a session may have: what arrives of it shows the rate in force.
+//! Load generator: offers more than a session's rate limit, so that the received rate shows the limit.
 
 use crate::lab::probe::Probe;
 use model::Tick;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Octets of one packet of a load, IP and UDP headers included.
-pub(super) const OCTETS: usize = 1000;
-const HEADERS_OCTETS: usize = 28;
-/// After a stall no more than this much time is made up for.
+/// Size of a load packet in bytes, IP and UDP headers included.
+pub(super) const BYTES: usize = 1000;
+const HEADER_BYTES: usize = 28;
+/// Longest stall that is compensated with a burst.
 const CATCH_UP: Duration = Duration::from_millis(50);
 
 /// Traffic of one session, as bits of IP packets per second; 0 is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// The subscriber's place.
+    /// Subscriber index.
     pub session: usize,
     /// From the subscriber.
     pub up_bps: u64,
@@ -22,16 +22,16 @@ pub struct Load {
     pub down_bps: u64,
 }
 
-/// Tells how many packets of each load are due.
+/// Paces the packets of each load.
 #[derive(Default)]
 pub(super) struct LoadPace {
     next: BTreeMap<usize, Tick>,
 }
 
 impl LoadPace {
-    /// How many packets `session` has to send now to come to `bps`.
+    /// Returns the number of packets that `session` must send now to reach `bps`.
     pub(super) fn due(&mut self, session: usize, bps: u64, now: Tick) -> u32 {
-        let Some(step_ns) = (octets() * 8 * 1_000_000_000).checked_div(bps) else { return 0 };
+        let Some(step_ns) = (packet_bytes() * 8 * 1_000_000_000).checked_div(bps) else { return 0 };
         let step = Duration::from_nanos(step_ns.max(1));
         let next = self.next.entry(session).or_insert(now);
         if now.since(*next) > CATCH_UP {
@@ -46,22 +46,22 @@ impl LoadPace {
     }
 }
 
-/// [`OCTETS`] as a number to count with.
-pub(super) fn octets() -> u64 {
-    OCTETS.try_into().unwrap_or(u64::MAX)
+/// [`BYTES`] as a `u64`.
+pub(super) fn packet_bytes() -> u64 {
+    BYTES.try_into().unwrap_or(u64::MAX)
 }
 
 /// The UDP payload of a packet of a load.
 pub(super) fn payload(session: usize) -> Vec<u8> {
     let probe = Probe { session: u32::try_from(session).unwrap_or(u32::MAX), seq: 0 };
     let mut payload = probe.emit().to_vec();
-    payload.resize(OCTETS - HEADERS_OCTETS, 0);
+    payload.resize(BYTES - HEADER_BYTES, 0);
     payload
 }
 
 /// Whether a probe is the payload of a load.
 pub(super) fn is_load(payload: &[u8]) -> bool {
-    payload.len() == OCTETS - HEADERS_OCTETS
+    payload.len() == BYTES - HEADER_BYTES
 }
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_load_keeps_its_rate_and_makes_up_for_little_after_a_stall() {
         let mut pace = LoadPace::default();
-        // 8 Mbit/s of 1000 octets is one packet each ms.
+        // 8 Mbit/s of 1000 bytes is one packet each ms.
         let mut sent = 0;
         for ms in 1_000..2_000 {
             sent += pace.due(3, 8_000_000, Tick::from_ms(ms));

@@ -1,8 +1,8 @@
-//! BGP by the configuration, as FRR on the core router finds it.
+//! Managed BGP, checked against FRR on the core router.
 
 use super::PUBLIC;
 use crate::access::checks::{Checks, until};
-use crate::access::companions::{PATIENCE, Service, Site};
+use crate::access::services::{Service, Site, TIMEOUT};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::frr::Frr;
 use crate::lab::netns::run;
@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// The router tells where the target is, and that it has a part of our own network.
+/// The router announces the probe target and a prefix inside a subscriber pool.
 const ROUTER: &str = "\
 router bgp 65000
  bgp router-id 10.254.0.254
@@ -26,13 +26,13 @@ router bgp 65000
   network 198.51.100.1/32
   network 100.65.7.0/24
 ";
-const MORE: &str = "192.0.2.0/24";
+const EXTRA_NETWORK: &str = "192.0.2.0/24";
 
 fn shown(router: &Frr, what: &str) -> Result<Value> {
     Ok(serde_json::from_str(&router.show(&format!("show bgp ipv4 unicast {what} json"), "bgpd")?)?)
 }
 
-/// Waits until the router has a network from so many nodes, with the group as next hop.
+/// Waits until the router has learned `network` from `from` nodes, with the group's address as next hop.
 async fn learned(router: &Frr, network: &str, from: usize) -> Result<String> {
     let is_there = || {
         let shown = shown(router, network)?;
@@ -41,7 +41,7 @@ async fn learned(router: &Frr, network: &str, from: usize) -> Result<String> {
         ensure!(paths.len() == from && paths.iter().all(is_ours), "{network}: {shown}");
         Ok(())
     };
-    until("the router knows the way", PATIENCE, is_there).await.map(|()| String::new())
+    until("the router has the expected paths", TIMEOUT, is_there).await.map(|()| String::new())
 }
 
 impl Site {
@@ -60,7 +60,7 @@ impl Site {
             learned(&router, "100.65.0.0/16", 0).await
         };
         checks.note("bgp", "the core learns the public networks, and no private one", public.await);
-        let taken = eventually("the nodes have the router's route", PATIENCE, || async {
+        let taken = eventually("the nodes have the router's route", TIMEOUT, || async {
             let routes = run("ip", &["-n", &node_ns(0), "route", "show", "proto", "bgp"])?;
             ensure!(
                 routes.contains(&TARGET.to_string()) && !routes.contains("100.65."),
@@ -72,15 +72,15 @@ impl Site {
         });
         checks.note(
             "bgp",
-            "a node takes the core's routes, but none to its subscribers",
+            "a node accepts the core's routes, except into subscriber pools",
             taken.await,
         );
         let changed = async {
             let group = self.cluster.status().await?.groups.remove(0).name;
-            self.set("bgp.networks", json!({ MORE: group })).await?;
-            learned(&router, MORE, DATA_NODES).await?;
+            self.set("bgp.networks", json!({ EXTRA_NETWORK: group })).await?;
+            learned(&router, EXTRA_NETWORK, DATA_NODES).await?;
             self.set("bgp.networks", json!({})).await?;
-            learned(&router, MORE, 0).await?;
+            learned(&router, EXTRA_NETWORK, 0).await?;
             let peers = shown(&router, "summary")?["peers"].take();
             let mut dropped = peers
                 .as_object()
@@ -90,23 +90,19 @@ impl Site {
             ensure!(dropped.all(|count| *count == 0), "{peers}");
             Ok(String::new())
         };
-        checks.note("bgp", "a network comes and goes, and no session ends", changed.await);
+        checks.note("bgp", "adding and removing a network resets no BGP session", changed.await);
         let again = async {
-            self.kill(&Service { name: "bgp", program: "bgpd", ask: |_| Ok(()) }).await?;
+            self.kill(&Service { name: "bgp", program: "bgpd", query: |_| Ok(()) }).await?;
             learned(&router, PUBLIC.1, DATA_NODES).await
         };
-        checks.note(
-            "bgp",
-            "a daemon that dies is started again, and told its settings",
-            again.await,
-        );
+        checks.note("bgp", "a killed daemon is restarted and reconfigured", again.await);
         let off = async {
             self.cluster
                 .ask(async |c| c.service_action(&["services", "bgp"], "stop").await)
                 .await?;
             learned(&router, PUBLIC.1, 0).await
         };
-        checks.note("bgp", "it ends when it is switched off", off.await);
+        checks.note("bgp", "the daemon stops when disabled", off.await);
         Ok(())
     }
 }

@@ -1,8 +1,9 @@
-//! Another site: strongSwan with the file that the API has given out. Both ends encrypt outside the kernel, which may have no ESP.
+//! Site-to-site IPsec against strongSwan, configured with the file exported by the API. Both ends use userspace ESP,
+//! which the kernel may lack.
 
 use crate::access::checks::{Checks, until};
 use crate::access::clients::inside;
-use crate::access::companions::{PATIENCE, Site};
+use crate::access::services::{Site, TIMEOUT};
 use crate::lab::cluster::eventually;
 use crate::lab::netns::{ip_batch, run};
 use crate::lab::topology::{CORE_VIP, WORK_DIR};
@@ -14,12 +15,12 @@ use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::process::Child;
 
-const DIALLED: &str = "203.0.113.250";
+const VPN_ADDRESS: &str = "203.0.113.250";
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 250);
-/// A host behind it.
+/// A host at the remote site.
 const HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 
-/// Its daemon. Dropping it ends that.
+/// The remote site's daemon, killed on drop.
 pub(super) struct Peer {
     daemon: Child,
     id: String,
@@ -37,9 +38,9 @@ impl Site {
         let ns = self.cluster.topology().add_host("core", "site", &format!("{GATEWAY}/24"))?;
         ip_batch(
             Some(&ns),
-            &format!("addr add {HOST}/24 dev acc\nroute add {DIALLED} via {CORE_VIP}\n"),
+            &format!("addr add {HOST}/24 dev acc\nroute add {VPN_ADDRESS} via {CORE_VIP}\n"),
         )?;
-        self.set("vpn", json!({ "address": DIALLED, "ipsec": { "userspace": true } })).await?;
+        self.set("vpn", json!({ "address": VPN_ADDRESS, "ipsec": { "userspace": true } })).await?;
         let tunnel = IpsecTunnelConfig {
             remote_addr: GATEWAY,
             local_networks: vec!["100.65.0.0/16".into()],
@@ -47,41 +48,45 @@ impl Site {
             ..IpsecTunnelConfig::default()
         };
         let id = self.cluster.ask(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;
-        let given = self.cluster.ask(async |c| c.ipsec_file(&id).await).await?.swanctl;
-        let [own, file, socket, said] =
+        let exported = self.cluster.ask(async |c| c.ipsec_file(&id).await).await?.swanctl;
+        let [own, file, socket, log_file] =
             ["conf", "swanctl", "vici", "out"].map(|end| format!("{WORK_DIR}/site.{end}"));
         let settings = format!(
             "charon-systemd {{\nload = random nonce openssl aes sha1 sha2 hmac kdf gcm gmp kernel-libipsec kernel-netlink socket-default vici\n\
              plugins {{\nvici {{\nsocket = unix://{socket}\n}}\n}}\nfilelog {{\nstdout {{\nflush_line = yes\n}}\n}}\n}}\n"
         );
         fs::write(&own, settings)?;
-        fs::write(&file, given.expose())?;
+        fs::write(&file, exported.expose())?;
         let daemon = inside(&ns)
             .arg("charon-systemd")
             .env("STRONGSWAN_CONF", own)
-            .stdout(File::create(said)?)
+            .stdout(File::create(log_file)?)
             .spawn()?;
         let (peer, uri) = (Peer { daemon, id }, format!("unix://{socket}"));
         let load = || run("swanctl", &["--load-all", "--file", &file, "--uri", &uri]).map(drop);
-        until("the site takes its file", PATIENCE, load).await?;
+        until("the remote site loads its configuration", TIMEOUT, load).await?;
         checks.note(
             "ipsec",
-            "a site connects by the file that it was given",
+            "a remote site connects with the exported configuration",
             self.reaches_site().await,
         );
-        checks.note("ipsec", "the owner tells of it", self.tells_of_site().await);
+        checks.note(
+            "ipsec",
+            "the active node reports the tunnel as up",
+            self.reports_tunnel_up().await,
+        );
         Ok(peer)
     }
 
-    /// The site has no other way back to the subscriber's private address.
+    /// Pings the remote host. The tunnel is its only route back to the subscriber's private address.
     pub(super) async fn reaches_site(&self) -> Result<String> {
         let since = boottime_now();
-        until("a host of the site answers", PATIENCE, || self.client.ping_at(HOST)).await?;
+        until("a host of the site answers", TIMEOUT, || self.client.ping_at(HOST)).await?;
         Ok(format!("after {} ms", boottime_now().since(since).as_millis()))
     }
 
-    async fn tells_of_site(&self) -> Result<String> {
-        eventually("the tunnel is up", PATIENCE, || async {
+    async fn reports_tunnel_up(&self) -> Result<String> {
+        eventually("the tunnel is up", TIMEOUT, || async {
             self.client.ping_at(HOST)?;
             let state =
                 self.cluster.ask(async |c| c.ipsec_tunnels().await).await?.tunnels.remove(0).state;
@@ -92,17 +97,21 @@ impl Site {
         .await
     }
 
-    /// After a planned move.
+    /// Checks the tunnel after a planned failover and after a key change.
     pub(super) async fn check_ipsec_ends(&self, checks: &mut Checks, peer: Peer) {
-        checks.note("ipsec", "the site is reached after the way back", self.reaches_site().await);
-        checks.note("ipsec", "the tunnel has moved with its group", self.tells_of_site().await);
+        checks.note(
+            "ipsec",
+            "the remote site is reachable after the failback",
+            self.reaches_site().await,
+        );
+        checks.note("ipsec", "the tunnel has moved with its group", self.reports_tunnel_up().await);
         let other_key = async {
             self.set(
                 &format!("vpn.ipsec.tunnels.{}.preshared_key", peer.id),
                 json!("what the site does not know"),
             )
             .await?;
-            eventually("the site is shut out", PATIENCE, || async {
+            eventually("the tunnel is down", TIMEOUT, || async {
                 let state = self
                     .cluster
                     .ask(async |c| c.ipsec_tunnels().await)
@@ -115,6 +124,10 @@ impl Site {
             })
             .await
         };
-        checks.note("ipsec", "another key shuts the site out at once", other_key.await);
+        checks.note(
+            "ipsec",
+            "changing the pre-shared key closes the tunnel at once",
+            other_key.await,
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Three routers on the core that all lead to the target, which says by which it was reached: `m` of the machines' own route, `a` and `b`.
+//! Multi-WAN checks. Three core routers lead to the target, which reports the one used: `m` (the nodes' default route),
+//! `a` or `b`.
 
 use crate::access::checks::{Checks, until};
-use crate::access::companions::{PATIENCE, Site};
+use crate::access::services::{Site, TIMEOUT};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::netns::{enter, ip_batch, run};
 use crate::lab::topology::{CORE_VIP, TARGET, node_ns};
@@ -18,17 +19,18 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 const PORT: u16 = 5353;
-/// The group's, in the configuration.
+/// Hysteresis of the gateway group.
 const HYSTERESIS: Duration = Duration::from_secs(2);
 
-/// Does something in a namespace; a socket stays there.
+/// Runs `work` in a namespace; sockets created there stay in it.
 fn within<T: Send>(ns: &str, work: impl FnOnce() -> std::io::Result<T> + Send) -> Result<T> {
     let inside = || enter(ns).and_then(|()| Ok(work()?));
     std::thread::scope(|scope| scope.spawn(inside).join())
         .map_err(|_| anyhow!("a thread has panicked"))?
 }
 
-/// Lets the target in a namespace answer: datagrams with themselves, the router's letter and who has asked; and a page.
+/// Starts the target in a namespace: a UDP echo that appends the router's letter and the source address, and an HTTP
+/// page.
 fn serve(ns: &str, letter: char) -> Result<()> {
     let (socket, listener) =
         within(ns, || Ok((UdpSocket::bind((TARGET, PORT))?, TcpListener::bind((TARGET, PORT))?)))?;
@@ -36,10 +38,10 @@ fn serve(ns: &str, letter: char) -> Result<()> {
     let (listener, page) = (tokio::net::TcpListener::from_std(listener)?, get(async || "open"));
     tokio::spawn(async move { axum::serve(listener, Router::new().route("/", page)).await });
     std::thread::spawn(move || {
-        let mut question = [0; 512];
-        while let Ok((octets, from)) = socket.recv_from(&mut question) {
+        let mut request_bytes = [0; 512];
+        while let Ok((bytes, from)) = socket.recv_from(&mut request_bytes) {
             let _ = socket.send_to(
-                &[&question[..octets], format!("{letter}{from}").as_bytes()].concat(),
+                &[&request_bytes[..bytes], format!("{letter}{from}").as_bytes()].concat(),
                 from,
             );
         }
@@ -55,35 +57,45 @@ pub(super) struct Uplinks {
     first: String,
 }
 
-fn ask(flow: &UdpSocket) -> Result<String> {
-    let (question, mut answer) = (boottime_now().as_ns().to_string(), [0; 512]);
-    flow.send(question.as_bytes())?;
+fn exchange(flow: &UdpSocket) -> Result<String> {
+    let (request_bytes, mut answer) = (boottime_now().as_ns().to_string(), [0; 512]);
+    flow.send(request_bytes.as_bytes())?;
     loop {
-        let octets = flow.recv(&mut answer)?;
-        if let Some(said) = String::from_utf8_lossy(&answer[..octets]).strip_prefix(&question) {
-            return Ok(said.to_owned());
+        let bytes = flow.recv(&mut answer)?;
+        if let Some(reply) = String::from_utf8_lossy(&answer[..bytes]).strip_prefix(&request_bytes)
+        {
+            return Ok(reply.to_owned());
         }
     }
 }
 
 impl Uplinks {
-    /// Waits until the flow takes that router, with the public end that it had at first.
+    /// Waits until the flow uses `router`, with its original public address and port.
     pub(super) async fn leaves_by(&self, router: char) -> Result<String> {
         let since = boottime_now();
-        until(&format!("the flow leaves by {router}"), PATIENCE, || {
-            let said = ask(&self.flow)?;
-            ensure!(said == format!("{router}{}", self.outside), "the target says {said}");
+        until(&format!("the flow leaves by {router}"), TIMEOUT, || {
+            let reply = exchange(&self.flow)?;
+            ensure!(reply == format!("{router}{}", self.outside), "the target replied {reply}");
             Ok(())
         })
         .await?;
         Ok(format!("after {} ms", boottime_now().since(since).as_millis()))
     }
 
-    /// Router `a` itself goes on answering.
-    fn set_first(&self, leads_on: bool) -> Result<()> {
+    /// Fails router `a` and checks that the flow moves to `b` within the hysteresis.
+    async fn fail_first(&self) -> Result<String> {
+        let since = boottime_now();
+        self.set_first_reachable(false)?;
+        let took = self.leaves_by('b').await?;
+        ensure!(boottime_now().since(since) < HYSTERESIS, "only {took}");
+        Ok(took)
+    }
+
+    /// Makes the target reachable or unreachable through router `a`; the router itself stays up.
+    fn set_first_reachable(&self, is_reachable: bool) -> Result<()> {
         ip_batch(
             Some(&self.first),
-            &format!("addr {} {TARGET}/32 dev lo\n", if leads_on { "add" } else { "del" }),
+            &format!("addr {} {TARGET}/32 dev lo\n", if is_reachable { "add" } else { "del" }),
         )
     }
 }
@@ -102,9 +114,9 @@ fn gateways() -> Value {
 }
 
 impl Site {
-    /// How the subscriber's packets are forwarded.
+    /// Waits until the session's forwarding path is `way`.
     async fn forwards(&self, way: &str) -> Result<String> {
-        eventually("the session has its way", PATIENCE, || async {
+        eventually("the session uses the expected path", TIMEOUT, || async {
             let query = SubscriberQuery::default();
             let id = self
                 .cluster
@@ -125,14 +137,14 @@ impl Site {
     }
 
     async fn probes_are_answered(&self) -> Result<String> {
-        eventually("both nodes have judged all gateways", PATIENCE, || async {
+        eventually("both nodes have probed all gateways", TIMEOUT, || async {
             let nodes = self.cluster.ask(async |c| c.uplinks().await).await?.nodes;
             let all = || nodes.iter().flat_map(|node| &node.gateways);
             let is_right = all().all(|(id, one)| {
                 one.state == if id == "astray" { GatewayState::Down } else { GatewayState::Up }
             });
             ensure!(is_right && all().count() == 6 * DATA_NODES, "{nodes:?}");
-            nodes[0].problem.clone().context("nothing is said of the one that is on no network")
+            nodes[0].problem.clone().context("no problem is reported for the off-link gateway")
         })
         .await
     }
@@ -155,9 +167,9 @@ impl Site {
         let flow = within(&self.client.ns, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
         flow.connect((TARGET, PORT))?;
         flow.set_read_timeout(Some(Duration::from_millis(50)))?;
-        let said = eventually("the target answers", PATIENCE, || async { ask(&flow) }).await?;
+        let reply = eventually("the target answers", TIMEOUT, || async { exchange(&flow) }).await?;
         let outside =
-            said.strip_prefix('m').context("it is not reached by the machine's route")?.to_owned();
+            reply.strip_prefix('m').context("the flow does not use the default route")?.to_owned();
         let uplinks = Uplinks { flow, outside, first };
 
         let group = json!({ "hysteresis_ms": HYSTERESIS.as_millis(), "members": { "a": {}, "b": { "tier": 2 } } });
@@ -171,47 +183,47 @@ impl Site {
         let preview = async {
             let request = PreviewRequest { policies: serde_json::from_value(policies.clone())? };
             let moved = self.cluster.ask(async |c| c.preview_uplinks(&request).await).await?.flows;
-            let told = moved
+            let previewed = moved
                 .into_iter()
                 .find(|flow| flow.dst.port() == PORT)
-                .context("the flow is not named")?;
-            ensure!(told.future_way.as_ref().is_some_and(|way| way.gateways == ["a"]), "{told:?}");
+                .context("the preview does not list the flow")?;
+            ensure!(
+                previewed.future_way.as_ref().is_some_and(|way| way.gateways == ["a"]),
+                "{previewed:?}"
+            );
             uplinks.leaves_by('m').await?;
             self.set("uplinks.policies", policies).await?;
             uplinks.leaves_by('a').await?;
             let now = self.cluster.ask(async |c| c.uplink_flows().await).await?.flows;
-            ensure!(now.iter().any(|flow| flow.src == told.src && Some(&flow.way) == told.future_way.as_ref()), "{now:?}");
+            ensure!(
+                now.iter().any(|flow| flow.src == previewed.src
+                    && Some(&flow.way) == previewed.future_way.as_ref()),
+                "{now:?}"
+            );
             self.forwards("fast").await
         };
         checks.note(
             "uplinks",
-            "a flow moves as the preview has said, and stays on the fast path",
+            "a flow moves as previewed and stays on the fast path",
             preview.await,
         );
-        let dies = async {
-            let since = boottime_now();
-            uplinks.set_first(false)?;
-            let took = uplinks.leaves_by('b').await?;
-            ensure!(boottime_now().since(since) < HYSTERESIS, "only {took}");
-            Ok(took)
-        };
         checks.note(
             "uplinks",
-            "one dies: the flow leaves by the other within the hysteresis",
-            dies.await,
+            "when an uplink fails, the flow moves to the other within the hysteresis",
+            uplinks.fail_first().await,
         );
         Ok(uplinks)
     }
 
-    /// The routers that the owner's kernel would choose for the subscriber's packets to 64 places.
+    /// Waits until the active node's kernel spreads 64 destinations of the subscriber over `want` routers.
     async fn routers_taken(&self, want: usize) -> Result<String> {
         let (ns, from) = (
             node_ns(self.cluster.owner().await?.0),
             self.address_of(&self.client).await?.to_string(),
         );
-        until("the kernel shares the load", PATIENCE, || {
+        until("the kernel shares the load", TIMEOUT, || {
             let router = |n| {
-                let said = run(
+                let reply = run(
                     "ip",
                     &[
                         "-n",
@@ -225,7 +237,7 @@ impl Site {
                         "acc",
                     ],
                 )?;
-                Ok(said
+                Ok(reply
                     .split_whitespace()
                     .skip_while(|word| *word != "via")
                     .nth(1)
@@ -244,8 +256,12 @@ impl Site {
         checks: &mut Checks,
         uplinks: &Uplinks,
     ) -> Result<()> {
-        uplinks.set_first(true)?;
-        checks.note("uplinks", "the flow returns to the first one", uplinks.leaves_by('a').await);
+        uplinks.set_first_reachable(true)?;
+        checks.note(
+            "uplinks",
+            "the flow returns to the first uplink",
+            uplinks.leaves_by('a').await,
+        );
         let shared = async {
             self.set(
                 "uplinks.groups.out",
@@ -256,11 +272,7 @@ impl Site {
             self.set("uplinks.groups.out.sticky", json!("src")).await?;
             self.routers_taken(1).await
         };
-        checks.note(
-            "uplinks",
-            "two share the load, unless a subscriber sticks to one",
-            shared.await,
-        );
+        checks.note("uplinks", "two uplinks share the load, unless sticky by source", shared.await);
         let by_port = async {
             let instance = json!({ "fib_number": 100 });
             let gateways = json!({ "b": { "next_hop": "10.254.0.252", "instance_id": "blue" } });
@@ -273,10 +285,14 @@ impl Site {
             self.set("uplinks.leaks.target", leak).await?;
             uplinks.leaves_by('m').await
         };
-        checks.note("uplinks", "a port leads to an instance, and a leak out of it", by_port.await);
+        checks.note(
+            "uplinks",
+            "a port policy selects a routing instance, and a route leak leaves it",
+            by_port.await,
+        );
         let gone = async {
             self.set("uplinks", json!({})).await?;
-            until("rules and routes are gone", PATIENCE, || {
+            until("rules and routes are gone", TIMEOUT, || {
                 let left = run("ip", &["-n", &node_ns(0), "-d", "rule"])?
                     + &run("ip", &["-n", &node_ns(0), "route", "show", "table", "all"])?;
                 ensure!(!left.contains("proto 185"), "{left}");
@@ -285,7 +301,7 @@ impl Site {
             .await?;
             self.forwards("fast").await
         };
-        checks.note("uplinks", "nothing is left when they are taken out", gone.await);
+        checks.note("uplinks", "removing the uplinks removes their rules and routes", gone.await);
         Ok(())
     }
 }
