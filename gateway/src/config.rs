@@ -469,7 +469,7 @@ group = "g1"
         for (more, want) in [
             (
                 "\"cake\"\noverhead = \"dsl\"",
-                "x:9: dataplane.overhead: \"dsl\" is no kind of line: write one of raw, ethernet",
+                "x:9: dataplane.overhead: \"dsl\" is not a known line type; use one of raw, ethernet",
             ),
             ("\"htb\"\noverhead = \"docsis\"", "x:9: dataplane.overhead: needs shaper = \"cake\""),
             ("\"sfq\"", "expected one of `policer`, `htb`, `cake`"),
@@ -492,7 +492,7 @@ group = "g1"
             (GOOD.to_owned() + "[storage]\nkey_file = \"key\"", "bngd.toml:13: storage.key_file:"),
             (
                 GOOD.to_owned() + "[storage]\nengine = \"rocksdb\"",
-                "bngd.toml:13: storage.engine: \"rocksdb\" is no engine: write \"segments\" or \"sled\"",
+                "bngd.toml:13: storage.engine: \"rocksdb\" is not a storage engine: use \"segments\" or \"sled\"",
             ),
             (
                 GOOD.replace("[cluster]", "disk_slow_ms = 0\n[cluster]"),

@@ -5,10 +5,10 @@ use crate::caller::{Caller, IfMatch, Origin};
 use crate::errors::{propose_error, refused};
 use api::ApiError;
 use api::types::{AuditEntry, AuditQuery, CredentialKind};
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
-use raft_store::{
+use raft_store::{RequestId, 
     Command, Committed, DocKey, Document, DocumentBatch, DocumentOp, Expect, LEVEL_DOCUMENTS,
     Refusal, Reply, State, Store,
 };
@@ -28,8 +28,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 static NEXT_CLIENT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(rand::random()));
 
 /// Returns a new client ID and sequence number, which deduplicate the retries of one write.
-pub(crate) fn new_client() -> (u64, u64) {
-    (NEXT_CLIENT.fetch_add(1, Ordering::Relaxed), 1)
+pub(crate) fn new_client() -> RequestId {
+    RequestId::new(NEXT_CLIENT.fetch_add(1, Ordering::Relaxed), 1)
 }
 
 /// Maximum size of each of a record's `before` and `after` snapshots.
@@ -117,10 +117,10 @@ impl Actor {
 
     /// Returns the client ID and sequence number for `attempt`. The state also caches rejections, so each attempt needs
     /// its own sequence number.
-    fn client(&self, audit: &AuditEvent, attempt: u64) -> Option<(u64, u64)> {
+    fn client(&self, audit: &AuditEvent, attempt: u64) -> Option<RequestId> {
         let operation = format!("{} {}", audit.action, audit.object);
         let client = client(&self.username, self.idempotency_key.as_deref(), &operation)?;
-        Some((client, attempt + 1))
+        Some(RequestId::new(client, attempt + 1))
     }
 }
 
@@ -372,7 +372,7 @@ impl Journal {
     pub async fn propose(
         &self,
         command: Command,
-        client: Option<(u64, u64)>,
+        client: Option<RequestId>,
     ) -> Result<Committed, WriteError> {
         let client = client.unwrap_or_else(new_client);
         let committed = self

@@ -5,7 +5,7 @@ use crate::outbound::web_client;
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::services::{is_used, names_key, names_of};
 use gateway::settings::{document, running, scan};
 use model::Collection;

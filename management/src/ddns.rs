@@ -11,7 +11,7 @@ mod wire;
 use api::types::config::DdnsConfig;
 use futures::FutureExt as _;
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::{replaced, running, scan, version};
 use leases::{Entry, Names};
 use model::Tick;

@@ -34,7 +34,7 @@ pub mod webhook;
 use crate::interfaces::interface_details;
 use config::Amendment;
 use gateway::member::{Above, Member};
-use gateway::peer::Request;
+use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
 use std::sync::Arc;
 
@@ -62,12 +62,12 @@ async fn handle_request(
 ) -> Result<Vec<u8>, String> {
     let local = &member.local;
     let encoded = match request {
-        Request::DryRun { tree, revision } => {
+        Request::DryRun(request::DryRun { tree, revision }) => {
             let state = member.state_at(revision).await?;
             let tried = config::dry_run_here(local, &tree, &state).await;
             serde_json::to_vec(&tried.err().unwrap_or_default())
         }
-        Request::TryChanges { changes, version, revision } => {
+        Request::TryChanges(request::TryChanges { changes, version, revision }) => {
             let changes: Vec<Amendment> =
                 serde_json::from_value(changes).map_err(|e| e.to_string())?;
             let state = member.state_at(revision).await?;
@@ -78,7 +78,7 @@ async fn handle_request(
             let list = interface_details(&local.config, &local.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
         }
-        Request::Return => serde_json::to_vec(&join::rejoin_token(&member, from).await?),
+        Request::Rejoin => request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?),
         other => return Err(format!("not a management request: {other:?}")),
     };
     encoded.map_err(|e| e.to_string())

@@ -7,7 +7,7 @@ use api::types::policy::{IpoeSubscriber, WaitingSource};
 use dataplane::Counters;
 use futures::future::join_all;
 use gateway::member::Member;
-use gateway::peer::waiting::Waiting;
+use gateway::peer::pending_hosts::PendingHost;
 use model::{
     ClientMark, DhcpClient, GroupId, GroupService, Line, MacAddr, Revision, Session, SessionId,
     SessionKind,

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use gateway::clock;
 use gateway::member::Member;
 use model::{ClusterId, Secret, UnixMs};
-use raft_store::{Command, Committed, State};
+use raft_store::{RequestId, Command, Committed, State};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -102,7 +102,7 @@ impl Api {
     pub async fn propose(
         &self,
         command: Command,
-        client: Option<(u64, u64)>,
+        client: Option<RequestId>,
     ) -> Result<Committed, WriteError> {
         self.journal().map_err(WriteError::Failed)?.propose(command, client).await
     }

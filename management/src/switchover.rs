@@ -34,12 +34,12 @@ pub async fn switch(
             }
         });
     }
-    let request = peer::Request::Failover { group, to, reason: MoveReason::Operator };
+    let request = peer::request::Failover { group, to, reason: MoveReason::Operator };
     member
         .local
-        .ask(leader, &request, SWITCH_TIMEOUT)
+        .request(leader, &request, SWITCH_TIMEOUT)
         .await
-        .map_err(|message| ApiError::NotEligible { message })
+        .map_err(|error| ApiError::NotEligible { message: error.to_string() })
 }
 
 /// Waits until the new active node reports its fence open.

@@ -23,9 +23,9 @@ use gateway::cluster::disk;
 use gateway::cluster::ownership::HANDOVER;
 use gateway::cluster::raft_membership;
 use gateway::config::{Config, Profile};
-use gateway::member::{Member, MemberError, PacketSide, Packets, store_config};
+use gateway::member::{DataplaneStartup, Member, MemberError, PacketSide, Packets, store_config};
 use gateway::peer;
-use gateway::subscribers::pending_hosts::tell;
+use gateway::subscribers::pending_hosts::sync;
 use gateway::supervisor;
 use management::connections::{self, Connections};
 use management::live::{self, Live};
@@ -232,7 +232,7 @@ impl Daemon {
         supervisor::ready();
         let alive = self.clone();
         let lease = move || alive.member.get().map(|member| member.local.lease.clone());
-        tokio::spawn(supervisor::watchdog(lease));
+        tokio::spawn(gateway::lease::watchdog(lease));
         self.clone().resume().await?;
         let ended = tokio::select! {
             ended = &mut server => api_ended(addr, ended),
@@ -407,7 +407,7 @@ impl Daemon {
                     let _ = tokio::time::timeout(HANDOVER, gone).await;
                     let counters_sent = member.traffic.parted(group);
                     let _ = tokio::time::timeout(HANDOVER, counters_sent).await;
-                    tell::tell(local, &member.waiting, group, epoch).await;
+                    sync::send_list(local, &member.waiting, group, epoch).await;
                     info!(%group, to = %moved.to, "handed over");
                 }
                 Err(error) => {
@@ -432,7 +432,7 @@ impl Daemon {
         }
         let mut fatal = store.fatal();
         let started = async {
-            let packets = (packets.await, side);
+            let packets = DataplaneStartup { dataplane: packets.await, policy: side };
             Member::start(&self.config, identity, ca, store, packets, management::above()).await
         };
         let member = tokio::select! {
@@ -539,8 +539,8 @@ async fn fetch_ca(member: Arc<Member>, dir: PathBuf) {
         let others: Vec<NodeId> =
             local.store.state().nodes().map(|n| n.id).filter(|n| *n != local.me).collect();
         for node in others {
-            let response: Result<(String, String), String> =
-                local.ask(node, &peer::Request::Authority, CA_FETCH_TIMEOUT).await;
+            let response=
+                local.request(node, &peer::request::ClusterCa, CA_FETCH_TIMEOUT).await;
             if let Ok((cert_pem, key)) = response {
                 let ca = ClusterCa { cert_pem, key_pem: Secret::new(key) };
                 if let Err(error) = save_ca(&dir, &ca) {

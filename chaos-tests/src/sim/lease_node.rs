@@ -144,9 +144,9 @@ impl SimHolder {
         self.inner.on_ack(from, msg, now).into_iter().map(fence).collect()
     }
 
-    /// See [`Holder::overhear`].
+    /// See [`Holder::snoop`].
     pub fn overhear(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
-        self.inner.overhear(from, msg, now)
+        self.inner.snoop(from, msg, now)
     }
 
     /// See [`Holder::epoch`].

@@ -111,7 +111,7 @@ async fn a_backup_is_private_and_can_be_restored() {
     let recover = [&["cluster", "recover", "--yes-i-know"], &local[..]].concat();
     assert!(site.fails(6, &recover).contains("has a quorum"));
     let rejoin = [&["node", "rejoin"], &local[..]].concat();
-    assert!(site.fails(6, &rejoin).contains("does not have to rejoin"));
+    assert!(site.fails(6, &rejoin).contains("does not need to rejoin"));
 }
 
 fn a_support_bundle_lists_its_contents_and_holds_no_secret(site: &Site) {

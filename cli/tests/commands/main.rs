@@ -9,7 +9,7 @@ mod customers;
 mod json;
 #[path = "../support/mock.rs"]
 mod mock;
-#[path = "../../../node/tests/support/ports.rs"]
+#[path = "../../../node/tests/daemon/support/ports.rs"]
 mod ports;
 mod rare;
 mod sessions;

@@ -1,8 +1,8 @@
 //! Event descriptions and runbook steps, parsed from the embedded `docs/reference/events.md` and
 //! `docs/operate/runbook.md`.
 
-const EVENTS: &str = include_str!("../../../docs/events.md");
-const STEPS: &str = include_str!("../../../docs/failure-guide.md");
+const EVENTS: &str = include_str!("../../../docs/reference/events.md");
+const STEPS: &str = include_str!("../../../docs/operate/runbook.md");
 
 /// An inline Markdown element.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn inline_markdown_is_parsed_into_spans() {
         let read =
-            spans("run `a * b`, *now*, or [let `it`](operator-guide.md#x) be [here](#y): 2 * 3");
-        assert_eq!(text(&read), "run a * b, now, or let it (operator-guide.md) be here: 2 * 3");
+            spans("run `a * b`, *now*, or [let `it`](install.md#x) be [here](#y): 2 * 3");
+        assert_eq!(text(&read), "run a * b, now, or let it (install.md) be here: 2 * 3");
         assert_eq!(read[1], Span::Code("a * b".to_owned()));
         assert_eq!(read[3], Span::Strong("now".to_owned()));
     }

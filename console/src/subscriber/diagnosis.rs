@@ -19,15 +19,15 @@ const CHECK_ROUTER: &str =
 /// Returns the suggested action for a refusal reason.
 fn advice(reason: &str) -> &'static str {
     match reason {
-        "wrong password" => {
+        api::refusal::WRONG_PASSWORD => {
             "The password on the router differs from the stored one. Re-enter one of them."
         }
-        "unknown user" => "No customer has this username. Check its spelling on the router.",
-        "not active, or expired" => "The customer's account has expired or is disabled.",
-        "no RADIUS server answers" => {
+        api::refusal::UNKNOWN_USER => "No customer has this username. Check its spelling on the router.",
+        api::refusal::INACTIVE_OR_EXPIRED => "The customer's account has expired or is disabled.",
+        api::refusal::RADIUS_TIMEOUT => {
             "The fault is on our side: the RADIUS servers are not responding."
         }
-        _ if reason.starts_with("refused by RADIUS") => {
+        _ if reason.starts_with(api::refusal::RADIUS_REJECT) => {
             "The RADIUS server rejected the login. Its log has the reason."
         }
         _ => "Authentication succeeded, but no session could be set up. Escalate to an engineer.",

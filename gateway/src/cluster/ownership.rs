@@ -358,7 +358,7 @@ impl Manager {
     }
 
     async fn commit(&self, command: Command) -> Result<(), SwitchError> {
-        let client = (rand::random(), 1);
+        let client = raft_store::RequestId::new(rand::random(), 1);
         let proposed = self.context.store.propose_as(command, client, None, ACQUIRE_TIMEOUT).await;
         let committed = proposed.map_err(|error| SwitchError::Propose(error.to_string()))?;
         match committed.accepted() {

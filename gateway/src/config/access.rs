@@ -177,7 +177,7 @@ mod tests {
         let rows = [
             ("vlans = \"150-250\"", format!("bngd.toml:21: dataplane.access.vlans: {both}")),
             ("vlans = \"\"", "bngd.toml:21: dataplane.access.vlans: names no VLAN".to_owned()),
-            ("vlans = -7", "bngd.toml:21: dataplane.access.vlans: \"-\" is no VLAN".to_owned()),
+            ("vlans = -7", "bngd.toml:21: dataplane.access.vlans: \"-\" is not a VLAN ID".to_owned()),
             ("", "bngd.toml:18: dataplane.access.interface: acc is listed twice, for port 1 (group \"g1\") and port 3".to_owned()),
         ];
         for (last, want) in rows {

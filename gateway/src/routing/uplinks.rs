@@ -75,7 +75,7 @@ fn access(context: &NodeContext) -> Vec<String> {
 /// Returns the networks exempt from policy routing: subscribers, core, members, tunnels and static routes.
 fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
     let mut exempt: BTreeSet<_> =
-        config.taken_networks(state.pools()).into_iter().map(|(net, _)| net).collect();
+        config.used_networks(state.pools()).into_iter().map(|used| used.network).collect();
     let core =
         |group: &model::Group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok();
     exempt.extend(state.groups().filter_map(core).map(|net| net.trunc()));

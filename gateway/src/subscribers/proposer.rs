@@ -6,7 +6,7 @@
 use crate::clock;
 use crate::supervisor;
 use model::{Epoch, GroupId, NodeId};
-use raft_store::{Command, OpReply, ProposeError, Reply, SessionBatch, SessionOp, Store};
+use raft_store::{RequestId, Command, OpReply, ProposeError, Reply, SessionBatch, SessionOp, Store};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -63,9 +63,8 @@ impl LogClient {
         Self { id: rand::random(), next: AtomicU64::new(1) }
     }
 
-    /// Returns the client ID and sequence number for the next command.
-    pub fn name(&self) -> (u64, u64) {
-        (self.id, self.next.fetch_add(1, Ordering::Relaxed))
+    /// Returns the ID for the next command.
+    pub fn next_request(&self) -> RequestId { RequestId::new(self.id, self.next.fetch_add(1, Ordering::Relaxed))
     }
 }
 
@@ -130,7 +129,7 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
         }
         let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
         let store = store.clone();
-        let name = client.name();
+        let name = client.next_request();
         tokio::spawn(async move {
             let (ops, waiters): (Vec<_>, Vec<_>) =
                 items.into_iter().map(|i| (i.op, i.done)).unzip();
@@ -142,7 +141,7 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
 }
 
 /// Proposes a batch, retrying until it is committed or times out.
-async fn commit(store: &Store, batch: SessionBatch, client: (u64, u64)) -> Option<Reply> {
+async fn commit(store: &Store, batch: SessionBatch, client: RequestId) -> Option<Reply> {
     let deadline = clock::now() + TOTAL_TIMEOUT;
     let command = Command::Sessions(batch);
     loop {

@@ -20,7 +20,8 @@ use api::types::config::{CommitRequest, CommitResponse};
 use api::types::firewall::FirewallConfig;
 use api::types::{Configuration, FieldError};
 use futures::future::join_all;
-use gateway::peer::{NodeContext, Request};
+use gateway::context::NodeContext;
+use gateway::peer::request;
 use gateway::settings::RUNNING;
 use gateway::settings::document;
 use gateway::settings::{self, Running};
@@ -405,14 +406,14 @@ impl ConfigStore {
         let revision = state.applied();
         // At this feature level every member accepts a list of changes.
         if state.level() >= LEVEL_PARTS {
-            let request = Request::TryChanges { changes: json!(changes), version, revision };
-            let response = self.local.ask::<Option<_>>(node, &request, DRY_RUN_TIMEOUT).await?;
+            let request = request::TryChanges { changes: json!(changes), version, revision };
+            let response = self.local.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())?;
             if let Some(errors) = response {
                 return Ok(errors);
             }
         }
-        let request = Request::DryRun { tree: tree.into(), revision };
-        self.local.ask(node, &request, DRY_RUN_TIMEOUT).await
+        let request = request::DryRun { tree: tree.into(), revision };
+        self.local.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
     }
 }
 

@@ -10,7 +10,7 @@ use crate::version::Subject;
 use api::ApiError;
 use api::types::Configuration;
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings;
 use gateway::settings::document;
 use ipnet::IpNet;

@@ -11,7 +11,7 @@ use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};
 use futures::future::BoxFuture;
 use gateway::kernel::geoip;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use gateway::settings::cluster_access;

@@ -3,7 +3,7 @@
 use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
 use dataplane::Interfaces;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::routing::interfaces::{
     OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals, spare,
 };

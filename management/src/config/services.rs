@@ -8,7 +8,8 @@ use api::ApiError;
 use api::types::service::ServiceInfo;
 use api::types::{Configuration, FieldError};
 use futures::future::join_all;
-use gateway::peer::{NodeContext, Request};
+use gateway::context::NodeContext;
+use gateway::peer::request;
 use gateway::services::{Change, DAEMONS, Daemon, changes, has_companions};
 use gateway::settings;
 use model::{Node, NodeRole};
@@ -47,7 +48,7 @@ pub(super) async fn missing_daemons(
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     let query = async |node: &Node| {
         let services: Result<Vec<ServiceInfo>, _> =
-            local.ask(node.id, &Request::Services, DRY_RUN_TIMEOUT).await;
+            local.request(node.id, &request::Services, DRY_RUN_TIMEOUT).await;
         // The commit reports an unresponsive node as unchecked.
         (node.name.clone(), services.unwrap_or_default())
     };

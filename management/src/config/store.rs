@@ -17,7 +17,7 @@ use api::types::config::{
     self, CompareResponse, ConfigChange, ConfigView, ConfirmPending, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
 };
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::RUNNING;
 use gateway::settings::document;
 use gateway::settings::unreadable;

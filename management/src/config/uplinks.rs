@@ -2,7 +2,7 @@
 
 use api::types::FieldError;
 use api::types::config::{UplinksConfig, path};
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::routing::uplinks::interface_of;
 use gateway::settings::running;
 use raft_store::State;

@@ -3,7 +3,7 @@
 use api::types::FieldError;
 use api::types::config::VpnConfig;
 use dataplane::wireguard;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::{cluster_access, running};
 use raft_store::State;
 
@@ -17,8 +17,8 @@ pub(super) async fn vpn_errors(
         return Vec::new();
     }
     let members = cluster_access(state).addresses;
-    let networks: Vec<_> = members.iter().map(|at| ((*at).into(), "a member".to_owned())).collect();
-    let mut errors = vpn.diverts(&networks);
+    let networks: Vec<_> = members.iter().map(|at| api::types::config::UsedNetwork { network: (*at).into(), used_by: "a member".to_owned() }).collect();
+    let mut errors = vpn.overlap_errors(&networks);
     if vpn.address.is_some_and(|address| members.contains(&address.into())) {
         errors.push(FieldError::new("vpn.address", "is the address of a cluster member"));
     }

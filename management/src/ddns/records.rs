@@ -10,7 +10,7 @@ use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource};
 use api::types::ddns::DdnsOutcome;
 use dataplane::Interfaces;
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::{document, running};
 use model::{Collection, Tick};
 use raft_store::{Expect, State};

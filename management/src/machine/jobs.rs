@@ -4,7 +4,7 @@
 use api::ApiError;
 use api::types::updates::MachineJob;
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::services::{has_units, systemctl};
 use std::time::Duration;
 

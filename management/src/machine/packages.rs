@@ -6,7 +6,7 @@ use api::ApiError;
 use api::types::zone::local as local_time;
 use dataplane::{DataplaneError, Tool};
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::running;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -8,7 +8,7 @@ use crate::switchover::STATUS_TIMEOUT;
 use api::ApiError;
 use gateway::clock;
 use gateway::cluster::ownership::statuses;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{Command, Expect, State};
@@ -63,7 +63,7 @@ async fn blocker(local: &NodeContext, state: &State) -> Option<String> {
     }
     'groups: for group in state.groups().filter(|group| group.owner == Some(local.me)) {
         for node in &others {
-            let response = local.ask_candidate(node.id, group.id, state.applied()).await;
+            let response = local.query_candidate(node.id, group.id, state.applied()).await;
             if response.is_ok_and(|response| response.refusal.is_none()) {
                 continue 'groups;
             }

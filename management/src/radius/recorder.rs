@@ -11,7 +11,7 @@ use gateway::clock;
 use gateway::settings::document;
 use gateway::subscribers::proposer::LogClient;
 use model::{Collection, UnixMs};
-use raft_store::{
+use raft_store::{RequestId, 
     Command, Committed, DocKey, DocumentOp, Expect, ProposeError, Refusal, State, Store,
 };
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ async fn write(store: &Store, client: &LogClient, items: Vec<Item>) {
     let failure = loop {
         let Plan { ops, results } = plan(&store.state(), &items, store.now());
         let committed =
-            if ops.is_empty() { Ok(Ok(None)) } else { propose(store, client.name(), ops).await };
+            if ops.is_empty() { Ok(Ok(None)) } else { propose(store, client.next_request(), ops).await };
         match committed {
             Ok(Ok(committed)) => {
                 for (item, result) in items.into_iter().zip(results) {
@@ -116,9 +116,9 @@ async fn write(store: &Store, client: &LogClient, items: Vec<Item>) {
 
 type Proposed = Result<Result<Option<Committed>, Refusal>, ProposeError>;
 
-async fn propose(store: &Store, name: (u64, u64), ops: Vec<DocumentOp>) -> Proposed {
+async fn propose(store: &Store, request: RequestId, ops: Vec<DocumentOp>) -> Proposed {
     let command = Command::Documents(ops.into());
-    let committed = store.propose_as(command, name, None, ATTEMPT_TIMEOUT).await?;
+    let committed = store.propose_as(command, request, None, ATTEMPT_TIMEOUT).await?;
     Ok(committed.accepted().map(Some))
 }
 

@@ -8,7 +8,7 @@ use api::ApiError;
 use api::types::event::{EventId, SubscriberEvent};
 use api::types::webhook::WebhookFailing;
 use gateway::clock;
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::settings;
 use model::Tick;
 use std::collections::BTreeMap;

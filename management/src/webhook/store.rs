@@ -9,10 +9,10 @@ use api::types::webhook::{
     DeadLetter, DeadLetterList, DeadLetterQuery, Webhook, WebhookCreated, WebhookDeleted,
     WebhookFailing, WebhookList, WebhookRequest,
 };
-use gateway::peer::NodeContext;
+use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, Revision, Secret};
-use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
+use raft_store::{RequestId, Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -224,7 +224,7 @@ impl Webhooks {
         id: &str,
         cursor: &Cursor,
         letter: Option<&StoredDeadLetter>,
-        client: (u64, u64),
+        client: RequestId,
     ) -> Result<(), ApiError> {
         let check = DocumentOp::Check {
             collection: Collection::Webhook,

@@ -5,7 +5,8 @@ use super::files::file_error;
 use gateway::clock;
 use gateway::config::Config;
 use gateway::member::{raft_timing, store_config};
-use gateway::peer::{NodeContext, Request};
+use gateway::context::NodeContext;
+use gateway::peer::{PeerRequest as _, request};
 use model::{ClusterId, Node, NodeId};
 use raft_store::files::{sync_parent, write_private};
 use raft_store::{Identity, OpenError, ask_member};
@@ -143,7 +144,7 @@ pub(super) async fn request_rejoin_token(
     let path = config.data_dir.join(MEMBERS_FILE);
     let text = std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let members: BTreeMap<u64, String> = serde_json::from_str(&text).map_err(|e| e.to_string())?;
-    let payload = serde_json::to_vec(&Request::Return).map_err(|e| e.to_string())?;
+    let payload = request::Rejoin.encode().map_err(|e| e.to_string())?;
     let timing = raft_timing(config.profile);
     let mut refusals = Vec::new();
     for (id, addr) in members.iter().filter(|(id, _)| **id != identity.node.0) {

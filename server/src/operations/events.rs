@@ -57,7 +57,7 @@ pub(crate) async fn subscriber_events(
     Read { query, .. }: Read<EventQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let bad = |message: String| ApiError::BadRequest { message };
-    let filter = query.filter().map_err(bad)?;
+    let filter = query.filter().map_err(|error| bad(error.to_string()))?;
     let after = match headers.get(LAST_EVENT_ID) {
         // A browser that has not received an ID yet omits the header or sends it empty.
         Some(value) if !value.is_empty() => {

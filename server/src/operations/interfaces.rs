@@ -17,7 +17,7 @@ use axum::extract::State;
 
 use edit::{amendments, config_of, edited, merge, overlay};
 
-use gateway::peer::Request;
+use gateway::peer::request;
 use gateway::settings::settings;
 use management::caller::{Caller, Meta};
 use management::config::{meta_of_running, unchanged};
@@ -120,7 +120,7 @@ pub async fn list_interface_details(
         return Ok(Enveloped(interface_details(&api.process.config, &state).await?, meta));
     }
     let response =
-        local.ask::<InterfaceDetailList>(node.id, &Request::Interfaces, PEER_TIMEOUT).await;
+        local.request(node.id, &request::Interfaces, PEER_TIMEOUT).await;
     let mut list = response.map_err(|why| {
         ApiError::conflict(format!("node {} did not report its interfaces: {why}", node.name))
     })?;

@@ -82,7 +82,7 @@ pub async fn show_radius_status(
         let servers = if node.id == local.me {
             Some(member.radius.status())
         } else {
-            local.ask(node.id, &peer::Request::Radius, STATUS_TIMEOUT).await.ok()
+            local.request(node.id, &peer::request::RadiusServers, STATUS_TIMEOUT).await.ok()
         };
         RadiusNodeStatus { node: node.name.clone(), servers }
     });

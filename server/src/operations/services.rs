@@ -14,7 +14,7 @@ use api::types::service::{
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use futures::future::join_all;
-use gateway::peer::Request;
+use gateway::peer::{PeerRequest, Request, request};
 use gateway::services::{DAEMONS, Daemon, has_companions};
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
@@ -22,7 +22,7 @@ use management::service::Api;
 use management::switchover::STATUS_TIMEOUT;
 use model::{Node, NodeRole};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+
 use serde_json::json;
 use std::sync::Arc;
 
@@ -30,16 +30,16 @@ use std::sync::Arc;
 const PROGRAMS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(2500);
 
 /// Sends a request to every data node, including this one; returns each node's name and response.
-pub(super) async fn request_all<T: DeserializeOwned>(
+pub(super) async fn request_all<R: PeerRequest>(
     api: &Api,
-    request: &Request,
-) -> Result<Vec<(String, Option<T>)>, ApiError> {
+    request: &R,
+) -> Result<Vec<(String, Option<R::Response>)>, ApiError> {
     let local = &api.member()?.local;
     let state = local.store.state();
-    let queries_programs = matches!(request, Request::Services | Request::Ipsec);
+    let queries_programs = matches!(request.clone().into(), Request::Services | Request::Ipsec);
     let timeout = if queries_programs { PROGRAMS_TIMEOUT } else { STATUS_TIMEOUT };
     let send =
-        async |node: &Node| (node.name.clone(), local.ask(node.id, request, timeout).await.ok());
+        async |node: &Node| (node.name.clone(), local.request(node.id, request, timeout).await.ok());
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     Ok(join_all(data.map(send)).await)
 }
@@ -105,8 +105,8 @@ pub(super) async fn restart(
     let journal = api.journal()?;
     let audit = AuditEvent::new("service.restart", format!("service/{name}"));
     let pending = journal.begin(&caller.into(), audit).await;
-    let request = Request::RestartService { name: name.clone() };
-    let responses = request_all::<Option<bool>>(api, &request).await?;
+    let request = request::RestartService { name: name.clone() };
+    let responses = request_all(api, &request).await?;
     let (mut warnings, mut missing) = (Vec::new(), 0);
     for (node, response) in &responses {
         match response {
@@ -165,7 +165,7 @@ pub async fn list_services(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<ServiceList> {
-    let responses = request_all::<Vec<ServiceInfo>>(&api, &Request::Services).await?;
+    let responses = request_all(&api, &request::Services).await?;
     let nodes: Vec<_> =
         responses.into_iter().map(|(node, services)| NodeServices { node, services }).collect();
     Ok(Enveloped(ServiceList { count: nodes.len(), nodes }, Meta::default()))

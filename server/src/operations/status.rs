@@ -13,7 +13,7 @@ use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::State;
 use dataplane::Flow;
 use futures::future::join_all;
-use gateway::peer::Request;
+use gateway::peer::request;
 use gateway::resync::RECHECK_TIMEOUT;
 use gateway::settings;
 use management::audit::AuditEvent;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Extra time for the response, beyond that for the resync itself.
-const ANSWER: Duration = Duration::from_secs(1);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
 fn connection(flow: &Flow) -> Connection {
     let address = |address: Option<Ipv4Addr>| IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED));
@@ -239,7 +239,7 @@ pub async fn reload(
         let done: Result<(), String> = if node.id == local.me {
             member.compare_kernel().await
         } else {
-            local.ask(node.id, &Request::Recheck, RECHECK_TIMEOUT + ANSWER).await
+            local.request(node.id, &request::Resync, RECHECK_TIMEOUT + RESPONSE_MARGIN).await.map_err(|e| e.to_string())
         };
         Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
     };

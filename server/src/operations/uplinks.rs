@@ -15,13 +15,13 @@ use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use futures::future::join_all;
-use gateway::peer::{AboutUplinks, Request};
+use gateway::peer::{PeerRequest, Request, UplinkQuery, request};
 use gateway::settings::running;
 use kinds::{GATEWAYS, GROUPS};
 use management::caller::Meta;
 use management::config::meta_of_running;
 use management::service::Api;
-use serde::de::DeserializeOwned;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,21 +37,21 @@ const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 struct NotFound(ErrorBody);
 
 /// Queries the authoritative node: the active node of the first redundancy group.
-async fn query_active<T: DeserializeOwned>(api: &Api, about: AboutUplinks) -> Result<T, ApiError> {
+async fn query_active<R: PeerRequest>(api: &Api, request: R) -> Result<R::Response, ApiError> {
     let local = &api.member()?.local;
     let owner = local.store.state().groups().find_map(|group| group.owner).unwrap_or(local.me);
-    let timeout = if matches!(about, AboutUplinks::Probe(_)) {
+    let timeout = if matches!(request.clone().into(), Request::Uplinks { about: UplinkQuery::Probe(_) }) {
         SLOW_REQUEST_TIMEOUT
     } else {
         Duration::from_secs(1)
     };
-    local.ask(owner, &Request::Uplinks { about }, timeout).await.map_err(ApiError::conflict)
+    local.request(owner, &request, timeout).await.map_err(|e| ApiError::conflict(e.to_string()))
 }
 
 async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<GatewayHistory> {
     GATEWAYS.items.one(&*api.read(read.level).await?, &id)?;
     Ok(Enveloped(
-        query_active(api, AboutUplinks::History(id, read.query.window)).await?,
+        query_active(api, request::UplinkHistory { id, window: read.query.window }).await?,
         Meta::default(),
     ))
 }
@@ -61,10 +61,10 @@ async fn flows(api: &Api, preview: Option<PreviewRequest>) -> ApiResult<UplinkFl
     let local = &api.member()?.local;
     let owners: BTreeSet<_> =
         local.store.state().groups().filter_map(|group| group.owner).collect();
-    let request = Request::Uplinks { about: AboutUplinks::Flows(preview) };
+    let request = request::UplinkFlows { preview };
     let mut all = UplinkFlowList::default();
     for response in
-        join_all(owners.into_iter().map(|node| local.ask(node, &request, SLOW_REQUEST_TIMEOUT)))
+        join_all(owners.into_iter().map(|node| local.request(node, &request, SLOW_REQUEST_TIMEOUT)))
             .await
     {
         let response =
@@ -88,7 +88,7 @@ pub async fn uplink_status(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<UplinkStatus> {
-    let responses = request_all(&api, &Request::Uplinks { about: AboutUplinks::Status }).await?;
+    let responses = request_all(&api, &request::UplinkStatus).await?;
     let unreachable = |node| NodeUplinks {
         node,
         problem: Some("it does not respond".into()),
@@ -146,7 +146,7 @@ pub async fn probe_gateway(
 ) -> ApiResult<UplinkGateway> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let config = GATEWAYS.items.one(&state, &id)?;
-    let health = query_active(&api, AboutUplinks::Probe(id.clone())).await?;
+    let health = query_active(&api, request::UplinkProbe { id: id.clone() }).await?;
     Ok(Enveloped(UplinkGateway { id, config, health }, meta_of_running(&state)))
 }
 
@@ -163,7 +163,7 @@ pub async fn active_gateways(
     read: Read<NoQuery>,
 ) -> ApiResult<ActiveGateways> {
     GROUPS.items.one(&*api.read(read.level).await?, &id)?;
-    let NodeUplinks { node, mut groups, .. } = query_active(&api, AboutUplinks::Status).await?;
+    let NodeUplinks { node, mut groups, .. } = query_active(&api, request::UplinkStatus).await?;
     Ok(Enveloped(
         ActiveGateways { node, gateways: groups.remove(&id).unwrap_or_default() },
         Meta::default(),

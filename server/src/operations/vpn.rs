@@ -19,7 +19,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use curve25519_dalek::MontgomeryPoint;
 use curve25519_dalek::scalar::clamp_integer;
-use gateway::peer::Request;
+use gateway::peer::request;
 use management::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
@@ -226,7 +226,7 @@ pub async fn tunnel_status(
     let state = api.read(level).await?;
     TUNNELS.one(&state, &id)?;
     let responses =
-        request_all::<Option<TunnelStatus>>(&api, &Request::Tunnel { name: id }).await?;
+        request_all(&api, &request::Tunnel { name: id }).await?;
     let status = responses.into_iter().find_map(|(_, status)| status.flatten());
     Ok(Enveloped(status.unwrap_or_default(), Meta::at(state.applied())))
 }

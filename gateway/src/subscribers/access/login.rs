@@ -20,13 +20,13 @@ use tracing::warn;
 const MTU_MIN: u16 = 576;
 
 /// Refusal reason for a suspended customer.
-pub(super) const SUSPENDED: &str = "suspended";
+pub(super) const SUSPENDED: &str = api::refusal::SUSPENDED;
 
 /// Returns the refusal reason for an Access-Reject with this Reply-Message.
 pub(super) fn refusal(message: &str) -> String {
     match message {
-        "" => "refused by RADIUS".to_owned(),
-        message => format!("refused by RADIUS: {message}"),
+        "" => api::refusal::RADIUS_REJECT.to_owned(),
+        message => format!("{}: {message}", api::refusal::RADIUS_REJECT),
     }
 }
 
@@ -352,7 +352,7 @@ impl LoginChecker {
                 self.counters.add("auth", "radius_silent");
                 if self.cfg.login != LoginOrder::RadiusThenLocal {
                     let username = pending.credentials.username();
-                    self.refuse(username, from, "no RADIUS server answers", state);
+                    self.refuse(username, from, api::refusal::RADIUS_TIMEOUT, state);
                     // Close without an authentication failure, which makes some routers stop retrying. RFC 1994 §4.2.
                     return Some(Event::Close(DownReason::NegotiationFailed));
                 }
@@ -376,9 +376,9 @@ impl LoginChecker {
         let outcome = credentials.check(account.as_ref().map(|a| a.password.expose()));
         if matches!(outcome, AuthOutcome::Rejected { .. }) {
             let why = match account {
-                Some(_) => "wrong password",
-                None if is_known(state, username) => "not active, or expired",
-                None => "unknown user",
+                Some(_) => api::refusal::WRONG_PASSWORD,
+                None if is_known(state, username) => api::refusal::INACTIVE_OR_EXPIRED,
+                None => api::refusal::UNKNOWN_USER,
             };
             self.refuse(username, from, why, state);
             self.counters.add("auth", "rejected");

@@ -166,7 +166,7 @@ impl Radius {
     /// Commits an accounting update. If that fails, the next poll repeats it.
     async fn commit(&self, update: AccountingUpdate) {
         let store = &self.context.store;
-        let name = self.client.name();
+        let name = self.client.next_request();
         match store.propose_as(Command::Account(update), name, None, COMMIT_TIMEOUT).await {
             Ok(committed) => {
                 let mut applied = store.applied();

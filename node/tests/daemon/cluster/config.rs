@@ -8,7 +8,7 @@ use api::types::{FieldError, InitRequest};
 use api::{ApiError, Client, ClientError};
 use gateway::clock;
 use gateway::member::Member;
-use gateway::peer::Request;
+use gateway::peer::request;
 use gateway::settings::settings;
 use management::config::Amendment;
 use management::process::Membership as _;
@@ -29,7 +29,7 @@ async fn a_commit_confirm_window_rolls_back_although_the_leader_dies() {
     open_window(admin_caller(), trio.api(0), OptionalBody(request.clone())).await.unwrap();
     change(&trio.client(1), "system.name", "lost").await.unwrap();
     let again = open_window(admin_caller(), trio.api(2), OptionalBody(request)).await;
-    assert!(again.is_err_and(|e| e.to_string().contains("wait for their confirmation")));
+    assert!(again.is_err_and(|e| e.to_string().contains("awaiting confirmation")));
     eventually("all have the change", || trio.members().all(|m| name(m) == "lost").then_some(()))
         .await;
 
@@ -101,8 +101,8 @@ async fn a_peer_validates_a_list_of_changes_by_itself() {
     let validate = async |name: Value, version: u64| -> Option<Vec<FieldError>> {
         let changes = json!([Amendment::put(&["system", "name"], &name).unwrap()]);
         let revision = sender.store.state().applied();
-        let request = Request::TryChanges { changes, version, revision };
-        sender.ask(other.me, &request, Duration::from_secs(30)).await.unwrap()
+        let request = request::TryChanges { changes, version, revision };
+        sender.request(other.me, &request, Duration::from_secs(30)).await.unwrap()
     };
     assert_eq!(validate(json!("some"), version).await, Some(vec![]));
     let errors = validate(json!(1), version).await.unwrap();

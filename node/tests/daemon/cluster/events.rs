@@ -96,7 +96,7 @@ async fn a_client_that_switches_nodes_gets_each_event_exactly_once() {
 
     let ahead = EventId::all_of(Revision(1_000_000));
     let refused = trio.client(2).follow_events(after(ahead)).next().await.err();
-    assert!(refused.is_some_and(|e| e.to_string().contains("has not come to revision")));
+    assert!(refused.is_some_and(|e| e.to_string().contains("has not reached revision")));
 }
 
 fn users(receiver: &Receiver) -> Vec<String> {
@@ -129,11 +129,11 @@ async fn a_webhook_gets_every_event_despite_failures_and_a_leader_change() {
     let failing = || {
         let state = trio.any().local.store.state();
         let cursor = state.document(model::Collection::WebhookCursor, &hook.id)?;
-        String::from_utf8_lossy(&cursor.value).contains("answered 500").then_some(())
+        String::from_utf8_lossy(&cursor.value).contains("returned 500").then_some(())
     };
     eventually("the failure is recorded", failing).await;
     let shown = trio.client(2).webhooks().await.unwrap().data.webhooks.remove(0);
-    assert!(shown.failing.is_some_and(|f| f.error.contains("answered 500")));
+    assert!(shown.failing.is_some_and(|f| f.error.contains("returned 500")));
 
     // The next leader resumes the deliveries. Avoid the active node, which would transfer leadership away at once.
     let owner = trio.wait_for_active("the group is served", |_| true).await;
@@ -238,7 +238,7 @@ async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
     let list = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data;
     let letter = &list.dead_letters[0];
     assert_eq!((list.count, letter.attempts, &letter.webhook), (1, 2, &hook.id));
-    assert_eq!(letter.error, "answered 503 Service Unavailable");
+    assert_eq!(letter.error, "returned 503 Service Unavailable");
     assert_eq!(letter.event.as_ref().unwrap().data.username, "user1");
     client.dead_letter_delete(&letter.id).await.unwrap();
     eventually("the dead letter is removed", || (dead() == 0).then_some(())).await;

@@ -50,7 +50,7 @@ async fn a_data_node_with_a_missing_nic_votes_but_is_ineligible() {
     let group = trio.group();
     // The first request may time out, because it needs a new connection.
     let query = async || loop {
-        let answer = trio.member(owner).local.ask_candidate(standby, group, Revision(0)).await;
+        let answer = trio.member(owner).local.query_candidate(standby, group, Revision(0)).await;
         if let Ok(answer) = answer {
             return answer;
         }

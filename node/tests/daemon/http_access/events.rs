@@ -88,7 +88,7 @@ async fn the_position_comes_from_the_header_or_the_query(node: &Fixture) {
         (in_query.as_str(), other.as_str(), Ok(&other)),
         ("", "x", Err("Last-Event-ID")),
         ("?last_event_id=x", "", Err("an event id is")),
-        ("?last_event_id=1000001", "", Err("has not come to revision 1000001")),
+        ("?last_event_id=1000001", "", Err("has not reached revision 1000001")),
         ("?events=session.gone", "", Err("session.gone")),
         ("?colour=red", "", Err("colour")),
     ] {

@@ -34,12 +34,12 @@ const ANY_USER: [&str; 6] = [
 const REFUSED: [(&str, u16, &str); 10] = [
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
-    ("POST /api/v1/ddns/records/{id}/update", 409, "switched off"),
-    ("PUT /api/v1/dhcp/ha/config", 409, "all members"),
-    ("POST /api/v1/auth/api-keys", 403, "needs the access token of a login"),
+    ("POST /api/v1/ddns/records/{id}/update", 409, "is disabled"),
+    ("PUT /api/v1/dhcp/ha/config", 409, "all cluster members"),
+    ("POST /api/v1/auth/api-keys", 403, "requires a login access token"),
     ("POST /api/v1/system/config/commit", 409, "nothing to commit"),
     ("POST /api/v1/groups/{name}/failover", 409, ""),
-    ("POST /api/v1/cluster/leader", 409, "no other member"),
+    ("POST /api/v1/cluster/leader", 409, "no other voting member"),
     ("DELETE /api/v1/cluster/members/{id}", 409, ""),
     ("GET /api/v1/ws", 400, "WebSocket"),
 ];
@@ -148,7 +148,7 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
             assert_eq!((done.status, refusal(&done).1), (501, "not_provided"), "{row}");
         } else if operation.needs_root() {
             assert!(
-                done.status == 409 && refusal(&done).2.contains("not its own"),
+                done.status == 409 && refusal(&done).2.contains("cannot manage its host"),
                 "{row}: {}",
                 done.body
             );

@@ -71,7 +71,7 @@ async fn a_socket_streams_status_until_logout_flooding_or_shutdown() {
     client_messages_are_ignored_up_to_a_limit(&node).await;
     let mut socket = connect(&node, "", &node.admin).await.unwrap();
     node.site.daemon.phase.stopping();
-    assert_eq!(end(&mut socket).await, "the node stops");
+    assert_eq!(end(&mut socket).await, "the node is stopping");
 }
 
 async fn a_ticket_opens_one_socket_that_shows_the_node(node: &Fixture) {

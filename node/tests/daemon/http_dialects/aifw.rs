@@ -111,7 +111,7 @@ async fn a_commit_confirm_window_reports_its_remaining_time_and_version() {
     };
     assert_eq!(left().await, None);
     let opened = post("config/commit-confirm").await;
-    assert_eq!(opened["message"], "Changes go back in 300 s unless confirmed");
+    assert_eq!(opened["message"], "Changes roll back in 300 s unless confirmed");
     let at_first = opened["data"]["seconds_remaining"].as_u64().unwrap();
     assert!((290..=300).contains(&at_first), "{opened}");
     let passes = async { while left().await.unwrap() >= at_first {} };
@@ -119,7 +119,7 @@ async fn a_commit_confirm_window_reports_its_remaining_time_and_version() {
 
     let confirm = "config/commit-confirm/confirm";
     let running = call(&site, &admin, "GET", "config/version", &Value::Null).await;
-    let stays = format!("Confirmed: version {} stays", running["data"]["version"]);
+    let stays = format!("Confirmed: version {} is kept", running["data"]["version"]);
     assert_eq!(post(confirm).await["message"], stays);
     assert_eq!(post(confirm).await["message"], "No pending commit-confirm");
 }

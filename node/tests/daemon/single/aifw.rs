@@ -131,7 +131,7 @@ async fn an_export_can_be_imported_unless_the_candidate_is_being_edited() {
     assert_eq!((&pending["sections"], &pending["author"]), (&json!(["system"]), &json!("admin")));
     let check = site.get("config/check").await;
     assert_eq!(check["valid"], true);
-    assert!(check["warnings"][0].as_str().unwrap().contains("is not committed"), "{check}");
+    assert!(check["warnings"][0].as_str().unwrap().contains("uncommitted changes"), "{check}");
     // A direct change goes into both the running configuration and the candidate, so a later commit does not undo it.
     site.data("PUT", "system/banner", json!({ "login_banner": "Hands off" })).await;
     site.data("POST", "config/save", json!({ "comment": "before the move" })).await;
@@ -150,7 +150,7 @@ async fn changes_in_a_window_roll_back_together_unless_confirmed() {
     assert_eq!(site.call("POST", "config/commit-confirm", arm.clone()).await.0, 409);
     // Neither a direct change nor a commit confirms the window.
     let changed = site.data("PUT", "system/general", json!({ "name": "lost" })).await;
-    assert!(changed["warning"].as_str().unwrap().contains("goes back"), "{changed}");
+    assert!(changed["warning"].as_str().unwrap().contains("rolls back"), "{changed}");
     let edit = json!({ "path": "system.contact", "value": "nobody" });
     site.data("POST", "system/config/set", edit).await;
     let done = site.data("POST", "system/config/commit", Value::Null).await;

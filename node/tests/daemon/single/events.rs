@@ -66,7 +66,7 @@ async fn a_consumer_that_is_too_far_behind_gets_a_resync_and_continues() {
     let mut reader = client.follow_events(EventQuery { last_event_id, ..EventQuery::default() });
     let StreamItem::Resync(resync) = reader.next().await.unwrap() else { panic!("no resync") };
     assert!(resync.from > EventId::all_of(lost), "{resync:?}");
-    assert!(resync.message.contains("list the sessions anew"), "{resync:?}");
+    assert!(resync.message.contains("list the sessions again"), "{resync:?}");
 
     // The event that was being retried is delivered; the next one is lost and leaves only a dead letter.
     receiver.respond_with(200);

@@ -226,7 +226,7 @@ async fn an_oversized_configuration_is_refused_as_too_large() {
     let refused = load_config(admin_caller(), bench.site.api(), Body(tree)).await.err().unwrap();
     assert_eq!(
         refused.to_string(),
-        "the whole configuration would have 3073 KiB, 2048 KiB are possible"
+        "the configuration would be 3073 KiB; the limit is 2048 KiB"
     );
 
     // Clients get 413 and `too_large`, whichever operation exceeds the limit.

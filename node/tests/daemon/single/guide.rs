@@ -7,9 +7,9 @@ use tokio::process::Command;
 
 /// The later pages use what the first one sets up.
 const GUIDES: [&str; 3] = [
-    include_str!("../../../../docs/api-guide.md"),
-    include_str!("../../../../docs/api-aifw.md"),
-    include_str!("../../../../docs/firewall.md"),
+    include_str!("../../../../docs/api/guide.md"),
+    include_str!("../../../../docs/api/aifw.md"),
+    include_str!("../../../../docs/network/firewall.md"),
 ];
 /// Programs that the commands call.
 const PROGRAMS: [&str; 3] = ["bash", "curl", "jq"];

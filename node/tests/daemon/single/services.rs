@@ -156,5 +156,5 @@ async fn a_failed_blocklist_download_keeps_the_previous_entries() {
     let shown =
         blocklists::show_blocklist(site.api(), id(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!((shown.rule_count, shown.last_sha256), (2, Some(fetched.sha256)));
-    assert_eq!(shown.last_error.as_deref(), Some("the server answers 404 Not Found"));
+    assert_eq!(shown.last_error.as_deref(), Some("the server returned 404 Not Found"));
 }

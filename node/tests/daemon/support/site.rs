@@ -61,7 +61,7 @@ impl Site {
         let op = DocumentOp::Put { collection, key, value, expect: Expect::Any };
         let command = Command::Documents(vec![op].into());
         let store = &self.daemon.member.get().unwrap().local.store;
-        let done = store.propose_as(command, (rand::random(), 1), None, Duration::from_secs(30));
+        let done = store.propose_as(command, raft_store::RequestId::new(rand::random(), 1), None, Duration::from_secs(30));
         done.await.unwrap().accepted().unwrap().revision
     }
 

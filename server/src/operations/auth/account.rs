@@ -100,7 +100,7 @@ pub async fn stream_ticket(
     let op = records::put(Collection::Ticket, &sha256(&ticket), &document, Expect::Any);
     let command = Command::Documents(DocumentBatch::from(vec![op]));
     let key = caller.idempotency_key.as_deref();
-    let client = audit::client(&caller.username, key, "ticket").map(|client| (client, 1));
+    let client = audit::client(&caller.username, key, "ticket").map(|client| raft_store::RequestId::new(client, 1));
     let committed = api.propose(command, client).await?;
     let ticket =
         StreamTicket { ticket: Secret::new(ticket), expires_in_seconds: TICKET_LIFETIME_S };

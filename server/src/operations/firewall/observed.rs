@@ -7,12 +7,12 @@ use crate::operations::config::configuration;
 use crate::operations::services::request_all;
 use api::types::Envelope;
 use api::types::firewall::{
-    FirewallConfig, LoggedList, LoggedPacket, LoggedQuery, RuleHitList, StateTable,
+    FirewallConfig, LoggedList, LoggedQuery, RuleHitList, StateTable,
     StateTableRequest,
 };
 use axum::extract::State;
 use dataplane::{Hits, RuleHits};
-use gateway::peer::Request;
+use gateway::peer::request;
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use std::cmp::Reverse;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Sums the hit counters of one kind of rule over all data nodes.
 async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> ApiResult<RuleHitList> {
     let mut list = RuleHitList::default();
-    for (node, counters) in request_all(api, &Request::Hits).await? {
+    for (node, counters) in request_all(api, &request::RuleHits).await? {
         let Some(counters) = counters else {
             list.silent.push(node);
             continue;
@@ -71,7 +71,7 @@ pub async fn logged_packets(
 ) -> ApiResult<LoggedList> {
     check_limit(query.limit, LoggedQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(LoggedQuery::LIMIT_DEFAULT) as usize;
-    let lists = request_all::<Vec<LoggedPacket>>(&api, &Request::Logged { limit }).await?;
+    let lists = request_all(&api, &request::LoggedPackets { limit }).await?;
     let mut packets: Vec<_> = lists.into_iter().filter_map(|(_, list)| list).flatten().collect();
     packets.sort_by_key(|packet| Reverse(packet.at_ms));
     packets.truncate(limit);

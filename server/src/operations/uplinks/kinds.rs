@@ -17,7 +17,7 @@ use api::types::uplinks::{
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::peer::AboutUplinks;
+use gateway::peer::request;
 use management::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
@@ -39,7 +39,7 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
             return NodeUplinks::default();
         }
         // Return the settings even if the probing node does not respond.
-        query_active(api, AboutUplinks::Status).await.unwrap_or_default()
+        query_active(api, request::UplinkStatus).await.unwrap_or_default()
     }
 
     pub(super) async fn all(&self, api: &Api, state: &raft_store::State) -> Vec<V> {

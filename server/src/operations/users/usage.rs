@@ -133,7 +133,7 @@ pub async fn refused_logins(
         let refused = if node.id == local.me {
             member.counters.refused.list()
         } else {
-            local.ask(node.id, &peer::Request::Refused, PEER_TIMEOUT).await.unwrap_or_default()
+            local.request(node.id, &peer::request::Refusals, PEER_TIMEOUT).await.unwrap_or_default()
         };
         let to_info = |refused: Refused| RefusedLogin {
             at: refused.at.as_secs(),

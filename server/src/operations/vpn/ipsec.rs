@@ -13,7 +13,7 @@ use api::types::vpn::{IpsecFile, IpsecState, IpsecTunnel, IpsecTunnelList};
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::peer::Request;
+use gateway::peer::request;
 use gateway::settings::running;
 use management::caller::{Caller, Meta};
 use management::config::meta_of_running;
@@ -29,7 +29,7 @@ async fn list_with_status(
     api: &Api,
     state: &raft_store::State,
 ) -> Result<Vec<IpsecTunnel>, ApiError> {
-    let responses = request_all::<BTreeMap<String, IpsecState>>(api, &Request::Ipsec).await?;
+    let responses = request_all(api, &request::Ipsec).await?;
     let mut states: Vec<_> =
         responses.into_iter().filter_map(|(_, states)| states).flatten().collect();
     // The previous active node keeps its tunnels for a few seconds while fenced; prefer the current one.

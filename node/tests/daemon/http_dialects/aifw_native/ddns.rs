@@ -30,7 +30,7 @@ async fn a_ddns_record_needs_a_server_and_reports_a_failed_update() {
     let path = format!("ddns/records/{}", created["id"].as_str().unwrap());
     let tried = firewall.expect_ok("POST", &format!("{path}/update"), &Value::Null).await;
     let why = tried["message"].as_str().unwrap();
-    assert!(tried["ok"] == false && why.contains("takes no update of dyn.example"), "{tried}");
+    assert!(tried["ok"] == false && why.contains("update of dyn.example at "), "{tried}");
     let mut listed = firewall.get("ddns/records").await[0].take();
     assert_eq!((&listed["last_status"], &listed["last_ip"]), (&json!("error"), &Value::Null));
     listed["enabled"] = json!(false);

@@ -33,7 +33,7 @@ async fn geoip_blocks_come_before_all_other_rules_and_allows_after_them() {
     assert_eq!(firewall.get("geoip/lookup/198.51.100.7").await, found);
     assert_eq!(firewall.get("geoip/lookup/192.0.2.1").await["country"], Value::Null);
     assert!(firewall.refusal("POST", "geoip", &block("UK")).await.contains("no address in UK"));
-    assert!(firewall.refusal("POST", "geoip", &block("New Zealand")).await.contains("two letters"));
+    assert!(firewall.refusal("POST", "geoip", &block("New Zealand")).await.contains("two-letter"));
 
     firewall.set("firewall.rules.zz", json!({ "action": "pass" })).await;
     let created = firewall.expect_ok("POST", "geoip", &block("nz")).await["data"].take();

@@ -17,7 +17,7 @@ async fn wireguard_peer_secrets_appear_only_in_the_peer_configuration_file() {
          created_at updated_at",
     );
     assert_eq!((&tunnel["interface"], &tunnel["status"]), (&json!("wg0"), &json!("down")));
-    assert!(firewall.refusal("POST", "vpn/wg", &form).await.contains("another tunnel's"));
+    assert!(firewall.refusal("POST", "vpn/wg", &form).await.contains("used by another tunnel"));
     assert!(
         firewall.refusal("POST", "vpn/wg/wg0/start", &Value::Null).await.contains("vpn.address")
     );
