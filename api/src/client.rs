@@ -23,7 +23,7 @@ pub use operations::BackupDownload;
 
 use crate::ReadLevel;
 use crate::types::{Envelope, ErrorBody};
-use crate::{API_KEY_MARK, IDEMPOTENCY_HEADER, REVISION_HEADER};
+use crate::{API_KEY_PREFIX, IDEMPOTENCY_HEADER, REVISION_HEADER};
 use model::{Revision, Secret};
 use reqwest::{Method, Response, StatusCode, Url, header};
 use serde::Serialize;
@@ -347,7 +347,7 @@ impl Client {
     /// Returns a client that retries for up to `timeout` while a request fails because a node is starting.
     /// `on_progress` is called with each new status message of that node.
     #[must_use]
-    pub fn with_patience(
+    pub fn with_startup_wait(
         &self,
         timeout: Duration,
         on_progress: impl Fn(&str) + Send + Sync + 'static,
@@ -452,7 +452,7 @@ impl Client {
         };
         if let Some(credential) = credential {
             let text = credential.expose();
-            request = if text.starts_with(API_KEY_MARK) {
+            request = if text.starts_with(API_KEY_PREFIX) {
                 request.header(header::AUTHORIZATION, format!("ApiKey {text}"))
             } else {
                 request.bearer_auth(text)

@@ -90,7 +90,7 @@ pub enum ApiError {
         message: String,
     },
     /// A feature of a dialect that Tandem does not implement.
-    #[error("{what} is not supported")]
+    #[error("{what} is not provided")]
     NotProvided {
         /// The feature, such as `OAuth`.
         what: String,

@@ -17,7 +17,7 @@ pub use permission::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
     support_role,
 };
-pub use read::{OctetStream, ReadLevel, octets_of};
+pub use read::{ByteStream, ReadLevel, file_stream};
 pub use table::safe_cell;
 pub use ticket::{JoinTicket, TicketError};
 
@@ -31,7 +31,7 @@ pub const IDEMPOTENCY_HEADER: &str = "Idempotency-Key";
 /// Request header with the key of a backup to restore.
 pub const BACKUP_KEY_HEADER: &str = "Tandem-Backup-Key";
 /// Prefix of every API key.
-pub const API_KEY_MARK: &str = "tdm_";
+pub const API_KEY_PREFIX: &str = "tdm_";
 /// Number of hexadecimal digits after the prefix that form the key's ID.
 pub const API_KEY_ID_DIGITS: usize = 16;
 /// Header with the request ID, supplied by the caller or generated.

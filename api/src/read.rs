@@ -19,10 +19,10 @@ pub enum ReadLevel {
 }
 
 /// The contents of a file as a stream of chunks.
-pub type OctetStream = BoxStream<'static, Result<Bytes, std::io::Error>>;
+pub type ByteStream = BoxStream<'static, Result<Bytes, std::io::Error>>;
 
 /// Streams `file` from its current position in chunks of at most `chunk` bytes. Reads run on the blocking pool.
-pub fn octets_of(file: std::fs::File, chunk: usize) -> OctetStream {
+pub fn file_stream(file: std::fs::File, chunk: usize) -> ByteStream {
     let next = move |mut file: std::fs::File| async move {
         let read = move || {
             let mut buffer = vec![0; chunk];

@@ -63,7 +63,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Log in and store the access token.
     ///
-    /// The token, the node URLs and the TLS settings are stored in ~/.config/bngctl/token.json. Later commands refresh
+    /// The token, node URLs and TLS settings are stored in ~/.config/bngctl/token.json. Later commands refresh
     /// the token before it expires.
     ///
     /// Example: bngctl --url https://192.0.2.1:8443,https://192.0.2.2:8443 --ca ca.pem login

@@ -48,7 +48,7 @@ impl From<std::io::Error> for CliError {
 
 /// Returns a client that waits for starting nodes and reports their progress.
 pub(crate) fn waiting_for_startup(client: &Client) -> Client {
-    client.with_patience(STARTUP_TIMEOUT, |text| {
+    client.with_startup_wait(STARTUP_TIMEOUT, |text| {
         output::notice(format!("bngctl: {text}; waiting for it"));
     })
 }

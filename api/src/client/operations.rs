@@ -133,7 +133,7 @@ impl Client {
         let mut call = Call::new(Method::POST, &path).credential(Credential::Bootstrap(bootstrap));
         call.query = force.then(|| "force=true".to_owned());
         let Some(base) = self.urls.first() else { return Err(ClientError::NoUrl) };
-        let stream = crate::octets_of(file, CHUNK_BYTES);
+        let stream = crate::file_stream(file, CHUNK_BYTES);
         let request = self
             .request(base, &call)
             .header(BACKUP_KEY_HEADER, key.expose().trim())
@@ -278,7 +278,7 @@ async fn download(url: String, mut response: Response) -> Result<BackupDownload,
         }
         let chunk = response.chunk().await.map_err(|e| transport(&url, &e))?;
         match chunk {
-            Some(chunk) if first.len() <= BackupInfo::LINE_OCTETS_MAX => {
+            Some(chunk) if first.len() <= BackupInfo::HEADER_BYTES_MAX => {
                 first.extend_from_slice(&chunk);
             }
             Some(_) | None => {

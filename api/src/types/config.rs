@@ -54,11 +54,11 @@ pub use route::{RouteConfig, route_key};
 pub use typed::{Explanation, explain, paths, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
-    DEFAULT_INSTANCE, InstanceConfig, LeakConfig, LeakDirection, Packets, ProbeKind, Sharing,
+    DEFAULT_INSTANCE, InstanceConfig, LeakConfig, LeakDirection, PacketMatch, ProbeKind, Sharing,
     Sticky, UplinkGatewayConfig, UplinkGroupConfig, UplinkMemberConfig, UplinkPolicyConfig,
     UplinkProtocol, UplinksConfig,
 };
-pub use vpn::{PeerConfig, TunnelConfig, VpnConfig, wireguard_key};
+pub use vpn::{PeerConfig, TunnelConfig, UsedNetwork, VpnConfig, wireguard_key};
 
 use crate::types::FieldError;
 use crate::types::firewall::FirewallConfig;

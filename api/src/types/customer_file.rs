@@ -91,12 +91,12 @@ pub struct CustomerFile {
     /// Titles of the ignored columns.
     pub unused: Vec<String>,
     /// Optional columns present in the file. Values without a column stay unchanged.
-    pub tells: Tells,
+    pub present_columns: PresentColumns,
 }
 
 /// Optional columns present in a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tells {
+pub struct PresentColumns {
     /// A download or upload rate column.
     pub rates: bool,
     /// An IP address column.
@@ -110,7 +110,7 @@ const MESSAGE_BYTES_MAX: usize = 300;
 
 /// Creates an error for a line and, optionally, a column of a file.
 #[must_use]
-pub fn mistake(line: u64, column: &str, mut message: String) -> FieldError {
+pub fn line_error(line: u64, column: &str, mut message: String) -> FieldError {
     let place =
         if column.is_empty() { format!("line {line}") } else { format!("line {line}, {column}") };
     if message.len() > MESSAGE_BYTES_MAX {
@@ -144,7 +144,7 @@ fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
         let message =
             "has an ambiguous order of directions: use two columns, rate_down and rate_up";
         let title = titles.cells.get(*at).map_or("", String::as_str);
-        let errors = vec![mistake(titles.line, title, message.to_owned())];
+        let errors = vec![line_error(titles.line, title, message.to_owned())];
         return Err(ApiError::Invalid { errors });
     }
     Ok(found)
@@ -152,17 +152,17 @@ fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
 
 impl LocalUserRequest {
     /// Fills the fields that the file has no column for from the existing customer.
-    pub fn complete(&mut self, tells: Tells, existing: Option<&Subscriber>) {
+    pub fn fill_missing(&mut self, present_columns: PresentColumns, existing: Option<&Subscriber>) {
         let Some(existing) = existing else { return };
-        if !tells.rates
+        if !present_columns.rates
             && let Some(rate) = existing.rate
         {
             (self.rate_down, self.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
         }
-        if !tells.addresses {
+        if !present_columns.addresses {
             self.address = existing.address.map(|address| address.to_string());
         }
-        if !tells.pools {
+        if !present_columns.pools {
             self.pool.clone_from(&existing.pool);
         }
     }
@@ -199,7 +199,7 @@ impl CustomerFile {
                 Ok(new) => {
                     if let Some(first) = lines.insert(new.username.clone(), new.line) {
                         let message = format!("{} is already on line {first}", new.username);
-                        errors.push(mistake(new.line, "", message));
+                        errors.push(line_error(new.line, "", message));
                     }
                     rows.push(new);
                 }
@@ -210,13 +210,13 @@ impl CustomerFile {
             }
         }
         if errors.is_empty() {
-            let tells = Tells {
+            let present_columns = PresentColumns {
                 rates: columns.contains_key(&Column::RateDown)
                     || columns.contains_key(&Column::RateUp),
                 addresses: columns.contains_key(&Column::Address),
                 pools: columns.contains_key(&Column::Pool),
             };
-            Ok(Self { rows, encoding: table.encoding.to_owned(), unused, tells })
+            Ok(Self { rows, encoding: table.encoding.to_owned(), unused, present_columns })
         } else {
             Err(ApiError::Invalid { errors })
         }
@@ -230,7 +230,7 @@ fn customer(row: &Row, columns: &BTreeMap<Column, usize>) -> Result<CustomerRow,
     };
     let mut errors = Vec::new();
     let mut report = |column: &str, message: String| {
-        errors.push(mistake(row.line, column, message));
+        errors.push(line_error(row.line, column, message));
     };
     let username = cell(Column::Username).unwrap_or_default();
     if username.is_empty() {

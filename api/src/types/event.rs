@@ -44,7 +44,7 @@ impl EventId {
 
     /// Returns the last revision whose events all precede this position.
     #[must_use]
-    pub fn whole(self) -> Revision {
+    pub fn last_complete_revision(self) -> Revision {
         match self.part {
             Part::All => self.revision,
             Part::First(_) => Revision(self.revision.0.saturating_sub(1)),
@@ -239,7 +239,7 @@ pub struct EventFilter {
 impl EventFilter {
     /// Returns whether the event matches the filter.
     #[must_use]
-    pub fn fits(&self, event: &SubscriberEvent) -> bool {
+    pub fn matches(&self, event: &SubscriberEvent) -> bool {
         let data = &event.data;
         (self.kinds.is_empty() || self.kinds.contains(&event.event))
             && self.session_type.is_none_or(|wanted| wanted == data.session_type)
@@ -299,8 +299,11 @@ mod tests {
         assert_eq!(EventId::after(Revision(7), 0, 1), all(7));
         assert_eq!(EventId::after(Revision(7), 2, 3), all(7));
         let first_two = EventId::after(Revision(7), 1, 3);
-        assert_eq!((first_two.to_string(), first_two.whole()), ("7.2".to_owned(), Revision(6)));
-        assert_eq!(all(7).whole(), Revision(7));
+        assert_eq!(
+            (first_two.to_string(), first_two.last_complete_revision()),
+            ("7.2".to_owned(), Revision(6))
+        );
+        assert_eq!(all(7).last_complete_revision(), Revision(7));
         assert!(all(6) < first_two && first_two < all(7));
         for id in [all(0), all(u64::MAX), first_two] {
             assert_eq!(id.to_string().parse(), Ok(id));

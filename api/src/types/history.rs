@@ -228,7 +228,7 @@ pub struct Pending {
     pub pending: bool,
     /// The sections of the tree that differ.
     pub sections: Vec<String>,
-    /// How many values differ.
+    /// Number of values that differ.
     pub count: usize,
     /// User who made the last edit.
     pub author: Option<String>,

@@ -94,7 +94,7 @@ pub struct BackupInfo {
     /// Creation time in cluster time (Unix seconds).
     pub created_at: u64,
     /// Size in bytes of the data after the header.
-    pub bytes: u64,
+    pub octets: u64,
     /// SHA-256 of that data, in hexadecimal.
     pub sha256: String,
 }
@@ -103,7 +103,7 @@ impl BackupInfo {
     /// Identifier of the current file format.
     pub const FORMAT: &str = "tandem-backup-1";
     /// Maximum length of the header line, in bytes.
-    pub const LINE_OCTETS_MAX: usize = 4096;
+    pub const HEADER_BYTES_MAX: usize = 4096;
 
     /// Parses the header line of a backup.
     ///

@@ -68,8 +68,8 @@ async fn a_cluster_is_bootstrapped_and_joined_with_the_local_token() {
     assert!(code == 6 && refused.contains("for a node of another name"), "{refused}");
 
     let (joined, added) = add(&site, "bng3", &[]).await;
-    let (lines, id) = joined.trim().rsplit_once(' ').unwrap();
-    assert_eq!(lines, format!("joined {cluster} as node"));
+    let (message, id) = joined.trim().rsplit_once(' ').unwrap();
+    assert_eq!(message, format!("joined {cluster} as node"));
     assert_output(&added, &format!("node bng3 ({id}) joined and is a voter"));
 }
 

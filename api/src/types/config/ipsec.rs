@@ -104,7 +104,7 @@ impl IpsecTunnelConfig {
 
 impl IpsecConfig {
     /// Returns the enabled tunnels.
-    pub fn in_force(&self) -> impl Iterator<Item = (&String, &IpsecTunnelConfig)> {
+    pub fn enabled_tunnels(&self) -> impl Iterator<Item = (&String, &IpsecTunnelConfig)> {
         self.tunnels.iter().filter(|(_, tunnel)| self.enabled && tunnel.enabled)
     }
 

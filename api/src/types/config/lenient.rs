@@ -10,7 +10,7 @@ const SKIPPED_KEYS_MAX: usize = 64;
 impl Configuration {
     /// Parses the parts of `tree` that this build supports. Also returns the paths that were skipped.
     #[must_use]
-    pub fn understood(mut tree: Value) -> (Self, Vec<String>) {
+    pub fn parse_lenient(mut tree: Value) -> (Self, Vec<String>) {
         let mut skipped = Vec::new();
         loop {
             let error = match serde_path_to_error::deserialize(&tree) {
@@ -75,7 +75,7 @@ mod tests {
             } } },
             "routes": { "198.51.100.0/24": { "gateway": "192.0.2.9" } },
         });
-        let (want, none) = Configuration::understood({
+        let (want, none) = Configuration::parse_lenient({
             let mut known = tree.clone();
             known["system"] = json!({ "name": "south" });
             known
@@ -84,14 +84,14 @@ mod tests {
         let mut newer = tree;
         newer["teleport"] = json!({ "on": true });
         newer["radius"]["authentication"]["servers"]["b"]["transport"] = json!("tls");
-        let (config, mut skipped) = Configuration::understood(newer);
+        let (config, mut skipped) = Configuration::parse_lenient(newer);
         assert_eq!(config, want);
         skipped.sort();
         assert_eq!(
             skipped,
             ["radius.authentication.servers.b.transport", "system.mood", "teleport"]
         );
-        let (config, skipped) = Configuration::understood(json!(7));
+        let (config, skipped) = Configuration::parse_lenient(json!(7));
         assert_eq!((config, skipped.len()), (Configuration::default(), 1));
     }
 
@@ -100,7 +100,7 @@ mod tests {
         let rule = |n: usize| (format!("r{n:04}"), json!({ "action": "pass", "mood": n }));
         let rules: serde_json::Map<_, _> = (0..2000).map(rule).collect();
         let tree = json!({ "firewall": { "rules": rules }, "system": { "name": "south" } });
-        let (config, skipped) = Configuration::understood(tree);
+        let (config, skipped) = Configuration::parse_lenient(tree);
         assert_eq!((config.system.name.as_str(), skipped.len()), ("south", SKIPPED_KEYS_MAX + 1));
     }
 }

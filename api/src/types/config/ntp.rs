@@ -146,7 +146,7 @@ impl TimeSourceConfig {
 
 impl TimeConfig {
     /// Returns the enabled sources.
-    pub fn asked(&self) -> impl Iterator<Item = &TimeSourceConfig> {
+    pub fn enabled_sources(&self) -> impl Iterator<Item = &TimeSourceConfig> {
         self.sources.values().filter(|source| source.enabled)
     }
 
@@ -172,7 +172,7 @@ impl TimeConfig {
                 );
             }
         }
-        if self.enabled && self.local_stratum == 0 && self.asked().next().is_none() {
+        if self.enabled && self.local_stratum == 0 && self.enabled_sources().next().is_none() {
             let why = "needs an enabled source, unless `time.local_stratum` is set";
             report(&["time", "sources"], why.to_owned());
         }

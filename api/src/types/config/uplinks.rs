@@ -380,7 +380,7 @@ impl Default for LeakConfig {
 
 /// Match criteria of a policy or leak; `None` matches anything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Packets {
+pub struct PacketMatch {
     /// IP version.
     pub version: IpVersion,
     /// IP protocol.

@@ -111,6 +111,15 @@ pub struct PeerConfig {
     pub keepalive: Option<u16>,
 }
 
+/// A network that tunnels must not overlap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UsedNetwork {
+    /// The network.
+    pub network: IpNet,
+    /// Its user, for error messages, such as `pool home`.
+    pub used_by: String,
+}
+
 /// Decodes a Base64 WireGuard key.
 #[must_use]
 pub fn wireguard_key(text: &str) -> Option<[u8; 32]> {
@@ -165,14 +174,14 @@ impl TunnelConfig {
 
     /// Parses the gateway's address and prefix length inside the tunnel.
     #[must_use]
-    pub fn own(&self) -> Option<IpNet> {
+    pub fn interface_address(&self) -> Option<IpNet> {
         self.address.trim().parse().ok()
     }
 
     /// Returns the networks behind peers that are outside the tunnel's own network.
     #[must_use]
     pub fn routes(&self) -> BTreeSet<IpNet> {
-        let own = self.own();
+        let own = self.interface_address();
         let all = self.peers.values().flat_map(PeerConfig::networks);
         all.filter(|net| own.is_none_or(|own| !own.contains(net))).collect()
     }
@@ -180,7 +189,7 @@ impl TunnelConfig {
     /// Returns the first unused address of the tunnel's network.
     #[must_use]
     pub fn free_address(&self) -> Option<IpAddr> {
-        let own = self.own()?;
+        let own = self.interface_address()?;
         let used: BTreeSet<_> = self.peers.values().flat_map(PeerConfig::networks).collect();
         let is_free = |address: &IpAddr| {
             ![own.addr(), own.network()].contains(address)
@@ -193,7 +202,7 @@ impl TunnelConfig {
         let number = device.strip_prefix("wg").filter(|n| n.bytes().all(|b| b.is_ascii_digit()));
         if number.is_none_or(|number| number.parse::<u16>().is_err()) || device.len() > 7 {
             Some(("name", "the device name must be wg0, wg1 and so on"))
-        } else if self.own().is_none() {
+        } else if self.interface_address().is_none() {
             Some(("address", "is not an address with a prefix length, such as 10.10.0.1/24"))
         } else if !self.private_key.as_ref().is_some_and(is_key) {
             Some(("private_key", INVALID_KEY))
@@ -213,14 +222,17 @@ impl VpnConfig {
         self.wireguard.iter().filter(|(_, tunnel)| tunnel.enabled)
     }
 
-    /// Reports tunnels whose networks overlap each other or one of `others`, which pairs each network with a
-    /// description of its user.
+    /// Reports tunnels whose networks overlap each other or one of `others`.
     #[must_use]
-    pub fn diverts(&self, others: &[(IpNet, String)]) -> Vec<FieldError> {
+    pub fn overlap_errors(&self, others: &[UsedNetwork]) -> Vec<FieldError> {
         let mut used = others.to_vec();
         let mut errors = Vec::new();
         let wireguard = self.wireguard.iter().map(|(device, tunnel)| {
-            let own = tunnel.own().map(|own| own.trunc()).into_iter().chain(tunnel.routes());
+            let own = tunnel
+                .interface_address()
+                .map(|own| own.trunc())
+                .into_iter()
+                .chain(tunnel.routes());
             (vec!["vpn", "wireguard", device], device, own.collect::<Vec<_>>())
         });
         let ipsec = self.ipsec.tunnels.iter().map(|(id, tunnel)| {
@@ -229,24 +241,25 @@ impl VpnConfig {
         });
         for (keys, id, own) in wireguard.chain(ipsec) {
             for net in &own {
-                if let Some((other, used_by)) = used.iter().find(|(other, _)| overlap(net, other)) {
-                    let why = format!("its network {net} overlaps {other} of {used_by}");
+                let conflict = used.iter().find(|other| overlap(net, &other.network));
+                if let Some(UsedNetwork { network, used_by }) = conflict {
+                    let why = format!("its network {net} overlaps {network} of {used_by}");
                     errors.push(FieldError::new(super::path(&keys), why));
                 }
             }
-            used.extend(own.into_iter().map(|net| (net, format!("tunnel {id}"))));
+            used.extend(
+                own.into_iter()
+                    .map(|network| UsedNetwork { network, used_by: format!("tunnel {id}") }),
+            );
         }
         errors
     }
 }
 
 impl Configuration {
-    /// Returns the networks of pools and groups, each with a description of its user.
+    /// Returns the networks of pools and groups.
     #[must_use]
-    pub fn taken_networks<'a>(
-        &self,
-        pools: impl IntoIterator<Item = &'a Pool>,
-    ) -> Vec<(IpNet, String)> {
+    pub fn used_networks<'a>(&self, pools: impl IntoIterator<Item = &'a Pool>) -> Vec<UsedNetwork> {
         let mut all = Vec::new();
         for pool in pools {
             let v4 = pool.network().map(|net| net.to_string());
@@ -257,10 +270,13 @@ impl Configuration {
                 .map(|nat| ipnet::Ipv4Subnets::new(nat.public.first, nat.public.last, 0));
             let nets = v4.into_iter().chain(v6).filter_map(|text| network(&text));
             let nets = nets.chain(public.flatten().map(IpNet::from));
-            all.extend(nets.map(|net| (net, format!("pool {}", pool.name))));
+            all.extend(
+                nets.map(|network| UsedNetwork { network, used_by: format!("pool {}", pool.name) }),
+            );
         }
         let core = |(name, group): (&String, &super::GroupConfig)| {
-            Some((network(&group.core_address)?.trunc(), format!("the core of group {name}")))
+            let network = network(&group.core_address)?.trunc();
+            Some(UsedNetwork { network, used_by: format!("the core of group {name}") })
         };
         all.extend(self.groups.iter().filter_map(core));
         all
@@ -272,17 +288,17 @@ impl Configuration {
         if *vpn == VpnConfig::default() {
             return Vec::new();
         }
-        let mut used = self.taken_networks(pools);
+        let mut used = self.used_networks(pools);
         let mut errors = Vec::new();
         let mut report = |keys: &[&str], why: &str| {
             errors.push(FieldError::new(super::path(&[&["vpn"], keys].concat()), why));
         };
         if let Some(address) = vpn.address.map(IpAddr::from) {
-            if let Some((_, used_by)) = used.iter().find(|(net, _)| net.contains(&address)) {
-                report(&["address"], &format!("belongs to {used_by}"));
+            if let Some(other) = used.iter().find(|other| other.network.contains(&address)) {
+                report(&["address"], &format!("belongs to {}", other.used_by));
             }
-            used.push((address.into(), "vpn.address".to_owned()));
-        } else if vpn.enabled().next().is_some() || vpn.ipsec.in_force().next().is_some() {
+            used.push(UsedNetwork { network: address.into(), used_by: "vpn.address".to_owned() });
+        } else if vpn.enabled().next().is_some() || vpn.ipsec.enabled_tunnels().next().is_some() {
             report(
                 &["address"],
                 "is missing: peers connect to it, and the core routes it to the group's core address",
@@ -315,7 +331,7 @@ impl Configuration {
             }
         }
         errors.extend(vpn.ipsec.errors());
-        errors.extend(vpn.diverts(&used));
+        errors.extend(vpn.overlap_errors(&used));
         errors
     }
 }

@@ -251,7 +251,7 @@ const ID_BYTES: usize = 36;
 pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
     let ms = at.0 & 0xffff_ffff_ffff;
     let word = |from: usize| {
-        random.iter().skip(from).apply(8).fold(0_u64, |word, byte| word << 8 | u64::from(*byte))
+        random.iter().skip(from).take(8).fold(0_u64, |word, byte| word << 8 | u64::from(*byte))
     };
     let (first, second) = (word(0), word(8));
     format!(

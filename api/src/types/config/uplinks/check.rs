@@ -1,8 +1,8 @@
 //! Parsing and validation of the `uplinks` section.
 
 use super::{
-    DEFAULT_INSTANCE, InstanceConfig, LeakConfig, Packets, UplinkGatewayConfig, UplinkPolicyConfig,
-    UplinkProtocol, UplinksConfig,
+    DEFAULT_INSTANCE, InstanceConfig, LeakConfig, PacketMatch, UplinkGatewayConfig,
+    UplinkPolicyConfig, UplinkProtocol, UplinksConfig,
 };
 use crate::types::FieldError;
 use crate::types::config::node::{INVALID_LINK_NAME, is_link_name};
@@ -53,7 +53,7 @@ fn check_ingress(key: &'static str, name: &str) -> Result<(), KeyError> {
     ensure(name != "lo", key, "would reroute the node's own traffic")
 }
 
-impl Packets {
+impl PacketMatch {
     /// Returns whether packets of the given IP version can match.
     #[must_use]
     pub fn has_version(&self, is_v6: bool) -> bool {
@@ -95,10 +95,10 @@ impl UplinkPolicyConfig {
     ///
     /// # Errors
     /// The invalid key and the error message.
-    pub fn packets(&self) -> Result<Vec<Packets>, KeyError> {
+    pub fn packets(&self) -> Result<Vec<PacketMatch>, KeyError> {
         let networks =
             [addresses("src_addr", &self.src_addr)?, addresses("dst_addr", &self.dst_addr)?];
-        let all = Packets {
+        let all = PacketMatch {
             version: self.ip_version,
             protocol: self.protocol,
             networks,
@@ -109,7 +109,7 @@ impl UplinkPolicyConfig {
         let from = ports("src_port", self.src_port.as_ref(), self.protocol)?;
         let to = ports("dst_port", self.dst_port.as_ref(), self.protocol)?;
         let pairs = from.iter().flat_map(|from| to.iter().map(|to| [*from, *to]));
-        Ok(pairs.map(|ports| Packets { ports, ..all }).collect())
+        Ok(pairs.map(|ports| PacketMatch { ports, ..all }).collect())
     }
 
     fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
@@ -127,11 +127,11 @@ impl LeakConfig {
     ///
     /// # Errors
     /// The invalid key and the error message.
-    pub fn packets(&self) -> Result<Vec<Packets>, KeyError> {
+    pub fn packets(&self) -> Result<Vec<PacketMatch>, KeyError> {
         let networks = [None, addresses("prefix", &self.prefix)?];
-        let all = Packets { protocol: self.protocol, networks, ..Packets::default() };
+        let all = PacketMatch { protocol: self.protocol, networks, ..PacketMatch::default() };
         let to = ports("ports", self.ports.as_ref(), self.protocol)?;
-        Ok(to.into_iter().map(|to| Packets { ports: [None, to], ..all }).collect())
+        Ok(to.into_iter().map(|to| PacketMatch { ports: [None, to], ..all }).collect())
     }
 
     fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
