@@ -9,7 +9,7 @@ use futures::future::join_all;
 use gateway::member::Member;
 use gateway::peer::pending_hosts::PendingHost;
 use model::{
-    ClientMark, DhcpClient, GroupId, GroupService, Line, MacAddr, Revision, Session, SessionId,
+    ReservationKey, DhcpClient, GroupId, GroupService, Line, MacAddr, Revision, Session, SessionId,
     SessionKind,
 };
 use raft_store::{LeaseHolder, State};
@@ -41,8 +41,8 @@ pub fn lease_binding(state: &State, address: Ipv4Addr) -> Option<(Option<MacAddr
 
 fn reserved_mac(state: &State, address: Ipv4Addr) -> Option<MacAddr> {
     match state.ipoe_pool_of(address)?.reservations.get(&address)?.client {
-        ClientMark::Mac(mac) => Some(mac),
-        ClientMark::ClientId(_) | ClientMark::CircuitId(_) => None,
+        ReservationKey::Mac(mac) => Some(mac),
+        ReservationKey::ClientId(_) | ReservationKey::CircuitId(_) => None,
     }
 }
 

@@ -5,7 +5,7 @@ use crate::live::Live;
 use crate::phase::Phase;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::types::{InitPlan, InitResponse, JoinResponse};
-use api::{ApiError, JoinTicket, OctetStream};
+use api::{ApiError, JoinTicket, ByteStream};
 use futures::future::BoxFuture;
 use gateway::config::Config;
 use gateway::member::Member;
@@ -58,7 +58,7 @@ pub trait Membership: Send + Sync {
     /// Creates a cluster from a backup.
     fn restore<'a>(
         &'a self,
-        backup: OctetStream,
+        backup: ByteStream,
         key: &'a Secret,
         force: bool,
     ) -> BoxFuture<'a, Result<Restored, ApiError>>;

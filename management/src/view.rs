@@ -65,7 +65,7 @@ pub fn subscribers(
     };
     if let (Some(name), Some(GroupService::Pppoe)) = (&query.username, query.service) {
         // The two indexes usually return the same sessions.
-        let found = state.sessions_of_user(name).chain(state.sessions_called(name));
+        let found = state.sessions_of_user(name).chain(state.sessions_by_account(name));
         let by_id: BTreeMap<_, _> = found.map(|s| (s.id, s)).collect();
         return summaries(&mut by_id.into_values());
     }

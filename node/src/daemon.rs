@@ -10,7 +10,7 @@ mod restore;
 use crate::tls::ApiTls;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::types::{InitPlan, InitResponse, JoinResponse};
-use api::{ApiError, JoinTicket, OctetStream};
+use api::{ApiError, JoinTicket, ByteStream};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use files::{
@@ -23,7 +23,7 @@ use gateway::cluster::disk;
 use gateway::cluster::ownership::HANDOVER;
 use gateway::cluster::raft_membership;
 use gateway::config::{Config, Profile};
-use gateway::member::{DataplaneStartup, Member, MemberError, PacketSide, Packets, store_config};
+use gateway::member::{DataplaneStartup, Member, MemberError, DataplanePolicy, Packets, store_config};
 use gateway::peer;
 use gateway::subscribers::pending_hosts::sync;
 use gateway::supervisor;
@@ -94,7 +94,7 @@ pub enum DaemonError {
     Store(String),
     /// The disk is too slow for the timer profile.
     #[error(transparent)]
-    Profile(#[from] disk::FastRefused),
+    Profile(#[from] disk::FastProfileError),
     /// The process must restart with the same arguments.
     #[error("restarting: {0}")]
     Restart(&'static str),
@@ -129,7 +129,7 @@ impl Membership for Daemon {
 
     fn restore<'a>(
         &'a self,
-        backup: OctetStream,
+        backup: ByteStream,
         key: &'a Secret,
         force: bool,
     ) -> BoxFuture<'a, Result<Restored, ApiError>> {
@@ -307,7 +307,7 @@ impl Daemon {
             }
         };
         self.phase.starting("opening its data plane".to_owned());
-        let member = self.become_member(identity, store, packets, PacketSide::Missed).await?;
+        let member = self.become_member(identity, store, packets, DataplanePolicy::Missed).await?;
         if recovered {
             tokio::spawn(restore::record_recovery(member));
         }
@@ -359,7 +359,7 @@ impl Daemon {
     /// Maps a store failure to the daemon's exit reason. If the node was removed from the cluster, records that on
     /// disk.
     fn store_ended(&self, reason: String) -> DaemonError {
-        if reason.starts_with(raft_store::TAKEN_OUT) {
+        if reason.starts_with(raft_store::REMOVED_FROM_CLUSTER) {
             return match recovery::mark_removed(&self.config, &reason) {
                 Ok(()) => DaemonError::Restart("the node was removed from its cluster"),
                 Err(error) => error,
@@ -373,7 +373,7 @@ impl Daemon {
     }
 
     async fn dataplane_available(&self) {
-        self.member.wait().await.is_mended().await;
+        self.member.wait().await.wait_for_dataplane().await;
     }
 
     /// Closes all fences immediately, without a handover, because the node can commit nothing more.
@@ -423,7 +423,7 @@ impl Daemon {
         identity: Identity,
         store: Store,
         packets: impl Future<Output = Packets>,
-        side: PacketSide,
+        side: DataplanePolicy,
     ) -> Result<Arc<Member>, DaemonError> {
         let ca = load_ca(&self.config)?;
         if self.config.api_tls.is_none() {

@@ -8,7 +8,7 @@ use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use ipnet::Ipv4Net;
 use model::firewall::{
-    Addresses, Firewall, IpNet, NamedSet, NatRule, Place, PortRange, Ports, Protocol, Translation,
+    Addresses, Firewall, IpNet, NamedSet, NatRule, Endpoint, PortRange, Ports, Protocol, Translation,
 };
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -55,7 +55,7 @@ fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
     let (addresses, ports) = match rule.translation {
         Translation::Source(IpAddr::V4(outside), Some(range)) => (vec![outside], vec![range]),
         Translation::Destination(IpAddr::V4(_), _) => {
-            let Place { addresses, ports } = &rule.traffic.destination;
+            let Endpoint { addresses, ports } = &rule.traffic.destination;
             (addresses_of(firewall, addresses), ports_of(firewall, ports))
         }
         Translation::Masquerade
@@ -124,7 +124,7 @@ mod tests {
     fn only_ports_named_in_a_rule_are_reserved() {
         let inside = IpAddr::V4(Ipv4Addr::new(100, 64, 0, 9));
         let forward = Translation::Destination(inside, Some(80));
-        let to = |network: Option<&str>, ports| Place {
+        let to = |network: Option<&str>, ports| Endpoint {
             addresses: network
                 .map_or(Addresses::Any, |net| Addresses::Network(net.parse().unwrap())),
             ports,

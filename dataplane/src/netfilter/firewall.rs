@@ -16,7 +16,7 @@ use crate::netfilter::conntrack::log::{GROUP, PREFIX};
 use ipnet::IpNet;
 use model::firewall::{
     Addresses, ClusterAccess, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
-    NatRule, Place, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
+    NatRule, Endpoint, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
 };
 use model::{GroupId, PortId, UnixMs};
 use std::collections::BTreeMap;
@@ -333,7 +333,7 @@ impl Site {
             }
             (Translation::OneToOne { inside, outside }, true) => {
                 let addresses = Addresses::Network(IpNet::from(outside));
-                let destination = Place { addresses, ports: Ports::Any };
+                let destination = Endpoint { addresses, ports: Ports::Any };
                 let source = rule.traffic.destination.clone();
                 let traffic = Traffic { source, destination, ..rule.traffic };
                 (traffic, to("dnat", inside, String::new()))
@@ -357,7 +357,7 @@ impl Site {
 /// Returns none if nothing can match, as with an empty set.
 fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
     let Traffic { family, protocol, source, destination } = traffic;
-    let has = |place: &Place, family: Family| match &place.addresses {
+    let has = |place: &Endpoint, family: Family| match &place.addresses {
         Addresses::Any | Addresses::Node => true,
         Addresses::Network(net) => Family::of(net.addr()) == family,
         Addresses::Set(name) => match firewall.sets.get(name) {
@@ -365,7 +365,7 @@ fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
             Some(NamedSet::Ports(_)) | None => false,
         },
     };
-    let is_any = |place: &Place| matches!(place.addresses, Addresses::Any | Addresses::Node);
+    let is_any = |place: &Endpoint| matches!(place.addresses, Addresses::Any | Addresses::Node);
     let is_family_specific = family.is_some()
         || matches!(protocol, Protocol::Icmp | Protocol::Icmp6)
         || !is_any(source)
@@ -392,7 +392,7 @@ fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
     families.into_iter().filter(fits).map(text).collect()
 }
 
-fn address_match(version: Family, source: &Place, destination: &Place) -> String {
+fn address_match(version: Family, source: &Endpoint, destination: &Endpoint) -> String {
     let ip = if version == Family::V4 { "ip" } else { "ip6" };
     let mut text = String::new();
     for (field, place) in [("saddr", source), ("daddr", destination)] {
@@ -427,7 +427,7 @@ fn protocol_match(protocol: Protocol) -> &'static str {
 }
 
 /// Renders the port match, or `None` if it refers to an empty set.
-fn port_match(firewall: &Firewall, source: &Place, destination: &Place) -> Option<String> {
+fn port_match(firewall: &Firewall, source: &Endpoint, destination: &Endpoint) -> Option<String> {
     let mut text = String::new();
     for (field, place) in [("sport", source), ("dport", destination)] {
         match &place.ports {

@@ -4,7 +4,7 @@
 use crate::clock;
 use crate::eligibility::{Eligibility, Fault};
 use model::Tick;
-use raft_store::{DiskHealth, DiskLack, Store};
+use raft_store::{DiskHealth, DiskProblem, Store};
 use std::fs::File;
 use std::io::{Seek as _, Write as _};
 use std::path::Path;
@@ -24,12 +24,12 @@ const WRITABLE_HOLD_DOWN: Duration = Duration::from_secs(2);
 /// Tracks a full or read-only disk, with a hold-down before the fault clears.
 #[derive(Debug, Default)]
 struct SpaceMonitor {
-    lack: Option<(DiskLack, Tick)>,
+    lack: Option<(DiskProblem, Tick)>,
 }
 
 impl SpaceMonitor {
     /// Records a sample. Returns whether the fault was raised or cleared.
-    fn step(&mut self, found: Option<DiskLack>, now: Tick) -> bool {
+    fn step(&mut self, found: Option<DiskProblem>, now: Tick) -> bool {
         let previous = self.lack;
         match (found, previous) {
             (Some(lack), _) => self.lack = Some((lack, now)),
@@ -117,7 +117,7 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
     let (mut slow, mut reported) = (None, None);
     while raft.has_changed().is_ok() {
         let (health, now) = (store.disk(), clock::now());
-        if space.step(store.disk_lack(), now) {
+        if space.step(store.disk_problem(), now) {
             log_space(&space);
         }
         match monitor.step(health, now) {

@@ -201,7 +201,7 @@ impl Timekeeper {
                     "all members were down; leases are extended by the outage in case a clock is wrong"
                 );
             }
-            self.context.store.guess_is_cared_for();
+            self.context.store.clear_guessed_time();
         }
         let store = &self.context.store;
         let (state, now) = (store.state(), store.now());

@@ -8,7 +8,7 @@ use crate::clock;
 use crate::context::NodeContext;
 use crate::routing::interfaces::next_deletion;
 use crate::settings::{RUNNING, settings};
-use dataplane::{DataplaneError, ELSEWHERE_TABLE, Monitor, StaticRoutes};
+use dataplane::{DataplaneError, INTERGROUP_TABLE, Monitor, StaticRoutes};
 use model::{Collection, Ipv4Net, NodeId, Pool, StaticRoute};
 use raft_store::{Change, ChangeBatch, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub async fn run(context: NodeContext) {
     let Some(core) = &plane.core else { return };
     let access: BTreeSet<String> = plane.access.iter().map(|port| port.interface.clone()).collect();
     let access = Vec::from_iter(access);
-    let routes = match StaticRoutes::open_elsewhere() {
+    let routes = match StaticRoutes::open_intergroup() {
         Ok(routes) => routes,
         Err(error) => {
             error!(event = "TANDEM-ROUTES-FAILED", %error, "subscribers on different active nodes cannot reach each other");
@@ -120,7 +120,7 @@ fn desired(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
         gateway,
         metric: 0,
         interface: (gateway != StaticRoutes::NEXT_TABLE).then(|| core.to_owned()),
-        table: ELSEWHERE_TABLE,
+        table: INTERGROUP_TABLE,
     };
     next_hops.into_iter().map(route).collect()
 }

@@ -20,7 +20,7 @@ pub async fn run(context: NodeContext, resync: Resync, ports: BTreeMap<String, P
     let Some(dataplane) = context.dataplane.clone().filter(|_| context.has_kernel()) else {
         return;
     };
-    dataplane.spread_reception();
+    dataplane.enable_rps();
     let monitor = LinkMonitor { context, resync, ports };
     loop {
         match LinkEvents::open() {
@@ -54,7 +54,7 @@ pub fn check(path: &Path, config: &Config) -> Result<(), ConfigError> {
             }
             Ok(())
         }
-        Ok(Err(DataplaneError::InterfaceUnfit { name, why, instead })) => {
+        Ok(Err(DataplaneError::InterfaceUnsuitable { name, why, instead })) => {
             let text = std::fs::read_to_string(path).unwrap_or_default();
             let quoted = [format!("\"{name}\""), format!("'{name}'")];
             let names_interface = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
@@ -94,14 +94,14 @@ impl LinkMonitor {
 
     /// Attaches the data plane to the current devices, or returns why an interface is unusable.
     async fn reconcile(&self, dataplane: &Dataplane) -> Result<(), String> {
-        let change = dataplane.link_news().await.map_err(|e| e.to_string())?;
+        let change = dataplane.link_change().await.map_err(|e| e.to_string())?;
         if let LinkNews::Anew(names) = &change {
             self.raise_fault(&format!("{} was recreated and is being prepared", names.join(", ")));
         }
         if change != LinkNews::Nothing {
             dataplane.attach_links().await.map_err(|e| e.to_string())?;
             self.ports.values().for_each(Ports::rebind);
-            dataplane.spread_reception();
+            dataplane.enable_rps();
         }
         if self.context.eligibility.has(Fault::Interface) {
             // Routes and tc classes disappeared with the old device.

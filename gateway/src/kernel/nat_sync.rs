@@ -11,7 +11,7 @@ use crate::clock;
 use crate::context::NodeContext;
 use crate::peer::RequestError;
 use crate::peer::mappings::MappingBatch;
-use dataplane::{Dataplane, Mapping, MappingsAt};
+use dataplane::{Dataplane, Mapping, MappingCursor};
 use model::{GroupId, NodeId, NodeRole};
 use queue::{Pending, Queue};
 use std::collections::BTreeMap;
@@ -174,7 +174,7 @@ impl NatSync {
         let groups: Vec<GroupId> = context.lease.status().borrow().open.keys().copied().collect();
         let mut count = 0;
         for group in groups {
-            let mut at = Some(MappingsAt::default());
+            let mut at = Some(MappingCursor::default());
             while let Some(from) = at {
                 let mut page = match plane.mappings(group, from) {
                     Ok((page, next)) => {

@@ -430,7 +430,7 @@ impl<P: Plane> Programmer<P> {
 }
 
 fn is_interface_error(error: &DataplaneError) -> bool {
-    matches!(error, DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceAnew { .. })
+    matches!(error, DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceRecreated { .. })
 }
 
 /// Returns whether a change affects the firewall. Rules come from the configuration, and traffic between members is

@@ -51,7 +51,7 @@ impl VridConflicts {
     }
 
     fn expire(&self, now: Tick) {
-        for (vrid, address) in self.lock().take_silent(now) {
+        for (vrid, address) in self.lock().take_expired(now) {
             info!(event = "TANDEM-VRID-FREE", vrid, %address, "the conflicting VRRP router has stopped advertising");
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::caller::jwt::Claims;
 use api::types::LoginRequest;
-use api::{API_KEY_ID_DIGITS, API_KEY_MARK, PermissionSet};
+use api::{API_KEY_ID_DIGITS, API_KEY_PREFIX, PermissionSet};
 use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -72,7 +72,7 @@ impl Presented<'_> {
                 expires_at: claims.exp,
             },
             Self::ApiKey(text) => {
-                let text = text.strip_prefix(API_KEY_MARK).unwrap_or_default();
+                let text = text.strip_prefix(API_KEY_PREFIX).unwrap_or_default();
                 CredentialRef::ApiKey { id: text.chars().take(API_KEY_ID_DIGITS).collect() }
             }
         }

@@ -71,7 +71,7 @@ async fn dry_run_tree_here(
         return Err(errors);
     }
     // Cache the parsed form: the Raft entry with this text follows shortly.
-    let running = Running { config: compiled.config, left_out: Vec::new() };
+    let running = Running { config: compiled.config, unknown_paths: Vec::new() };
     settings::parsed::remember(running_text(tree).into(), Arc::new(running));
     Ok(())
 }
@@ -420,7 +420,7 @@ impl ConfigStore {
 /// Returns the operation that writes the running configuration.
 fn running_op(state: &State, tree: &Tree, config: Configuration) -> Result<DocumentOp, ApiError> {
     let key = DocKey::Named(RUNNING.to_owned());
-    let running = Arc::new(Running { config, left_out: Vec::new() });
+    let running = Arc::new(Running { config, unknown_paths: Vec::new() });
     stored::put(
         state,
         Collection::Config,

@@ -10,7 +10,7 @@ use api::types::{Configuration, FieldError};
 use futures::future::join_all;
 use gateway::context::NodeContext;
 use gateway::peer::request;
-use gateway::services::{Change, DAEMONS, Daemon, changes, has_companions};
+use gateway::services::{Change, DAEMONS, Daemon, changes, has_managed_services};
 use gateway::settings;
 use model::{Node, NodeRole};
 use raft_store::State;
@@ -21,7 +21,7 @@ pub(super) async fn service_errors(
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {
-    if !has_companions(local) {
+    if !has_managed_services(local) {
         return Vec::new();
     }
     let mut errors = Vec::new();

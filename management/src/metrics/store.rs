@@ -19,7 +19,7 @@ pub(super) fn write(text: &mut Text, store: &StoreMetrics) {
         "Time spent in flushes of the Raft log.",
         one(microseconds(&store.flush)),
     );
-    text.gauge("tandem_log_bytes", "Size of the Raft log on disk.", one(store.log_octets));
+    text.gauge("tandem_log_bytes", "Size of the Raft log on disk.", one(store.log_bytes));
     text.counter(
         "tandem_commits_total",
         "Completed proposals of this node.",

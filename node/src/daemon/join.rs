@@ -1,7 +1,7 @@
 //! Joining an existing cluster with a join token.
 
 use super::{Daemon, START_TIMEOUT, recovery};
-use gateway::member::{PacketSide, Packets, open_store};
+use gateway::member::{DataplanePolicy, Packets, open_store};
 use management::errors::internal;
 use model::{Node, NodeId};
 use raft_store::{Identity, JoinRequest as KeyRequest};
@@ -66,7 +66,7 @@ impl Daemon {
         };
         identity.save(&self.config.data_dir.join("identity")).map_err(internal)?;
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
-        self.become_member(identity, store, Packets::open(&self.config), PacketSide::Needed)
+        self.become_member(identity, store, Packets::open(&self.config), DataplanePolicy::Needed)
             .await
             .map_err(internal)?;
         info!(event = "TANDEM-NODE-JOINED", node = %admitted.node_id, cluster = %admitted.cluster_id, "joined");

@@ -9,7 +9,7 @@ use gateway::context::NodeContext;
 use gateway::peer::{PeerRequest as _, request};
 use model::{ClusterId, Node, NodeId};
 use raft_store::files::{sync_parent, write_private};
-use raft_store::{Identity, OpenError, ask_member};
+use raft_store::{Identity, OpenError, request_member};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -149,7 +149,7 @@ pub(super) async fn request_rejoin_token(
     let mut refusals = Vec::new();
     for (id, addr) in members.iter().filter(|(id, _)| **id != identity.node.0) {
         let member = (NodeId(*id), addr.as_str());
-        match ask_member(identity, &timing, member, payload.clone(), TOKEN_REQUEST_TIMEOUT).await {
+        match request_member(identity, &timing, member, payload.clone(), TOKEN_REQUEST_TIMEOUT).await {
             Ok(response) => return serde_json::from_slice(&response).map_err(|e| e.to_string()),
             Err(error) => refusals.push(error.to_string()),
         }

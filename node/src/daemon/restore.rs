@@ -5,11 +5,11 @@ use super::files::{file_error, load_identity};
 use super::{Daemon, START_TIMEOUT, recovery};
 use api::types::JoinResponse;
 use api::types::operations::{BackupInfo, RecoverRequest, Recovering, Restored};
-use api::{ApiError, JoinTicket, OctetStream};
+use api::{ApiError, JoinTicket, ByteStream};
 use futures::StreamExt as _;
 use gateway::clock;
 use gateway::cluster::ownership;
-use gateway::member::{Member, PacketSide, Packets, open_store, store_config};
+use gateway::member::{Member, DataplanePolicy, Packets, open_store, store_config};
 use management::audit::{Act, Journal, Who};
 use management::errors::internal;
 use model::{ClusterId, NodeId, Secret};
@@ -45,7 +45,7 @@ impl Daemon {
     /// [`ApiError`] if the node is already a member, the backup is invalid, or the old cluster still runs.
     pub(super) async fn restore_backup(
         &self,
-        backup: OctetStream,
+        backup: ByteStream,
         key: &Secret,
         force: bool,
     ) -> Result<Restored, ApiError> {
@@ -67,7 +67,7 @@ impl Daemon {
         let name =
             info.cluster_id.0.rsplit_once('-').map_or(info.cluster_id.0.as_str(), |(n, _)| n);
         let cluster_id = ClusterId(format!("{name}-{:08x}", rand::random::<u32>()));
-        let node = self.node_record(NodeId(state.applied().0 + State::STEP_ANEW));
+        let node = self.node_record(NodeId(state.applied().0 + State::RECOVERY_OFFSET));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
         let cert = ca.issue(node.id, &cluster_id, &self.addresses()).map_err(internal)?;
         let identity = Identity {
@@ -81,12 +81,12 @@ impl Daemon {
         recovery::set_aside(&self.config).map_err(internal)?;
         let (cfg, id, member) =
             (store_config(&self.config, &identity), cluster_id.clone(), node.clone());
-        let create = move || raft_store::found(&cfg, &state.begin_anew(id, &member), &member, 1);
+        let create = move || raft_store::found(&cfg, &state.into_recovered(id, &member), &member, 1);
         tokio::task::spawn_blocking(create).await.map_err(internal)?.map_err(internal)?;
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
         self.save_credentials(&identity, &ca).map_err(internal)?;
         let running = self
-            .become_member(identity, store, Packets::open(&self.config), PacketSide::Needed)
+            .become_member(identity, store, Packets::open(&self.config), DataplanePolicy::Needed)
             .await
             .map_err(internal)?;
         warn!(event = "TANDEM-CLUSTER-RESTORED", cluster = %cluster_id, from = %info.cluster_id, revision = %info.revision, "cluster restored from a backup");
@@ -218,7 +218,7 @@ impl Daemon {
 }
 
 /// Writes an uploaded backup to `path` without its header line, and returns the parsed header.
-async fn receive(mut backup: OctetStream, path: &std::path::Path) -> Result<BackupInfo, ApiError> {
+async fn receive(mut backup: ByteStream, path: &std::path::Path) -> Result<BackupInfo, ApiError> {
     let mut file = std::fs::File::create(path).map_err(|e| internal(file_error(path)(e)))?;
     let (mut line, mut info, mut bytes) = (Vec::new(), None, 0_u64);
     while let Some(chunk) = backup.next().await {
@@ -227,7 +227,7 @@ async fn receive(mut backup: OctetStream, path: &std::path::Path) -> Result<Back
         if info.is_none() {
             let end = rest.iter().position(|byte| *byte == b'\n');
             line.extend_from_slice(&rest[..end.unwrap_or(rest.len())]);
-            if line.len() > BackupInfo::LINE_OCTETS_MAX {
+            if line.len() > BackupInfo::HEADER_BYTES_MAX {
                 return Err(ApiError::invalid("", "this is not a Tandem backup"));
             }
             let Some(end) = end else { continue };

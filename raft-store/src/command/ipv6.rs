@@ -3,7 +3,7 @@
 use super::field::{Field, message, nested_message};
 use super::{CommandError, proto};
 use model::{
-    Attachment, Authorisation, Ipv6Binding, Ipv6Lease, Ipv6Net, Ipv6Wish, PoolIpv6, Rate,
+    Attachment, Authorisation, Ipv6Binding, Ipv6Lease, Ipv6Net, Ipv6Request, PoolIpv6, Rate,
     SessionId, SessionIpv6,
 };
 use std::net::Ipv4Addr;
@@ -27,7 +27,7 @@ pub struct HostUp {
     /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
     /// Requested IPv6 prefixes. `None` allocates them from the pool.
-    pub ipv6: Option<Box<Ipv6Wish>>,
+    pub ipv6: Option<Box<Ipv6Request>>,
 }
 
 /// The complete DHCPv6 bindings of a session after a request, renewal or release.
@@ -46,7 +46,7 @@ pub struct LeaseIpv6 {
 }
 
 message!(PoolIpv6 = PoolIpv6, "pool_ipv6" { links, addresses, delegated, delegated_len, dns, });
-message!(Ipv6Wish = Ipv6Wish, "ipv6_wish" { pool, link, address, delegated, });
+message!(Ipv6Request = Ipv6Request, "ipv6_wish" { pool, link, address, delegated, });
 message!(SessionIpv6 = SessionIpv6, "session_ipv6" {
     pool, interface_id, link, address, delegated, declined, lease,
 });

@@ -4,7 +4,7 @@ use super::field::Field;
 use super::proto::reservation::Client;
 use super::{CommandError, proto};
 use imbl::OrdMap;
-use model::{ClientMark, Reservation};
+use model::{ReservationKey, Reservation};
 use std::net::Ipv4Addr;
 
 impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
@@ -12,9 +12,9 @@ impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
         let message = |(address, reservation): (&Ipv4Addr, &Reservation)| proto::Reservation {
             address: address.to_wire(),
             client: Some(match &reservation.client {
-                ClientMark::Mac(mac) => Client::Mac(mac.to_wire()),
-                ClientMark::ClientId(id) => Client::ClientId(id.clone()),
-                ClientMark::CircuitId(id) => Client::CircuitId(id.clone()),
+                ReservationKey::Mac(mac) => Client::Mac(mac.to_wire()),
+                ReservationKey::ClientId(id) => Client::ClientId(id.clone()),
+                ReservationKey::CircuitId(id) => Client::CircuitId(id.clone()),
             }),
             hostname: reservation.hostname.clone(),
             description: reservation.description.clone(),
@@ -25,9 +25,9 @@ impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
     fn read(messages: Vec<proto::Reservation>, _field: &'static str) -> Result<Self, CommandError> {
         let decode = |message: proto::Reservation| {
             let client = match message.client {
-                Some(Client::Mac(mac)) => ClientMark::Mac(Field::read(mac, "reservation.mac")?),
-                Some(Client::ClientId(id)) => ClientMark::ClientId(id),
-                Some(Client::CircuitId(id)) => ClientMark::CircuitId(id),
+                Some(Client::Mac(mac)) => ReservationKey::Mac(Field::read(mac, "reservation.mac")?),
+                Some(Client::ClientId(id)) => ReservationKey::ClientId(id),
+                Some(Client::CircuitId(id)) => ReservationKey::CircuitId(id),
                 None => return Err(CommandError::UnknownVariant("reservation.client")),
             };
             let (hostname, description) = (message.hostname, message.description);

@@ -2,7 +2,7 @@
 
 use super::SessionLimits;
 use super::field::message;
-use model::{AgentIds, Attachment, Authorisation, Ipv6Wish, MacAddr, Rate};
+use model::{AgentIds, Attachment, Authorisation, Ipv6Request, MacAddr, Rate};
 use std::net::Ipv4Addr;
 
 /// Request for a session for an authenticated PPPoE client.
@@ -35,7 +35,7 @@ pub struct PppoeUp {
     /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
     /// Requested IPv6 prefixes. `None` allocates them from the pool.
-    pub ipv6: Option<Box<Ipv6Wish>>,
+    pub ipv6: Option<Box<Ipv6Request>>,
 }
 
 impl PppoeUp {
@@ -83,7 +83,7 @@ pub struct LeaseGrant {
     /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
     /// Requested IPv6 prefixes; see [`PppoeUp::ipv6`].
-    pub ipv6: Option<Box<Ipv6Wish>>,
+    pub ipv6: Option<Box<Ipv6Request>>,
     /// MAC address of the router in front of a routed client.
     pub router: Option<MacAddr>,
 }

@@ -15,7 +15,7 @@ use super::ranges::RangeSet;
 use super::session::{NewSession, OPTION_MAX};
 use crate::command::{HostUp, LeaseIpv6, OpReply, Refusal};
 use model::{
-    DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Parts, Ipv6Use, Ipv6Wish, Pool,
+    DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Subnets, Ipv6Use, Ipv6Request, Pool,
     Session, SessionId, SessionIpv6, SessionKind,
 };
 use std::net::Ipv6Addr;
@@ -35,19 +35,19 @@ pub struct Ipv6Usage {
 /// Allocator for one kind of prefix in a pool.
 #[derive(Clone, Debug)]
 pub(super) struct Ipv6Space {
-    parts: Ipv6Parts,
+    parts: Ipv6Subnets,
     /// Indexes of the unassigned prefixes.
     free: RangeSet,
 }
 
 /// Returns how many leading prefixes are reserved for the router's address and the Subnet-Router anycast address (RFC
 /// 4291 §2.6.1).
-fn reserved(parts: Ipv6Parts) -> u64 {
+fn reserved(parts: Ipv6Subnets) -> u64 {
     if parts.len == 128 { 2 } else { 1 }
 }
 
 impl Ipv6Space {
-    fn new(parts: Ipv6Parts) -> Self {
+    fn new(parts: Ipv6Subnets) -> Self {
         Self { parts, free: RangeSet::span(reserved(parts), parts.count() - 1) }
     }
 
@@ -57,7 +57,7 @@ impl Ipv6Space {
 }
 
 /// Returns a pool's prefix ranges by kind.
-fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Parts)> + '_ {
+fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Subnets)> + '_ {
     let parts = move |purpose| Some((purpose, pool.ipv6.as_ref()?.parts(purpose)?));
     Ipv6Use::ALL.into_iter().filter_map(parts)
 }
@@ -93,7 +93,7 @@ impl State {
     /// Returns the utilisation of a pool's IPv6 networks.
     #[must_use]
     pub fn ipv6_usage(&self, pool: &str) -> Vec<Ipv6Usage> {
-        let usage = |(purpose, parts): (Ipv6Use, Ipv6Parts)| {
+        let usage = |(purpose, parts): (Ipv6Use, Ipv6Subnets)| {
             let free = self.ipv6_spaces.get(&parts.net.address())?.free.count();
             Some(Ipv6Usage { purpose, total: parts.count().saturating_sub(reserved(parts)), free })
         };
@@ -141,7 +141,7 @@ impl State {
     }
 
     /// Returns the assigned prefixes in `parts` with their sessions.
-    fn held_in(&self, parts: Ipv6Parts) -> impl Iterator<Item = (Ipv6Net, SessionId)> + '_ {
+    fn held_in(&self, parts: Ipv6Subnets) -> impl Iterator<Item = (Ipv6Net, SessionId)> + '_ {
         let net = move |address| Ipv6Net::around(address, parts.len).unwrap_or(parts.net);
         let all = parts.net.address()..=parts.net.last();
         self.by_ipv6.range(all).map(move |(address, id)| (net(*address), *id))
@@ -173,7 +173,7 @@ impl State {
             let held: Vec<_> = self.held_in(previous).collect();
             for (net, id) in held {
                 // The prefixes reserved for the router cannot be assigned.
-                let fits = |p: Ipv6Parts| p.contains(net) && p.position(net) >= reserved(p);
+                let fits = |p: Ipv6Subnets| p.contains(net) && p.position(net) >= reserved(p);
                 if !now.is_some_and(fits) {
                     return Err(Refusal::InUse(format!("session {id} has {net} of it")));
                 }
@@ -208,7 +208,7 @@ impl State {
     pub(super) fn requested_ipv6(
         &self,
         pool: &Pool,
-        wish: Option<&Ipv6Wish>,
+        wish: Option<&Ipv6Request>,
         replaced: &[Arc<Session>],
     ) -> Result<Option<Box<SessionIpv6>>, Refusal> {
         // Lower levels refuse the session instead.

@@ -15,7 +15,7 @@
 use super::State;
 use crate::command::LEVEL_HOSTS_AND_LINES;
 use model::{
-    AgentIds, Attachment, Authorisation, ClientMark, DhcpClient, GroupId, PppoeSession, Session,
+    AgentIds, Attachment, Authorisation, ReservationKey, DhcpClient, GroupId, PppoeSession, Session,
     SessionId, SessionKind, Subscriber,
 };
 use std::net::Ipv4Addr;
@@ -90,7 +90,7 @@ impl State {
         client: &DhcpClient<'_>,
     ) -> Option<&Arc<Session>> {
         let pool = &self.pools.get(self.reservations_by_address.get(&address)?)?.pool;
-        let ClientMark::CircuitId(line) = &pool.reservations.get(&address)?.client else {
+        let ReservationKey::CircuitId(line) = &pool.reservations.get(&address)?.client else {
             return None;
         };
         let holder = self.session_by_address(address)?;

@@ -2,7 +2,7 @@
 
 use super::ranges::RangeSet;
 use imbl::{OrdMap, OrdSet};
-use model::{ClientMark, DhcpClient, Pool, Revision};
+use model::{ReservationKey, DhcpClient, Pool, Revision};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) struct PoolState {
     freed: OrdSet<(Revision, Ipv4Addr)>,
     freed_at: OrdMap<Ipv4Addr, Revision>,
     /// Reserved addresses by client.
-    clients: OrdMap<ClientMark, Ipv4Addr>,
+    clients: OrdMap<ReservationKey, Ipv4Addr>,
 }
 
 fn number(address: Ipv4Addr) -> u64 {
@@ -59,16 +59,16 @@ impl PoolState {
         if self.clients.is_empty() {
             return None;
         }
-        client.marks().find_map(|mark| self.clients.get(&mark).copied())
+        client.reservation_keys().find_map(|mark| self.clients.get(&mark).copied())
     }
 
     /// Removes a client's reservation.
-    pub(super) fn remove_reservation(&mut self, client: &ClientMark) {
+    pub(super) fn remove_reservation(&mut self, client: &ReservationKey) {
         self.clients.remove(client);
     }
 
     /// Reserves an address for a client. Returns false if the client already has a reservation.
-    pub(super) fn add_reservation(&mut self, client: &ClientMark, address: Ipv4Addr) -> bool {
+    pub(super) fn add_reservation(&mut self, client: &ReservationKey, address: Ipv4Addr) -> bool {
         self.clients.insert(client.clone(), address).is_none()
     }
 

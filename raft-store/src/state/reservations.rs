@@ -13,7 +13,7 @@ use super::session::OPTION_MAX;
 use crate::change::Change;
 use crate::command::Refusal;
 use imbl::OrdMap;
-use model::{ClientMark, DhcpClient, GroupId, GroupService, Pool, Reservation, Session};
+use model::{ReservationKey, DhcpClient, GroupId, GroupService, Pool, Reservation, Session};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ fn check_one(pool: &Pool, address: Ipv4Addr, reservation: &Reservation) -> Resul
         return invalid(format!("{address} is no host address of the pool's network"));
     }
     match client {
-        ClientMark::Mac(mac) => check_mac(*mac)?,
-        ClientMark::ClientId(id) | ClientMark::CircuitId(id) => {
+        ReservationKey::Mac(mac) => check_mac(*mac)?,
+        ReservationKey::ClientId(id) | ReservationKey::CircuitId(id) => {
             if id.is_empty() || id.len() > OPTION_MAX {
                 return invalid(format!("an identifier has 1 to {OPTION_MAX} octets"));
             }

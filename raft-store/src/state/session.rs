@@ -10,7 +10,7 @@ use crate::command::{
     LEVEL_SPREAD_BLOCKS, LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch, SessionOp,
 };
 use model::{
-    Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Wish,
+    Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
     PppoeSession, Rate, Revision, Session, SessionId, SessionKind, Subscriber, UnixMs,
 };
 use std::net::Ipv4Addr;
@@ -48,7 +48,7 @@ pub(super) struct NewSession<'a> {
     pub(super) address: Option<Ipv4Addr>,
     pub(super) pool: Option<&'a str>,
     pub(super) authorisation: Option<&'a Authorisation>,
-    pub(super) ipv6: Option<&'a Ipv6Wish>,
+    pub(super) ipv6: Option<&'a Ipv6Request>,
     /// Sessions that the new one replaces. They end in the same entry.
     pub(super) replaced: &'a [Arc<Session>],
     pub(super) predecessor: Option<&'a Session>,

@@ -16,7 +16,7 @@ use api::types::service::{ServiceLog, ServiceLogQuery, ServiceSwitched};
 use api::types::{ActionAnswer, Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::services::{DNS, Statistics, is_used, name_statistics};
+use gateway::services::{DNS, Statistics, is_used, dns_statistics};
 use gateway::settings::running;
 use management::caller::{Caller, Meta};
 use management::config::meta_of_running;
@@ -34,7 +34,7 @@ fn config(state: &raft_store::State) -> DnsConfig {
 async fn statistics(api: &Api) -> Result<Statistics, ApiError> {
     let member = api.member()?;
     let is_running = member.companions.is_running(DNS.name);
-    let statistics = if is_running { name_statistics(&member.local).await } else { None };
+    let statistics = if is_running { dns_statistics(&member.local).await } else { None };
     Ok(statistics.unwrap_or_default())
 }
 

@@ -172,9 +172,9 @@ pub async fn find_nat_holder(
         }) && at.is_none_or(|at| s.started_at <= at)
     };
     let active = state.sessions().filter(matches).filter_map(|s| active_holder(s));
-    let past = state.former_nat(address, query.port, at).map(past_holder);
+    let past = state.nat_history(address, query.port, at).map(past_holder);
     let holders: Vec<_> = active.chain(past).take(NatHolders::MAX).collect();
-    let known_since = state.nat_known_since().map(UnixMs::as_secs);
+    let known_since = state.nat_history_since().map(UnixMs::as_secs);
     let found = NatHolders { count: holders.len(), holders, known_since };
     let audit = AuditEvent::new("address.ask", format!("address/{address}"))
         .after(json!({ "port": query.port, "at": query.at, "found": found.count }));

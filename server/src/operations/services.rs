@@ -15,7 +15,7 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use futures::future::join_all;
 use gateway::peer::{PeerRequest, Request, request};
-use gateway::services::{DAEMONS, Daemon, has_companions};
+use gateway::services::{DAEMONS, Daemon, has_managed_services};
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
@@ -141,7 +141,7 @@ pub(super) async fn log(
 ) -> ApiResult<ServiceLog> {
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let member = api.member()?;
-    if has_companions(&member.local) && !daemon.is_installed() {
+    if has_managed_services(&member.local) && !daemon.is_installed() {
         return Err(daemon.not_installed());
     }
     let count = usize::try_from(query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT));

@@ -14,7 +14,7 @@ use axum::extract::State;
 use dataplane::Flow;
 use futures::future::join_all;
 use gateway::peer::request;
-use gateway::resync::RECHECK_TIMEOUT;
+use gateway::resync::RESYNC_TIMEOUT;
 use gateway::settings;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
@@ -42,8 +42,8 @@ fn connection(flow: &Flow) -> Connection {
         src_port: flow.source.1,
         dst_addr: address(flow.destination.0),
         dst_port: flow.destination.1,
-        reply_addr: address(flow.answers_to.0),
-        reply_port: flow.answers_to.1,
+        reply_addr: address(flow.reply_to.0),
+        reply_port: flow.reply_to.1,
         state: flow.tcp.unwrap_or(fallback_state).to_owned(),
         packets_in: flow.sent.map(|(packets, _)| packets),
         packets_out: flow.received.map(|(packets, _)| packets),
@@ -237,9 +237,9 @@ pub async fn reload(
     let pending = journal.begin(&(&caller).into(), AuditEvent::new("kernel.reload", "nodes")).await;
     let one = async |node: &Node| {
         let done: Result<(), String> = if node.id == local.me {
-            member.compare_kernel().await
+            member.resync_kernel().await
         } else {
-            local.request(node.id, &request::Resync, RECHECK_TIMEOUT + RESPONSE_MARGIN).await.map_err(|e| e.to_string())
+            local.request(node.id, &request::Resync, RESYNC_TIMEOUT + RESPONSE_MARGIN).await.map_err(|e| e.to_string())
         };
         Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
     };

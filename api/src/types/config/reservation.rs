@@ -1,7 +1,7 @@
 //! DHCP reservations and the text form of client identifiers.
 
 use crate::types::FieldError;
-use model::{ClientMark, Reservation, octets_text, text_octets};
+use model::{ReservationKey, Reservation, octets_text, text_octets};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
@@ -45,12 +45,12 @@ impl ReservationConfig {
         let client = match (&self.mac, &self.client_id, &self.circuit_id) {
             (Some(mac), None, None) => mac
                 .parse()
-                .map(ClientMark::Mac)
+                .map(ReservationKey::Mac)
                 .map_err(|e| FieldError::new("mac", e.to_string()))?,
-            (None, Some(id), None) => ClientMark::ClientId(
+            (None, Some(id), None) => ReservationKey::ClientId(
                 parse_identifier(id).map_err(|problem| FieldError::new("client_id", problem))?,
             ),
-            (None, None, Some(id)) => ClientMark::CircuitId(
+            (None, None, Some(id)) => ReservationKey::CircuitId(
                 parse_identifier(id).map_err(|problem| FieldError::new("circuit_id", problem))?,
             ),
             _ => {
@@ -81,9 +81,9 @@ impl From<&Reservation> for ReservationConfig {
             ..Self::default()
         };
         match &reservation.client {
-            ClientMark::Mac(mac) => Self { mac: Some(mac.to_string()), ..this },
-            ClientMark::ClientId(id) => Self { client_id: Some(octets_text(id)), ..this },
-            ClientMark::CircuitId(id) => Self { circuit_id: Some(octets_text(id)), ..this },
+            ReservationKey::Mac(mac) => Self { mac: Some(mac.to_string()), ..this },
+            ReservationKey::ClientId(id) => Self { client_id: Some(octets_text(id)), ..this },
+            ReservationKey::CircuitId(id) => Self { circuit_id: Some(octets_text(id)), ..this },
         }
     }
 }
@@ -95,11 +95,11 @@ mod tests {
     #[test]
     fn a_reservation_round_trips() {
         let marks = [
-            ClientMark::Mac(model::MacAddr([2, 0, 0, 0, 0, 1])),
-            ClientMark::ClientId(vec![1, 2, 0, 0, 0, 0, 1]),
-            ClientMark::ClientId(b"0x01".to_vec()),
-            ClientMark::CircuitId(b"olt1 0/3/7".to_vec()),
-            ClientMark::CircuitId("dslam-\u{e4}".as_bytes().to_vec()),
+            ReservationKey::Mac(model::MacAddr([2, 0, 0, 0, 0, 1])),
+            ReservationKey::ClientId(vec![1, 2, 0, 0, 0, 0, 1]),
+            ReservationKey::ClientId(b"0x01".to_vec()),
+            ReservationKey::CircuitId(b"olt1 0/3/7".to_vec()),
+            ReservationKey::CircuitId("dslam-\u{e4}".as_bytes().to_vec()),
         ];
         for client in marks {
             let (hostname, description) = ("nas".to_owned(), String::new());

@@ -9,7 +9,7 @@ use crate::types::FieldError;
 use ipnet::IpNet;
 use model::firewall::{
     Addresses, Country, DAYS, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
-    NatRule, Place, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
+    NatRule, Endpoint, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
 };
 use model::{Pool, PortId};
 use std::collections::BTreeMap;
@@ -245,7 +245,7 @@ impl Planner<'_> {
                 self.errors.push(FieldError::new(at.to_string(), why));
             }
             endpoints
-                .push(addresses.zip(parsed).map(|(addresses, ports)| Place { addresses, ports }));
+                .push(addresses.zip(parsed).map(|(addresses, ports)| Endpoint { addresses, ports }));
         }
         let destination = endpoints.pop().flatten();
         let (source, destination) = (endpoints.pop().flatten()?, destination?);
@@ -387,7 +387,7 @@ fn translation(
 
 /// Returns whether the criteria require both IPv4 and IPv6, so that nothing can match.
 fn mixes_ip_versions(traffic: &Traffic) -> bool {
-    let of = |place: &Place| match &place.addresses {
+    let of = |place: &Endpoint| match &place.addresses {
         Addresses::Network(net) => Some(Family::of(net.addr())),
         Addresses::Any | Addresses::Set(_) | Addresses::Node => None,
     };

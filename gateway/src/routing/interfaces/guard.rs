@@ -43,7 +43,7 @@ fn in_use<'a>(links: &'a [Link], node_config: &Config) -> Vec<(&'a Link, &'stati
         } else {
             continue;
         };
-        used.extend(link.with_those_below(links).into_iter().map(|link| (link, key)));
+        used.extend(link.with_lower_devices(links).into_iter().map(|link| (link, key)));
     }
     used
 }

@@ -48,7 +48,7 @@ pub async fn others_with_routes(
     for member in &mut members {
         if member.route_len.is_none() {
             // If the lookup fails, assume the default route.
-            member.route_len = host::way_to(member.address).await.unwrap_or(Some(0));
+            member.route_len = host::route_prefix_len(member.address).await.unwrap_or(Some(0));
         }
     }
     members

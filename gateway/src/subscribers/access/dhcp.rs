@@ -113,7 +113,7 @@ fn as_lease(session: &Session) -> Option<Lease> {
         address: session.address,
         router: dhcp.router,
         expires_at: dhcp.expires_at,
-        is_told: !session.waits_for_dhcp(),
+        is_acked: !session.waits_for_dhcp(),
     })
 }
 
@@ -214,7 +214,7 @@ impl DhcpAccess {
         }
         let session = session.filter(|_| moved.is_none());
         // The customer record applies only to clients without an existing session.
-        let user = session.is_none().then(|| state.user_called(&host.mac.to_string())).flatten();
+        let user = session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
         let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
         let preferred = preferred
             .or_else(|| pool_choice::reserved(state, wire.group, host, udp.payload))

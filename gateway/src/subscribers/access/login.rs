@@ -7,7 +7,7 @@ use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
 use api::types::config::{LoginOrder, RadiusConfig};
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Use, Ipv6Wish,
+    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Use, Ipv6Request,
     Rate, Session,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
@@ -100,7 +100,7 @@ pub struct Grant {
     /// The assigned pool.
     pub pool: Option<String>,
     /// The assigned IPv6 pool, address and prefixes.
-    pub ipv6: Option<Ipv6Wish>,
+    pub ipv6: Option<Ipv6Request>,
     /// MTU towards the subscriber, in bytes.
     pub mtu: Option<u16>,
 }
@@ -139,7 +139,7 @@ pub(super) struct Login {
     pending: Option<Box<PendingRequest>>,
     granted: Option<Box<Grant>>,
     /// The IPv6 assignment requested for the pending session.
-    pub(super) wish: Option<Ipv6Wish>,
+    pub(super) wish: Option<Ipv6Request>,
     /// The username of the pending session.
     pub(super) user: Option<String>,
     /// The address requested for the pending session.
@@ -202,7 +202,7 @@ pub(super) enum Step {
 }
 
 /// Logs IPv6 attributes of a login that the session did not get. IPv4 is unaffected.
-pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Wish>, session: &Session) {
+pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
     let Some(wish) = wish else { return };
     let has = |purpose| session.ipv6.as_ref().and_then(|ipv6| ipv6.get(purpose));
     let wanted = Ipv6Use::ALL.into_iter().filter_map(|purpose| Some((purpose, wish.get(purpose)?)));

@@ -61,7 +61,7 @@ impl StaticAccess {
         }
         let is_admitted = match &session.kind {
             SessionKind::Static(fixed) => fixed.admits(&from),
-            SessionKind::Dhcp(_) if state.may_come_by(session, &from) => true,
+            SessionKind::Dhcp(_) if state.is_reachable_via(session, &from) => true,
             SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
                 return self.counters.add("source_refused", "held_by_another");
             }

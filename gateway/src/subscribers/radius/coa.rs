@@ -66,7 +66,7 @@ impl Radius {
         let cfg = engine_config(config, &store.state());
         let mut server = Server::new();
         let mut buffer = vec![0; RECEIVE_BYTES_MAX];
-        let (done, mut outcomes) = mpsc::channel(::radius::coa::WORKING_MAX);
+        let (done, mut outcomes) = mpsc::channel(::radius::coa::IN_PROGRESS_MAX);
         info!(port = config.coa.port, "listening for CoA requests");
         loop {
             let (local_ip, actions): (_, Vec<Action>) = tokio::select! {

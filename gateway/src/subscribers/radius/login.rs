@@ -3,7 +3,7 @@
 use super::{Radius, attributes};
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{Accept, Answer, BadValue, FramedIp, GiveUp, Problem, Request};
-use model::{Authorisation, Ipv4Net, Ipv6Wish};
+use model::{Authorisation, Ipv4Net, Ipv6Request};
 use ppp::Credentials;
 use raft_store::LEVEL_DNS_V6;
 use std::sync::PoisonError;
@@ -100,9 +100,9 @@ fn to_radius(credentials: Credentials) -> ::radius::Credentials {
 }
 
 /// Returns the IPv6 attributes of an Access-Accept. A session has one pool and one assignment of each kind.
-fn ipv6(accept: &Accept) -> Ipv6Wish {
+fn ipv6(accept: &Accept) -> Ipv6Request {
     let pools = [&accept.link_prefix_pool, &accept.delegated_prefix_pool, &accept.address_v6_pool];
-    Ipv6Wish {
+    Ipv6Request {
         pool: pools.into_iter().flatten().next().cloned(),
         link: accept.link_prefixes.first().copied(),
         address: accept.addresses_v6.first().copied(),
@@ -128,7 +128,7 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
             FramedIp::Fixed(address) => Some(address),
         },
         pool: accept.pool,
-        ipv6: Some(ipv6).filter(|wish| *wish != Ipv6Wish::default()),
+        ipv6: Some(ipv6).filter(|wish| *wish != Ipv6Request::default()),
         mtu: accept.mtu.map(|mtu| u16::try_from(mtu).unwrap_or(u16::MAX)),
     }
 }

@@ -102,7 +102,7 @@ impl AccountingSender {
             if is_delayed || self.in_flight.contains(&key) || self.done.contains(&key) {
                 continue;
             }
-            if !state.may_tell(record) {
+            if !state.is_ready_to_send(record) {
                 continue;
             }
             self.retry_at.remove(&key);

@@ -77,7 +77,7 @@ fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
         assert_eq!(state.document_count(Collection::ConfigArchive), want.len());
         assert_eq!(archive::tree_back(&state, 1), Ok(want[want.len() - 2].1.clone().into()));
     }
-    let bytes = state.document_octets(Collection::ConfigArchive);
+    let bytes = state.document_bytes(Collection::ConfigArchive);
     assert!(bytes < 2 * want[7].1.to_string().len() as u64, "{bytes} for {keep} versions");
 }
 

@@ -74,7 +74,7 @@ async fn a_backup_is_restored_only_once_the_old_cluster_is_down() {
     assert_ne!(created.cluster_id, created.former_id);
     let member = fresh.daemon.member.get().unwrap();
     assert_eq!(sessions(member), ids);
-    assert!(wait_until_active(member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    assert!(wait_until_active(member).await.0 > old_epoch.0 + State::RECOVERY_OFFSET);
     log_in(&fresh.daemon).await.cluster().await.unwrap();
 }
 
@@ -109,7 +109,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     trio.restart(survivor).await;
     let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;
     assert_eq!(sessions(&member), ids);
-    assert!(wait_until_active(&member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    assert!(wait_until_active(&member).await.0 > old_epoch.0 + State::RECOVERY_OFFSET);
     let admin = log_in(&trio.daemons[0]).await;
     let nodes = admin.members().await.unwrap().data.members;
     assert_eq!(nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>(), ["n1"]);

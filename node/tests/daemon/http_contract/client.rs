@@ -178,7 +178,7 @@ async fn a_patient_client_waits_for_startup_and_reports_progress() {
     let progress = Arc::new(Mutex::new(Vec::new()));
     let sink = progress.clone();
     let impatient = client(&[&dead_url().await, &url], None, TIMEOUT);
-    let patient = impatient.with_patience(TIMEOUT, move |text| {
+    let patient = impatient.with_startup_wait(TIMEOUT, move |text| {
         sink.lock().unwrap().push(text.to_owned());
     });
     assert_eq!(impatient.groups().await.unwrap_err().code(), Some("starting"));

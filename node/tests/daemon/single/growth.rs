@@ -58,7 +58,7 @@ impl Bench {
 
     /// Returns the bytes appended to the Raft log so far.
     fn logged(&self) -> u64 {
-        self.site.daemon.member.get().unwrap().local.store.metrics().octets_appended
+        self.site.daemon.member.get().unwrap().local.store.metrics().bytes_appended
     }
 }
 

@@ -1,7 +1,7 @@
 //! Frozen encodings of IPv6 pools, sessions and requests.
 
 use super::*;
-use model::{Ipv6Binding, Ipv6Lease, Ipv6Wish, PoolIpv6, SessionIpv6};
+use model::{Ipv6Binding, Ipv6Lease, Ipv6Request, PoolIpv6, SessionIpv6};
 
 pub(super) fn lease() -> LeaseIpv6 {
     let binding = |iaid, net: &str| Some(Ipv6Binding { iaid, net: net.parse().unwrap() });
@@ -16,7 +16,7 @@ pub(super) fn lease() -> LeaseIpv6 {
 
 /// Returns a sample with every field set.
 pub(super) fn host() -> HostUp {
-    let requested = Ipv6Wish { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Wish::default() };
+    let requested = Ipv6Request { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Request::default() };
     HostUp {
         attachment: attachment(),
         interface_id: 0x0000_00ff_fe00_abcd,
@@ -51,7 +51,7 @@ fn the_bytes_of_a_pool_with_ipv6_are_frozen() {
 
 #[test]
 fn the_bytes_of_requested_prefixes_are_frozen() {
-    let requested = Ipv6Wish {
+    let requested = Ipv6Request {
         pool: Some("fixed".to_owned()),
         link: "2001:db8:100:7::/64".parse().ok(),
         address: "2001:db8:0:70::7".parse().ok(),

@@ -5,7 +5,7 @@ use crate::change::Change;
 use crate::command::{Command, HostUp, LeaseGrant, LeaseIpv6, PppoeUp, Refusal, SessionOp};
 use crate::{LEVEL_ACCESS, LEVEL_HOSTS, State};
 use model::{
-    DownReason, Ipv6Binding, Ipv6Net, Ipv6Use, Ipv6Wish, Pool, PoolIpv6, Session, SessionId,
+    DownReason, Ipv6Binding, Ipv6Net, Ipv6Use, Ipv6Request, Pool, PoolIpv6, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
 };
 use std::net::Ipv6Addr;
@@ -84,7 +84,7 @@ fn ipv6(session: &Session) -> &SessionIpv6 {
     session.ipv6.as_deref().expect("a session with IPv6")
 }
 
-fn requesting(mut op: SessionOp, wish: Ipv6Wish) -> SessionOp {
+fn requesting(mut op: SessionOp, wish: Ipv6Request) -> SessionOp {
     if let SessionOp::PppoeUp(PppoeUp { ipv6, .. })
     | SessionOp::LeaseGrant(LeaseGrant { ipv6, .. }) = &mut op
     {
@@ -182,7 +182,7 @@ fn requested_prefixes_are_assigned_exactly_or_refused() {
         ..ipv6_pool(1)
     };
     cluster.done(Command::PutPool(second));
-    let wish = Ipv6Wish {
+    let wish = Ipv6Request {
         pool: Some("zz".to_owned()),
         link: Some(net("2001:db8:1:2::/64")),
         address: "2001:db8:1:70::9".parse().ok(),
@@ -195,9 +195,9 @@ fn requested_prefixes_are_assigned_exactly_or_refused() {
 
     let rows = [
         (wish.clone(), Refusal::AddressTaken),
-        (Ipv6Wish { pool: None, ..wish.clone() }, Refusal::AddressOutsidePool),
-        (Ipv6Wish { pool: Some("no".to_owned()), ..wish.clone() }, Refusal::UnknownPool),
-        (Ipv6Wish { link: Some(net("2001:db8:1::/64")), ..wish.clone() }, Refusal::AddressTaken),
+        (Ipv6Request { pool: None, ..wish.clone() }, Refusal::AddressOutsidePool),
+        (Ipv6Request { pool: Some("no".to_owned()), ..wish.clone() }, Refusal::UnknownPool),
+        (Ipv6Request { link: Some(net("2001:db8:1::/64")), ..wish.clone() }, Refusal::AddressTaken),
     ];
     for (wish, why) in rows {
         let what = format!("{wish:?}");

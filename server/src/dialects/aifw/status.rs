@@ -191,7 +191,7 @@ async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
         metrics_history_count: api.process.live.trace_history().len(),
         pf_states,
         pf_states_max,
-        db_size_mb: mib(api.member()?.local.store.metrics().log_octets),
+        db_size_mb: mib(api.member()?.local.store.metrics().log_bytes),
         ..Memory::default()
     };
     let built_at = about.built_at.map(time);

@@ -1,7 +1,7 @@
 //! Resolves access tokens, API keys and tickets to identities and current permissions.
 
 use super::records::{self, KeyDoc, TicketDoc, sha256};
-use api::{API_KEY_ID_DIGITS, API_KEY_MARK, ApiError, PermissionSet, ReadLevel};
+use api::{API_KEY_ID_DIGITS, API_KEY_PREFIX, ApiError, PermissionSet, ReadLevel};
 use management::caller::{CredentialRef, Identity, Presented};
 use management::service::Api;
 use model::{Collection, UnixMs};
@@ -10,7 +10,7 @@ use std::sync::PoisonError;
 
 /// Verifies an API key and records its use; returns its owner with the key's permissions.
 fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
-    let id = text.strip_prefix(API_KEY_MARK)?.get(..API_KEY_ID_DIGITS)?;
+    let id = text.strip_prefix(API_KEY_PREFIX)?.get(..API_KEY_ID_DIGITS)?;
     let now = api.now();
     let (key, identity) = live_key(state, id, now)?;
     // Comparing digests reveals nothing about the key through timing.

@@ -7,7 +7,7 @@ use crate::http::routes::{Routes, routes};
 use api::types::{
     ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, Deleted, Envelope, ErrorBody,
 };
-use api::{API_KEY_ID_DIGITS, API_KEY_MARK, ApiError, PermissionSet, ReadLevel};
+use api::{API_KEY_ID_DIGITS, API_KEY_PREFIX, ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{AuditEvent, Write};
@@ -99,8 +99,8 @@ pub async fn create_api_key(
     let id = hex::encode(api.secret_for(&caller, "api-key-id")?);
     let id = id.chars().take(API_KEY_ID_DIGITS).collect::<String>();
     let secret = hex::encode(api.secret_for(&caller, "api-key")?);
-    let key = format!("{API_KEY_MARK}{id}{secret}");
-    let prefix = format!("{API_KEY_MARK}{id}");
+    let key = format!("{API_KEY_PREFIX}{id}{secret}");
+    let prefix = format!("{API_KEY_PREFIX}{id}");
     let document = KeyDoc {
         name: name.clone(),
         owner: caller.username.clone(),

@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use management::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
-use model::{ClientMark, DhcpClient, Pool, Reservation, Session, octets_text};
+use model::{ReservationKey, DhcpClient, Pool, Reservation, Session, octets_text};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -28,9 +28,9 @@ fn reservation(
         |session: &Arc<Session>| !state.is_for_another(address, DhcpClient::of(session).as_ref());
     let (mut mac_address, mut client_id, mut circuit_id) = (None, None, None);
     match &reservation.client {
-        ClientMark::Mac(mac) => mac_address = Some(mac.to_string()),
-        ClientMark::ClientId(id) => client_id = Some(octets_text(id)),
-        ClientMark::CircuitId(id) => circuit_id = Some(octets_text(id)),
+        ReservationKey::Mac(mac) => mac_address = Some(mac.to_string()),
+        ReservationKey::ClientId(id) => client_id = Some(octets_text(id)),
+        ReservationKey::CircuitId(id) => circuit_id = Some(octets_text(id)),
     }
     DhcpReservation {
         id: address.to_string(),

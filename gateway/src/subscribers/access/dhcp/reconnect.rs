@@ -8,7 +8,7 @@ use super::{Admission, DhcpAccess, Grant};
 use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
-use model::{DhcpClient, DownReason, Ipv6Use, Ipv6Wish, Session, SessionKind, Tick};
+use model::{DhcpClient, DownReason, Ipv6Use, Ipv6Request, Session, SessionKind, Tick};
 use raft_store::{LeaseGrant, SessionOp, State};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl DhcpAccess {
         }
         let Some(pool) = state.pool(&previous.pool) else { return };
         let old_ipv6 = previous.ipv6.as_deref();
-        let same_ipv6 = old_ipv6.map(|old_ipv6| Ipv6Wish {
+        let same_ipv6 = old_ipv6.map(|old_ipv6| Ipv6Request {
             pool: Some(old_ipv6.pool.clone()),
             link: old_ipv6.get(Ipv6Use::Link),
             address: old_ipv6.address,

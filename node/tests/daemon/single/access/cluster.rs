@@ -70,9 +70,9 @@ async fn credentials_are_valid_and_revoked_on_all_nodes() {
     let created = second.call("POST", "auth/ws-ticket", &auth, Value::Null).await.is(200);
     let ticket = created["ticket"].as_str().unwrap();
     let spent = tokio::join!(
-        credentials::spend_ticket(&first.api, ticket),
-        credentials::spend_ticket(&second.api, ticket),
-        credentials::spend_ticket(&third.api, ticket)
+        credentials::redeem_ticket(&first.api, ticket),
+        credentials::redeem_ticket(&second.api, ticket),
+        credentials::redeem_ticket(&third.api, ticket)
     );
     let spent = [spent.0, spent.1, spent.2];
     assert_eq!(spent.iter().filter(|r| r.is_ok()).count(), 1, "{spent:?}");

@@ -184,13 +184,13 @@ async fn a_ticket_is_single_use() {
     let ticket = created["ticket"].as_str().unwrap();
     assert_eq!((ticket.len(), &created["expires_in_seconds"]), (64, &json!(30)));
     let (a, b) = tokio::join!(
-        credentials::spend_ticket(&node.api, ticket),
-        credentials::spend_ticket(&node.api, ticket)
+        credentials::redeem_ticket(&node.api, ticket),
+        credentials::redeem_ticket(&node.api, ticket)
     );
     let won = [&a, &b].into_iter().filter(|r| r.is_ok()).count();
     assert_eq!(won, 1, "{a:?} {b:?}");
-    assert_eq!(credentials::spend_ticket(&node.api, ticket).await, Err(ApiError::Unauthorized));
-    assert_eq!(credentials::spend_ticket(&node.api, "").await, Err(ApiError::Unauthorized));
+    assert_eq!(credentials::redeem_ticket(&node.api, ticket).await, Err(ApiError::Unauthorized));
+    assert_eq!(credentials::redeem_ticket(&node.api, "").await, Err(ApiError::Unauthorized));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,7 +199,7 @@ async fn a_stream_lasts_exactly_as_long_as_its_login() {
     let login = node.login_as("admin", PASSWORD).await.is(200);
     let opened = async |auth: &str| {
         let created = node.call("POST", "auth/ws-ticket", auth, Value::Null).await.is(200);
-        credentials::spend_ticket(&node.api, created["ticket"].as_str().unwrap()).await.unwrap().1
+        credentials::redeem_ticket(&node.api, created["ticket"].as_str().unwrap()).await.unwrap().1
     };
     let hold = opened(&bearer(&login)).await;
     assert_eq!(credentials::stream_permissions(&node.api, &hold), Ok(api::PermissionSet::all()));

@@ -3,7 +3,7 @@
 use super::statics::arp;
 use super::*;
 use dhcp::client::{Client, Config, Event};
-use model::{ClientMark, Reservation};
+use model::{ReservationKey, Reservation};
 
 fn client(fixture: &mut Fixture, last: u8) -> Client {
     let mac = MacAddr([2, 0, 0, 0, 0, last]);
@@ -21,7 +21,7 @@ fn second_pool_serves_overflow_and_its_reservations() {
     let reserved = Ipv4Addr::new(100, 66, 0, 9);
     let mac = MacAddr([2, 0, 0, 0, 0, 30]);
     let (hostname, description) = (String::new(), String::new());
-    let reservation = Reservation { client: ClientMark::Mac(mac), hostname, description };
+    let reservation = Reservation { client: ReservationKey::Mac(mac), hostname, description };
     fixture.run(Command::PutPool(Pool {
         reservations: [(reserved, reservation)].into_iter().collect(),
         ..later
