@@ -43,7 +43,8 @@ fn page() -> String {
         |section: &Property| [format!("[`{0}`](#{0})", section.name), description(section.schema)];
     text += &table(["Section", "Description"], &sections.iter().map(index_row).collect::<Vec<_>>());
     for section in &sections {
-        text += &format!("\n## {}\n\n{}\n", section.name, inline(&description(section.schema)));
+        let about = inline(&description(resolve(section.schema)));
+        text += &format!("\n## {}\n\n{about}\n", section.name);
         text += &describe_keys(section);
     }
     text
@@ -63,11 +64,7 @@ fn describe_keys(parent: &Property) -> String {
 
     let mut text = String::new();
     if steps.len() > 1 {
-        text += &format!("\n### `{}`\n", path(&steps));
-    }
-    let about = inline(&description(schema));
-    if steps.len() > 1 || about != inline(&description(parent.schema)) {
-        text += &format!("\n{about}\n");
+        text += &format!("\n### `{}`\n\n{}\n", path(&steps), inline(&description(schema)));
     }
     let row = |key: &Property| {
         let example = key.schema.get("example").map(|value| format!(" Example: {}.", code(value)));
@@ -180,16 +177,16 @@ fn default_text(key: &Property) -> String {
     if key.is_required {
         return "required".to_owned();
     }
-    match key.schema.get("default").cloned().unwrap_or_else(|| probe_default(key)) {
-        Value::Null => "none".to_owned(),
+    let default = key.schema.get("default").cloned().unwrap_or_else(|| probe_default(key));
+    if default.is_null() {
+        "none".to_owned()
+    } else if default.is_object() && element(resolve(key.schema)).is_none() {
         // The keys of a section have their own defaults.
-        Value::Object(_) if element(resolve(key.schema)).is_none() => String::new(),
-        value if [json!(""), json!([]), json!({})].contains(&value) => "empty".to_owned(),
-        value @ (Value::Bool(_)
-        | Value::Number(_)
-        | Value::String(_)
-        | Value::Array(_)
-        | Value::Object(_)) => code(&value),
+        String::new()
+    } else if [json!(""), json!([]), json!({})].contains(&default) {
+        "empty".to_owned()
+    } else {
+        code(&default)
     }
 }
 
