@@ -133,8 +133,8 @@ impl Run {
             "coa": {"senders": {"a": server}},
         });
         let set = SetRequest { path: "radius".into(), value };
-        cluster.ask(async |c| c.config_set(&set).await).await?;
-        cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        cluster.request(async |c| c.config_set(&set).await).await?;
+        cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         let server = server::start()?;
         eventually("freeradius is ready", TIMEOUT, || async { server.ready() }).await?;
         let plan = Plan { auth: AuthMode::Mixed, ..Plan::new(PPPOE, 1) };
@@ -159,7 +159,7 @@ impl Run {
         let query = SubscriberQuery { username: Some(user_name(i)), ..SubscriberQuery::default() };
         let list = self
             .cluster
-            .ask(async |c| c.subscribers(&query, ReadLevel::Linearizable).await)
+            .request(async |c| c.subscribers(&query, ReadLevel::Linearizable).await)
             .await?;
         list.sessions.into_iter().next().with_context(|| format!("{} has no session", user_name(i)))
     }
@@ -188,9 +188,9 @@ impl Run {
         }
         let query = SubscriberQuery { ip: Some(framed(IPOE)), ..SubscriberQuery::default() };
         let level = ReadLevel::Linearizable;
-        let list = self.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
+        let list = self.cluster.request(async |c| c.subscribers(&query, level).await).await?;
         let id = list.sessions.first().context("the DHCP client has no session")?.id;
-        let lease = self.cluster.ask(async |c| c.subscriber(id, level).await).await?;
+        let lease = self.cluster.request(async |c| c.subscriber(id, level).await).await?;
         let lease_s = lease.lease_expires_at.unwrap_or(0).saturating_sub(lease.started_at);
         ensure!(lease_s.abs_diff(LEASE_S) <= 1, "the lease lasts {lease_s} s");
         eventually("the unknown user is rejected", TIMEOUT, || async {
@@ -225,7 +225,7 @@ impl Run {
     /// Waits until the server has this many Start and Stop records and no record is queued.
     async fn wait_accounted(&self, started: usize, stopped: usize) -> Result<()> {
         eventually("all accounting records are delivered", TIMEOUT, || async {
-            let status = self.cluster.ask(async |c| c.radius_status().await).await?;
+            let status = self.cluster.request(async |c| c.radius_status().await).await?;
             let counts = audit(&read_records(self.server.dir())?)?;
             ensure!(
                 counts == (started, stopped),
@@ -302,13 +302,13 @@ impl Run {
         self.subscribers.disconnect(1);
         self.subscribers.disconnect(2);
         eventually("both Stop records are queued", TIMEOUT, || async {
-            let status = self.cluster.ask(async |c| c.radius_status().await).await?;
+            let status = self.cluster.request(async |c| c.radius_status().await).await?;
             ensure!(status.waiting == 2, "{status:?}");
             Ok(())
         })
         .await?;
         // A subscriber that disconnects before its Access-Request is answered.
-        self.subscribers.dial(0);
+        self.subscribers.connect(0);
         let held = fake_server.hold().await?;
         let before = self.count("pppoe_down", "user_request").await;
         self.subscribers.disconnect(0);
@@ -325,7 +325,7 @@ impl Run {
             self.counted("radius_accounting_drop", "forged", 0).await
         })
         .await?;
-        let status = self.cluster.ask(async |c| c.radius_status().await).await?;
+        let status = self.cluster.request(async |c| c.radius_status().await).await?;
         ensure!(status.waiting == 2, "{status:?}");
         let killed = self.kill_owner().await?;
         drop(fake_server);
@@ -394,8 +394,8 @@ impl Run {
         });
         let value = json!({"aliases": {"walled": alias}, "rules": rules});
         let set = SetRequest { path: "firewall".into(), value };
-        self.cluster.ask(async |c| c.config_set(&set).await).await?;
-        self.cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        self.cluster.request(async |c| c.config_set(&set).await).await?;
+        self.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         // Established flows keep passing, so force a new session.
         let to = format!("{}:3799", mgmt(0));
         let request = format!("Framed-IP-Address = {}\n", framed(FILTERED));
@@ -425,7 +425,7 @@ impl Run {
 
     /// Returns the purposes of the servers that any node has marked dead.
     async fn dead_servers(&self) -> Result<Vec<String>> {
-        let status = self.cluster.ask(async |c| c.radius_status().await).await?;
+        let status = self.cluster.request(async |c| c.radius_status().await).await?;
         let servers = status.nodes.into_iter().flat_map(|node| node.servers.unwrap_or_default());
         Ok(servers.filter(|server| !server.up).map(|server| server.purpose).collect())
     }
@@ -434,7 +434,7 @@ impl Run {
     async fn server_recovery(&mut self) -> Result<()> {
         self.server.stop()?;
         // These subscribers disconnected earlier.
-        (0..4).for_each(|i| self.subscribers.dial(i));
+        (0..4).for_each(|i| self.subscribers.connect(i));
         eventually("the server is marked dead", TIMEOUT, || async {
             let purposes = self.dead_servers().await?;
             ensure!(purposes.iter().any(|purpose| purpose == "authentication"), "{purposes:?}");

@@ -93,7 +93,7 @@ pub async fn run(args: AccessArgs) -> Result<()> {
     checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     let outcome = two_groups::run(&mut checks, args.json).await;
     checks.note("groups", "the two-group scenario completed", outcome.map(|()| String::new()));
-    checks.tell(boottime_now().since(started))
+    checks.report(boottime_now().since(started))
 }
 
 async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
@@ -248,10 +248,10 @@ impl Site {
 
     async fn find(&self, query: &SubscriberQuery) -> Result<Option<SubscriberDetail>> {
         let level = ReadLevel::Linearizable;
-        let list = self.lab.cluster.ask(async |c| c.subscribers(query, level).await).await?;
+        let list = self.lab.cluster.request(async |c| c.subscribers(query, level).await).await?;
         ensure!(list.count <= 1, "{} sessions for {query:?}", list.count);
         let Some(session) = list.sessions.first() else { return Ok(None) };
-        self.lab.cluster.ask(async |c| c.subscriber(session.id, level).await).await.map(Some)
+        self.lab.cluster.request(async |c| c.subscriber(session.id, level).await).await.map(Some)
     }
 }
 

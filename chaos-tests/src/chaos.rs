@@ -242,7 +242,7 @@ impl Run {
         loop {
             self.restart_exited(may_end)?;
             let totals = async |c: &api::Client| c.subscriber_totals(ReadLevel::Linearizable).await;
-            let Err(error) = self.lab.cluster.ask(totals).await else { break };
+            let Err(error) = self.lab.cluster.request(totals).await else { break };
             self.in_time(begun, error.context("the remaining members have no quorum"))?;
             pause(POLL).await;
         }
@@ -308,7 +308,7 @@ impl Run {
             if self.rng.random_bool(0.5) {
                 self.lab.subscribers.disconnect(churn);
             } else {
-                self.lab.subscribers.dial(churn);
+                self.lab.subscribers.connect(churn);
             }
             if self.rng.random_bool(0.7) {
                 self.registers.spawn(&self.lab, &mut self.rng);

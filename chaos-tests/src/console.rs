@@ -61,7 +61,7 @@ pub async fn run(args: ConsoleArgs) -> Result<()> {
     let outcome =
         outcome.unwrap_or_else(|_| Err(anyhow!("not within {} s", RUN_TIMEOUT.as_secs())));
     checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
-    checks.tell(boottime_now().since(started))
+    checks.report(boottime_now().since(started))
 }
 
 async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
@@ -99,10 +99,10 @@ async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan = Plan { suffix: MARKUP, ..Plan::new(DHCP_FIRST, DHCP) };
     let settings = Settings { adjust: append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
-    lab.dial_in(PPPOE, DHCP, quiet).await?;
+    lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
     // This scenario measures no outages, and the browser needs the CPU.
     lab.subscribers.probe(false);
-    lab.subscribers.dial(UNKNOWN_USER);
+    lab.subscribers.connect(UNKNOWN_USER);
     let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": with_markup("label")});
     let echoes = ("pppoe.lcp_echo_interval", json!(2));
     let good =
@@ -132,10 +132,10 @@ async fn commit<const N: usize>(
 ) -> Result<()> {
     for (path, value) in values {
         let wanted = SetRequest { path: path.to_owned(), value };
-        lab.cluster.ask(async |c| c.config_set(&wanted).await).await?;
+        lab.cluster.request(async |c| c.config_set(&wanted).await).await?;
     }
     let commit = CommitRequest { comment: with_markup(comment), ..CommitRequest::default() };
-    lab.cluster.ask(async |c| c.config_commit(&commit).await).await?;
+    lab.cluster.request(async |c| c.config_commit(&commit).await).await?;
     Ok(())
 }
 
@@ -180,7 +180,7 @@ impl Site {
         let username = Some(with_markup(&user_name(CALLER)));
         let query = SubscriberQuery { username, ..SubscriberQuery::default() };
         let level = ReadLevel::Linearizable;
-        let found = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
+        let found = self.lab.cluster.request(async |c| c.subscribers(&query, level).await).await?;
         found.sessions.into_iter().next().context("the caller has no session")
     }
 
@@ -246,7 +246,7 @@ impl Site {
         self.browser.press("Commit").await?;
         self.browser.press("Confirm").await?;
         eventually("the earlier values are restored", TIMEOUT, || async {
-            let config = self.lab.cluster.ask(async |c| c.config().await).await?.config;
+            let config = self.lab.cluster.request(async |c| c.config().await).await?.config;
             let system = &config["system"];
             ensure!(*system == json!({"name": with_markup("site")}), "system is {system}");
             Ok(String::new())

@@ -64,7 +64,7 @@ impl Watch {
             let ip = lab.subscribers.shared().seen[i].address();
             let query = SubscriberQuery { ip, ..SubscriberQuery::default() };
             let list =
-                lab.cluster.ask(async |c| c.subscribers(&query, ReadLevel::Linearizable).await);
+                lab.cluster.request(async |c| c.subscribers(&query, ReadLevel::Linearizable).await);
             let id = list.await?.sessions.first().map(|s| s.id);
             sessions.insert(i, id.with_context(|| format!("subscriber {i} has no session"))?);
         }
@@ -109,7 +109,7 @@ impl Watch {
     }
 
     async fn at_owner(&self, lab: &Lab, id: SessionId) -> Result<Reading> {
-        let answer = lab.cluster.ask(async |c| c.subscriber(id, ReadLevel::Linearizable).await);
+        let answer = lab.cluster.request(async |c| c.subscriber(id, ReadLevel::Linearizable).await);
         Ok(Reading::of(&answer.await?))
     }
 

@@ -194,12 +194,12 @@ impl Run {
 
     async fn allow(&self, i: usize, allowed: bool) -> Result<()> {
         let address = self.host(i).address;
-        self.cluster.ask(async |c| c.allow(address, allowed).await).await?;
+        self.cluster.request(async |c| c.allow(address, allowed).await).await?;
         Ok(())
     }
 
     async fn ban(&self, (network, scope): (Ipv4Net, BanScope), banned: bool) -> Result<()> {
-        self.cluster.ask(async |c| c.ban(network, scope, banned).await).await?;
+        self.cluster.request(async |c| c.ban(network, scope, banned).await).await?;
         Ok(())
     }
 
@@ -216,9 +216,9 @@ impl Run {
             self.allow(i, true).await?;
         }
         let (bob, henry) = (self.host(BOB), self.host(HENRY).address);
-        self.cluster.ask(async |c| c.bind(bob.address, Some(bob.mac)).await).await?;
+        self.cluster.request(async |c| c.bind(bob.address, Some(bob.mac)).await).await?;
         let rate = RateRequest { rate_down: RATE.down_bps, rate_up: RATE.up_bps };
-        self.cluster.ask(async |c| c.shape(henry, &rate).await).await?;
+        self.cluster.request(async |c| c.shape(henry, &rate).await).await?;
         for i in known {
             for channel in [Channel::Up, Channel::Down, Channel::Ping, Channel::Gateway] {
                 self.flows(i, channel).await?;
@@ -464,11 +464,11 @@ impl Run {
         self.flows(GINA, Channel::Ping).await?;
         self.flows(ALICE, Channel::Up2).await?;
         for id in ["from", "to"] {
-            self.cluster.ask(async |c| c.delete_rule(id).await).await?;
+            self.cluster.request(async |c| c.delete_rule(id).await).await?;
         }
         self.all_flow([Channel::Up, Channel::Down].map(|c| (IVAN, c)).into_iter()).await?;
         let frank = self.host(FRANK).address;
-        self.cluster.ask(async |c| c.remove_static(frank).await).await?;
+        self.cluster.request(async |c| c.remove_static(frank).await).await?;
         self.blocked(FRANK, Channel::Up).await
     }
 

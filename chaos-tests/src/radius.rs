@@ -95,8 +95,8 @@ impl Run {
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };
-        cluster.ask(async |c| c.config_set(&set).await).await?;
-        cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        cluster.request(async |c| c.config_set(&set).await).await?;
+        cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         let ca_pem = cluster.data(NodeName(0)).join("identity/ca.pem");
         let ca_pem =
             std::fs::read_to_string(&ca_pem).with_context(|| ca_pem.display().to_string())?;
@@ -234,7 +234,7 @@ impl Run {
         let (name, password) = self.batch_user.clone();
         for is_active in [false, true] {
             let request = RadiusUserUpdate { is_active };
-            self.cluster.ask(async |c| c.update_radius_user(&name, &request).await).await?;
+            self.cluster.request(async |c| c.update_radius_user(&name, &request).await).await?;
             self.login(&name, &format!("User-Password = \"{password}\""), is_active)?;
         }
         Ok(())

@@ -98,7 +98,7 @@ impl Lab {
     /// The first failure.
     pub async fn start_connected(plan: Plan, settings: Settings, quiet: bool) -> Result<Self> {
         let lab = Self::start(plan, settings, quiet).await?;
-        lab.dial_in(plan.pppoe, plan.dhcp, quiet).await?;
+        lab.connect_subscribers(plan.pppoe, plan.dhcp, quiet).await?;
         Ok(lab)
     }
 
@@ -120,14 +120,14 @@ impl Lab {
     ///
     /// # Errors
     /// When some do not come up in time.
-    pub async fn dial_in(&self, pppoe: usize, dhcp: usize, quiet: bool) -> Result<()> {
+    pub async fn connect_subscribers(&self, pppoe: usize, dhcp: usize, quiet: bool) -> Result<()> {
         let total = u64::try_from(pppoe + dhcp)?;
         let bar = if quiet { ProgressBar::hidden() } else { ProgressBar::new(total) };
         bar.set_style(ProgressStyle::with_template("subscribers: {bar:40} {pos}/{len} {msg}")?);
         let first_dhcp = self.subscribers.plan().pppoe;
         for i in (0..pppoe).chain(first_dhcp..first_dhcp + dhcp) {
             if self.subscribers.shared().seen[i].address().is_none() {
-                self.subscribers.dial(i);
+                self.subscribers.connect(i);
             }
         }
         let within = Duration::from_secs(60) + Duration::from_millis(10) * u32::try_from(total)?;

@@ -72,7 +72,7 @@ pub async fn run(args: VmArgs) -> Result<()> {
     let started = boottime_now();
     let outcome = scenario(&mut checks, &args).await;
     checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
-    checks.tell(boottime_now().since(started))
+    checks.report(boottime_now().since(started))
 }
 
 async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
@@ -140,7 +140,7 @@ impl Site {
         );
         let query = SubscriberQuery { ip: Some(address), ..SubscriberQuery::default() };
         let level = ReadLevel::Linearizable;
-        let list = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
+        let list = self.lab.cluster.request(async |c| c.subscribers(&query, level).await).await?;
         let session = list.sessions.first().with_context(|| format!("no session of {address}"))?;
         let found = (session.username.as_str(), session.interface.as_str());
         ensure!(found == (user_name(i).as_str(), line.interface), "{found:?}");
@@ -220,7 +220,8 @@ impl Site {
             let service = Some(GroupService::Pppoe);
             let query = SubscriberQuery { service, ..SubscriberQuery::default() };
             let level = ReadLevel::Linearizable;
-            let list = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
+            let list =
+                self.lab.cluster.request(async |c| c.subscribers(&query, level).await).await?;
             ensure!(list.count == 0, "{} sessions remain", list.count);
             Ok(String::new())
         })

@@ -421,7 +421,7 @@ async fn management(
     cfg: &DataplaneConfig,
 ) -> Result<Option<String>, DataplaneError> {
     let address = node_config.raft_addr.ip();
-    let links = Interfaces::open()?.there().await?;
+    let links = Interfaces::open()?.list().await?;
     let has_address = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
     let name = links.into_iter().find(has_address).map(|link| link.name);
     let is_forwarding = |name: &String| {

@@ -8,9 +8,9 @@ use api::types::{AuditEntry, AuditQuery, CredentialKind};
 use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
-use raft_store::{RequestId, 
+use raft_store::{
     Command, Committed, DocKey, Document, DocumentBatch, DocumentOp, Expect, LEVEL_DOCUMENTS,
-    Refusal, Reply, State, Store,
+    Refusal, Reply, RequestId, State, Store,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -100,7 +100,8 @@ impl Actor {
 
     /// Scopes the `Idempotency-Key` to `operation`, for different operations that write the same document.
     pub(super) fn scoped_to(&self, operation: &str) -> Self {
-        let key = self.idempotency_key.as_ref().map(|key| format!("{key}\0{operation}"));
+        let scope = frozen_scope(operation);
+        let key = self.idempotency_key.as_ref().map(|key| format!("{key}\0{scope}"));
         Self { idempotency_key: key, ..self.clone() }
     }
 
@@ -121,6 +122,18 @@ impl Actor {
         let operation = format!("{} {}", audit.action, audit.object);
         let client = client(&self.username, self.idempotency_key.as_deref(), &operation)?;
         Some(RequestId::new(client, attempt + 1))
+    }
+}
+
+/// Returns a commit comment as release 0.2.0 words it. The comment is hashed into the request ID, and a retry must get
+/// the same ID on a node of either version.
+fn frozen_scope(comment: &str) -> String {
+    match comment {
+        "GeoIP rule created" => "rule about a country made".to_owned(),
+        "conntrack table size changed" => "table of connections changed".to_owned(),
+        _ => comment
+            .strip_suffix(" created")
+            .map_or_else(|| comment.to_owned(), |item| format!("{item} made")),
     }
 }
 
@@ -351,8 +364,8 @@ pub struct Journal {
 
 impl Journal {
     /// Creates a journal on this node's store.
-    pub fn new(local: &NodeContext) -> Self {
-        Self { store: local.store.clone(), me: local.me }
+    pub fn new(context: &NodeContext) -> Self {
+        Self { store: context.store.clone(), me: context.me }
     }
 
     /// This node's name.
@@ -531,6 +544,20 @@ mod tests {
         assert_eq!(client("a", Some("k"), "x"), client("a", Some("k"), "x"));
         assert_ne!(client("a", Some("k"), "x"), client("b", Some("k"), "x"));
         assert_ne!(client("a", Some("k"), "x"), client("a", Some("k"), "y"));
+    }
+
+    #[test]
+    fn idempotency_scopes_equal_those_of_release_0_2_0() {
+        let rows = [
+            ("rule created", "rule made"),
+            ("GeoIP rule created", "rule about a country made"),
+            ("conntrack table size changed", "table of connections changed"),
+            ("rule changed", "rule changed"),
+        ];
+        for (comment, scope) in rows {
+            let actor = Actor::node("n1", Some("k".to_owned())).scoped_to(comment);
+            assert_eq!(actor.idempotency_key, Some(format!("k\0{scope}")));
+        }
     }
 
     #[test]

@@ -62,18 +62,18 @@ pub fn state_of(state: &State, id: &str) -> ListState {
 }
 
 /// Refreshes blocklists while this node is the leader. Runs on every node.
-pub async fn run(local: NodeContext) {
-    let mut raft = local.store.status();
+pub async fn run(context: NodeContext) {
+    let mut raft = context.store.status();
     while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
-        let state = local.store.state();
+        let state = context.store.state();
         let dns = running(&state).config.dns.clone();
         for (id, list) in &dns.blocklists {
-            if is_due(&state_of(&state, id), list, &dns, local.store.now().as_secs()) {
+            if is_due(&state_of(&state, id), list, &dns, context.store.now().as_secs()) {
                 // Download errors are stored in the list's status.
-                let _ = refresh(&local, id, list).await;
+                let _ = refresh(&context, id, list).await;
             }
         }
-        remove_stale(&local, &state, &dns).await;
+        remove_stale(&context, &state, &dns).await;
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }
@@ -90,7 +90,7 @@ fn is_due(status: &ListState, list: &BlocklistConfig, dns: &DnsConfig, now: u64)
 }
 
 /// Deletes the names and status of lists that are not in the configuration.
-async fn remove_stale(local: &NodeContext, state: &State, dns: &DnsConfig) {
+async fn remove_stale(context: &NodeContext, state: &State, dns: &DnsConfig) {
     let is_gone = |key: &&str| {
         let id = key.strip_prefix("blocklist/").or_else(|| key.strip_prefix("blocklist-state/"));
         id.is_some_and(|id| !dns.blocklists.contains_key(id))
@@ -100,7 +100,7 @@ async fn remove_stale(local: &NodeContext, state: &State, dns: &DnsConfig) {
         gone.map(|key| document::delete(Collection::Config, key, Expect::Any)).collect();
     if !ops.is_empty() {
         // Retried at the next poll.
-        let _ = Journal::new(local).write(ops).await;
+        let _ = Journal::new(context).write(ops).await;
     }
 }
 
@@ -109,12 +109,12 @@ async fn remove_stale(local: &NodeContext, state: &State, dns: &DnsConfig) {
 /// # Errors
 /// Fails if the Raft write fails. Download errors are reported in the returned status.
 pub async fn refresh(
-    local: &NodeContext,
+    context: &NodeContext,
     id: &str,
     list: &BlocklistConfig,
 ) -> Result<ListState, ApiError> {
-    let status = ListState { from: source(list), ..state_of(&local.store.state(), id) };
-    let now = local.store.now().as_secs();
+    let status = ListState { from: source(list), ..state_of(&context.store.state(), id) };
+    let now = context.store.now().as_secs();
     let (new, names) = match fetch(list).await {
         Ok((names, octets)) => {
             let sha256 = hex::encode(Sha256::digest(&names));
@@ -150,7 +150,7 @@ pub async fn refresh(
         value: names.into_bytes(),
         expect: Expect::Any,
     });
-    Journal::new(local).write(std::iter::once(state).chain(names).collect()).await?;
+    Journal::new(context).write(std::iter::once(state).chain(names).collect()).await?;
     Ok(new)
 }
 

@@ -29,32 +29,32 @@ const BATCH_MAX: usize = 100;
 const STANDBY_RETENTION_MS: u64 = 600_000;
 
 /// Starts the tasks for lease names and static records on a data node.
-pub fn start(local: &NodeContext) {
-    if local.dataplane.is_some() {
-        tokio::spawn(records::run(local.clone()));
-        tokio::spawn(run(local.clone()));
+pub fn start(context: &NodeContext) {
+    if context.dataplane.is_some() {
+        tokio::spawn(records::run(context.clone()));
+        tokio::spawn(run(context.clone()));
     }
 }
 
-fn is_writer(local: &NodeContext, state: &State) -> bool {
+fn is_writer(context: &NodeContext, state: &State) -> bool {
     let first = state.groups().next();
-    first.is_some_and(|group| local.lease.status().borrow().open.contains_key(&group.id))
+    first.is_some_and(|group| context.lease.status().borrow().open.contains_key(&group.id))
 }
 
 /// Maintains the DNS names of leases while that is enabled, until the store stops.
-async fn run(local: NodeContext) {
+async fn run(context: NodeContext) {
     let mut names = Names::default();
-    while local.store.status().has_changed().is_ok() {
-        let state = local.store.state();
+    while context.store.status().has_changed().is_ok() {
+        let state = context.store.state();
         let (config, seen) = (running(&state).config.ddns.clone(), version(&state));
         drop(state);
-        if let Some(server) = Server::of(&config, &local.store).filter(|_| config.leases) {
-            follow(&local, &config, server, &mut names).await;
+        if let Some(server) = Server::of(&config, &context.store).filter(|_| config.leases) {
+            follow(&context, &config, server, &mut names).await;
             clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         } else {
             names = Names::default();
             // The loop ends when the store stops.
-            let _ = replaced(&local.store, seen).await;
+            let _ = replaced(&context.store, seen).await;
         }
     }
 }
@@ -62,13 +62,14 @@ async fn run(local: NodeContext) {
 /// Queues all leases, then follows their changes until this node's role or the settings change, or the change feed has
 /// a gap.
 async fn follow(
-    local: &NodeContext,
+    context: &NodeContext,
     config: &DdnsConfig,
     mut server: Server,
     names: &mut Names,
 ) -> Option<()> {
-    let state = local.store.state();
-    let (writes, mut feed) = (is_writer(local, &state), local.store.changes(state.applied()).ok()?);
+    let state = context.store.state();
+    let (writes, mut feed) =
+        (is_writer(context, &state), context.store.changes(state.applied()).ok()?);
     let all = scan(move || state.sessions().filter_map(|s| Some((s.id, Entry::of(s)?))).collect());
     names.set_all(all.await.ok()?, clock::now());
     let mut has_failed = false;
@@ -82,8 +83,8 @@ async fn follow(
                 }
             }
         }
-        let state = local.store.state();
-        if is_writer(local, &state) != writes || running(&state).config.ddns != *config {
+        let state = context.store.state();
+        if is_writer(context, &state) != writes || running(&state).config.ddns != *config {
             return Some(());
         }
         let sent = if writes {

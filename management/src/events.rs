@@ -98,8 +98,8 @@ pub(crate) struct Reader {
 impl Reader {
     /// Starts after `seen`. If that position is not retained, starts at the oldest one that is and reports the gap.
     pub(crate) fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
-        let (feed, at) = follow(store, seen.whole());
-        let missing = (at > seen.whole()).then(|| resync(EventId::all_of(at)));
+        let (feed, at) = follow(store, seen.last_complete_revision());
+        let missing = (at > seen.last_complete_revision()).then(|| resync(EventId::all_of(at)));
         let seen = missing.as_ref().map_or(seen, |resync| resync.from);
         (Self { store: store.clone(), feed, held: None, seen }, missing)
     }
@@ -241,7 +241,7 @@ impl Subscription {
             };
             match next {
                 Some(Ok(events)) => {
-                    let wanted = events.into_iter().filter(|event| self.filter.fits(event));
+                    let wanted = events.into_iter().filter(|event| self.filter.matches(event));
                     self.ready.extend(wanted.map(|event| StreamItem::Event(Box::new(event))));
                 }
                 Some(Err(resync)) => self.ready.push_back(StreamItem::Resync(resync)),

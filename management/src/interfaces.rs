@@ -72,7 +72,8 @@ pub async fn interface_details(
         let default = routes.iter().find(|route| {
             route.destination == "default" && route.interface.as_ref() == Some(&link.name)
         });
-        let (gateway, vlan) = (default.and_then(|r| r.gateway.clone()), link.vlan.clone());
+        let (gateway, vlan) =
+            (default.and_then(|r| r.gateway.map(|gateway| gateway.to_string())), link.vlan.clone());
         let dynamic = link.dynamic;
         let interface = to_info(link, own, &settings);
         let config = settings.interfaces.get(&interface.name);

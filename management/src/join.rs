@@ -57,7 +57,7 @@ pub async fn make_token(
     role: NodeRole,
     ttl_s: u64,
 ) -> Result<(JoinToken, Revision), WriteError> {
-    let store = &member.local.store;
+    let store = &member.context.store;
     let expires_at = store.now().plus_secs(ttl_s);
     let command = Command::PutJoinToken { hash: digest(&secret, scope), role, expires_at };
     let (name, replace) = match scope {
@@ -68,7 +68,7 @@ pub async fn make_token(
     let audit = AuditEvent::new("cluster.join_token", "cluster/join-token").after(json!({
         "name": name, "replace": replace, "role": role, "expires_at": expires_at.as_secs(),
     }));
-    let committed = Journal::new(&member.local).commit(actor, command, audit).await?;
+    let committed = Journal::new(&member.context).commit(actor, command, audit).await?;
     let ticket = JoinTicket {
         secret: Secret::new(secret),
         cluster_id: member.identity.cluster_id.clone(),
@@ -84,7 +84,7 @@ pub async fn make_token(
 /// # Errors
 /// A message for the operator.
 pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String, String> {
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let known = state.node(node).cloned().ok_or("this node is not a cluster member")?;
     if state.level() < LEVEL_OPERATIONS {
         return Err(
@@ -112,9 +112,9 @@ fn scope_of<'a>(state: &State, request: &'a AdmitRequest) -> Option<(TokenScope<
 /// [`ApiError::Unauthorized`] for an invalid token; the result of [`propose_error`] without a quorum.
 pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, ApiError> {
     // Another member may have issued the token a moment ago.
-    member.local.store.read_index().await.map_err(|e| propose_error(&e))?;
-    let state = member.local.store.state();
-    let journal = Journal::new(&member.local);
+    member.context.store.read_index().await.map_err(|e| propose_error(&e))?;
+    let state = member.context.store.state();
+    let journal = Journal::new(&member.context);
     let same_name = state.nodes().find(|n| n.name == request.name);
     // A node that lost the response retries with a token that is already redeemed.
     let is_retry = same_name.is_some_and(|n| n.raft_addr == request.raft_addr);

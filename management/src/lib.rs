@@ -33,25 +33,25 @@ pub mod webhook;
 
 use crate::interfaces::interface_details;
 use config::Amendment;
-use gateway::member::{Above, Member};
+use gateway::member::{ManagementHandler, Member};
 use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
 use std::sync::Arc;
 
 /// Returns the handler for management requests from other nodes.
 #[must_use]
-pub fn above() -> Above {
+pub fn above() -> ManagementHandler {
     Arc::new(|member, from, request| Box::pin(handle_request(member, from, request)))
 }
 
 /// Starts a member's background management tasks.
 pub fn start(member: &Member) {
-    tokio::spawn(config::watch(member.local.clone()));
-    tokio::spawn(webhook::run(member.local.clone()));
-    tokio::spawn(blocklists::run(member.local.clone()));
-    ddns::start(&member.local);
-    tokio::spawn(machine::power::watch(member.local.clone()));
-    tokio::spawn(machine::packages::watch(member.local.clone()));
+    tokio::spawn(config::watch(member.context.clone()));
+    tokio::spawn(webhook::run(member.context.clone()));
+    tokio::spawn(blocklists::run(member.context.clone()));
+    ddns::start(&member.context);
+    tokio::spawn(machine::power::watch(member.context.clone()));
+    tokio::spawn(machine::packages::watch(member.context.clone()));
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the gateway handles all other requests")]
@@ -60,25 +60,27 @@ async fn handle_request(
     from: NodeId,
     request: Request,
 ) -> Result<Vec<u8>, String> {
-    let local = &member.local;
+    let context = &member.context;
     let encoded = match request {
         Request::DryRun(request::DryRun { tree, revision }) => {
             let state = member.state_at(revision).await?;
-            let tried = config::dry_run_here(local, &tree, &state).await;
+            let tried = config::dry_run_here(context, &tree, &state).await;
             serde_json::to_vec(&tried.err().unwrap_or_default())
         }
         Request::TryChanges(request::TryChanges { changes, version, revision }) => {
             let changes: Vec<Amendment> =
                 serde_json::from_value(changes).map_err(|e| e.to_string())?;
             let state = member.state_at(revision).await?;
-            let tried = config::dry_run_changes(local, &changes, version, &state);
+            let tried = config::dry_run_changes(context, &changes, version, &state);
             serde_json::to_vec(&tried.await)
         }
         Request::Interfaces => {
-            let list = interface_details(&local.config, &local.store.state()).await;
+            let list = interface_details(&context.config, &context.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
         }
-        Request::Rejoin => request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?),
+        Request::Rejoin => {
+            request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?)
+        }
         other => return Err(format!("not a management request: {other:?}")),
     };
     encoded.map_err(|e| e.to_string())

@@ -209,14 +209,14 @@ impl Sampler {
     fn totals(daemon: &Process) -> Totals {
         let (busy, ticks) = host::cpu_ticks();
         let member = daemon.member.get();
-        let plane = member.and_then(|m| m.local.dataplane.as_ref());
+        let plane = member.and_then(|m| m.context.dataplane.as_ref());
         Totals {
             traffic: host::total_counters(),
             requests: daemon.live.requests.load(Ordering::Relaxed),
             errors: daemon.live.errors.load(Ordering::Relaxed),
             busy,
             ticks,
-            entries: member.map_or(0, |m| m.local.store.metrics().entries_appended),
+            entries: member.map_or(0, |m| m.context.store.metrics().entries_appended),
             drops: plane.map_or(0, |p| p.drops().iter().map(|(_, n)| n).sum()),
         }
     }
@@ -232,8 +232,8 @@ impl Sampler {
         let ticks = float(totals.ticks.saturating_sub(before.ticks)).max(1.0);
         let host_info = host::info();
         let member = daemon.member.get();
-        let sessions = member.map_or(0, |m| m.local.store.state().sessions().len());
-        let serving = member.map_or(0, |m| m.local.lease.status().borrow().open.len());
+        let sessions = member.map_or(0, |m| m.context.store.state().sessions().len());
+        let serving = member.map_or(0, |m| m.context.lease.status().borrow().open.len());
         let count = |n: usize| float(u64::try_from(n).unwrap_or(u64::MAX));
         Some([
             float(host::tracked_flows()),

@@ -65,8 +65,8 @@ fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
 }
 
 fn raft(text: &mut Text, member: &Member) {
-    let raft = member.local.store.status().borrow().clone();
-    let state = member.local.store.state();
+    let raft = member.context.store.status().borrow().clone();
+    let state = member.context.store.state();
     text.gauge("tandem_raft_term", "Current Raft term.", one(raft.term));
     text.gauge(
         "tandem_raft_leader",
@@ -76,10 +76,10 @@ fn raft(text: &mut Text, member: &Member) {
     text.gauge(
         "tandem_raft_has_leader",
         "1 while this node is in contact with a Raft leader.",
-        one(u64::from(member.local.store.has_leader())),
+        one(u64::from(member.context.store.has_leader())),
     );
     text.gauge("tandem_revision", "Last applied revision.", one(state.applied().0));
-    if let Some(programmed) = &member.local.programmed {
+    if let Some(programmed) = &member.context.programmed {
         let revision = programmed.borrow().0;
         text.gauge(
             "tandem_programmed_revision",
@@ -87,7 +87,7 @@ fn raft(text: &mut Text, member: &Member) {
             one(revision),
         );
     }
-    let store = &member.local.store;
+    let store = &member.context.store;
     let offset_s = i128::from(clock::wall().as_secs()) - i128::from(store.now().as_secs());
     text.family(
         "tandem_clock_offset_seconds",
@@ -103,23 +103,23 @@ fn raft(text: &mut Text, member: &Member) {
     text.gauge(
         "tandem_clock_being_set",
         "1 while the cluster time is being corrected.",
-        one(u64::from(Plan::of(&state).asked)),
+        one(u64::from(Plan::of(&state).requested)),
     );
     store::write(text, &store.metrics());
 }
 
 fn health(text: &mut Text, member: &Member) {
-    if let Some((now, max)) = dataplane::tracked_flows().filter(|_| member.local.has_kernel()) {
+    if let Some((now, max)) = dataplane::tracked_flows().filter(|_| member.context.has_kernel()) {
         text.gauge("tandem_conntrack_flows", "Entries in the conntrack table.", one(now));
         text.gauge("tandem_conntrack_flows_max", "Capacity of the conntrack table.", one(max));
     }
-    if let Some(plane) = &member.local.dataplane {
+    if let Some(plane) = &member.context.dataplane {
         text.gauge(
             "tandem_nat_mappings",
             "Active CGNAT port mappings.",
             one(plane.mappings_count()),
         );
-        let behind = member.mappings.behind();
+        let behind = member.nat_sync.backlog();
         let rows = |value: fn(usize, u128) -> u128| {
             let row = |(node, count, time): &(_, usize, std::time::Duration)| {
                 let value = value(*count, time.as_millis());
@@ -139,13 +139,13 @@ fn health(text: &mut Text, member: &Member) {
         );
     }
     let rows = Fault::ALL.map(|fault| {
-        let is_active = u64::from(member.local.fitness.has(fault));
+        let is_active = u64::from(member.context.eligibility.has(fault));
         (format!("{{reason=\"{}\"}}", fault.label()), is_active)
     });
-    let drained = ("{reason=\"drained\"}".to_owned(), u64::from(member.local.is_drained()));
+    let drained = ("{reason=\"drained\"}".to_owned(), u64::from(member.context.is_drained()));
     let rows = rows.into_iter().chain([drained]).collect();
     text.gauge("tandem_unfit", "1 while this node is not eligible to be active, by reason.", rows);
-    let disk = member.local.store.disk();
+    let disk = member.context.store.disk();
     let us = |d: Option<std::time::Duration>| {
         one(u64::try_from(d.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
     };
@@ -162,20 +162,22 @@ fn health(text: &mut Text, member: &Member) {
 }
 
 fn groups(text: &mut Text, member: &Member) {
-    let open = member.local.lease.status().borrow().open.clone();
+    let open = member.context.lease.status().borrow().open.clone();
     let (mut sessions, mut fences) = (Rows::new(), Rows::new());
     let (mut epochs, mut waiting, mut conflicts) = (Rows::new(), Rows::new(), Rows::new());
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     for group in state.groups() {
         let label = format!("group=\"{}\"", group.name);
-        for (n, kind) in state.census(group.id).into_iter().zip(["pppoe", "dhcp", "static"]) {
+        for (n, kind) in state.session_counts(group.id).into_iter().zip(["pppoe", "dhcp", "static"])
+        {
             sessions.push((format!("{{{label},type=\"{kind}\"}}"), n));
         }
         fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));
-        let here = if open.contains_key(&group.id) { member.waiting.len(group.id) } else { 0 };
+        let here =
+            if open.contains_key(&group.id) { member.pending_hosts.len(group.id) } else { 0 };
         let pending = u64::try_from(here).unwrap_or(u64::MAX);
         waiting.push((format!("{{{label}}}"), pending));
-        let others = u64::try_from(member.strangers.of(group).len()).unwrap_or(u64::MAX);
+        let others = u64::try_from(member.vrid_conflicts.of(group).len()).unwrap_or(u64::MAX);
         conflicts.push((format!("{{{label}}}"), others));
         epochs.push((format!("{{{label}}}"), group.epoch.0));
     }
@@ -228,14 +230,14 @@ fn groups(text: &mut Text, member: &Member) {
 }
 
 fn radius(text: &mut Text, member: &Member) {
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let waiting = u64::try_from(state.accounting_len()).unwrap_or(u64::MAX);
     text.gauge(
         "tandem_accounting_waiting",
         "Accounting Start and Stop records not yet acknowledged by a RADIUS server.",
         one(waiting),
     );
-    let now = member.local.store.now().as_secs();
+    let now = member.context.store.now().as_secs();
     let oldest = state.accounting().next().map_or(0, |r| now.saturating_sub(r.at.as_secs()));
     text.gauge(
         "tandem_accounting_oldest_seconds",
@@ -265,7 +267,7 @@ fn drops(text: &mut Text, member: &Member) {
         "Repaired differences between the kernel and the replicated state.",
         one(repaired),
     );
-    if let Some(plane) = &member.local.dataplane {
+    if let Some(plane) = &member.context.dataplane {
         let rows =
             plane.drops().into_iter().map(|(reason, n)| (format!("{{reason=\"{reason}\"}}"), n));
         text.counter(
@@ -293,7 +295,7 @@ fn drops(text: &mut Text, member: &Member) {
 /// Writes the metrics of managed services.
 fn services(text: &mut Text, member: &Member) {
     let (mut running, mut restarts) = (Rows::new(), Rows::new());
-    for (name, is_running, exits) in member.companions.counts() {
+    for (name, is_running, exits) in member.services.counts() {
         let label = format!("{{service=\"{name}\"}}");
         running.extend(is_running.map(|is_running| (label.clone(), u64::from(is_running))));
         restarts.push((label, exits));

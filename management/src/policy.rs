@@ -9,7 +9,7 @@ use futures::future::join_all;
 use gateway::member::Member;
 use gateway::peer::pending_hosts::PendingHost;
 use model::{
-    ReservationKey, DhcpClient, GroupId, GroupService, Line, MacAddr, Revision, Session, SessionId,
+    DhcpClient, GroupId, GroupService, Line, MacAddr, ReservationKey, Revision, Session, SessionId,
     SessionKind,
 };
 use raft_store::{LeaseHolder, State};
@@ -19,12 +19,16 @@ use std::net::Ipv4Addr;
 
 /// Returns the pending host with this address. Also `None` if the active node does not respond in time; the host will
 /// be seen again.
-pub async fn pending_host(member: &Member, state: &State, address: Ipv4Addr) -> Option<Waiting> {
+pub async fn pending_host(
+    member: &Member,
+    state: &State,
+    address: Ipv4Addr,
+) -> Option<PendingHost> {
     if state.session_by_address(address).is_some() {
         return None;
     }
     let group = state.ipoe_pool_of(address)?.group;
-    let waiting = member.waiting(group).await.ok()?;
+    let waiting = member.pending_hosts(group).await.ok()?;
     waiting.into_iter().find(|source| source.address == address)
 }
 
@@ -159,7 +163,7 @@ pub async fn waiting(member: &Member, state: &State) -> Result<Vec<WaitingSource
     let is_ipoe =
         |group: GroupId| state.pools().any(|p| p.group == group && p.service == GroupService::Dhcp);
     let groups: Vec<_> = state.groups().filter(|group| is_ipoe(group.id)).collect();
-    let lists = join_all(groups.iter().map(|group| member.waiting(group.id))).await;
+    let lists = join_all(groups.iter().map(|group| member.pending_hosts(group.id))).await;
     let mut sources = Vec::new();
     for (group, list) in groups.iter().zip(lists) {
         let list = list.map_err(|why| {

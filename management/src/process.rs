@@ -5,7 +5,7 @@ use crate::live::Live;
 use crate::phase::Phase;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::types::{InitPlan, InitResponse, JoinResponse};
-use api::{ApiError, JoinTicket, ByteStream};
+use api::{ApiError, ByteStream, JoinTicket};
 use futures::future::BoxFuture;
 use gateway::config::Config;
 use gateway::member::Member;

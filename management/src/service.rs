@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use gateway::clock;
 use gateway::member::Member;
 use model::{ClusterId, Secret, UnixMs};
-use raft_store::{RequestId, Command, Committed, State};
+use raft_store::{Command, Committed, RequestId, State};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -55,7 +55,7 @@ impl Api {
 
     /// Returns the state at the requested consistency level.
     pub async fn read(&self, level: ReadLevel) -> Result<Arc<State>, ApiError> {
-        let store = &self.member()?.local.store;
+        let store = &self.member()?.context.store;
         if level == ReadLevel::Linearizable {
             store.read_index().await.map_err(|e| propose_error(&e))?;
         }
@@ -64,7 +64,7 @@ impl Api {
 
     /// Returns the recorder for reports from RADIUS servers.
     pub fn recorder(&self) -> Result<&Recorder, ApiError> {
-        let store = &self.member()?.local.store;
+        let store = &self.member()?.context.store;
         Ok(self.recorder.get_or_init(|| Recorder::start(store.clone())))
     }
 
@@ -73,7 +73,7 @@ impl Api {
         if self.process.phase.is_stopping() {
             return Err(ApiError::Stopping);
         }
-        Ok(Journal::new(&self.member()?.local))
+        Ok(Journal::new(&self.member()?.context))
     }
 
     /// Commits a write together with its audit record.
@@ -127,7 +127,7 @@ impl Api {
     /// Returns 32 random bytes. With an `Idempotency-Key` they are derived from user and key, so that a retry returns
     /// the secret that was stored.
     pub fn secret_for(&self, caller: &Caller, label: &str) -> Result<[u8; 32], ApiError> {
-        let state = self.member()?.local.store.state();
+        let state = self.member()?.context.store.state();
         Ok(match &caller.idempotency_key {
             Some(key) => derive(&state, label, &[&caller.username, key]),
             None => rand::random(),
@@ -136,14 +136,14 @@ impl Api {
 
     /// Returns the cluster time, so that tokens are valid on every node regardless of its system clock.
     pub fn now(&self) -> UnixMs {
-        self.process.member.get().map_or_else(clock::wall, |m| m.local.store.now())
+        self.process.member.get().map_or_else(clock::wall, |m| m.context.store.now())
     }
 
     /// The key that signs tokens, the same on all nodes; `None` before init or join.
     pub fn jwt_secret(&self) -> Option<Secret> {
         let member = self.process.member.get()?;
         let given = self.process.api_secret.clone();
-        given.or_else(|| member.local.store.state().jwt_secret().cloned())
+        given.or_else(|| member.context.store.state().jwt_secret().cloned())
     }
 
     /// The issuer of tokens; `None` before init or join.

@@ -19,10 +19,10 @@ pub async fn switch(
     group: GroupId,
     to: Option<NodeId>,
 ) -> Result<peer::Failover, ApiError> {
-    let store = &member.local.store;
+    let store = &member.context.store;
     let leader = store.status().borrow().leader.filter(|_| store.has_leader());
     let leader = leader.ok_or(ApiError::NoLeader { retry_after_s: 1 })?;
-    if leader == member.local.me {
+    if leader == member.context.me {
         return member.manager.switch(group, to, MoveReason::Operator).await.map_err(|e| match e {
             SwitchError::NotLeader => ApiError::NoLeader { retry_after_s: 1 },
             SwitchError::UnknownGroup => ApiError::not_found("group"),
@@ -36,7 +36,7 @@ pub async fn switch(
     }
     let request = peer::request::Failover { group, to, reason: MoveReason::Operator };
     member
-        .local
+        .context
         .request(leader, &request, SWITCH_TIMEOUT)
         .await
         .map_err(|error| ApiError::NotEligible { message: error.to_string() })
@@ -50,7 +50,7 @@ pub async fn wait_open(
 ) -> Result<(), ApiError> {
     let deadline = clock::now() + SWITCH_TIMEOUT;
     loop {
-        let statuses = ownership::statuses(&member.local, vec![moved.to], STATUS_TIMEOUT).await;
+        let statuses = ownership::statuses(&member.context, vec![moved.to], STATUS_TIMEOUT).await;
         if statuses
             .get(&moved.to)
             .is_some_and(|s| s.open.get(&group).is_some_and(|e| *e >= moved.epoch))
@@ -67,10 +67,10 @@ pub async fn wait_open(
 /// Moves all groups off a member that is being removed. A group that cannot move is an error, unless the member is
 /// unreachable.
 pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     for group in state.groups().filter(|group| group.owner == Some(id)) {
         let Err(error) = switch(member, group.id, None).await else { continue };
-        let responses = ownership::statuses(&member.local, vec![id], STATUS_TIMEOUT).await;
+        let responses = ownership::statuses(&member.context, vec![id], STATUS_TIMEOUT).await;
         if !responses.is_empty() {
             return Err(ApiError::conflict(format!(
                 "the node is active for group {:?}, and no other node can take over: {error}. To remove it anyway, stop bngd on it first",

@@ -10,7 +10,7 @@ use api::types::{
 use dataplane::Counters;
 use gateway::member::Member;
 use gateway::peer::Status;
-use gateway::subscribers::forwarding_status::Serving;
+use gateway::subscribers::forwarding_status::ForwardingStatus;
 use model::{
     AgentIds, Authorisation, Fence, Group, GroupService, Line, NodeId, NodeRole, Session,
     SessionIpv6, SessionKind,
@@ -54,7 +54,7 @@ pub fn subscribers(
             Some(SubscriberOrder::Rate) => {
                 let mut all: Vec<_> = found.collect();
                 all.sort_by_cached_key(|s| {
-                    let [down, up] = member.lines.rate(s.id);
+                    let [down, up] = member.line_history.rate(s.id);
                     Reverse(down.saturating_add(up))
                 });
                 all
@@ -75,7 +75,7 @@ pub fn subscribers(
 /// Returns the session counts of all groups, by type.
 pub fn totals(state: &State) -> SubscriberTotals {
     let [pppoe, dhcp, statics] =
-        [0, 1, 2].map(|kind| state.groups().map(|g| state.census(g.id)[kind]).sum());
+        [0, 1, 2].map(|kind| state.groups().map(|g| state.session_counts(g.id)[kind]).sum());
     SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
 }
 
@@ -98,7 +98,8 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
 }
 
 fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
-    let (counters, [bps_out, bps_in]) = (member.traffic.known(s.id), member.lines.rate(s.id));
+    let (counters, [bps_out, bps_in]) =
+        (member.traffic.known(s.id), member.line_history.rate(s.id));
     SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
@@ -130,7 +131,7 @@ pub fn subscriber(
     state: &State,
     s: &Session,
     counters: Counters,
-    serving: Serving,
+    serving: ForwardingStatus,
 ) -> SubscriberDetail {
     let (circuit_id, remote_id) = agent_ids(s);
     let (sid, lease, hostname) = match &s.kind {
@@ -211,16 +212,16 @@ fn ipv6(ipv6: &SessionIpv6) -> Ipv6Info {
 
 /// Returns the cluster's members.
 pub fn members(member: &Member) -> Vec<types::Member> {
-    let state = member.local.store.state();
-    let raft = member.local.store.status().borrow().clone();
+    let state = member.context.store.state();
+    let raft = member.context.store.status().borrow().clone();
     let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
     state.nodes().map(|n| types::Member::from_node(n, votes(n.id))).collect()
 }
 
 /// Returns the cluster status, given the statuses of the nodes that responded.
 pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
-    let state = member.local.store.state();
-    let raft = member.local.store.status().borrow().clone();
+    let state = member.context.store.state();
+    let raft = member.context.store.status().borrow().clone();
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let applied = state.applied().0;
     let nodes = state
@@ -239,8 +240,8 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
                 applied: status.map(|s| s.applied.0),
                 lag: status.map(|s| applied.saturating_sub(s.applied.0)),
                 drained: state.is_drained(n.id),
-                octets_in: status.and_then(|s| s.octets).map(|(received, _)| received),
-                octets_out: status.and_then(|s| s.octets).map(|(_, sent)| sent),
+                octets_in: status.and_then(|s| s.bytes).map(|(received, _)| received),
+                octets_out: status.and_then(|s| s.bytes).map(|(_, sent)| sent),
             }
         })
         .collect();
@@ -287,7 +288,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             let programmed = status.and_then(|s| s.programmed);
             let reason = match status {
                 None => Some("it does not respond".to_owned()),
-                Some(status) if status.unfit.is_some() => status.unfit.clone(),
+                Some(status) if status.ineligible.is_some() => status.ineligible.clone(),
                 Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
                 Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
             };
@@ -300,7 +301,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             }
         })
         .collect();
-    let [pppoe, dhcp, statics] = state.census(g.id);
+    let [pppoe, dhcp, statics] = state.session_counts(g.id);
     GroupStatus {
         id: g.id,
         name: g.name.clone(),
@@ -311,7 +312,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         fence: g.owner.and_then(fence_of),
         revision: g.revision,
         sessions: SessionCounts { pppoe, dhcp, statics },
-        strangers: member.strangers.of(g),
+        strangers: member.vrid_conflicts.of(g),
         nodes,
     }
 }

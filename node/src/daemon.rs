@@ -10,7 +10,7 @@ mod restore;
 use crate::tls::ApiTls;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::types::{InitPlan, InitResponse, JoinResponse};
-use api::{ApiError, JoinTicket, ByteStream};
+use api::{ApiError, ByteStream, JoinTicket};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use files::{
@@ -23,7 +23,9 @@ use gateway::cluster::disk;
 use gateway::cluster::ownership::HANDOVER;
 use gateway::cluster::raft_membership;
 use gateway::config::{Config, Profile};
-use gateway::member::{DataplaneStartup, Member, MemberError, DataplanePolicy, Packets, store_config};
+use gateway::member::{
+    DataplanePolicy, DataplaneStartup, Member, MemberError, OpenedDataplane, store_config,
+};
 use gateway::peer;
 use gateway::subscribers::pending_hosts::sync;
 use gateway::supervisor;
@@ -34,7 +36,7 @@ use management::process::{Membership, Process};
 use management::service::Api;
 use management::telemetry;
 use model::{MoveReason, Node, NodeId, Secret};
-use raft_store::{ClusterCa, Identity, OpenError, Opening, Store};
+use raft_store::{ClusterCa, Identity, OpenError, OpenProgress, Store};
 use server::http::Routers;
 use server::operations::live::record;
 use std::io::ErrorKind;
@@ -231,7 +233,7 @@ impl Daemon {
         info!(%addr, name = self.config.name, "API listening");
         supervisor::ready();
         let alive = self.clone();
-        let lease = move || alive.member.get().map(|member| member.local.lease.clone());
+        let lease = move || alive.member.get().map(|member| member.context.lease.clone());
         tokio::spawn(gateway::lease::watchdog(lease));
         self.clone().resume().await?;
         let ended = tokio::select! {
@@ -263,7 +265,7 @@ impl Daemon {
             Err(_) => self.hand_over().await,
         }
         if let Some(member) = self.member.get() {
-            member.local.store.clone().shutdown().await;
+            member.context.store.clone().shutdown().await;
         }
         ended
     }
@@ -296,7 +298,7 @@ impl Daemon {
         }
         // Open the data plane and the store in parallel: both are slow, and they are independent.
         let config = self.config.clone();
-        let packets = tokio::spawn(async move { Packets::open(&config).await });
+        let packets = tokio::spawn(async move { OpenedDataplane::open(&config).await });
         let packets = packets.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
         let store = match self.open_store(&identity).await {
             Ok(store) => store,
@@ -307,7 +309,8 @@ impl Daemon {
             }
         };
         self.phase.starting("opening its data plane".to_owned());
-        let member = self.become_member(identity, store, packets, DataplanePolicy::Missed).await?;
+        let member =
+            self.become_member(identity, store, packets, DataplanePolicy::Optional).await?;
         if recovered {
             tokio::spawn(restore::record_recovery(member));
         }
@@ -320,7 +323,7 @@ impl Daemon {
             return Err(MemberError::Store(error).into());
         }
         self.go_out_of_service(error.to_string());
-        if let Some(missing) = error.awaited() {
+        if let Some(missing) = error.missing_path() {
             // The device may just be mounted late.
             tokio::spawn(async move {
                 recovery::wait_for_file(missing).await;
@@ -334,7 +337,7 @@ impl Daemon {
 
     /// Opens the store, and reports progress to API clients and the service manager.
     async fn open_store(&self, identity: &Identity) -> Result<Store, OpenError> {
-        let opening = watch::Sender::new(Opening::Reading);
+        let opening = watch::Sender::new(OpenProgress::Reading);
         let mut progress = opening.subscribe();
         let opened = Store::open_watched(store_config(&self.config, identity), opening);
         tokio::pin!(opened);
@@ -369,7 +372,7 @@ impl Daemon {
     }
 
     async fn store_failed(&self) -> String {
-        failure(&mut self.member.wait().await.local.store.fatal()).await
+        failure(&mut self.member.wait().await.context.store.fatal()).await
     }
 
     async fn dataplane_available(&self) {
@@ -379,13 +382,13 @@ impl Daemon {
     /// Closes all fences immediately, without a handover, because the node can commit nothing more.
     async fn release_all(&self) {
         let Some(member) = self.member.get() else { return };
-        let local = &member.local;
+        let context = &member.context;
         // Release every group, including those whose fence is not open yet. This does nothing for a group that is not
         // held.
-        for group in local.store.state().groups() {
-            local.lease.release(group.id);
+        for group in context.store.state().groups() {
+            context.lease.release(group.id);
         }
-        let mut lease = local.lease.status();
+        let mut lease = context.lease.status();
         let shut = lease.wait_for(|s| s.open.is_empty());
         if tokio::time::timeout(HANDOVER, shut).await.is_err() {
             warn!(
@@ -397,22 +400,22 @@ impl Daemon {
     /// Hands each active group over to another node, or releases it if that fails.
     async fn hand_over(&self) {
         let Some(member) = self.member.get() else { return };
-        let local = &member.local;
-        let open = local.lease.status().borrow().open.clone();
+        let context = &member.context;
+        let open = context.lease.status().borrow().open.clone();
         for (group, epoch) in open {
             match member.manager.move_away(group, MoveReason::Stopping).await {
                 Ok(moved) => {
-                    let mut lease = local.lease.status();
+                    let mut lease = context.lease.status();
                     let gone = lease.wait_for(|s| !s.open.contains_key(&group));
                     let _ = tokio::time::timeout(HANDOVER, gone).await;
-                    let counters_sent = member.traffic.parted(group);
+                    let counters_sent = member.traffic.wait_final_report(group);
                     let _ = tokio::time::timeout(HANDOVER, counters_sent).await;
-                    sync::send_list(local, &member.waiting, group, epoch).await;
+                    sync::send_list(context, &member.pending_hosts, group, epoch).await;
                     info!(%group, to = %moved.to, "handed over");
                 }
                 Err(error) => {
                     warn!(%group, error, "handover failed; closing the fence, the leader will select another active node");
-                    local.lease.release(group);
+                    context.lease.release(group);
                 }
             }
         }
@@ -422,7 +425,7 @@ impl Daemon {
         &self,
         identity: Identity,
         store: Store,
-        packets: impl Future<Output = Packets>,
+        packets: impl Future<Output = OpenedDataplane>,
         side: DataplanePolicy,
     ) -> Result<Arc<Member>, DaemonError> {
         let ca = load_ca(&self.config)?;
@@ -440,8 +443,8 @@ impl Daemon {
             reason = failure(&mut fatal) => return Err(DaemonError::Store(reason)),
         };
         management::start(&member);
-        supervisor::keep(raft_membership::run(
-            member.local.clone(),
+        supervisor::spawn_vital(raft_membership::run(
+            member.context.clone(),
             gateway::member::lease_timing(self.config.profile),
         ));
         if member.ca.get().is_none() {
@@ -454,8 +457,8 @@ impl Daemon {
         let _ = self.member.set(member.clone());
         self.phase.serving();
         let dir = self.config.data_dir.clone();
-        tokio::spawn(recovery::save_members(member.local.clone(), dir));
-        tokio::spawn(compare_addresses(member.clone(), self.node_record(member.local.me)));
+        tokio::spawn(recovery::save_members(member.context.clone(), dir));
+        tokio::spawn(compare_addresses(member.clone(), self.node_record(member.context.me)));
         Ok(member)
     }
 }
@@ -483,13 +486,13 @@ fn api_tls(config: &Config) -> Result<ApiTls, DaemonError> {
 /// using those on record.
 async fn compare_addresses(member: Arc<Member>, own: Node) {
     // Use the local state: with changed addresses the node may receive no new entries.
-    let mut applied = member.local.store.applied();
-    while member.local.store.state().node(own.id).is_none() {
+    let mut applied = member.context.store.applied();
+    while member.context.store.state().node(own.id).is_none() {
         if applied.changed().await.is_err() {
             return;
         }
     }
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let addresses = |node: &Node| [node.raft_addr, node.lease_addr, node.api_addr];
     if let Some(known) = state.node(own.id).filter(|known| addresses(known) != addresses(&own)) {
         let (known, own) = (addresses(known), addresses(&own));
@@ -534,13 +537,12 @@ fn api_ended(
 
 /// Copies the cluster CA from another member, so that this node can admit new nodes.
 async fn fetch_ca(member: Arc<Member>, dir: PathBuf) {
-    let local = &member.local;
+    let context = &member.context;
     loop {
         let others: Vec<NodeId> =
-            local.store.state().nodes().map(|n| n.id).filter(|n| *n != local.me).collect();
+            context.store.state().nodes().map(|n| n.id).filter(|n| *n != context.me).collect();
         for node in others {
-            let response=
-                local.request(node, &peer::request::ClusterCa, CA_FETCH_TIMEOUT).await;
+            let response = context.request(node, &peer::request::ClusterCa, CA_FETCH_TIMEOUT).await;
             if let Ok((cert_pem, key)) = response {
                 let ca = ClusterCa { cert_pem, key_pem: Secret::new(key) };
                 if let Err(error) = save_ca(&dir, &ca) {

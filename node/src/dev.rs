@@ -102,7 +102,7 @@ async fn serve(
 /// Returns the configuration of a development node.
 #[must_use]
 pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
-    let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let context = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let port = args.listen.port();
     Config {
         name: "dev".into(),
@@ -110,8 +110,8 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         storage_key: data_dir.join("storage.key"),
         storage_engine: raft_store::Engine::default(),
         data_dir,
-        raft_addr: SocketAddr::new(local, port.wrapping_add(1)),
-        lease_addr: SocketAddr::new(local, port.wrapping_add(2)),
+        raft_addr: SocketAddr::new(context, port.wrapping_add(1)),
+        lease_addr: SocketAddr::new(context, port.wrapping_add(2)),
         profile: Profile::Default,
         disk_slow: Profile::Default.disk_slow(),
         api_listen: args.listen,
@@ -179,7 +179,7 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
     }
     let open = loop {
         if let Some(member) = daemon.member.get() {
-            let open = member.local.lease.status().borrow().open.clone();
+            let open = member.context.lease.status().borrow().open.clone();
             if let Some((&group, &epoch)) = open.iter().next() {
                 break (member.clone(), group, epoch);
             }
@@ -193,10 +193,10 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
         clock::until(Some(clock::now() + READY_POLL)).await;
     };
     let (member, group, epoch) = open;
-    if member.local.store.state().sessions().len() > 0 {
+    if member.context.store.state().sessions().len() > 0 {
         return Ok(());
     }
-    let proposer = Proposer::start(member.local.store.clone(), member.local.me, group);
+    let proposer = Proposer::start(member.context.store.clone(), member.context.me, group);
     let all: Vec<u32> = (0..args.sessions).collect();
     for batch in all.chunks(BATCH_SIZE) {
         let proposed = batch.iter().map(|i| proposer.propose(epoch, simulated(*i)));

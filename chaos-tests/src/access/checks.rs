@@ -87,7 +87,7 @@ impl Checks {
     ///
     /// # Errors
     /// When a check failed.
-    pub(crate) fn tell(&self, took: Duration) -> Result<()> {
+    pub(crate) fn report(&self, took: Duration) -> Result<()> {
         if self.quiet {
             println!("{}", self.json(took));
         } else {

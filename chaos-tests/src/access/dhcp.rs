@@ -173,8 +173,8 @@ impl Site {
     async fn commit(&self, path: &str, value: Value) -> Result<()> {
         let set = SetRequest { path: path.into(), value };
         let cluster = &self.lab.cluster;
-        cluster.ask(async |c| c.config_set(&set).await).await?;
-        cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        cluster.request(async |c| c.config_set(&set).await).await?;
+        cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         Ok(())
     }
 

@@ -64,9 +64,9 @@ impl Site {
         });
         let set = SetRequest { path: "pools.behind".into(), value: pool };
         let cluster = &self.lab.cluster;
-        cluster.ask(async |c| c.config_set(&set).await).await?;
-        cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
-        cluster.ask(async |c| c.allow(OUTSIDE, true).await).await?;
+        cluster.request(async |c| c.config_set(&set).await).await?;
+        cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        cluster.request(async |c| c.allow(OUTSIDE, true).await).await?;
         let topology = cluster.topology();
         let (outside, inside) = (format!("{OUTSIDE}/16"), format!("{NET}.1/24"));
         let router = topology.add_router("router", MAC, [&outside, &inside, GATEWAY])?;

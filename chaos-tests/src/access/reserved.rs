@@ -38,7 +38,7 @@ impl Site {
             hostname: NAME.to_owned(),
             description: String::new(),
         };
-        let made = self.lab.cluster.ask(async |c| c.reserve(&request).await).await;
+        let made = self.lab.cluster.request(async |c| c.reserve(&request).await).await;
         let made = made.map(|r| format!("{} in pool {}", r.ip_address, r.subnet_id));
         checks.note(SECTION, "an address is reserved", made);
         let topology = self.lab.cluster.topology();

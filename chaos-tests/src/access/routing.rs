@@ -134,7 +134,7 @@ impl Site {
             enabled: true,
             description: String::new(),
         };
-        let added = self.lab.cluster.ask(async |c| c.add_route(&request).await).await;
+        let added = self.lab.cluster.request(async |c| c.add_route(&request).await).await;
         let added = match added {
             Ok(_) => eventually("every data node has it", REPAIR, || async { has_static() }).await,
             Err(error) => Err(error),

@@ -94,11 +94,11 @@ async fn judge(
     let is_there = |program: &str| is_installed(program) || std::path::Path::new(program).is_file();
     if let Some((_, package)) = needed.iter().find(|(program, _)| !is_there(program)) {
         checks.skip("run", "all", &format!("package {package} is not installed"));
-        return checks.tell(boottime_now().since(started));
+        return checks.report(boottime_now().since(started));
     }
     let outcome = scenario(&mut checks).await;
     checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
-    checks.tell(boottime_now().since(started))
+    checks.report(boottime_now().since(started))
 }
 
 impl Site {
@@ -206,8 +206,8 @@ impl Site {
     /// Changes the running configuration; returns the warnings.
     async fn set(&self, path: &str, value: Value) -> Result<Vec<String>> {
         let request = SetRequest { path: path.to_owned(), value };
-        self.cluster.ask(async |c| c.config_set(&request).await).await?;
-        let done = self.cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await);
+        self.cluster.request(async |c| c.config_set(&request).await).await?;
+        let done = self.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await);
         Ok(done.await?.warnings.into_iter().map(|warning| warning.message).collect())
     }
 
@@ -258,14 +258,14 @@ impl Site {
                 Ok(_) => Err(anyhow!("it was committed")),
                 Err(error) => Ok(format!("{error:#}").chars().take(120).collect()),
             };
-            let dropped = self.cluster.ask(async |c| c.config_discard().await).await;
+            let dropped = self.cluster.request(async |c| c.config_discard().await).await;
             checks.note(section, &format!("{what} is rejected"), dropped.and(refused));
         }
     }
 
     /// Returns the status of a service on each data node.
     async fn nodes(&self, service: &str) -> Result<Vec<(String, ServiceInfo)>> {
-        let list = self.cluster.ask(async |c| c.services().await).await?;
+        let list = self.cluster.request(async |c| c.services().await).await?;
         let of_node = |node: NodeServices| {
             let found = node.services?.into_iter().find(|info| info.name == service)?;
             Some((node.node, found))

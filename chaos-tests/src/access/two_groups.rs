@@ -76,7 +76,7 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
         spread.map(|[_, other]| format!("{OTHER} at epoch {}", other.epoch)),
     );
     ensure!(is_spread, "the groups are not where they should be");
-    lab.dial_in(PPPOE, DHCP, quiet).await?;
+    lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
     checks.note("groups", "subscribers get addresses of their VLAN's group", addresses(&lab));
 
     set(&lab, "preempt", json!(true)).await?;
@@ -97,9 +97,9 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
 async fn set(lab: &Lab, key: &str, value: Value) -> Result<()> {
     for group in [GROUP, OTHER] {
         let request = SetRequest { path: format!("groups.{group}.{key}"), value: value.clone() };
-        lab.cluster.ask(async |c| c.config_set(&request).await).await?;
+        lab.cluster.request(async |c| c.config_set(&request).await).await?;
     }
-    lab.cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+    lab.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
     Ok(())
 }
 

@@ -197,7 +197,7 @@ impl Hosts {
         let mut namespaces = Vec::new();
         for n in 1..=HOSTS {
             let address = Ipv4Addr::new(100, 66, 1, n);
-            lab.cluster.ask(async |c| c.allow(address, true).await).await?;
+            lab.cluster.request(async |c| c.allow(address, true).await).await?;
             let mac = MacAddr([0x02, 0x63, 0, 0, 0, n]);
             let ns = lab.cluster.topology().add_client(&format!("h{n}"), mac)?;
             let lines =

@@ -89,7 +89,7 @@ pub async fn failover(args: FailoverArgs) -> Result<()> {
     let mut all = Vec::new();
     for sessions in [args.sessions, args.then].into_iter().filter(|sessions| *sessions > 0) {
         let (pppoe, dhcp) = halves(sessions);
-        lab.dial_in(pppoe, dhcp, args.json).await?;
+        lab.connect_subscribers(pppoe, dhcp, args.json).await?;
         let rows = measure_faults(&mut lab, &args, hosts.as_ref(), generator.as_mut()).await?;
         all.push(Series { sessions, rows });
     }

@@ -211,7 +211,7 @@ struct Bench {
 impl Bench {
     async fn round(&mut self, round: usize, args: &SetupArgs) -> Result<()> {
         let before = Reading::take(&self.lab.cluster).await?;
-        let per_s = self.dial(round * args.pppoe, args).await?;
+        let per_s = self.connect(round * args.pppoe, args).await?;
         self.pppoe.push(per_s);
         self.record_cost(Kind::Pppoe, before).await?;
         for offer in args.offers() {
@@ -225,7 +225,7 @@ impl Bench {
     }
 
     /// Connects the next subscribers, `--dialling` at a time. Returns the setup rate up to the start of the last one.
-    async fn dial(&self, from: usize, args: &SetupArgs) -> Result<f64> {
+    async fn connect(&self, from: usize, args: &SetupArgs) -> Result<f64> {
         let subscribers = &self.lab.subscribers;
         let all = &subscribers.shared().seen[from..from + args.pppoe];
         let count = || all.iter().filter(|seen| seen.address().is_some()).count();
@@ -244,7 +244,7 @@ impl Bench {
             );
             subscribers.check()?;
             let next = all.len().min(up + args.dialling);
-            (started..next).for_each(|i| subscribers.dial(from + i));
+            (started..next).for_each(|i| subscribers.connect(from + i));
             started = started.max(next);
             pause(POLL).await;
         };

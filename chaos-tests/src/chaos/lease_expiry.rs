@@ -93,7 +93,7 @@ impl LeaseExpiry {
                         );
                     } else {
                         self.lapsed += 1;
-                        lab.subscribers.dial(client.index);
+                        lab.subscribers.connect(client.index);
                         None
                     }
                 }

@@ -104,7 +104,7 @@ impl Registers {
         for &key in &self.keys {
             let (value, invoked) = eventually("a register is read", TIMEOUT, || async {
                 let invoked = boottime_now();
-                Ok((lab.cluster.ask(async |c| read(c, key).await).await?, invoked))
+                Ok((lab.cluster.request(async |c| read(c, key).await).await?, invoked))
             })
             .await?;
             let returned = Some(boottime_now());

@@ -17,7 +17,7 @@ impl Site {
         self.lab.subscribers.probe(true);
         let busiest = eventually("sessions have a current rate", RESTART_TIMEOUT, || async {
             let (cluster, level) = (&self.lab.cluster, ReadLevel::default());
-            let all = cluster.ask(async |c| c.subscribers(&query, level).await).await?.sessions;
+            let all = cluster.request(async |c| c.subscribers(&query, level).await).await?.sessions;
             let rates: Vec<_> = all.iter().map(|one| one.bps_in + one.bps_out).collect();
             ensure!(rates.is_sorted_by(|a, b| a >= b), "not in order: {rates:?}");
             ensure!(!rates.is_empty() && rates.iter().all(|r| PROBES_BPS.contains(r)), "{rates:?}");

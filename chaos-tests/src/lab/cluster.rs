@@ -184,7 +184,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The error of each node.
-    pub async fn ask<T>(
+    pub async fn request<T>(
         &self,
         call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
     ) -> Result<T> {
@@ -203,7 +203,7 @@ impl Cluster {
         Err(anyhow!(errors.join("; ")))
     }
 
-    /// Like [`Cluster::ask`], with retries: even a healthy cluster may change its leader.
+    /// Like [`Cluster::request`], with retries: even a healthy cluster may change its leader.
     ///
     /// # Errors
     /// The last error of each node.
@@ -212,7 +212,7 @@ impl Cluster {
         what: &str,
         call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
     ) -> Result<T> {
-        eventually(what, READ_TIMEOUT, || self.ask(&call)).await
+        eventually(what, READ_TIMEOUT, || self.request(&call)).await
     }
 
     /// Returns the cluster status from the first node that responds.
@@ -220,7 +220,7 @@ impl Cluster {
     /// # Errors
     /// When no node answers.
     pub async fn status(&self) -> Result<ClusterStatus> {
-        self.ask(async |c| c.cluster().await).await
+        self.request(async |c| c.cluster().await).await
     }
 
     /// Number of starts of each daemon, by node.
@@ -403,7 +403,7 @@ impl Cluster {
         let owner = self.owner().await.ok();
         let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
         let request = FailoverRequest { to: to.map(|n| n.to_string()) };
-        Ok(self.ask(async |c| c.failover(GROUP, &request).await).await?.took_ms)
+        Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
     }
 
     /// Sends a signal to a node's daemon.

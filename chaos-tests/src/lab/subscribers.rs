@@ -319,7 +319,7 @@ impl Subscribers {
     }
 
     /// Connects one subscriber.
-    pub fn dial(&self, i: usize) {
+    pub fn connect(&self, i: usize) {
         self.send(SubscriberCommand::Connect(i));
     }
 
@@ -345,7 +345,7 @@ impl Subscribers {
         self.send(SubscriberCommand::Disconnect(i));
     }
 
-    /// Makes one subscriber go silent without disconnecting, until its next [`dial`](Self::dial).
+    /// Makes one subscriber go silent without disconnecting, until its next [`connect`](Self::connect).
     ///
     /// # Errors
     /// On timeout.

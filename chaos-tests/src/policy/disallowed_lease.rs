@@ -23,7 +23,7 @@ impl Run {
             hostname: mona.name.to_owned(),
             description: String::new(),
         };
-        self.cluster.ask(async |c| c.reserve(&request).await).await?;
+        self.cluster.request(async |c| c.reserve(&request).await).await?;
         self.shared().request_new_lease();
         self.all_flow(BOTH.into_iter().map(|channel| (MONA, channel))).await?;
         self.allow(MONA, false).await
@@ -52,7 +52,7 @@ impl Run {
         let query =
             SubscriberQuery { ip: Some(self.host(MONA).address), ..SubscriberQuery::default() };
         let level = ReadLevel::Linearizable;
-        let found = self.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
+        let found = self.cluster.request(async |c| c.subscribers(&query, level).await).await?;
         found.sessions.into_iter().next().context("mona has no lease")
     }
 }

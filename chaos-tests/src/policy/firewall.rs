@@ -28,15 +28,15 @@ impl Run {
             },
         });
         let wanted = SetRequest { path: "firewall".into(), value };
-        self.cluster.ask(async |c| c.config_set(&wanted).await).await?;
-        self.cluster.ask(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        self.cluster.request(async |c| c.config_set(&wanted).await).await?;
+        self.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         let nat = NatRequest {
             nat_type: Some(NatType::Snat),
             src_addr: Some(self.host(LEO).address.to_string()),
             redirect_addr: Some(OUTSIDE.into()),
             ..NatRequest::default()
         };
-        self.cluster.ask(async |c| c.create_nat_rule(&nat).await).await?;
+        self.cluster.request(async |c| c.create_nat_rule(&nat).await).await?;
         // Allow Leo only after his NAT rule exists.
         self.allow(LEO, true).await
     }
@@ -45,7 +45,7 @@ impl Run {
     pub(super) async fn count_hits(&self) -> Result<()> {
         eventually("all rules have matched", TIMEOUT, || async {
             for (kind, rules) in [("rules", 3), ("nat", 1)] {
-                let hits = self.cluster.ask(async |c| c.hits(kind).await).await?.hits;
+                let hits = self.cluster.request(async |c| c.hits(kind).await).await?.hits;
                 let hit = hits.values().filter(|hit| hit.packets > 0 && hit.bytes > hit.packets);
                 ensure!(hit.count() == rules, "{hits:?}");
             }
@@ -56,11 +56,12 @@ impl Run {
 
     /// Checks that a DHCP reservation, which changes no kernel rule, keeps the hit counters.
     pub(super) async fn keep_hits(&self) -> Result<()> {
-        let hits = async || anyhow::Ok(self.cluster.ask(async |c| c.hits("nat").await).await?.hits);
+        let hits =
+            async || anyhow::Ok(self.cluster.request(async |c| c.hits("nat").await).await?.hits);
         let before = hits().await?;
         let wanted = json!({ "ip_address": "100.65.200.1", "mac_address": "02:00:00:09:00:01" });
         let wanted = serde_json::from_value(wanted)?;
-        self.cluster.ask(async |c| c.reserve(&wanted).await).await?;
+        self.cluster.request(async |c| c.reserve(&wanted).await).await?;
         let made = self.cluster.status().await?.revision;
         let is_programmed = |status: &ClusterStatus| {
             status.groups.iter().all(|group| {
@@ -92,7 +93,7 @@ impl Run {
                 dst_addr: Some(to.into()),
                 ..RuleRequest::default()
             };
-            ids.push(self.cluster.ask(async |c| c.create_rule(&rule).await).await?.id);
+            ids.push(self.cluster.request(async |c| c.create_rule(&rule).await).await?.id);
         }
         // Her established flow keeps passing.
         let alice = self.shared().count(ALICE, Channel::Up);
@@ -105,7 +106,7 @@ impl Run {
         })
         .await?;
         for id in ids {
-            self.cluster.ask(async |c| c.delete_rule(&id).await).await?;
+            self.cluster.request(async |c| c.delete_rule(&id).await).await?;
         }
         let after = epoch().await?;
         let is_same = before == after || stalls.may_have_cost_a_lease();

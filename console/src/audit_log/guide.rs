@@ -144,8 +144,7 @@ mod tests {
 
     #[test]
     fn inline_markdown_is_parsed_into_spans() {
-        let read =
-            spans("run `a * b`, *now*, or [let `it`](install.md#x) be [here](#y): 2 * 3");
+        let read = spans("run `a * b`, *now*, or [let `it`](install.md#x) be [here](#y): 2 * 3");
         assert_eq!(text(&read), "run a * b, now, or let it (install.md) be here: 2 * 3");
         assert_eq!(read[1], Span::Code("a * b".to_owned()));
         assert_eq!(read[3], Span::Strong("now".to_owned()));

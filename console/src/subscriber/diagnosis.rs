@@ -22,7 +22,9 @@ fn advice(reason: &str) -> &'static str {
         api::refusal::WRONG_PASSWORD => {
             "The password on the router differs from the stored one. Re-enter one of them."
         }
-        api::refusal::UNKNOWN_USER => "No customer has this username. Check its spelling on the router.",
+        api::refusal::UNKNOWN_USER => {
+            "No customer has this username. Check its spelling on the router."
+        }
         api::refusal::INACTIVE_OR_EXPIRED => "The customer's account has expired or is disabled.",
         api::refusal::RADIUS_TIMEOUT => {
             "The fault is on our side: the RADIUS servers are not responding."

@@ -8,7 +8,8 @@ use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use ipnet::Ipv4Net;
 use model::firewall::{
-    Addresses, Firewall, IpNet, NamedSet, NatRule, Endpoint, PortRange, Ports, Protocol, Translation,
+    Addresses, Endpoint, Firewall, IpNet, NamedSet, NatRule, PortRange, Ports, Protocol,
+    Translation,
 };
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

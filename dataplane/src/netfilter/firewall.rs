@@ -15,8 +15,8 @@ use crate::ebpf::nat_networks;
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
 use ipnet::IpNet;
 use model::firewall::{
-    Addresses, ClusterAccess, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
-    NatRule, Endpoint, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
+    Addresses, ClusterAccess, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
+    NamedSet, NatRule, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
 };
 use model::{GroupId, PortId, UnixMs};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::settings::running;
 use api::types::firewall::{LoggedPacket, LoggedQuery, RuleAction};
-use dataplane::{PacketLog, Seen};
+use dataplane::PacketLog;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
@@ -14,21 +14,21 @@ const CAPACITY: usize = LoggedQuery::LIMIT_MAX as usize;
 #[derive(Clone, Debug, Default)]
 pub struct FirewallLog(Arc<Mutex<VecDeque<LoggedPacket>>>);
 
-fn to_logged_packet(seen: Seen, context: &NodeContext) -> LoggedPacket {
+fn to_logged_packet(logged: dataplane::LoggedPacket, context: &NodeContext) -> LoggedPacket {
     let running = running(&context.store.state());
-    let rule = running.config.firewall.rules.get(&seen.rule);
+    let rule = running.config.firewall.rules.get(&logged.rule);
     let has_passed = rule.is_some_and(|rule| rule.action == RuleAction::Pass);
     LoggedPacket {
         at_ms: context.store.now().0,
         node: context.config.name.clone(),
-        rule: seen.rule,
+        rule: logged.rule,
         action: if has_passed { "pass" } else { "block" }.to_owned(),
-        interface: seen.interface,
-        protocol: api::types::status::protocol_name(seen.protocol),
-        src_addr: seen.source.ip(),
-        src_port: seen.source.port(),
-        dst_addr: seen.destination.ip(),
-        dst_port: seen.destination.port(),
+        interface: logged.interface,
+        protocol: api::types::status::protocol_name(logged.protocol),
+        src_addr: logged.source.ip(),
+        src_port: logged.source.port(),
+        dst_addr: logged.destination.ip(),
+        dst_port: logged.destination.port(),
     }
 }
 
@@ -55,8 +55,8 @@ impl FirewallLog {
     async fn listen(&self, context: &NodeContext) -> std::io::Result<()> {
         let log = PacketLog::open()?;
         loop {
-            for seen in log.next().await? {
-                let packet = to_logged_packet(seen, context);
+            for logged in log.next().await? {
+                let packet = to_logged_packet(logged, context);
                 let mut all = self.lock();
                 all.truncate(CAPACITY - 1);
                 all.push_front(packet);

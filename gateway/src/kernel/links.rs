@@ -6,7 +6,7 @@ use crate::context::NodeContext;
 use crate::eligibility::Fault;
 use crate::resync::{RESYNC_TIMEOUT, Resync};
 use crate::subscribers::access::Ports;
-use dataplane::{Dataplane, DataplaneError, LinkEvents, LinkNews, check_interfaces};
+use dataplane::{Dataplane, DataplaneError, LinkChange, LinkEvents, check_interfaces};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub fn check(path: &Path, config: &Config) -> Result<(), ConfigError> {
             }
             Ok(())
         }
-        Ok(Err(DataplaneError::InterfaceUnsuitable { name, why, instead })) => {
+        Ok(Err(DataplaneError::InterfaceUnsuitable { name, why, remedy: instead })) => {
             let text = std::fs::read_to_string(path).unwrap_or_default();
             let quoted = [format!("\"{name}\""), format!("'{name}'")];
             let names_interface = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
@@ -95,10 +95,10 @@ impl LinkMonitor {
     /// Attaches the data plane to the current devices, or returns why an interface is unusable.
     async fn reconcile(&self, dataplane: &Dataplane) -> Result<(), String> {
         let change = dataplane.link_change().await.map_err(|e| e.to_string())?;
-        if let LinkNews::Anew(names) = &change {
+        if let LinkChange::Recreated(names) = &change {
             self.raise_fault(&format!("{} was recreated and is being prepared", names.join(", ")));
         }
-        if change != LinkNews::Nothing {
+        if change != LinkChange::Unchanged {
             dataplane.attach_links().await.map_err(|e| e.to_string())?;
             self.ports.values().for_each(Ports::rebind);
             dataplane.enable_rps();

@@ -186,7 +186,7 @@ impl NatSync {
                         return false;
                     }
                 };
-                page.retain(Mapping::lasts);
+                page.retain(Mapping::needs_replication);
                 if !page.is_empty() && send(context, to, &page).await.is_err() {
                     return false;
                 }

@@ -12,8 +12,8 @@ use crate::vpn::wireguard;
 use alias_members::AliasMembers;
 use api::types::zone;
 use dataplane::{
-    Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute, Services,
-    SessionChange, SessionEntry, Strangers,
+    Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute,
+    RemoteSubscribers, Services, SessionChange, SessionEntry,
 };
 use futures::FutureExt as _;
 use model::firewall::{ClusterAccess, Firewall};
@@ -55,7 +55,7 @@ pub trait Plane: Send + Sync + 'static {
     fn set_groups(
         &self,
         groups: &[GroupConfig],
-        foreign: Strangers,
+        foreign: RemoteSubscribers,
     ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
     /// See [`Dataplane::apply`].
     fn apply(
@@ -92,7 +92,7 @@ impl Plane for Dataplane {
     async fn set_groups(
         &self,
         groups: &[GroupConfig],
-        foreign: Strangers,
+        foreign: RemoteSubscribers,
     ) -> Result<(), DataplaneError> {
         Self::set_groups(self, groups, foreign).await
     }
@@ -138,7 +138,7 @@ struct InstalledFirewall {
 
 /// The group configuration last installed. Reinstalling rewrites all rules and resets their counters, and most pool
 /// changes (a reservation, for example) do not affect the kernel.
-type InstalledGroups = Option<(Vec<GroupConfig>, Strangers)>;
+type InstalledGroups = Option<(Vec<GroupConfig>, RemoteSubscribers)>;
 
 /// The task that programs a data node's kernel.
 pub struct Programmer<P = Dataplane> {
@@ -430,7 +430,10 @@ impl<P: Plane> Programmer<P> {
 }
 
 fn is_interface_error(error: &DataplaneError) -> bool {
-    matches!(error, DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceRecreated { .. })
+    matches!(
+        error,
+        DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceRecreated { .. }
+    )
 }
 
 /// Returns whether a change affects the firewall. Rules come from the configuration, and traffic between members is
@@ -488,10 +491,10 @@ fn group_configs(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Vec<Gr
 }
 
 /// Returns the subscriber networks of groups that have no port on this node.
-fn foreign_networks(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Strangers {
+fn foreign_networks(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> RemoteSubscribers {
     let is_served = |id| state.group(id).is_some_and(|group| ports.contains_key(&group.name));
     let pools = || state.pools().filter(|pool| !is_served(pool.group));
-    Strangers {
+    RemoteSubscribers {
         networks: pools().filter_map(Pool::network).collect(),
         public: pools().filter_map(|pool| Some(pool.nat.as_ref()?.public)).collect(),
         networks6: pools()

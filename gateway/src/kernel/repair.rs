@@ -2,7 +2,7 @@
 //! ruleset`.
 
 use crate::clock;
-use dataplane::{Dataplane, Taken};
+use dataplane::{Dataplane, ExternalChanges};
 use model::Tick;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,13 +42,13 @@ pub async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
 /// Restores the deleted objects. Returns the backoff to apply, if any.
 async fn repair(
     plane: &Dataplane,
-    deleted: &Taken,
+    deleted: &ExternalChanges,
     drift: &watch::Sender<u64>,
     backoff: &mut Backoff,
 ) -> Option<Duration> {
     let mut retry = RETRY_DELAY;
     let repaired = loop {
-        match plane.mend(deleted).await {
+        match plane.repair(deleted).await {
             Ok(repaired) => break repaired,
             Err(error) => {
                 if retry == RETRY_DELAY {

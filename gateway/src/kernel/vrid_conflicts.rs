@@ -3,13 +3,13 @@
 
 use crate::clock;
 use crate::context::NodeContext;
-use dataplane::Adverts;
+use dataplane::VrrpListener;
 use model::{Group, Tick};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{debug, info, warn};
-use vrrp::Overheard;
+use vrrp::ForeignAdvert;
 
 /// How often silent routers are expired and the interface is rechecked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,10 +18,10 @@ const FRAME_BYTES_MAX: usize = 2048;
 
 /// The currently conflicting routers.
 #[derive(Clone, Debug, Default)]
-pub struct VridConflicts(Arc<Mutex<vrrp::Strangers>>);
+pub struct VridConflicts(Arc<Mutex<vrrp::VridConflicts>>);
 
 impl VridConflicts {
-    fn lock(&self) -> MutexGuard<'_, vrrp::Strangers> {
+    fn lock(&self) -> MutexGuard<'_, vrrp::VridConflicts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -32,13 +32,13 @@ impl VridConflicts {
     }
 
     fn on_advert(&self, context: &NodeContext, frame: &[u8], now: Tick) {
-        let Some(advert) = Overheard::parse(frame) else { return };
+        let Some(advert) = ForeignAdvert::parse(frame) else { return };
         let state = context.store.state();
         let mut groups = state.groups();
         // The group's own advertisements come from its virtual address.
         let is_conflict = |g: &&Group| g.vrid == advert.vrid && g.core_address != advert.address;
         let Some(group) = groups.find(is_conflict) else { return };
-        if self.lock().hear(&advert, now) {
+        if self.lock().record(&advert, now) {
             warn!(
                 event = "TANDEM-VRID-TAKEN",
                 group = group.name,
@@ -63,9 +63,9 @@ pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
     let Some(core) = core.filter(|_| context.has_kernel()) else { return };
     let mut frame = vec![0; FRAME_BYTES_MAX];
     loop {
-        match Adverts::open(&core) {
+        match VrrpListener::open(&core) {
             Ok(adverts) => {
-                while adverts.is_there() {
+                while adverts.is_current() {
                     listen(&adverts, &context, &conflicts, &mut frame).await;
                     conflicts.expire(clock::now());
                 }
@@ -79,7 +79,7 @@ pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
 
 /// Receives advertisements for one poll interval.
 async fn listen(
-    adverts: &Adverts,
+    adverts: &VrrpListener,
     context: &NodeContext,
     conflicts: &VridConflicts,
     frame: &mut [u8],

@@ -298,7 +298,7 @@ impl Actor {
         let now = clock::now();
         match message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
-                for group in self.holder.overhear(from, message, now) {
+                for group in self.holder.snoop(from, message, now) {
                     self.release(group, now);
                 }
                 let logged = self.logged_membership.load(Ordering::Acquire);

@@ -83,7 +83,8 @@ async fn link_changed(links: &mut Option<LinkEvents>) {
 pub async fn other_default_route() -> Option<String> {
     // Treat a failed lookup as no conflict.
     let existing = host::default_route().await.ok()??;
-    let via: Vec<_> = [existing.gateway, existing.interface].into_iter().flatten().collect();
+    let gateway = existing.gateway.map(|gateway| gateway.to_string());
+    let via: Vec<_> = [gateway, existing.interface].into_iter().flatten().collect();
     Some(format!(
         "the machine already has a default route via {}; remove it from the host's network configuration first",
         via.join(" on ")
@@ -116,7 +117,7 @@ impl Reconciler {
         state: &State,
     ) -> Result<(), DataplaneError> {
         let mut desired = config.links_of(&self.node_config.name);
-        let links = self.interfaces.there().await?;
+        let links = self.interfaces.list().await?;
         let members = other_members::others(state, &self.node_config.name, &links);
         let mut protected = remove_diverting_addresses(&mut desired, &links, &members);
         protected.extend(guard::guard(&mut desired, &links, &self.node_config));
@@ -143,7 +144,7 @@ impl Reconciler {
         if self.node_config.role == NodeRole::Data {
             desired.extend(config.static_routes());
         }
-        let links = self.interfaces.there().await?;
+        let links = self.interfaces.list().await?;
         let members = other_members::others(state, &self.node_config.name, &links);
         let mut refused = BTreeMap::new();
         desired.retain(|route| {
@@ -187,7 +188,7 @@ impl Reconciler {
         route: &StaticRoute,
     ) -> Result<Option<String>, DataplaneError> {
         let key = |route: &StaticRoute| (route.destination, route.metric, route.table);
-        let installed = self.routes.there().await?;
+        let installed = self.routes.list().await?;
         let is_installed = installed.iter().any(|other| key(other) == key(route));
         Ok(if is_installed { None } else { other_default_route().await })
     }

@@ -81,7 +81,9 @@ fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
     exempt.extend(state.groups().filter_map(core).map(|net| net.trunc()));
     exempt.extend(cluster_access(state).addresses.into_iter().map(IpNet::from));
     for (_, tunnel) in config.vpn.enabled() {
-        exempt.extend(tunnel.own().map(|net| net.trunc()).into_iter().chain(tunnel.routes()));
+        exempt.extend(
+            tunnel.interface_address().map(|net| net.trunc()).into_iter().chain(tunnel.routes()),
+        );
     }
     let endpoint = crate::vpn::wireguard::endpoint(&config.vpn, state);
     exempt.extend(endpoint.into_iter().flat_map(|endpoint| endpoint.protected).map(IpNet::V4));

@@ -61,7 +61,7 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
         format!("pidfile {state}/pid"),
         "bindcmdaddress /".to_owned(),
     ];
-    lines.extend(time.asked().map(server));
+    lines.extend(time.enabled_sources().map(server));
     if time.clock_discipline {
         lines.push(format!("makestep {} {INITIAL_UPDATES}", seconds(time.clock_step_threshold_ms)));
         let panic = seconds(time.clock_panic_threshold_ms);

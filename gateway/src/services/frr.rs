@@ -130,7 +130,8 @@ fn text(config: &Configuration, site: &Site) -> String {
 /// Returns the status of the host's own FRR, or `None` if it is not installed. `socket` is its socket directory, if not
 /// Debian's default.
 pub(super) async fn info(socket: Option<&Path>) -> Option<ServiceInfo> {
-    let output = tokio::time::timeout(STATUS_TIMEOUT, host::query_frr("show version", socket)).await;
+    let output =
+        tokio::time::timeout(STATUS_TIMEOUT, host::query_frr("show version", socket)).await;
     let version = match &output {
         Ok(Err(DataplaneError::ToolMissing { .. })) => return None,
         Ok(Ok(text)) => version_in(text),

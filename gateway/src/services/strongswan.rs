@@ -37,7 +37,7 @@ pub(crate) fn socket(node: &str) -> PathBuf {
 /// Generates strongswan.conf(5). IKE packets carry the tunnel fwmark, which lets them pass the group's fence.
 fn plan(config: &Configuration, _: &Site, dirs: &Dirs) -> Option<Plan> {
     let ipsec = &config.vpn.ipsec;
-    ipsec.in_force().next()?;
+    ipsec.enabled_tunnels().next()?;
     let (socket, esp) =
         (dirs.state.join(SOCKET), if ipsec.userspace { "kernel-libipsec! " } else { "" });
     let socket = socket.display();

@@ -88,7 +88,7 @@ impl Running {
         }
         serde_json::from_slice(text).unwrap_or_else(|_| {
             let (config, unknown_paths) = match serde_json::from_slice::<Untyped>(text) {
-                Ok(Untyped { config }) => Configuration::understood(config),
+                Ok(Untyped { config }) => Configuration::parse_lenient(config),
                 Err(error) => (Configuration::default(), vec![error.to_string()]),
             };
             Self { config, unknown_paths }

@@ -98,7 +98,8 @@ pub fn find(state: &State, username: &str) -> Option<(UserDoc, Revision)> {
 /// Returns whether a local user with this name exists, even a disabled one.
 #[must_use]
 pub fn is_known(state: &State, username: &str) -> bool {
-    let subscriber = state.subscriber_by_login(username).filter(|user| !user.password.expose().is_empty());
+    let subscriber =
+        state.subscriber_by_login(username).filter(|user| !user.password.expose().is_empty());
     find(state, username).is_some() || subscriber.is_some()
 }
 
@@ -119,7 +120,8 @@ pub fn account(state: &State, username: &str, now: UnixMs) -> Option<Account> {
     }
     let Some((user, _)) = find(state, username) else {
         // A subscriber that authenticates through RADIUS has no local password.
-        let subscriber = state.subscriber_by_login(username).filter(|u| !u.password.expose().is_empty())?;
+        let subscriber =
+            state.subscriber_by_login(username).filter(|u| !u.password.expose().is_empty())?;
         let accept = AccessAccept { address: subscriber.address, session_timeout_s: None };
         return Some(Account { password: subscriber.password.clone(), accept });
     };

@@ -85,7 +85,7 @@ impl Ports {
     /// Rebinds the sockets to the current devices with their interface names.
     pub(crate) fn rebind(&self) {
         for socket in self.access.values().chain(&self.core) {
-            if let Err(error) = socket.follow() {
+            if let Err(error) = socket.rebind() {
                 warn!(%error, "cannot rebind a port's socket");
             }
         }

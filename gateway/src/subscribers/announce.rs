@@ -68,12 +68,12 @@ impl Announcer {
             let mut cfg = AnnouncerConfig::new(group.vrid, *first, all);
             let addresses = arp_addresses(group, state);
             let announce = |ip: &Ipv4Addr| gratuitous(group.virtual_mac(), *ip, Vlans::NONE);
-            cfg.greetings = addresses.iter().map(announce).collect();
+            cfg.announcements = addresses.iter().map(announce).collect();
             vrrp::Announcer::new(cfg)
         });
         let core = group.core_address;
         let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
-        core.greetings.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
+        core.announcements.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
         Self { access, core: vrrp::Announcer::new(core) }
     }
 

@@ -39,7 +39,7 @@ impl ForwardingStatus {
         Some(Self {
             shaper: shaped.map(|shaped| shaped.by.to_owned()),
             overhead: overhead.filter(|name| *name != Overhead::IP.name).map(str::to_owned),
-            forwarding: Some(forwarding.way.to_owned()),
+            forwarding: Some(forwarding.path.to_owned()),
             refused: forwarding.refused,
         })
     }

@@ -6,7 +6,9 @@
 use crate::clock;
 use crate::supervisor;
 use model::{Epoch, GroupId, NodeId};
-use raft_store::{RequestId, Command, OpReply, ProposeError, Reply, SessionBatch, SessionOp, Store};
+use raft_store::{
+    Command, OpReply, ProposeError, Reply, RequestId, SessionBatch, SessionOp, Store,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -64,7 +66,8 @@ impl LogClient {
     }
 
     /// Returns the ID for the next command.
-    pub fn next_request(&self) -> RequestId { RequestId::new(self.id, self.next.fetch_add(1, Ordering::Relaxed))
+    pub fn next_request(&self) -> RequestId {
+        RequestId::new(self.id, self.next.fetch_add(1, Ordering::Relaxed))
     }
 }
 

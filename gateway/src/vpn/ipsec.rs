@@ -159,7 +159,9 @@ impl Ipsec {
         }
         let own = desired.values().next().map(|(own, _)| *own);
         let result = with_timeout(async {
-            dataplane::wireguard::set_endpoint_address(own).await.map_err(|error| error.to_string())?;
+            dataplane::wireguard::set_endpoint_address(own)
+                .await
+                .map_err(|error| error.to_string())?;
             let is_unchanged = loaded.tunnels == *desired;
             let mut charon = match Charon::connect(node).await {
                 // A stopped strongSwan has no tunnels.

@@ -10,7 +10,7 @@ use crate::settings::{replaced, running, version};
 use crate::vpn::ipsec::Ipsec;
 use api::types::config::{TunnelConfig, VpnConfig};
 use api::types::vpn::{IpsecState, PeerState, TunnelStatus};
-use dataplane::Door;
+use dataplane::VpnEndpoint;
 use dataplane::wireguard::{self, Device, MARK};
 use model::{GroupId, Secret};
 use raft_store::State;
@@ -29,16 +29,16 @@ const MTU: u16 = 1420;
 const IKE_PORTS: [u16; 2] = [500, 4500];
 
 /// Returns the VPN endpoint that peers connect to, or `None` if there are no tunnels.
-pub(crate) fn endpoint(vpn: &VpnConfig, state: &State) -> Option<Door> {
+pub(crate) fn endpoint(vpn: &VpnConfig, state: &State) -> Option<VpnEndpoint> {
     let mut ports: BTreeSet<_> = vpn.enabled().map(|(_, tunnel)| tunnel.listen_port).collect();
     let mut protected = BTreeSet::new();
-    for (_, tunnel) in vpn.ipsec.in_force() {
+    for (_, tunnel) in vpn.ipsec.enabled_tunnels() {
         let [_, theirs] = tunnel.networks(vpn.address?);
         protected.extend(theirs);
         ports.extend(IKE_PORTS);
     }
     let address = vpn.address.filter(|_| !ports.is_empty())?;
-    Some(Door { group: group_of(vpn, state)?, address, ports, protected })
+    Some(VpnEndpoint { group: group_of(vpn, state)?, address, ports, protected })
 }
 
 /// Builds the device of a validated tunnel.
@@ -61,7 +61,7 @@ fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Opti
     Some(Device {
         name: name.to_owned(),
         mtu: tunnel.mtu.unwrap_or(MTU),
-        addresses: vec![tunnel.own()?, IpAddr::from(endpoint_address).into()],
+        addresses: vec![tunnel.interface_address()?, IpAddr::from(endpoint_address).into()],
         routes: tunnel.routes(),
         settings: Secret::new(text),
     })
@@ -187,7 +187,7 @@ impl Tunnels {
             }
             let is_mine = owner == Some(context.me)
                 && open_at.is_some_and(|at| clock::now() < at + RECONCILE_INTERVAL * 2);
-            let sites = vpn.ipsec.in_force().filter(|_| was_open || is_mine);
+            let sites = vpn.ipsec.enabled_tunnels().filter(|_| was_open || is_mine);
             let sites =
                 sites.filter_map(|(id, tunnel)| Some((id.clone(), (vpn.address?, tunnel.clone()))));
             self.ipsec.set(&context.config.name, &sites.collect()).await;

@@ -55,7 +55,7 @@ enum Piece {
 /// Converts parts to their JSON form; `None` if one is not UTF-8.
 fn pieces(parts: Vec<Part>) -> Option<Vec<Piece>> {
     let piece = |part| match part {
-        Part::Keep { from, octets } => Some(Piece::Keep(from, octets)),
+        Part::Keep { from, len: octets } => Some(Piece::Keep(from, octets)),
         Part::Insert(octets) => String::from_utf8(octets).ok().map(Piece::Insert),
     };
     parts.into_iter().map(piece).collect()
@@ -63,7 +63,7 @@ fn pieces(parts: Vec<Part>) -> Option<Vec<Piece>> {
 
 fn assemble(pieces: &[Piece], next: &str) -> Option<String> {
     let part = |piece: &Piece| match piece {
-        Piece::Keep(from, octets) => Part::Keep { from: *from, octets: *octets },
+        Piece::Keep(from, octets) => Part::Keep { from: *from, len: *octets },
         Piece::Insert(text) => Part::Insert(text.clone().into_bytes()),
     };
     let parts: Vec<_> = pieces.iter().map(part).collect();

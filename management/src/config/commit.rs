@@ -53,20 +53,20 @@ pub(super) fn dry_run(tree: &Tree, state: &State) -> Result<(), Vec<FieldError>>
 /// # Errors
 /// All validation errors.
 pub async fn dry_run_here(
-    local: &NodeContext,
+    context: &NodeContext,
     tree: &Value,
     state: &State,
 ) -> Result<(), Vec<FieldError>> {
-    dry_run_tree_here(local, &tree.clone().into(), state).await
+    dry_run_tree_here(context, &tree.clone().into(), state).await
 }
 
 async fn dry_run_tree_here(
-    local: &NodeContext,
+    context: &NodeContext,
     tree: &Tree,
     state: &State,
 ) -> Result<(), Vec<FieldError>> {
     let compiled = compiled(tree, state)?;
-    let errors = host_errors(local, state, &compiled).await;
+    let errors = host_errors(context, state, &compiled).await;
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -79,23 +79,23 @@ async fn dry_run_tree_here(
 /// Like [`dry_run_here`], for changes to the running `version`. Returns `None` if this node does not run or cannot
 /// parse that version; the sender must then send the full tree.
 pub async fn dry_run_changes(
-    local: &NodeContext,
+    context: &NodeContext,
     changes: &[Amendment],
     version: u64,
     state: &State,
 ) -> Option<Vec<FieldError>> {
     let mut tree = running_tree(state).ok().filter(|_| stored::version(state) == version)?;
     changes.iter().try_for_each(|change| change.apply(&mut tree)).ok()?;
-    Some(dry_run_tree_here(local, &tree, state).await.err().unwrap_or_default())
+    Some(dry_run_tree_here(context, &tree, state).await.err().unwrap_or_default())
 }
 
 /// Returns the errors that this host's kernel and services find in a configuration.
-async fn host_errors(local: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
-    let mut errors = firewall_errors(local, state, compiled).await;
-    errors.extend(interface_errors(local, state, &compiled.config).await);
-    errors.extend(service_errors(local, state, &compiled.config).await);
-    errors.extend(vpn_errors(local, state, &compiled.config.vpn).await);
-    errors.extend(uplink_errors(local, state, &compiled.config.uplinks));
+async fn host_errors(context: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
+    let mut errors = firewall_errors(context, state, compiled).await;
+    errors.extend(interface_errors(context, state, &compiled.config).await);
+    errors.extend(service_errors(context, state, &compiled.config).await);
+    errors.extend(vpn_errors(context, state, &compiled.config.vpn).await);
+    errors.extend(uplink_errors(context, state, &compiled.config.uplinks));
     errors
 }
 
@@ -254,7 +254,7 @@ impl ConfigStore {
         let pending_at = pending.as_ref().map_or(Expect::Absent, |(_, at)| Expect::Revision(*at));
         let deadline_ms = match request.confirm_s {
             Some(s) => {
-                let at = self.local.store.now().plus_secs(u64::from(s)).0;
+                let at = self.context.store.now().plus_secs(u64::from(s)).0;
                 // A rollback restores the last confirmed version, however many unconfirmed commits followed it.
                 let author = actor.username().to_owned();
                 let confirm = match pending {
@@ -330,7 +330,7 @@ impl ConfigStore {
             compiled(&plan.tree, state).map_err(|errors| ApiError::Invalid { errors })?;
         let is_rollback = back_to.is_some();
         let dry_runs = self.dry_run_on_nodes(state, &plan.tree, &compiled, is_rollback);
-        let missing = missing_daemons(&self.local, state, &compiled.config);
+        let missing = missing_daemons(&self.context, state, &compiled.config);
         let (unchecked, missing) = tokio::join!(dry_runs, missing);
         let unchecked = unchecked?;
         // A missing daemon must not block a rollback.
@@ -375,12 +375,12 @@ impl ConfigStore {
         let has_settings = |node: &Node| compiled.config.nodes.contains_key(&node.name);
         let concerned = |n: &&Node| n.role == NodeRole::Data || has_settings(n);
         let nodes: Vec<&Node> =
-            state.nodes().filter(concerned).filter(|n| n.id != self.local.me).collect();
+            state.nodes().filter(concerned).filter(|n| n.id != self.context.me).collect();
         let changes = Amendment::between(&running_tree(state).unwrap_or_default(), tree);
         let version = stored::version(state);
         let others =
             join_all(nodes.iter().map(|node| self.dry_run_on(node.id, tree, &changes, version)));
-        let here = host_errors(&self.local, state, compiled);
+        let here = host_errors(&self.context, state, compiled);
         let (responses, mut errors) = tokio::join!(others, here);
         let mut unresponsive = Vec::new();
         for (node, response) in nodes.iter().zip(responses) {
@@ -402,18 +402,22 @@ impl ConfigStore {
         changes: &[Amendment],
         version: u64,
     ) -> Result<Vec<FieldError>, String> {
-        let state = self.local.store.state();
+        let state = self.context.store.state();
         let revision = state.applied();
         // At this feature level every member accepts a list of changes.
         if state.level() >= LEVEL_PARTS {
             let request = request::TryChanges { changes: json!(changes), version, revision };
-            let response = self.local.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())?;
+            let response = self
+                .context
+                .request(node, &request, DRY_RUN_TIMEOUT)
+                .await
+                .map_err(|e| e.to_string())?;
             if let Some(errors) = response {
                 return Ok(errors);
             }
         }
         let request = request::DryRun { tree: tree.into(), revision };
-        self.local.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
+        self.context.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
     }
 }
 

@@ -156,7 +156,7 @@ fn pool_command(
             let same_reservations = new.reservations.is_empty() && removed.is_empty();
             let (pool, removed) = (Box::new(new), removed.clone());
             (!same_reservations || !pool.has_settings_of(old))
-                .then_some(Command::EditPool { pool, gone: removed })
+                .then_some(Command::EditPool { pool, removed })
         }
         (old, _) => (old != Some(&new)).then_some(Command::PutPool(new)),
     }

@@ -24,12 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Checks that this build understands the running configuration and, on the leader, rolls back unconfirmed commits.
 /// Runs on every node.
-pub async fn watch(local: NodeContext) {
-    let store = ConfigStore::new(local);
+pub async fn watch(context: NodeContext) {
+    let store = ConfigStore::new(context);
     loop {
-        settings::watch(&store.local);
+        settings::watch(&store.context);
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-        if store.local.store.status().borrow().role != Role::Leader {
+        if store.context.store.status().borrow().role != Role::Leader {
             continue;
         }
         match store.roll_back_if_due().await {
@@ -79,13 +79,13 @@ impl ConfigStore {
     /// # Errors
     /// Fails if the Raft write fails or a data node rejects the tree.
     pub(super) async fn roll_back_if_due(&self) -> Result<Option<u64>, ApiError> {
-        let state = self.local.store.state();
+        let state = self.context.store.state();
         let Some((pending, revision)) =
             stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?
         else {
             return Ok(None);
         };
-        if self.local.store.now().0 < pending.deadline_ms {
+        if self.context.store.now().0 < pending.deadline_ms {
             return Ok(None);
         }
         let mut ops = vec![delete_confirm(Expect::Revision(revision))];

@@ -113,7 +113,7 @@ impl ConfigStore {
         }
         if let Some((unconfirmed, _)) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?
         {
-            let left = unconfirmed.deadline_ms.saturating_sub(self.local.store.now().0) / 1000;
+            let left = unconfirmed.deadline_ms.saturating_sub(self.context.store.now().0) / 1000;
             warnings.push(format!(
                 "rolls back to version {} in {left} s unless confirmed",
                 unconfirmed.previous_version
@@ -220,7 +220,7 @@ impl ConfigStore {
             )));
         }
         let confirm = Arc::new(Confirm {
-            deadline_ms: self.local.store.now().plus_secs(u64::from(timeout_secs)).0,
+            deadline_ms: self.context.store.now().plus_secs(u64::from(timeout_secs)).0,
             previous: running_tree(&state)?,
             previous_version: stored::version(&state),
             author: actor.username().to_owned(),

@@ -10,8 +10,8 @@ use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};
 use futures::future::BoxFuture;
-use gateway::kernel::geoip;
 use gateway::context::NodeContext;
+use gateway::kernel::geoip;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use gateway::settings::cluster_access;
@@ -23,11 +23,11 @@ use std::sync::{Mutex, PoisonError};
 
 /// Returns the errors that this node's kernel finds in the firewall; none on a witness.
 pub(super) async fn firewall_errors(
-    local: &NodeContext,
+    context: &NodeContext,
     state: &State,
     compiled: &Compiled,
 ) -> Vec<FieldError> {
-    let Some(plane) = &local.dataplane else { return Vec::new() };
+    let Some(plane) = &context.dataplane else { return Vec::new() };
     // The kernel has already accepted an unchanged firewall.
     let (wanted, running) = (&compiled.config.firewall, settings::running(state));
     if *wanted == running.config.firewall {
@@ -49,7 +49,7 @@ pub(super) async fn firewall_errors(
 /// Rejects rules for a country that has no address in this node's GeoIP database.
 async fn check_countries(firewall: &Firewall, file: &str) -> Result<(), String> {
     for country in firewall.countries() {
-        if !geoip::open(file).await?.knows(country) {
+        if !geoip::open(file).await?.has_country(country) {
             return Err(format!(
                 "{file} has no address in {country}: check the ISO 3166 country code"
             ));

@@ -5,7 +5,8 @@ use api::types::{Configuration, FieldError};
 use dataplane::Interfaces;
 use gateway::context::NodeContext;
 use gateway::routing::interfaces::{
-    OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals, spare,
+    OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals,
+    remove_diverting_addresses,
 };
 use gateway::settings;
 use model::{Node, NodeRole, StaticRoute};
@@ -59,19 +60,19 @@ pub(super) fn address_conflicts(config: &Configuration, state: &State) -> Vec<Fi
 /// Returns this host's errors for its interface settings and static routes. Errors that the running configuration
 /// already has, for example after a NIC was removed, do not block a commit.
 pub(super) async fn interface_errors(
-    local: &NodeContext,
+    context: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {
     let running = settings::running(state);
-    let (before, name) = (&running.config, &local.config.name);
+    let (before, name) = (&running.config, &context.config.name);
     let is_same =
         before.nodes.get(name) == config.nodes.get(name) && before.routes == config.routes;
-    if !local.has_kernel() || is_same {
+    if !context.has_kernel() || is_same {
         return Vec::new();
     }
     let links = match Interfaces::open() {
-        Ok(interfaces) => interfaces.there().await,
+        Ok(interfaces) => interfaces.list().await,
         Err(error) => Err(error),
     };
     let links = match links {
@@ -81,8 +82,8 @@ pub(super) async fn interface_errors(
     let members = others_with_routes(state, name, &links).await;
     let refused = |config: &Configuration| {
         let mut wanted = config.links_of(name);
-        let mut refused = spare(&mut wanted, &links, &members);
-        refused.extend(refusals(wanted, &links, &local.config));
+        let mut refused = remove_diverting_addresses(&mut wanted, &links, &members);
+        refused.extend(refusals(wanted, &links, &context.config));
         refused
     };
     let mut refused: BTreeSet<Refusal> =
@@ -100,7 +101,7 @@ pub(super) async fn interface_errors(
         FieldError::new(format!("{}{dot}{setting}", path(&keys)), why)
     };
     let mut errors: Vec<_> = refused.into_iter().map(error).collect();
-    if local.config.role == NodeRole::Data {
+    if context.config.role == NodeRole::Data {
         errors.extend(route_errors(before, config, &members));
     }
     errors

@@ -52,8 +52,8 @@ impl ConfigStore {
     #[must_use]
     pub fn follow_pending(self) -> BoxStream<'static, Pending> {
         let watcher = Watcher {
-            applied: self.local.store.applied(),
-            raft: self.local.store.status(),
+            applied: self.context.store.applied(),
+            raft: self.context.store.status(),
             config: self,
             seen: None,
             last_sent: None,
@@ -81,7 +81,7 @@ impl Watcher {
     async fn next(&mut self) -> Option<Pending> {
         loop {
             self.applied.borrow_and_update();
-            let state = self.config.local.store.state();
+            let state = self.config.context.store.state();
             let written = |key| Some(state.document(Collection::Config, key)?.modified);
             let seen = Some([CANDIDATE, RUNNING, CONFIRM].map(written));
             if seen != self.seen {

@@ -17,15 +17,15 @@ use raft_store::State;
 
 /// Returns the settings that this host's daemons reject.
 pub(super) async fn service_errors(
-    local: &NodeContext,
+    context: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {
-    if !has_managed_services(local) {
+    if !has_managed_services(context) {
         return Vec::new();
     }
     let mut errors = Vec::new();
-    for change in changes(&settings::running(state).config, config, state, local) {
+    for change in changes(&settings::running(state).config, config, state, context) {
         let refusal = change.refusal().await;
         errors.extend(refusal.map(|why| FieldError::new(change.daemon.section, why)));
     }
@@ -37,18 +37,18 @@ pub(super) async fn service_errors(
 /// # Errors
 /// [`ApiError::NotInstalled`] if no node has it, so that the change would have no effect.
 pub(super) async fn missing_daemons(
-    local: &NodeContext,
+    context: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Result<Vec<FieldError>, ApiError> {
-    let changes = changes(&settings::running(state).config, config, state, local);
+    let changes = changes(&settings::running(state).config, config, state, context);
     if changes.is_empty() {
         return Ok(Vec::new());
     }
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     let query = async |node: &Node| {
         let services: Result<Vec<ServiceInfo>, _> =
-            local.request(node.id, &request::Services, DRY_RUN_TIMEOUT).await;
+            context.request(node.id, &request::Services, DRY_RUN_TIMEOUT).await;
         // The commit reports an unresponsive node as unchecked.
         (node.name.clone(), services.unwrap_or_default())
     };
@@ -92,7 +92,7 @@ impl ConfigStore {
             return Vec::new();
         }
         let Ok(compiled) = compiled(&candidate.tree, state) else { return Vec::new() };
-        let warnings = missing_daemons(&self.local, state, &compiled.config).await;
+        let warnings = missing_daemons(&self.context, state, &compiled.config).await;
         warnings.unwrap_or_else(|error| vec![FieldError::new("", error.to_string())])
     }
 }

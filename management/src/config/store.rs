@@ -64,14 +64,14 @@ pub(super) fn hash(tree: &Tree) -> String {
 /// Reads the cluster configuration and proposes changes to it.
 #[derive(Clone)]
 pub struct ConfigStore {
-    pub(super) local: NodeContext,
+    pub(super) context: NodeContext,
 }
 
 impl ConfigStore {
     /// Creates a handle on this node's store.
     #[must_use]
-    pub fn new(local: NodeContext) -> Self {
-        Self { local }
+    pub fn new(context: NodeContext) -> Self {
+        Self { context }
     }
 
     /// Returns the running configuration with secrets masked.
@@ -205,7 +205,7 @@ impl ConfigStore {
         request: &RollbackRequest,
         actor: &Actor,
     ) -> Result<(EditResponse, Meta), ApiError> {
-        let state = self.local.store.state();
+        let state = self.context.store.state();
         let archived = match (request.version, request.back) {
             (Some(_), Some(_)) => {
                 return Err(ApiError::invalid("back", "give version or back, not both"));
@@ -295,7 +295,7 @@ impl ConfigStore {
 
     /// Returns the state after a linearizable read barrier.
     pub(super) async fn fresh(&self) -> Result<Arc<State>, ApiError> {
-        let store = &self.local.store;
+        let store = &self.context.store;
         store.read_index().await.map_err(|e| propose_error(&e))?;
         Ok(store.state())
     }
@@ -314,7 +314,7 @@ impl ConfigStore {
         write: impl Into<Write> + Send,
         audit: AuditEvent,
     ) -> Result<Revision, ApiError> {
-        let committed = Journal::new(&self.local).commit(actor, write, audit).await?;
+        let committed = Journal::new(&self.context).commit(actor, write, audit).await?;
         Ok(committed.revision)
     }
 }

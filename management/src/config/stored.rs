@@ -79,7 +79,7 @@ pub(super) fn candidate(state: &State) -> Option<Arc<Candidate>> {
 /// [`ApiError::OutOfService`] if a newer build wrote settings that this one does not understand; an edit would drop
 /// them.
 pub(super) fn running_tree(state: &State) -> Result<Tree, ApiError> {
-    if let Some(message) = running(state).complaint() {
+    if let Some(message) = running(state).unsupported() {
         return Err(ApiError::OutOfService { message });
     }
     super::running::tree(state).map_err(unreadable)

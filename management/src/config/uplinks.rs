@@ -9,7 +9,7 @@ use raft_store::State;
 
 /// Rejects new or changed gateways through which private source addresses would leave.
 pub(super) fn uplink_errors(
-    local: &NodeContext,
+    context: &NodeContext,
     state: &State,
     new: &UplinksConfig,
 ) -> Vec<FieldError> {
@@ -18,8 +18,8 @@ pub(super) fn uplink_errors(
         .gateways
         .iter()
         .filter(|(id, gateway)| running.config.uplinks.gateways.get(*id) != Some(gateway));
-    let refused =
-        changed.filter_map(|(id, gateway)| Some((id, interface_of(gateway, local, state).err()?)));
+    let refused = changed
+        .filter_map(|(id, gateway)| Some((id, interface_of(gateway, context, state).err()?)));
     refused
         .map(|(id, why)| FieldError::new(path(&["uplinks", "gateways", id, "interface"]), why))
         .collect()

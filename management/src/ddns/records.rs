@@ -31,9 +31,9 @@ pub fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
 }
 
 /// Deletes a record's outcome, which triggers an immediate update.
-pub async fn forget(local: &NodeContext, id: &str) -> Result<(), ApiError> {
+pub async fn forget(context: &NodeContext, id: &str) -> Result<(), ApiError> {
     let op = document::delete(Collection::Config, &format!("{KEY}{id}"), Expect::Any);
-    Journal::new(local).write(vec![op]).await
+    Journal::new(context).write(vec![op]).await
 }
 
 /// Requests this host's public address from an IP echo service.
@@ -50,7 +50,7 @@ async fn public_address(url: &str) -> Result<Vec<IpAddr>, reqwest::Error> {
 }
 
 async fn interface_addresses(name: &str) -> Result<Vec<IpAddr>, dataplane::DataplaneError> {
-    let links = Interfaces::open()?.there().await?;
+    let links = Interfaces::open()?.list().await?;
     let all = links.iter().filter(|link| link.name == name).flat_map(|link| link.addresses.keys());
     let is_link_local =
         |address: &IpAddr| matches!(address, IpAddr::V6(a) if a.is_unicast_link_local());
@@ -79,11 +79,11 @@ async fn address(
 
 /// Determines a record's addresses and sends them to the server. Sending the same addresses again changes nothing.
 async fn write(
-    local: &NodeContext,
+    context: &NodeContext,
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
 ) -> Result<Vec<IpAddr>, String> {
-    let mut server = Server::of(config, &local.store).ok_or("no DNS server is configured")?;
+    let mut server = Server::of(config, &context.store).ok_or("no DNS server is configured")?;
     let (mut addresses, mut changes) = (Vec::new(), Vec::new());
     for is_v4 in record.record_type.versions() {
         let address = address(config, record, *is_v4).await?;
@@ -96,14 +96,14 @@ async fn write(
     Ok(addresses)
 }
 
-async fn refresh(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
-    let written = write(local, config, record).await;
-    let stored = outcome_of(&local.store.state(), id);
+async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
+    let written = write(context, config, record).await;
+    let stored = outcome_of(&context.store.state(), id);
     let before = stored.clone().unwrap_or_default();
     let now = match written {
         Ok(addresses) if addresses == before.addresses => DdnsOutcome { error: None, ..before },
         Ok(addresses) => {
-            DdnsOutcome { addresses, updated_at: Some(local.store.now().as_secs()), error: None }
+            DdnsOutcome { addresses, updated_at: Some(context.store.now().as_secs()), error: None }
         }
         Err(why) => DdnsOutcome { error: Some(why), ..before },
     };
@@ -120,17 +120,17 @@ async fn refresh(local: &NodeContext, config: &DdnsConfig, id: &str, record: &Dd
     }
     let op = document::put(Collection::Config, &format!("{KEY}{id}"), &now, Expect::Any);
     // Retried at the next poll.
-    let _ = Journal::new(local).write(vec![op]).await;
+    let _ = Journal::new(context).write(vec![op]).await;
 }
 
 /// Updates the records while this node is the writer. Runs on every data node until the store stops.
-pub(super) async fn run(local: NodeContext) {
+pub(super) async fn run(context: NodeContext) {
     // The configuration of the last full update, and the time of the next.
     let mut last = None;
-    while local.store.status().has_changed().is_ok() {
+    while context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-        let state = local.store.state();
-        if !is_writer(&local, &state) {
+        let state = context.store.state();
+        if !is_writer(&context, &state) {
             last = None;
             continue;
         }
@@ -140,7 +140,7 @@ pub(super) async fn run(local: NodeContext) {
         let all_are_due = !last.as_ref().is_some_and(is_current);
         for (id, record) in config.records.iter().filter(|(_, record)| record.enabled) {
             if all_are_due || outcome_of(&state, id).is_none() {
-                refresh(&local, config, id, record).await;
+                refresh(&context, config, id, record).await;
             }
         }
         if all_are_due {
@@ -148,7 +148,7 @@ pub(super) async fn run(local: NodeContext) {
                 state.documents(Collection::Config).filter_map(|(key, _)| key.strip_prefix(KEY));
             for id in ids.filter(|id| !config.records.contains_key(*id)).collect::<Vec<_>>() {
                 // Retried at the next full update.
-                let _ = forget(&local, id).await;
+                let _ = forget(&context, id).await;
             }
             let due = clock::now() + Duration::from_secs(config.poll_interval_secs.into());
             last = Some((config.clone(), due));

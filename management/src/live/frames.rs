@@ -40,18 +40,18 @@ pub struct View {
 impl View {
     /// Takes a snapshot.
     pub fn of(member: &Member) -> Self {
-        let local = &member.local;
-        let leader = local.store.status().borrow().leader;
-        let state = local.store.state();
+        let context = &member.context;
+        let leader = context.store.status().borrow().leader;
+        let state = context.store.state();
         let name = |id| state.node(id).map(|node| node.name.clone());
         Self {
-            node: name(local.me).unwrap_or_default(),
+            node: name(context.me).unwrap_or_default(),
             leader: leader.and_then(name),
             groups: state
                 .groups()
                 .map(|g| (g.name.clone(), (g.owner.and_then(name), g.epoch.0)))
                 .collect(),
-            ineligible: local.fitness.refusal(),
+            ineligible: context.eligibility.refusal(),
         }
     }
 

@@ -9,8 +9,8 @@ use gateway::context::NodeContext;
 const GRUB: &str = "/etc/default/grub.d/tandem.cfg";
 
 /// Returns sshd's effective settings. Needs a root job, because only root can read some of its files.
-pub async fn ssh(local: &NodeContext) -> Result<SshSettings, ApiError> {
-    jobs::run(local, "look", &[]).await?;
+pub async fn ssh(context: &NodeContext) -> Result<SshSettings, ApiError> {
+    jobs::run(context, "look", &[]).await?;
     let output = jobs::output("ssh");
     let value =
         |key: &str| output.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));

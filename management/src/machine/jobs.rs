@@ -38,11 +38,11 @@ pub fn history() -> Vec<MachineJob> {
 }
 
 /// Fails unless this node runs as the packaged service, which provides the job unit.
-pub fn check_available(local: &NodeContext) -> Result<(), ApiError> {
-    if local.has_kernel() && has_units() {
+pub fn check_available(context: &NodeContext) -> Result<(), ApiError> {
+    if context.has_kernel() && has_units() {
         return Ok(());
     }
-    let node = &local.config.name;
+    let node = &context.config.name;
     Err(ApiError::conflict(format!(
         "node {node} does not run as the packaged bngd.service, so it cannot manage its host"
     )))
@@ -59,11 +59,11 @@ pub async fn is_running(command: &str) -> bool {
 /// Runs `action` with arguments made of letters, digits, `.` and `:`. Returns the job's output, or `None` if it is
 /// still running after 20 seconds.
 pub async fn run(
-    local: &NodeContext,
+    context: &NodeContext,
     action: &str,
     args: &[String],
 ) -> Result<Option<String>, ApiError> {
-    check_available(local)?;
+    check_available(context)?;
     let command: Vec<_> = [action].into_iter().chain(args.iter().map(String::as_str)).collect();
     let (unit, start_s) = (unit(&command.join("_")), clock::wall().as_secs());
     let Ok(started) = tokio::time::timeout(WAIT_MAX, systemctl(&["start", &unit])).await else {
@@ -74,7 +74,10 @@ pub async fn run(
         Ok(_) => Ok(Some(job.map(|job| job.details).unwrap_or_default())),
         Err(why) => {
             let why = job.filter(|job| !job.is_done).map_or(why, |job| job.details);
-            Err(ApiError::conflict(format!("host job failed on node {}: {why}", local.config.name)))
+            Err(ApiError::conflict(format!(
+                "host job failed on node {}: {why}",
+                context.config.name
+            )))
         }
     }
 }

@@ -75,8 +75,8 @@ pub fn needs_reboot() -> bool {
 
 /// Runs the next step of the update window. The job history limits each step to one attempt per window; only the reboot
 /// is retried until it is this node's turn.
-async fn step(local: &NodeContext) -> Result<(), ApiError> {
-    let running = running(&local.store.state());
+async fn step(context: &NodeContext) -> Result<(), ApiError> {
+    let running = running(&context.store.state());
     let (set, now) = (&running.config.updates, clock::wall());
     let Some(open_s) = set.open_for(local_time(&running.config.system.timezone, now)) else {
         return Ok(());
@@ -87,23 +87,23 @@ async fn step(local: &NodeContext) -> Result<(), ApiError> {
     };
     for (action, is_wanted) in [("check", set.auto_check), ("install", set.auto_install)] {
         match last(action) {
-            None if is_wanted => return jobs::run(local, action, &[]).await.map(drop),
+            None if is_wanted => return jobs::run(context, action, &[]).await.map(drop),
             Some(job) if !job.is_done => return Ok(()),
             Some(_) | None => {}
         }
     }
     if set.auto_reboot && last("reboot").is_none() && needs_reboot() {
-        power::take_down(local.clone(), Actor::system(), "reboot", false).await?;
+        power::take_down(context.clone(), Actor::system(), "reboot", false).await?;
     }
     Ok(())
 }
 
 /// Runs the update window until the store stops.
-pub(crate) async fn watch(local: NodeContext) {
+pub(crate) async fn watch(context: NodeContext) {
     let mut last_logged = None;
-    while jobs::check_available(&local).is_ok() && local.store.status().has_changed().is_ok() {
+    while jobs::check_available(&context).is_ok() && context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-        let problem = step(&local).await.err().map(|error| error.to_string());
+        let problem = step(&context).await.err().map(|error| error.to_string());
         if let Some(why) = problem.as_ref().filter(|_| problem != last_logged) {
             warn!(
                 event = "TANDEM-UPDATES-WAIT",

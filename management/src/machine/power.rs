@@ -38,32 +38,32 @@ struct PowerLock {
 }
 
 /// Returns the lock, if it is held, with its revision and its age in seconds.
-fn held_lock(local: &NodeContext, state: &State) -> Option<(PowerLock, Revision, u64)> {
+fn held_lock(context: &NodeContext, state: &State) -> Option<(PowerLock, Revision, u64)> {
     let document = state.document(Collection::Config, KEY)?;
-    let age_s = local.store.now().as_secs().saturating_sub(document.at.as_secs());
+    let age_s = context.store.now().as_secs().saturating_sub(document.at.as_secs());
     Some((document::read(document)?, document.modified, age_s))
 }
 
 /// Returns the reason why this node cannot go down now, if any.
-async fn blocker(local: &NodeContext, state: &State) -> Option<String> {
-    if let Some(other) = held_lock(local, state).and_then(|(lock, ..)| state.node(lock.node)) {
+async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
+    if let Some(other) = held_lock(context, state).and_then(|(lock, ..)| state.node(lock.node)) {
         return Some(format!("node {} is restarting; wait until it is back", other.name));
     }
-    let others: Vec<_> = state.nodes().filter(|node| node.id != local.me).collect();
+    let others: Vec<_> = state.nodes().filter(|node| node.id != context.me).collect();
     let responses =
-        statuses(local, others.iter().map(|node| node.id).collect(), STATUS_TIMEOUT).await;
+        statuses(context, others.iter().map(|node| node.id).collect(), STATUS_TIMEOUT).await;
     if let Some(unresponsive) = others.iter().find(|node| !responses.contains_key(&node.id)) {
         return Some(format!("node {} does not respond", unresponsive.name));
     }
     // A single-node cluster needs no further checks.
     others.first()?;
-    let voters = local.store.status().borrow().membership.voters.clone();
-    if voters.iter().any(|set| set.contains(&local.me) && set.len() < 3) {
+    let voters = context.store.status().borrow().membership.voters.clone();
+    if voters.iter().any(|set| set.contains(&context.me) && set.len() < 3) {
         return Some("the other nodes would lose quorum".to_owned());
     }
-    'groups: for group in state.groups().filter(|group| group.owner == Some(local.me)) {
+    'groups: for group in state.groups().filter(|group| group.owner == Some(context.me)) {
         for node in &others {
-            let response = local.query_candidate(node.id, group.id, state.applied()).await;
+            let response = context.query_candidate(node.id, group.id, state.applied()).await;
             if response.is_ok_and(|response| response.refusal.is_none()) {
                 continue 'groups;
             }
@@ -74,11 +74,11 @@ async fn blocker(local: &NodeContext, state: &State) -> Option<String> {
 }
 
 /// Releases the lock and restores the node's earlier drain state.
-async fn release(local: &NodeContext, lock: PowerLock, at: Revision) -> Result<(), ApiError> {
+async fn release(context: &NodeContext, lock: PowerLock, at: Revision) -> Result<(), ApiError> {
     let ops = vec![document::delete(Collection::Config, KEY, Expect::Revision(at))];
     let also = vec![Command::DrainNode { node: lock.node, drained: lock.was_drained }];
-    let audit = AuditEvent::new("machine.back", format!("machine/{}", local.config.name));
-    Journal::new(local)
+    let audit = AuditEvent::new("machine.back", format!("machine/{}", context.config.name));
+    Journal::new(context)
         .commit(&Actor::system(), Write { ops, also, ..Write::default() }, audit)
         .await?;
     Ok(())
@@ -87,30 +87,30 @@ async fn release(local: &NodeContext, lock: PowerLock, at: Revision) -> Result<(
 /// Drains this node, then schedules `action` a few seconds later: `reboot` or `shutdown` of the host, or `restart` of
 /// the daemon.
 pub async fn take_down(
-    local: NodeContext,
+    context: NodeContext,
     actor: Actor,
     action: &'static str,
     force: bool,
 ) -> Result<(), ApiError> {
-    jobs::check_available(&local)?;
-    local.store.read_index().await.map_err(|e| propose_error(&e))?;
-    let (state, name) = (local.store.state(), &local.config.name);
+    jobs::check_available(&context)?;
+    context.store.read_index().await.map_err(|e| propose_error(&e))?;
+    let (state, name) = (context.store.state(), &context.config.name);
     let refusal = |why: &str| {
         ApiError::conflict(format!("node {name} stays up: {why}; set `force` to override"))
     };
-    if !force && let Some(why) = blocker(&local, &state).await {
+    if !force && let Some(why) = blocker(&context, &state).await {
         return Err(refusal(&why));
     }
-    let before = held_lock(&local, &state);
-    let own = before.filter(|(lock, ..)| lock.node == local.me);
-    let was_drained = own.map_or(state.is_drained(local.me), |(lock, ..)| lock.was_drained);
-    let lock = PowerLock { node: local.me, process: *PROCESS, was_drained };
+    let before = held_lock(&context, &state);
+    let own = before.filter(|(lock, ..)| lock.node == context.me);
+    let was_drained = own.map_or(state.is_drained(context.me), |(lock, ..)| lock.was_drained);
+    let lock = PowerLock { node: context.me, process: *PROCESS, was_drained };
     let expect = before.map_or(Expect::Absent, |(_, at, _)| Expect::Revision(at));
     let ops = vec![document::put(Collection::Config, KEY, &lock, expect)];
-    let also = vec![Command::DrainNode { node: local.me, drained: true }];
+    let also = vec![Command::DrainNode { node: context.me, drained: true }];
     let audit = AuditEvent::new("machine.power", format!("machine/{name}"))
         .after(json!({ "action": action, "force": force }));
-    let at = match Journal::new(&local)
+    let at = match Journal::new(&context)
         .commit(&actor, Write { ops, also, ..Write::default() }, audit)
         .await
     {
@@ -121,32 +121,32 @@ pub async fn take_down(
     };
     let is_alone = state.nodes().count() == 1;
     drop(state);
-    let owns = || local.store.state().groups().any(|group| group.owner == Some(local.me));
-    let drained = async { local.store.applied().wait_for(|_| is_alone || !owns()).await.is_ok() };
+    let owns = || context.store.state().groups().any(|group| group.owner == Some(context.me));
+    let drained = async { context.store.applied().wait_for(|_| is_alone || !owns()).await.is_ok() };
     let done = match tokio::time::timeout(DRAIN_TIMEOUT, drained).await {
         Err(_) if !force => Err(refusal("its groups have not moved")),
-        Ok(_) | Err(_) => jobs::run(&local, action, &[]).await.map(drop),
+        Ok(_) | Err(_) => jobs::run(&context, action, &[]).await.map(drop),
     };
     match &done {
         Ok(()) => {
             info!(event = "TANDEM-MACHINE-POWER", action, "node drained; going down")
         }
         // If this fails, `watch` releases the lock later.
-        Err(_) => drop(release(&local, lock, at).await),
+        Err(_) => drop(release(&context, lock, at).await),
     }
     done
 }
 
 /// Releases this node's lock after its restart. Runs until the store stops.
-pub(crate) async fn watch(local: NodeContext) {
-    while local.store.status().has_changed().is_ok() {
-        let own =
-            held_lock(&local, &local.store.state()).filter(|(lock, ..)| lock.node == local.me);
+pub(crate) async fn watch(context: NodeContext) {
+    while context.store.status().has_changed().is_ok() {
+        let own = held_lock(&context, &context.store.state())
+            .filter(|(lock, ..)| lock.node == context.me);
         if let Some((lock, at, age_s)) = own
             && (lock.process != *PROCESS || age_s > LOCK_TIMEOUT_S)
         {
             // Fails without a leader or on a stale state; retried at the next poll.
-            drop(release(&local, lock, at).await);
+            drop(release(&context, lock, at).await);
         }
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }

@@ -11,8 +11,8 @@ use gateway::clock;
 use gateway::settings::document;
 use gateway::subscribers::proposer::LogClient;
 use model::{Collection, UnixMs};
-use raft_store::{RequestId, 
-    Command, Committed, DocKey, DocumentOp, Expect, ProposeError, Refusal, State, Store,
+use raft_store::{
+    Command, Committed, DocKey, DocumentOp, Expect, ProposeError, Refusal, RequestId, State, Store,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -81,8 +81,11 @@ async fn write(store: &Store, client: &LogClient, items: Vec<Item>) {
     let deadline = clock::now() + RETRY_TIMEOUT;
     let failure = loop {
         let Plan { ops, results } = plan(&store.state(), &items, store.now());
-        let committed =
-            if ops.is_empty() { Ok(Ok(None)) } else { propose(store, client.next_request(), ops).await };
+        let committed = if ops.is_empty() {
+            Ok(Ok(None))
+        } else {
+            propose(store, client.next_request(), ops).await
+        };
         match committed {
             Ok(Ok(committed)) => {
                 for (item, result) in items.into_iter().zip(results) {

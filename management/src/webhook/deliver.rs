@@ -37,7 +37,7 @@ fn backoff(failed: u32) -> Duration {
 }
 
 /// Delivers webhooks while this node is the leader. Runs on every node.
-pub async fn run(local: NodeContext) {
+pub async fn run(context: NodeContext) {
     let poster = match Poster::new() {
         Ok(poster) => poster,
         Err(cause) => {
@@ -45,25 +45,25 @@ pub async fn run(local: NodeContext) {
             return;
         }
     };
-    let mut raft = local.store.status();
+    let mut raft = context.store.status();
     while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
         tokio::select! {
             _ = raft.wait_for(|r| !r.leads_within(QUORUM_FRESH)) => {}
-            () = lead(&local, &poster) => {}
+            () = lead(&context, &poster) => {}
         }
     }
 }
 
 /// Runs a worker for each webhook. Dropping the future aborts them; the next leader repeats deliveries in flight.
-async fn lead(local: &NodeContext, poster: &Poster) {
+async fn lead(context: &NodeContext, poster: &Poster) {
     // Catch up with the cursors that the previous leader wrote.
-    while local.store.read_index().await.is_err() {
+    while context.store.read_index().await.is_err() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
     let mut tasks = JoinSet::new();
     let mut workers = BTreeMap::new();
     loop {
-        let wanted = hooks(&local.store.state());
+        let wanted = hooks(&context.store.state());
         workers.retain(|id, task: &mut tokio::task::AbortHandle| {
             let stays = wanted.contains_key(id) && !task.is_finished();
             if !stays {
@@ -73,7 +73,7 @@ async fn lead(local: &NodeContext, poster: &Poster) {
         });
         for (id, (hook, cursor)) in wanted {
             workers.entry(id.clone()).or_insert_with(|| {
-                let webhooks = Webhooks::new(local.clone());
+                let webhooks = Webhooks::new(context.clone());
                 let worker = Worker::new(webhooks, poster.clone(), id, hook, cursor);
                 tasks.spawn(worker.run())
             });
@@ -110,7 +110,7 @@ impl Worker {
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, Stopped> {
-        let store = self.webhooks.local.store.clone();
+        let store = self.webhooks.context.store.clone();
         let (mut reader, missing) = Reader::new(&store, self.at);
         if let Some(resync) = missing {
             self.record_gap(resync.from).await?;
@@ -139,7 +139,7 @@ impl Worker {
     }
 
     fn attempts_max(&self) -> u32 {
-        settings(&self.webhooks.local.store.state()).webhooks.attempts
+        settings(&self.webhooks.context.store.state()).webhooks.attempts
     }
 
     /// Posts one event until it is accepted or dead-lettered.
@@ -170,7 +170,7 @@ impl Worker {
                     why,
                     "webhook delivery is failing"
                 );
-                let since = self.webhooks.local.store.now().as_secs();
+                let since = self.webhooks.context.store.now().as_secs();
                 self.save(Some(WebhookFailing { since, error: why }), None).await?;
             }
             clock::until(Some(clock::now() + backoff(failed))).await;

@@ -12,7 +12,7 @@ use api::types::webhook::{
 use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, Revision, Secret};
-use raft_store::{RequestId, Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
+use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, RequestId, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -79,13 +79,13 @@ pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
 /// Reads webhooks and proposes changes to them.
 #[derive(Clone)]
 pub struct Webhooks {
-    pub(super) local: NodeContext,
+    pub(super) context: NodeContext,
 }
 
 impl Webhooks {
     /// Creates a handle on this node's store.
-    pub fn new(local: NodeContext) -> Self {
-        Self { local }
+    pub fn new(context: NodeContext) -> Self {
+        Self { context }
     }
 
     async fn commit(
@@ -94,7 +94,7 @@ impl Webhooks {
         write: Write,
         audit: AuditEvent,
     ) -> Result<Revision, ApiError> {
-        Ok(Journal::new(&self.local).commit(actor, write, audit).await?.revision)
+        Ok(Journal::new(&self.context).commit(actor, write, audit).await?.revision)
     }
 
     /// Returns all webhooks.
@@ -134,7 +134,7 @@ impl Webhooks {
             events: request.events,
             secret,
             created_by: actor.username().to_owned(),
-            created_ms: self.local.store.now().0,
+            created_ms: self.context.store.now().0,
         };
         for (attempt, id) in (0..TRIES).zip(ids.as_chunks::<4>().0) {
             let id = hex::encode(id);
@@ -150,7 +150,7 @@ impl Webhooks {
                     return Ok((created, Meta::at(revision)));
                 }
                 Err(ApiError::Conflict { .. })
-                    if self.local.store.state().document(Collection::Webhook, &id).is_some() => {}
+                    if self.context.store.state().document(Collection::Webhook, &id).is_some() => {}
                 Err(other) => return Err(other),
             }
         }
@@ -239,7 +239,7 @@ impl Webhooks {
         }
         // No audit record: this is not a user's action.
         let command = Command::Documents(DocumentBatch::from(ops));
-        let saved = Journal::new(&self.local).propose(command, Some(client)).await;
+        let saved = Journal::new(&self.context).propose(command, Some(client)).await;
         saved.map(drop).map_err(|e| name_not_found(e.into(), "webhook", id))
     }
 }

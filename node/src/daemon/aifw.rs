@@ -25,7 +25,7 @@ type Service = IntoMakeServiceWithConnectInfo<Router, SocketAddr>;
 
 /// Serves `router` at the configured address, and rebinds when the configuration changes. Never returns.
 pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
-    let store = &process.member.wait().await.local.store;
+    let store = &process.member.wait().await.context.store;
     let configured = || running(&store.state()).config.api.aifw.clone();
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     loop {

@@ -3,7 +3,7 @@
 use super::files::save_ca;
 use super::{Daemon, DaemonError, START_TIMEOUT, recovery};
 use gateway::clock;
-use gateway::member::{DataplanePolicy, Packets, open_store};
+use gateway::member::{DataplanePolicy, OpenedDataplane, open_store};
 use management::errors::internal;
 use model::{ClusterId, Epoch, Group, Node, NodeId, Placement, Revision, Secret};
 use raft_store::{Bootstrap, ClusterCa, Command, Identity, Reply};
@@ -55,9 +55,14 @@ impl Daemon {
             return Err(error);
         }
         self.save_credentials(&identity, &ca).map_err(internal)?;
-        self.become_member(identity, store, Packets::open(&self.config), DataplanePolicy::Needed)
-            .await
-            .map_err(internal)?;
+        self.become_member(
+            identity,
+            store,
+            OpenedDataplane::open(&self.config),
+            DataplanePolicy::Required,
+        )
+        .await
+        .map_err(internal)?;
         info!(event = "TANDEM-CLUSTER-CREATED", cluster = %cluster_id, "cluster created");
         Ok(api::types::InitResponse {
             cluster_id,

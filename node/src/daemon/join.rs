@@ -1,7 +1,7 @@
 //! Joining an existing cluster with a join token.
 
 use super::{Daemon, START_TIMEOUT, recovery};
-use gateway::member::{DataplanePolicy, Packets, open_store};
+use gateway::member::{DataplanePolicy, OpenedDataplane, open_store};
 use management::errors::internal;
 use model::{Node, NodeId};
 use raft_store::{Identity, JoinRequest as KeyRequest};
@@ -66,9 +66,14 @@ impl Daemon {
         };
         identity.save(&self.config.data_dir.join("identity")).map_err(internal)?;
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
-        self.become_member(identity, store, Packets::open(&self.config), DataplanePolicy::Needed)
-            .await
-            .map_err(internal)?;
+        self.become_member(
+            identity,
+            store,
+            OpenedDataplane::open(&self.config),
+            DataplanePolicy::Required,
+        )
+        .await
+        .map_err(internal)?;
         info!(event = "TANDEM-NODE-JOINED", node = %admitted.node_id, cluster = %admitted.cluster_id, "joined");
         Ok(api::types::JoinResponse { cluster_id: admitted.cluster_id, node_id: admitted.node_id })
     }

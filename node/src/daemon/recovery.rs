@@ -4,8 +4,8 @@ use super::DaemonError;
 use super::files::file_error;
 use gateway::clock;
 use gateway::config::Config;
-use gateway::member::{raft_timing, store_config};
 use gateway::context::NodeContext;
+use gateway::member::{raft_timing, store_config};
 use gateway::peer::{PeerRequest as _, request};
 use model::{ClusterId, Node, NodeId};
 use raft_store::files::{sync_parent, write_private};
@@ -114,9 +114,9 @@ pub(super) fn set_aside(config: &Config) -> Result<(), DaemonError> {
 }
 
 /// Keeps the members file up to date.
-pub(super) async fn save_members(local: NodeContext, data_dir: PathBuf) {
+pub(super) async fn save_members(context: NodeContext, data_dir: PathBuf) {
     let path = data_dir.join(MEMBERS_FILE);
-    let mut raft = local.store.status();
+    let mut raft = context.store.status();
     let mut saved = BTreeMap::new();
     loop {
         let members = raft.borrow_and_update().membership.addresses.clone();
@@ -148,8 +148,9 @@ pub(super) async fn request_rejoin_token(
     let timing = raft_timing(config.profile);
     let mut refusals = Vec::new();
     for (id, addr) in members.iter().filter(|(id, _)| **id != identity.node.0) {
-        let member = (NodeId(*id), addr.as_str());
-        match request_member(identity, &timing, member, payload.clone(), TOKEN_REQUEST_TIMEOUT).await {
+        let (member, payload) = (NodeId(*id), payload.clone());
+        match request_member(identity, &timing, member, addr, payload, TOKEN_REQUEST_TIMEOUT).await
+        {
             Ok(response) => return serde_json::from_slice(&response).map_err(|e| e.to_string()),
             Err(error) => refusals.push(error.to_string()),
         }

@@ -5,12 +5,12 @@ use super::files::{file_error, load_identity};
 use super::{Daemon, START_TIMEOUT, recovery};
 use api::types::JoinResponse;
 use api::types::operations::{BackupInfo, RecoverRequest, Recovering, Restored};
-use api::{ApiError, JoinTicket, ByteStream};
+use api::{ApiError, ByteStream, JoinTicket};
 use futures::StreamExt as _;
 use gateway::clock;
 use gateway::cluster::ownership;
-use gateway::member::{Member, DataplanePolicy, Packets, open_store, store_config};
-use management::audit::{Act, Journal, Who};
+use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
+use management::audit::{Actor, AuditEvent, Journal};
 use management::errors::internal;
 use model::{ClusterId, NodeId, Secret};
 use raft_store::{ClusterCa, Identity, State};
@@ -81,16 +81,23 @@ impl Daemon {
         recovery::set_aside(&self.config).map_err(internal)?;
         let (cfg, id, member) =
             (store_config(&self.config, &identity), cluster_id.clone(), node.clone());
-        let create = move || raft_store::found(&cfg, &state.into_recovered(id, &member), &member, 1);
+        let create = move || {
+            raft_store::create_from_state(&cfg, &state.into_recovered(id, &member), &member, 1)
+        };
         tokio::task::spawn_blocking(create).await.map_err(internal)?.map_err(internal)?;
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
         self.save_credentials(&identity, &ca).map_err(internal)?;
         let running = self
-            .become_member(identity, store, Packets::open(&self.config), DataplanePolicy::Needed)
+            .become_member(
+                identity,
+                store,
+                OpenedDataplane::open(&self.config),
+                DataplanePolicy::Required,
+            )
             .await
             .map_err(internal)?;
         warn!(event = "TANDEM-CLUSTER-RESTORED", cluster = %cluster_id, from = %info.cluster_id, revision = %info.revision, "cluster restored from a backup");
-        let act = Act::new("cluster.restore", format!("cluster/{cluster_id}"))
+        let act = AuditEvent::new("cluster.restore", format!("cluster/{cluster_id}"))
             .before(serde_json::json!({ "cluster": info.cluster_id, "revision": info.revision }));
         tokio::spawn(record(running, act));
         Ok(Restored {
@@ -140,7 +147,7 @@ impl Daemon {
         if request.cluster_id != *cluster {
             return Err(ApiError::invalid("cluster_id", format!("this is cluster {cluster}")));
         }
-        let store = &member.local.store;
+        let store = &member.context.store;
         if store.read_index().await.is_ok() {
             return Err(ApiError::conflict(
                 "the cluster has a quorum: remove dead members with `bngctl cluster remove` instead",
@@ -149,7 +156,7 @@ impl Daemon {
         let state = store.state();
         let raft = store.status().borrow().clone();
         let members = raft.membership.addresses.keys().copied().collect();
-        let responding = ownership::statuses(&member.local, members, STATUS_TIMEOUT).await;
+        let responding = ownership::statuses(&member.context, members, STATUS_TIMEOUT).await;
         let majority = |set: &std::collections::BTreeSet<NodeId>| {
             2 * set.iter().filter(|id| responding.contains_key(id)).count() > set.len()
         };
@@ -162,7 +169,7 @@ impl Daemon {
             )));
         }
         recovery::request_recovery(&self.config, cluster).map_err(internal)?;
-        let me = member.local.me;
+        let me = member.context.me;
         let lost = raft.membership.addresses.keys().filter(|id| **id != me).map(name).collect();
         warn!(event = "TANDEM-RECOVERY-REQUESTED", %cluster, revision = %state.applied(), ?lost, "restarting as the only member");
         self.restart.notify_one();
@@ -249,13 +256,13 @@ async fn receive(mut backup: ByteStream, path: &std::path::Path) -> Result<Backu
 /// Writes the audit record of a recovery as soon as the cluster accepts writes again.
 pub(super) async fn record_recovery(member: Arc<Member>) {
     let cluster = member.identity.cluster_id.clone();
-    record(member, Act::new("cluster.recover", format!("cluster/{cluster}"))).await;
+    record(member, AuditEvent::new("cluster.recover", format!("cluster/{cluster}"))).await;
 }
 
-async fn record(member: Arc<Member>, act: Act) {
-    let journal = Journal::new(&member.local);
+async fn record(member: Arc<Member>, act: AuditEvent) {
+    let journal = Journal::new(&member.context);
     let deadline = clock::now() + START_TIMEOUT;
-    while !journal.note(&Who::system(), act.clone()).await && clock::now() < deadline {
+    while !journal.record_done(&Actor::system(), act.clone()).await && clock::now() < deadline {
         clock::until(Some(clock::now() + Duration::from_millis(100))).await;
     }
 }

@@ -4,7 +4,7 @@ use super::field::Field;
 use super::proto::reservation::Client;
 use super::{CommandError, proto};
 use imbl::OrdMap;
-use model::{ReservationKey, Reservation};
+use model::{Reservation, ReservationKey};
 use std::net::Ipv4Addr;
 
 impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {

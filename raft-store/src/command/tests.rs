@@ -2,9 +2,9 @@
 
 use super::*;
 use model::{
-    ApiRole, ClientMark, Collection, DhcpSession, GroupService, Line, MacAddr, NatBlock, NatPool,
-    Placement, PortId, PppoeSession, Reservation, Revision, Session, SessionKind, StaticSession,
-    Totp, Vlans,
+    ApiRole, Collection, DhcpSession, GroupService, Line, MacAddr, NatBlock, NatPool, Placement,
+    PortId, PppoeSession, Reservation, ReservationKey, Revision, Session, SessionKind,
+    StaticSession, Totp, Vlans,
 };
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ fn pool() -> Pool {
 }
 
 fn edit_pool() -> Pool {
-    let (client, hostname) = (ClientMark::Mac(attachment().mac), "printer".to_owned());
+    let (client, hostname) = (ReservationKey::Mac(attachment().mac), "printer".to_owned());
     let reservation = Reservation { client, hostname, description: String::new() };
     Pool {
         reservations: [(Ipv4Addr::new(100, 64, 0, 9), reservation)].into_iter().collect(),

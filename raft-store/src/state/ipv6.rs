@@ -15,7 +15,7 @@ use super::ranges::RangeSet;
 use super::session::{NewSession, OPTION_MAX};
 use crate::command::{HostUp, LeaseIpv6, OpReply, Refusal};
 use model::{
-    DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Subnets, Ipv6Use, Ipv6Request, Pool,
+    DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Request, Ipv6Subnets, Ipv6Use, Pool,
     Session, SessionId, SessionIpv6, SessionKind,
 };
 use std::net::Ipv6Addr;

@@ -15,8 +15,8 @@
 use super::State;
 use crate::command::LEVEL_HOSTS_AND_LINES;
 use model::{
-    AgentIds, Attachment, Authorisation, ReservationKey, DhcpClient, GroupId, PppoeSession, Session,
-    SessionId, SessionKind, Subscriber,
+    AgentIds, Attachment, Authorisation, DhcpClient, GroupId, PppoeSession, ReservationKey,
+    Session, SessionId, SessionKind, Subscriber,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;

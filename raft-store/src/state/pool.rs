@@ -2,7 +2,7 @@
 
 use super::ranges::RangeSet;
 use imbl::{OrdMap, OrdSet};
-use model::{ReservationKey, DhcpClient, Pool, Revision};
+use model::{DhcpClient, Pool, ReservationKey, Revision};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use super::session::OPTION_MAX;
 use crate::change::Change;
 use crate::command::Refusal;
 use imbl::OrdMap;
-use model::{ReservationKey, DhcpClient, GroupId, GroupService, Pool, Reservation, Session};
+use model::{DhcpClient, GroupId, GroupService, Pool, Reservation, ReservationKey, Session};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

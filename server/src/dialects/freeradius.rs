@@ -123,7 +123,7 @@ fn token(parts: &Parts) -> Result<Secret, DialectError> {
 
 /// Returns whether `token` is the configured one. Rejects it only after catching up with the leader.
 async fn is_valid_token(api: &Api, token: &Secret) -> Result<bool, ApiError> {
-    let store = &api.member()?.local.store;
+    let store = &api.member()?.context.store;
     let is_configured = || {
         let running = running(&store.state());
         let configured = running.config.api.freeradius.token.as_ref();
@@ -194,7 +194,7 @@ pub(crate) async fn freeradius_authorize(
         Some(radius::credentials(AccessRequest { username, proof }))
     });
     let state = api.read(ReadLevel::Linearizable).await?;
-    let now = api.member()?.local.store.now();
+    let now = api.member()?.context.store.now();
     let accept = offered.and_then(|offered| {
         let account = users::account(&state, offered.username(), now)?;
         offered.verify(account.password.expose()).then_some(account.accept)

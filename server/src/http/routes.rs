@@ -5,7 +5,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, Route, on};
+use axum::routing::{MethodFilter, MethodRouter, Route, on};
 use futures::future::BoxFuture;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +15,9 @@ use utoipa::openapi::OpenApi;
 /// A type-erased handler. axum instantiates its service stack for each handler type; with this one type for all
 /// handlers, the stack is compiled once instead of some 650 times.
 #[derive(Clone)]
-pub(crate) struct BoxedHandler(Arc<dyn Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync>);
+pub(crate) struct BoxedHandler(
+    Arc<dyn Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync>,
+);
 
 /// Erases the type of a handler.
 pub(crate) fn boxed<H: Handler<T, App>, T>(handler: H) -> BoxedHandler {
@@ -29,6 +31,16 @@ impl Handler<Self, App> for BoxedHandler {
         (self.0)(request, app)
     }
 }
+
+macro_rules! method_routers {
+    ($($method:ident),+) => {$(
+        /// Like axum's function of this name, with the handler's type erased.
+        pub(crate) fn $method<H: Handler<T, App>, T>(handler: H) -> MethodRouter<App> {
+            axum::routing::$method(boxed(handler))
+        }
+    )+};
+}
+method_routers!(get, post, put, delete);
 
 /// A router and the OpenAPI document of its operations.
 #[derive(Default)]
@@ -49,8 +61,13 @@ impl Routes {
                 (&item.delete, MethodFilter::DELETE),
             ];
             for (operation, method) in operations {
-                let Some(id) = operation.as_ref().and_then(|o| o.operation_id.as_deref()) else { continue };
-                let (_, handler) = handlers.iter().find(|(name, _)| *name == id).expect("an operationId is its function's name");
+                let Some(id) = operation.as_ref().and_then(|o| o.operation_id.as_deref()) else {
+                    continue;
+                };
+                let (_, handler) = handlers
+                    .iter()
+                    .find(|(name, _)| *name == id)
+                    .expect("an operationId is its function's name");
                 router = router.route(path, on(method, handler.clone()));
             }
         }

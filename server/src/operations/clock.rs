@@ -22,7 +22,7 @@ use std::sync::Arc;
     security(("jwt" = ["cluster:read"])),
 )]
 pub async fn show_clock(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<ClockInfo> {
-    let clock = time::look(&api.member()?.local).await;
+    let clock = time::status(&api.member()?.context).await;
     Ok(Enveloped(clock, Meta::default()))
 }
 
@@ -40,14 +40,14 @@ pub async fn show_clock(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiRes
     security(("jwt" = ["ha:manage"])),
 )]
 pub async fn set_clock(caller: Caller, State(api): State<Arc<Api>>) -> ApiResult<ClockInfo> {
-    let local = &api.member()?.local;
-    let clock = time::look(local).await;
+    let context = &api.member()?.context;
+    let clock = time::status(context).await;
     let Some(offset_s) = clock.offset_s else {
         return Err(ApiError::conflict(
             "the clocks of most members do not agree, or too few members respond: see `bngctl cluster clock`. Synchronize them first, preferably with NTP",
         ));
     };
-    let plan = Plan { asked: true, ..Plan::of(&local.store.state()) };
+    let plan = Plan { requested: true, ..Plan::of(&context.store.state()) };
     let audit =
         AuditEvent::new("cluster.clock", "cluster/clock").before(json!({ "offset_s": offset_s }));
     let write = Write { ops: vec![plan.op()], ..Write::default() };

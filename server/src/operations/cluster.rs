@@ -29,8 +29,8 @@ const INIT_BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Returns this node's view of all members and groups.
 pub(crate) async fn status_of_all(api: &Api) -> Result<ClusterStatus, ApiError> {
     let member = api.member()?;
-    let nodes = member.local.store.state().nodes().map(|n| n.id).collect();
-    let statuses = ownership::statuses(&member.local, nodes, STATUS_TIMEOUT).await;
+    let nodes = member.context.store.state().nodes().map(|n| n.id).collect();
+    let statuses = ownership::statuses(&member.context, nodes, STATUS_TIMEOUT).await;
     Ok(view::cluster(member, &statuses))
 }
 
@@ -110,7 +110,7 @@ pub async fn create_join_token(
         Some(name) => TokenScope::Named(name),
     };
     let (member, ttl_s) = (api.member()?, u64::from(request.ttl_s()));
-    let role = request.role.unwrap_or_else(|| scope.role(&member.local.store.state()));
+    let role = request.role.unwrap_or_else(|| scope.role(&member.context.store.state()));
     let (token, revision) =
         join::make_token(member, &(&caller).into(), secret, scope, role, ttl_s).await?;
     Ok(Enveloped(token, Meta::at(revision)))
@@ -200,7 +200,7 @@ pub async fn remove_member(
     PathArg(id): PathArg<NodeId>,
 ) -> ApiResult<RemovedMember> {
     let member = api.member()?;
-    let name = member.local.store.state().node(id).map(|n| n.name.clone());
+    let name = member.context.store.state().node(id).map(|n| n.name.clone());
     let name = name.ok_or_else(|| ApiError::not_found(format!("member {id}")))?;
     let audit =
         AuditEvent::new("member.remove", format!("member/{id}")).before(json!({ "name": name }));

@@ -39,7 +39,7 @@ pub(super) enum WriteErrors {
 
 /// Returns this node's configuration store.
 pub(crate) fn configuration(api: &Api) -> Result<ConfigStore, ApiError> {
-    Ok(ConfigStore::new(api.member()?.local.clone()))
+    Ok(ConfigStore::new(api.member()?.context.clone()))
 }
 
 /// Edits and commits the running configuration in one step.

@@ -161,7 +161,7 @@ pub async fn update_ddns_record(
     Body(record): Body<DdnsRecordConfig>,
 ) -> ApiResult<DdnsRecord> {
     let meta = RECORDS.replace(&api, &id, &record, &caller).await?;
-    let outcome = outcome_of(&api.member()?.local.store.state(), &id);
+    let outcome = outcome_of(&api.member()?.context.store.state(), &id);
     Ok(Enveloped(DdnsRecord { id, record, outcome }, meta))
 }
 
@@ -205,10 +205,11 @@ pub async fn write_ddns_record(
     if !RECORDS.one(&*api.read(ReadLevel::Linearizable).await?, &id)?.enabled {
         return Err(ApiError::conflict(format!("record {id} is disabled")));
     }
-    let local = &api.member()?.local;
-    forget(local, &id).await?;
+    let context = &api.member()?.context;
+    forget(context, &id).await?;
     api.read(ReadLevel::Linearizable).await?;
-    let (mut applied, outcome) = (local.store.applied(), || outcome_of(&local.store.state(), &id));
+    let (mut applied, outcome) =
+        (context.store.applied(), || outcome_of(&context.store.state(), &id));
     // A timeout is detected below.
     let _ = tokio::time::timeout(UPDATE_TIMEOUT, applied.wait_for(|_| outcome().is_some())).await;
     let timed_out = || {
@@ -216,7 +217,7 @@ pub async fn write_ddns_record(
             "the active node of the first group has not sent the update yet: check again shortly",
         )
     };
-    Ok(Enveloped(outcome().ok_or_else(timed_out)?, Meta::at(local.store.state().applied())))
+    Ok(Enveloped(outcome().ok_or_else(timed_out)?, Meta::at(context.store.state().applied())))
 }
 
 pub(crate) fn routes() -> Routes {

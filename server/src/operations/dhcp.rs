@@ -62,7 +62,7 @@ enum WriteErrors {
 
 /// Waits until this node has applied the revision in `meta`; returns the state.
 pub(crate) async fn caught_up(api: &Api, meta: Meta) -> Result<Arc<raft_store::State>, ApiError> {
-    let store = &api.member()?.local.store;
+    let store = &api.member()?.context.store;
     let revision = meta.revision.unwrap_or(Revision(0));
     // If the store has stopped, the next request reports it.
     let _ = store.applied().wait_for(|at| *at >= revision).await;
@@ -208,7 +208,7 @@ pub async fn dhcp_ha_config(
     _: Read<NoQuery>,
 ) -> ApiResult<DhcpHaConfig> {
     let node_id = api.process.config.name.clone();
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let peers = state.nodes().map(|node| node.name.clone()).filter(|name| *name != node_id);
     let config = DhcpHaConfig { mode: MODE.to_owned(), peers: peers.collect(), node_id };
     Ok(Enveloped(config, Meta::default()))

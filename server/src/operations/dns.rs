@@ -16,7 +16,7 @@ use api::types::service::{ServiceLog, ServiceLogQuery, ServiceSwitched};
 use api::types::{ActionAnswer, Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::services::{DNS, Statistics, is_used, dns_statistics};
+use gateway::services::{DNS, Statistics, dns_statistics, is_used};
 use gateway::settings::running;
 use management::caller::{Caller, Meta};
 use management::config::meta_of_running;
@@ -33,8 +33,8 @@ fn config(state: &raft_store::State) -> DnsConfig {
 /// Returns the resolver's counters on this node; zero while it is not running.
 async fn statistics(api: &Api) -> Result<Statistics, ApiError> {
     let member = api.member()?;
-    let is_running = member.companions.is_running(DNS.name);
-    let statistics = if is_running { dns_statistics(&member.local).await } else { None };
+    let is_running = member.services.is_running(DNS.name);
+    let statistics = if is_running { dns_statistics(&member.context).await } else { None };
     Ok(statistics.unwrap_or_default())
 }
 

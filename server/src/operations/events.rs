@@ -29,7 +29,7 @@ const URL_BYTES_MAX: usize = 2048;
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 16..=256;
 
 fn hooks(api: &Api) -> Result<Webhooks, ApiError> {
-    Ok(Webhooks::new(api.member()?.local.clone()))
+    Ok(Webhooks::new(api.member()?.context.clone()))
 }
 
 /// Stream subscriber events
@@ -67,7 +67,7 @@ pub(crate) async fn subscriber_events(
         Some(_) | None => query.last_event_id,
     };
     let slot = app.stream_slot()?;
-    let events = events::stream(&app.api.member()?.local.store, after, filter).await?;
+    let events = events::stream(&app.api.member()?.context.store, after, filter).await?;
     Ok(Sse::new(events.map(move |item| {
         let _held_until_the_stream_ends = &slot;
         Ok(frame(&item))

@@ -50,10 +50,10 @@ async fn running(api: &Api, level: ReadLevel) -> Reply<FirewallConfig> {
 /// Renders the rules as nftables text, as this node has or would have them.
 async fn rendered(api: &Api, level: ReadLevel) -> Reply<FirewallText> {
     let state = api.read(level).await?;
-    let local = &api.member()?.local;
+    let context = &api.member()?.context;
     let (firewall, cluster) = (wanted_firewall(&state)?, cluster_access(&state));
-    let now = local_time(&settings(&state).system.timezone, local.store.now());
-    let text = match &local.dataplane {
+    let now = local_time(&settings(&state).system.timezone, context.store.now());
+    let text = match &context.dataplane {
         Some(plane) => plane.firewall_text(&firewall, &cluster, now),
         None => dataplane::firewall_text(&firewall, &cluster, now),
     };

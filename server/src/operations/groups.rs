@@ -67,7 +67,7 @@ pub async fn list_takeovers(
 ) -> ApiResult<TakeoverList> {
     check_limit(query.limit, PastQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(PastQuery::LIMIT_DEFAULT);
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let to_info = |takeover: &raft_store::Takeover| Takeover {
         at: takeover.at.as_secs(),
         group: takeover.group_name.clone(),
@@ -111,7 +111,7 @@ pub async fn failover_group(
 ) -> ApiResult<FailoverResponse> {
     let member = api.member()?;
     let started = clock::now();
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let record =
         state.group_by_name(&group).ok_or_else(|| ApiError::not_found(format!("group {group}")))?;
     let to = match &request.to {
@@ -144,7 +144,7 @@ pub async fn failover_group(
     let after = json!({ "owner": moved.to, "epoch": moved.epoch });
     journal.end(pending, "done", after).await;
     wait_open(member, record.id, &moved).await?;
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let took_ms = u64::try_from(clock::now().since(started).as_millis()).unwrap_or(u64::MAX);
     let response = FailoverResponse {

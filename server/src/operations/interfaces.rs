@@ -44,8 +44,8 @@ fn relabel(list: &mut InterfaceDetailList, node: &NodeConfig) {
 
 /// Returns the member `name`; defaults to this node.
 pub(super) fn node_named(api: &Api, name: Option<String>) -> Result<Node, ApiError> {
-    let local = &api.member()?.local;
-    let state = local.store.state();
+    let context = &api.member()?.context;
+    let state = context.store.state();
     let name = name.unwrap_or_else(|| api.process.config.name.clone());
     let node = state.nodes().find(|node| node.name == name);
     node.cloned().ok_or_else(|| ApiError::not_found(format!("member {name}")))
@@ -113,14 +113,13 @@ pub async fn list_interface_details(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<NodeQuery>,
 ) -> ApiResult<InterfaceDetailList> {
-    let (node, local) = (node_named(&api, query.node)?, &api.member()?.local);
-    let state = local.store.state();
+    let (node, context) = (node_named(&api, query.node)?, &api.member()?.context);
+    let state = context.store.state();
     let meta = meta_of_running(&state);
-    if node.id == local.me {
+    if node.id == context.me {
         return Ok(Enveloped(interface_details(&api.process.config, &state).await?, meta));
     }
-    let response =
-        local.request(node.id, &request::Interfaces, PEER_TIMEOUT).await;
+    let response = context.request(node.id, &request::Interfaces, PEER_TIMEOUT).await;
     let mut list = response.map_err(|why| {
         ApiError::conflict(format!("node {} did not report its interfaces: {why}", node.name))
     })?;
@@ -242,7 +241,7 @@ pub async fn interface_settings(
 ) -> ApiResult<InterfaceSettings> {
     let (detail, node, _) = find(&api, &name, read).await?;
     let mut found = detail.settings(node);
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let config = config_of(&settings(&state), &found.node, &name);
     overlay(&mut found, &config);
     Ok(Enveloped(found, meta_of_running(&state)))

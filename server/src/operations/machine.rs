@@ -109,7 +109,7 @@ async fn check_version(api: &Api, caller: &Caller) -> Result<(), ApiError> {
 /// Applies and audits a change of the host.
 async fn change_host(api: &Api, change: &MachineChange, caller: &Caller) -> Result<(), ApiError> {
     let node = &api.process.config.name;
-    if !api.member()?.local.has_kernel() {
+    if !api.member()?.context.has_kernel() {
         let why = format!("node {node} is simulated, so it cannot manage its host");
         return Err(ApiError::conflict(why));
     }

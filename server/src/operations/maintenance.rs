@@ -120,7 +120,7 @@ pub async fn drain_member(
     Body(request): Body<DrainRequest>,
 ) -> ApiResult<Drained> {
     let drained = request.drained;
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let name = name_of(&state, id)?;
     let audit = AuditEvent::new("member.drain", format!("member/{id}"))
         .before(json!({ "name": name, "drained": state.is_drained(id) }))
@@ -151,7 +151,7 @@ pub async fn promote_member(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<NodeId>,
 ) -> ApiResult<Promoted> {
-    let store = &api.member()?.local.store;
+    let store = &api.member()?.context.store;
     let name = name_of(&store.state(), id)?;
     let audit =
         AuditEvent::new("member.promote", format!("member/{id}")).before(json!({ "name": name }));
@@ -179,7 +179,7 @@ pub async fn move_leader(
     OptionalBody(request): OptionalBody<LeaderRequest>,
 ) -> ApiResult<LeaderMoved> {
     let member = api.member()?;
-    let store = &member.local.store;
+    let store = &member.context.store;
     let (state, raft) = (store.state(), store.status().borrow().clone());
     let to = match &request.to {
         Some(name) => {
@@ -188,7 +188,7 @@ pub async fn move_leader(
         }
         None => {
             let all_nodes = state.nodes().map(|n| n.id).collect();
-            let responses = ownership::statuses(&member.local, all_nodes, STATUS_TIMEOUT).await;
+            let responses = ownership::statuses(&member.context, all_nodes, STATUS_TIMEOUT).await;
             let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
             let owns = |id: NodeId| state.groups().any(|g| g.owner == Some(id));
             let is_candidate = |n: &&Node| {
@@ -244,7 +244,7 @@ pub async fn make_backup(
     line.push(b'\n');
     let revision = HeaderValue::from(info.revision.0);
     let line = futures::stream::once(std::future::ready(Ok(Bytes::from(line))));
-    let body = axum::body::Body::from_stream(line.chain(api::octets_of(file, CHUNK_BYTES)));
+    let body = axum::body::Body::from_stream(line.chain(api::file_stream(file, CHUNK_BYTES)));
     let kind = HeaderValue::from_static("application/octet-stream");
     let mut response = body.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, kind);

@@ -58,6 +58,7 @@ pub(crate) fn page<T>(
 
 fn route(r: HostRoute) -> RouteInfo {
     let HostRoute { destination, kind, gateway, interface, protocol, metric, table } = r;
+    let gateway = gateway.map(|gateway| gateway.to_string());
     RouteInfo { destination, kind, gateway, interface, protocol, metric, table }
 }
 
@@ -88,7 +89,7 @@ pub async fn list_interfaces(
 ) -> ApiResult<InterfaceList> {
     let links = host::links().await.map_err(internal)?;
     let own = &api.process.config;
-    let state = api.process.member.get().map(|member| member.local.store.state());
+    let state = api.process.member.get().map(|member| member.context.store.state());
     let node_config = state.and_then(|state| running(&state).config.nodes.get(&own.name).cloned());
     let node_config = node_config.unwrap_or_default();
     let interfaces: Vec<_> =
@@ -139,7 +140,7 @@ pub async fn list_vlans(
     security(("jwt" = ["interfaces:read"])),
 )]
 pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<DemuxConfig> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let services = |group: &str| {
         let group = state.groups().find(|g| g.name == group);
         let label = |s: &GroupService| s.label().to_owned();
@@ -185,7 +186,7 @@ pub async fn list_shaped(
 ) -> ApiResult<ShapedList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
-    let plane = api.member()?.local.dataplane.clone();
+    let plane = api.member()?.context.dataplane.clone();
     let (sessions, next) = page(&state, &query, |s| {
         if s.rate.down_bps == 0 && s.rate.up_bps == 0 {
             return None;
@@ -216,7 +217,7 @@ pub async fn list_shaped(
 pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<OverheadList> {
     let profile = |line: Overhead| OverheadProfile {
         name: line.name.to_owned(),
-        overhead: line.octets.into(),
+        overhead: line.bytes.into(),
         mpu: line.mpu.into(),
         encoding: line.encoding.label().map(str::to_owned),
     };
@@ -233,7 +234,7 @@ pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> ApiResul
 )]
 pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<BgpStatus> {
     let node = api.process.config.name.clone();
-    let socket = gateway::services::frr_socket(&api.member()?.local);
+    let socket = gateway::services::frr_socket(&api.member()?.context);
     let summary = match host::bgp_summary(socket.as_deref()).await {
         Ok(summary) => summary,
         Err(error) => {
@@ -334,9 +335,9 @@ pub async fn system_health(
 ) -> ApiResult<SystemHealth> {
     let member = api.member()?;
     let Enveloped(health, _) = system::health(State(api.clone())).await;
-    let status = member.local.status();
-    let state = member.local.store.state();
-    let leader = member.local.store.status().borrow().leader;
+    let status = member.context.status();
+    let state = member.context.store.state();
+    let leader = member.context.store.status().borrow().leader;
     let name = |id| state.node(id).map(|n| n.name.clone());
     let group = |id: &GroupId| state.group(*id).map(|g| g.name.clone());
     let health = SystemHealth {
@@ -347,7 +348,7 @@ pub async fn system_health(
         sessions: health.sessions,
         revision: status.applied.0,
         programmed: status.programmed.map(|r| r.0),
-        unfit: status.unfit,
+        unfit: status.ineligible,
         serving: status.open.keys().filter_map(group).collect(),
         timezone: running(&state).config.system.timezone.clone(),
     };

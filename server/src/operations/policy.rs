@@ -116,10 +116,10 @@ async fn change_subscriber(
     let is_lease = matches!(command, Command::EditLease { .. });
     let committed = write_subscriber(api, address, command, caller).await?;
     let member = api.member()?;
-    let mut applied = member.local.store.applied();
+    let mut applied = member.context.store.applied();
     // The write is committed; wait until this node has applied it.
     let is_applied = applied.wait_for(|at| *at >= committed.revision).await.is_ok();
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let view = match state.session_by_address(address).filter(|_| is_applied) {
         Some(session) => policy::view(&state, session, member.traffic.known(session.id)),
         None if is_lease => policy::view_absent(&state, address),
@@ -452,7 +452,7 @@ pub async fn lift_ban(
 )]
 pub async fn list_waiting(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<WaitingList> {
     let member = api.member()?;
-    let state = member.local.store.state();
+    let state = member.context.store.state();
     let sources = policy::waiting(member, &state).await?;
     Ok(Enveloped(WaitingList { count: sources.len(), sources }, Meta::at(state.applied())))
 }

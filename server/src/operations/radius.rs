@@ -34,7 +34,7 @@ fn no_user(username: &str) -> ApiError {
 
 /// Returns the writer that creates and removes batches.
 pub(crate) fn batch_writer(api: &Api) -> Result<BatchWriter, ApiError> {
-    Ok(BatchWriter { journal: api.journal()?, store: api.member()?.local.store.clone() })
+    Ok(BatchWriter { journal: api.journal()?, store: api.member()?.context.store.clone() })
 }
 
 /// Commits the operation that `change` derives from the current user. Returns the state before the write and the new
@@ -76,13 +76,13 @@ pub async fn show_radius_status(
 ) -> ApiResult<RadiusStatus> {
     let state = api.read(level).await?;
     let member = api.member()?;
-    let local = &member.local;
+    let context = &member.context;
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     let nodes = data.map(|node| async move {
-        let servers = if node.id == local.me {
+        let servers = if node.id == context.me {
             Some(member.radius.status())
         } else {
-            local.request(node.id, &peer::request::RadiusServers, STATUS_TIMEOUT).await.ok()
+            context.request(node.id, &peer::request::RadiusServers, STATUS_TIMEOUT).await.ok()
         };
         RadiusNodeStatus { node: node.name.clone(), servers }
     });

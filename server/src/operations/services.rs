@@ -34,12 +34,13 @@ pub(super) async fn request_all<R: PeerRequest>(
     api: &Api,
     request: &R,
 ) -> Result<Vec<(String, Option<R::Response>)>, ApiError> {
-    let local = &api.member()?.local;
-    let state = local.store.state();
+    let context = &api.member()?.context;
+    let state = context.store.state();
     let queries_programs = matches!(request.clone().into(), Request::Services | Request::Ipsec);
     let timeout = if queries_programs { PROGRAMS_TIMEOUT } else { STATUS_TIMEOUT };
-    let send =
-        async |node: &Node| (node.name.clone(), local.request(node.id, request, timeout).await.ok());
+    let send = async |node: &Node| {
+        (node.name.clone(), context.request(node.id, request, timeout).await.ok())
+    };
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     Ok(join_all(data.map(send)).await)
 }
@@ -123,14 +124,14 @@ pub(super) async fn restart(
     if missing > 0 && missing == responses.len() {
         return Err(daemon.not_installed());
     }
-    let meta = Meta::at(api.member()?.local.store.state().applied());
+    let meta = Meta::at(api.member()?.context.store.state().applied());
     let text = with_warnings("Restarted", &warnings);
     Ok(WithMessage(text, ServiceSwitched { name, enabled, warnings }, meta))
 }
 
 /// Returns a service's status on this node; the default if the node runs no services.
 pub(super) async fn local_status(api: &Api, daemon: &Daemon) -> Result<ServiceInfo, ApiError> {
-    Ok(api.member()?.companions.get(daemon.name).await.unwrap_or_default())
+    Ok(api.member()?.services.get(daemon.name).await.unwrap_or_default())
 }
 
 /// Returns a service's log on this node.
@@ -141,13 +142,13 @@ pub(super) async fn log(
 ) -> ApiResult<ServiceLog> {
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let member = api.member()?;
-    if has_managed_services(&member.local) && !daemon.is_installed() {
+    if has_managed_services(&member.context) && !daemon.is_installed() {
         return Err(daemon.not_installed());
     }
     let count = usize::try_from(query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT));
     let search = query.search.unwrap_or_default().to_lowercase();
     let is_wanted = |line: &str| line.to_lowercase().contains(&search);
-    let lines = member.companions.log(daemon.name, count.unwrap_or(usize::MAX), is_wanted).await;
+    let lines = member.services.log(daemon.name, count.unwrap_or(usize::MAX), is_wanted).await;
     let lines = lines.map_err(ApiError::conflict)?;
     let node = api.process.config.name.clone();
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, Meta::default()))

@@ -60,7 +60,7 @@ async fn installed(api: &Api) -> Option<BTreeSet<String>> {
     if plane.simulated {
         return None;
     }
-    let existing = StaticRoutes::open().ok()?.there().await.ok()?;
+    let existing = StaticRoutes::open().ok()?.list().await.ok()?;
     Some(existing.iter().map(|route| route_key(route.destination, route.table)).collect())
 }
 

@@ -65,7 +65,7 @@ pub async fn node_status(
 ) -> ApiResult<NodeOverview> {
     let traffic = host::total_counters();
     let Enveloped(health, _) = system_health(State(api.clone()), read).await?;
-    let running = settings::running(&api.member()?.local.store.state());
+    let running = settings::running(&api.member()?.context.store.state());
     let firewall = &running.config.firewall;
     let overview = NodeOverview {
         pf_running: health.programmed.is_some() && health.unfit.is_none(),
@@ -95,7 +95,7 @@ pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResul
         version,
         git_commit: option_env!("TANDEM_COMMIT").map(str::to_owned),
         built_at: option_env!("SOURCE_DATE_EPOCH").and_then(|s| s.parse().ok()),
-        cluster_level: api.member()?.local.store.state().level(),
+        cluster_level: api.member()?.context.store.state().level(),
         memory: ProcessMemory { resident_bytes, peak_bytes },
     };
     Ok(Enveloped(about, Meta::default()))
@@ -162,7 +162,7 @@ pub(crate) async fn conntrack_entries(
 ) -> Result<Vec<Connection>, ApiError> {
     let _permit = api.process.live.flow_lists.acquire().await.map_err(internal)?;
     // A witness forwards nothing.
-    let Some(plane) = &api.member()?.local.dataplane else { return Ok(Vec::new()) };
+    let Some(plane) = &api.member()?.context.dataplane else { return Ok(Vec::new()) };
     let flows = plane.flows(offset, limit).await.map_err(internal)?;
     Ok(flows.iter().map(connection).collect())
 }
@@ -231,15 +231,18 @@ pub async fn reload(
     State(api): State<Arc<Api>>,
 ) -> Result<WithMessage<ReloadResponse>, ApiError> {
     let member = api.member()?;
-    let local = &member.local;
-    let state = local.store.state();
+    let context = &member.context;
+    let state = context.store.state();
     let journal = api.journal()?;
     let pending = journal.begin(&(&caller).into(), AuditEvent::new("kernel.reload", "nodes")).await;
     let one = async |node: &Node| {
-        let done: Result<(), String> = if node.id == local.me {
+        let done: Result<(), String> = if node.id == context.me {
             member.resync_kernel().await
         } else {
-            local.request(node.id, &request::Resync, RESYNC_TIMEOUT + RESPONSE_MARGIN).await.map_err(|e| e.to_string())
+            context
+                .request(node.id, &request::Resync, RESYNC_TIMEOUT + RESPONSE_MARGIN)
+                .await
+                .map_err(|e| e.to_string())
         };
         Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
     };
@@ -254,7 +257,7 @@ pub async fn reload(
     };
     journal.end(pending, outcome, json!({ "nodes": nodes.len(), "failed": failed.len() })).await;
     let response = ReloadResponse { count: nodes.len(), nodes };
-    Ok(WithMessage(message, response, Meta::at(local.store.state().applied())))
+    Ok(WithMessage(message, response, Meta::at(context.store.state().applied())))
 }
 
 pub(crate) fn routes() -> Routes {

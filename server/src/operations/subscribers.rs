@@ -13,7 +13,7 @@ use api::types::{
 };
 use axum::extract::State;
 use gateway::settings::scan;
-use gateway::subscribers::forwarding_status::Serving;
+use gateway::subscribers::forwarding_status::ForwardingStatus;
 use management::audit::{AuditEvent, Write, WriteError};
 use management::caller::{Caller, Meta};
 use management::service::Api;
@@ -51,7 +51,7 @@ pub(super) async fn end_session(
     caller: &Caller,
 ) -> Result<Meta, ApiError> {
     let command = Command::Disconnect { session: id, reason };
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let audit = AuditEvent::new("session.disconnect", format!("session/{id}"))
         .before(session_json(state.session(id)));
     let write = Write::from(command).about(Subject::Session(id));
@@ -131,7 +131,7 @@ pub async fn show_subscriber(
     let member = api.member()?;
     let (counters, serving) = tokio::join!(
         member.traffic.read(session, level),
-        Serving::of(&member.local, session, level)
+        ForwardingStatus::of(&member.context, session, level)
     );
     let meta = Meta::at(state.applied()).of(session.modified);
     let detail = view::subscriber(&state, session, counters, serving.unwrap_or_default());
@@ -180,7 +180,7 @@ pub async fn set_subscriber_rate(
 ) -> ApiResult<RateChanged> {
     request.check()?;
     let rate = Rate { down_bps: request.rate_down, up_bps: request.rate_up };
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let audit = AuditEvent::new("session.rate", format!("session/{id}"))
         .before(session_json(state.session(id)))
         .after(json!({ "rate_down": rate.down_bps, "rate_up": rate.up_bps }));

@@ -46,9 +46,9 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
         };
         return Enveloped(health, Meta::default());
     };
-    let state = member.local.store.state();
-    let has_leader = member.local.store.has_leader();
-    let is_eligible = member.local.fitness.refusal().is_none();
+    let state = member.context.store.state();
+    let has_leader = member.context.store.has_leader();
+    let is_eligible = member.context.eligibility.refusal().is_none();
     let healthy = has_leader && is_eligible && !process.phase.is_stopping();
     let health = Health {
         status: if healthy { HealthStatus::Ok } else { HealthStatus::Degraded },

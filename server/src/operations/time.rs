@@ -14,7 +14,7 @@ use api::types::{ActionAnswer, Deleted, Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::services::{Heard, TIME, sources, tracking};
+use gateway::services::{NtpSource, TIME, sources, tracking};
 use gateway::settings::running;
 use management::caller::Caller;
 use management::config::meta_of_running;
@@ -51,7 +51,7 @@ pub async fn time_status(
         node: api.process.config.name.clone(),
         running: service.running,
         version: service.version,
-        sources_count: config(&state).asked().count(),
+        sources_count: config(&state).enabled_sources().count(),
         synchronised: clock.reference.is_some(),
         stratum: clock.stratum,
         offset_ms: clock.reference.as_ref().map(|_| milliseconds(clock.ahead_s)),
@@ -184,7 +184,7 @@ pub async fn time_log(
 }
 
 /// Converts a source to API form, with its status on this node.
-fn to_info(id: &str, config: &TimeSourceConfig, statuses: &[Heard]) -> TimeSource {
+fn to_info(id: &str, config: &TimeSourceConfig, statuses: &[NtpSource]) -> TimeSource {
     let mut source = TimeSource::new(id, config);
     if let Some(status) = statuses.iter().find(|status| status.address == config.address) {
         source.state = Some(status.state.to_owned());
@@ -207,7 +207,7 @@ pub async fn list_time_sources(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<TimeSourceList> {
     let state = api.read(level).await?;
-    let is_running = api.member()?.companions.is_running(TIME.name);
+    let is_running = api.member()?.services.is_running(TIME.name);
     let statuses = if is_running { sources().await } else { Vec::new() };
     let all = config(&state).sources;
     let sources: Vec<_> = all.iter().map(|(id, config)| to_info(id, config, &statuses)).collect();

@@ -33,13 +33,14 @@ struct Refused(ErrorBody);
 
 /// Runs a host job and records it in the audit log.
 async fn run_job(api: &Api, caller: &Caller, action: &str, args: &[String]) -> JobResult {
-    let (local, node) = (&api.member()?.local, api.process.config.name.clone());
-    jobs::check_available(local)?;
+    let (context, node) = (&api.member()?.context, api.process.config.name.clone());
+    jobs::check_available(context)?;
     let (audit, after) = (
         AuditEvent::new("machine.job", format!("machine/{node}")),
         json!({ "action": action, "with": args }),
     );
-    let output = api.audited(&caller.into(), audit, after, jobs::run(local, action, args)).await?;
+    let output =
+        api.audited(&caller.into(), audit, after, jobs::run(context, action, args)).await?;
     let job = MachineOrder { node, is_over: output.is_some() };
     Ok(WithMessage(
         output.unwrap_or_else(|| "Still running; the result will appear in the history".to_owned()),
@@ -55,7 +56,8 @@ async fn take_down(
     request: PowerRequest,
 ) -> JobResult {
     // Spawn it, so that it continues if the client disconnects.
-    let work = power::take_down(api.member()?.local.clone(), caller.into(), action, request.force);
+    let work =
+        power::take_down(api.member()?.context.clone(), caller.into(), action, request.force);
     tokio::spawn(work).await.map_err(internal)??;
     let node = api.process.config.name.clone();
     let text = format!("Node {node} is drained, and its {action} will start shortly");
@@ -300,7 +302,7 @@ pub async fn reboot_after_update(
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn show_ssh(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<SshSettings> {
-    Ok(Enveloped(access::ssh(&api.member()?.local).await?, Meta::default()))
+    Ok(Enveloped(access::ssh(&api.member()?.context).await?, Meta::default()))
 }
 
 /// Update the host's SSH settings

@@ -38,14 +38,15 @@ struct NotFound(ErrorBody);
 
 /// Queries the authoritative node: the active node of the first redundancy group.
 async fn query_active<R: PeerRequest>(api: &Api, request: R) -> Result<R::Response, ApiError> {
-    let local = &api.member()?.local;
-    let owner = local.store.state().groups().find_map(|group| group.owner).unwrap_or(local.me);
-    let timeout = if matches!(request.clone().into(), Request::Uplinks { about: UplinkQuery::Probe(_) }) {
-        SLOW_REQUEST_TIMEOUT
-    } else {
-        Duration::from_secs(1)
-    };
-    local.request(owner, &request, timeout).await.map_err(|e| ApiError::conflict(e.to_string()))
+    let context = &api.member()?.context;
+    let owner = context.store.state().groups().find_map(|group| group.owner).unwrap_or(context.me);
+    let timeout =
+        if matches!(request.clone().into(), Request::Uplinks { about: UplinkQuery::Probe(_) }) {
+            SLOW_REQUEST_TIMEOUT
+        } else {
+            Duration::from_secs(1)
+        };
+    context.request(owner, &request, timeout).await.map_err(|e| ApiError::conflict(e.to_string()))
 }
 
 async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<GatewayHistory> {
@@ -58,14 +59,15 @@ async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<Gatew
 
 /// Collects the flows of all active nodes.
 async fn flows(api: &Api, preview: Option<PreviewRequest>) -> ApiResult<UplinkFlowList> {
-    let local = &api.member()?.local;
+    let context = &api.member()?.context;
     let owners: BTreeSet<_> =
-        local.store.state().groups().filter_map(|group| group.owner).collect();
+        context.store.state().groups().filter_map(|group| group.owner).collect();
     let request = request::UplinkFlows { preview };
     let mut all = UplinkFlowList::default();
-    for response in
-        join_all(owners.into_iter().map(|node| local.request(node, &request, SLOW_REQUEST_TIMEOUT)))
-            .await
+    for response in join_all(
+        owners.into_iter().map(|node| context.request(node, &request, SLOW_REQUEST_TIMEOUT)),
+    )
+    .await
     {
         let response =
             response.unwrap_or(UplinkFlowList { is_partial: true, ..UplinkFlowList::default() });

@@ -56,10 +56,10 @@ fn no_device(node: &str, id: &str) -> ApiError {
 
 /// Returns the names of the configured VLAN interfaces in this node's kernel; `None` if the node creates none.
 async fn kernel_devices(api: &Api) -> Option<Vec<String>> {
-    if !api.member().ok()?.local.has_kernel() {
+    if !api.member().ok()?.context.has_kernel() {
         return None;
     }
-    let links = Interfaces::open().ok()?.there().await.ok()?;
+    let links = Interfaces::open().ok()?.list().await.ok()?;
     Some(links.into_iter().filter(|link| link.ours).map(|link| link.name).collect())
 }
 
@@ -126,7 +126,7 @@ pub async fn list_vlan_table(
     let state = api.read(level).await?;
     let node = node_named(&api, query.node)?;
     let in_kernel =
-        if node.id == api.member()?.local.me { kernel_devices(&api).await } else { None };
+        if node.id == api.member()?.context.me { kernel_devices(&api).await } else { None };
     // The first read has already enforced the consistency level.
     let read = Read { level: ReadLevel::Local, query: NoQuery {} };
     let Enveloped(in_use, _) = list_vlans(State(api.clone()), read).await?;

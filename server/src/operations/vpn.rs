@@ -225,8 +225,7 @@ pub async fn tunnel_status(
 ) -> ApiResult<TunnelStatus> {
     let state = api.read(level).await?;
     TUNNELS.one(&state, &id)?;
-    let responses =
-        request_all(&api, &request::Tunnel { name: id }).await?;
+    let responses = request_all(&api, &request::Tunnel { name: id }).await?;
     let status = responses.into_iter().find_map(|(_, status)| status.flatten());
     Ok(Enveloped(status.unwrap_or_default(), Meta::at(state.applied())))
 }

@@ -1,7 +1,7 @@
 //! DHCP reservations and the text form of client identifiers.
 
 use crate::types::FieldError;
-use model::{ReservationKey, Reservation, octets_text, text_octets};
+use model::{Reservation, ReservationKey, octets_text, text_octets};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;

@@ -8,8 +8,8 @@ use super::{
 use crate::types::FieldError;
 use ipnet::IpNet;
 use model::firewall::{
-    Addresses, Country, DAYS, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
-    NatRule, Endpoint, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
+    Addresses, Country, DAYS, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
+    NamedSet, NatRule, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
 };
 use model::{Pool, PortId};
 use std::collections::BTreeMap;
@@ -244,8 +244,9 @@ impl Planner<'_> {
                 let why = "ports need protocol tcp, udp or tcp/udp";
                 self.errors.push(FieldError::new(at.to_string(), why));
             }
-            endpoints
-                .push(addresses.zip(parsed).map(|(addresses, ports)| Endpoint { addresses, ports }));
+            endpoints.push(
+                addresses.zip(parsed).map(|(addresses, ports)| Endpoint { addresses, ports }),
+            );
         }
         let destination = endpoints.pop().flatten();
         let (source, destination) = (endpoints.pop().flatten()?, destination?);

@@ -73,7 +73,7 @@ impl Zone {
 impl Site {
     pub(super) async fn address_of(&self, client: &RealClient) -> Result<Ipv4Addr> {
         let query = SubscriberQuery { mac: Some(client.mac), ..SubscriberQuery::default() };
-        let found = self.cluster.ask(async |c| c.subscribers(&query, Default::default()).await);
+        let found = self.cluster.request(async |c| c.subscribers(&query, Default::default()).await);
         Ok(found.await?.sessions.first().context("the client has no session")?.ip_address)
     }
 

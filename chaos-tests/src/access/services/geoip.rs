@@ -50,7 +50,7 @@ impl Site {
             blocked.map(|_| String::new()),
         );
         let listed = eventually("the packet is listed", TIMEOUT, || async {
-            let all = self.cluster.ask(async |c| c.logged_packets(1).await).await?.packets;
+            let all = self.cluster.request(async |c| c.logged_packets(1).await).await?.packets;
             let shown = all.first().map(|p| {
                 format!(
                     "{} {} {} {} {} {}",

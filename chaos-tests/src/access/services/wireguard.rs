@@ -61,10 +61,10 @@ impl Site {
         let split_routes = vec![subscriber.clone()];
         let tunnel =
             TunnelConfig { split_routes, ..TunnelConfig::new(format!("{INSIDE}/24"), 51820) };
-        let tunnel = self.cluster.ask(async |c| c.create_tunnel(&tunnel).await).await?.id;
+        let tunnel = self.cluster.request(async |c| c.create_tunnel(&tunnel).await).await?.id;
         let peer = PeerConfig { name: "laptop".into(), ..PeerConfig::default() };
-        let id = self.cluster.ask(async |c| c.create_peer(&tunnel, &peer).await).await?.id;
-        let files = self.cluster.ask(async |c| c.peer_files(&tunnel, &id).await).await?;
+        let id = self.cluster.request(async |c| c.create_peer(&tunnel, &peer).await).await?.id;
+        let files = self.cluster.request(async |c| c.peer_files(&tunnel, &id).await).await?;
         let file = format!("{WORK_DIR}/tdm-peer.conf");
         std::fs::write(&file, files.split_tunnel.expose())?;
         run("nsenter", &[CORE, "wg-quick", "up", &file])?;
@@ -92,7 +92,7 @@ impl Site {
 
     async fn reports_peer(&self) -> Result<String> {
         eventually("the status has the peer", TIMEOUT, || async {
-            let status = self.cluster.ask(async |c| c.tunnel_status("wg0").await).await?;
+            let status = self.cluster.request(async |c| c.tunnel_status("wg0").await).await?;
             let has_handshake =
                 status.peers.iter().any(|peer| peer.handshake_s_ago.is_some() && peer.bytes_in > 0);
             // A peer replies to the source of the last packet. That must be the VPN address, since a node's own address
@@ -119,7 +119,7 @@ impl Site {
         };
         checks.note("vpn", "the tunnel moves with its group", moved.await);
         let revoked = async {
-            self.cluster.ask(async |c| c.delete_peer("wg0", &peer.id).await).await?;
+            self.cluster.request(async |c| c.delete_peer("wg0", &peer.id).await).await?;
             until("the peer loses access", TIMEOUT, || {
                 ensure!(ping(INSIDE).is_err(), "it is answered");
                 Ok(())

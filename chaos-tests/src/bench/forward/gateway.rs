@@ -7,8 +7,8 @@ use aya::programs::tc::qdisc_add_clsact;
 use aya::programs::{SchedClassifier, TcAttachType, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use dataplane::{
-    AccessPort, Config, Dataplane, GroupConfig, Networks6, PoolRoute, SessionEntry, Shaper,
-    Strangers, XdpMode, boottime_now,
+    AccessPort, Config, Dataplane, GroupConfig, Networks6, PoolRoute, RemoteSubscribers,
+    SessionEntry, Shaper, XdpMode, boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
 use model::{Attachment, GroupId, Ipv4Range, NatPool, PortId, Rate, SessionId, UnixMs, Vlans};
@@ -235,7 +235,7 @@ impl Gateway {
         let plane = Dataplane::open(cfg).await?;
         let (rules, members) = (Firewall::default(), ClusterAccess::default());
         plane.set_firewall(&rules, &members, UnixMs::default()).await?;
-        plane.set_groups(&[self.group()], Strangers::default()).await?;
+        plane.set_groups(&[self.group()], RemoteSubscribers::default()).await?;
         let sessions: Vec<SessionEntry> = self.subscribers().map(|s| self.session(s)).collect();
         plane.reconcile(&sessions).await?;
         plane.set_fence(GROUP, boottime_now() + FENCE)?;

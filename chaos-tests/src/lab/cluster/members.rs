@@ -46,7 +46,7 @@ impl Cluster {
         self.wait_for_api(node).await?;
         let what = format!("{node} joins");
         let joined = eventually(&what, JOIN_TIMEOUT, || async {
-            let ticket = self.ask(async |c| c.join_token(&request).await).await?;
+            let ticket = self.request(async |c| c.join_token(&request).await).await?;
             let join = JoinRequest { token: ticket.token };
             let client = client_of(node.0, JOIN_TIMEOUT)?;
             Ok(client.cluster_join(&join, &self.bootstrap(node)?).await?.data.node_id)
@@ -61,10 +61,10 @@ impl Cluster {
     /// When the removal does not commit in time; the node then remains a member.
     pub async fn retire(&mut self, node: NodeName, within: Duration) -> Result<NodeId> {
         let name = node.to_string();
-        let members = self.ask(async |c| c.members().await).await?.members;
+        let members = self.request(async |c| c.members().await).await?.members;
         let member = members.iter().find(|m| m.name == name);
         let id = member.with_context(|| format!("{name} is not a member"))?.id;
-        let removed = self.ask(async |c| c.remove_member(id).await).await;
+        let removed = self.request(async |c| c.remove_member(id).await).await;
         let is_removed = |s: &ClusterStatus| {
             let leads = |n: &NodeStatus| s.leader.as_ref() == Some(&n.name);
             s.nodes.iter().all(|n| n.id != id) && s.nodes.iter().any(leads)

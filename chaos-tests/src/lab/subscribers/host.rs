@@ -185,7 +185,7 @@ impl Host {
     }
 
     /// Starts connecting.
-    pub fn dial(&mut self, now: Tick) {
+    pub fn connect(&mut self, now: Tick) {
         if self.is_enabled {
             return;
         }

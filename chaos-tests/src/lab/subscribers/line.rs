@@ -196,7 +196,7 @@ impl Line {
             let seen = &self.shared.seen[i];
             seen.login_ns.store(0, Ordering::Release);
             seen.login_started_ns.store(now.as_ns(), Ordering::Release);
-            self.hosts[i].dial(now);
+            self.hosts[i].connect(now);
             self.settle(i);
         }
     }

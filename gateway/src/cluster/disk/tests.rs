@@ -136,7 +136,7 @@ fn flushes_are_measured_in_the_data_directory_and_leave_nothing_behind() {
 
 #[test]
 fn full_disk_fault_clears_after_hold_down() {
-    let (full, read_only) = (Some(DiskProblem::Room), Some(DiskProblem::Writing));
+    let (full, read_only) = (Some(DiskProblem::LowSpace), Some(DiskProblem::ReadOnly));
     let mut space = SpaceMonitor::default();
     // time in ms, sample, whether the state changes, whether the fault is set
     let rows = [

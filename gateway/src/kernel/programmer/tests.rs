@@ -16,7 +16,11 @@ struct MockPlane {
 }
 
 impl Plane for MockPlane {
-    async fn set_groups(&self, _: &[GroupConfig], _: Strangers) -> Result<(), DataplaneError> {
+    async fn set_groups(
+        &self,
+        _: &[GroupConfig],
+        _: RemoteSubscribers,
+    ) -> Result<(), DataplaneError> {
         Ok(())
     }
 

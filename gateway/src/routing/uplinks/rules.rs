@@ -1,7 +1,9 @@
 //! Compiles policies, instances and route leaks into ordered policy routing rules, used by both the kernel and the
 //! preview.
 
-use api::types::config::{DEFAULT_INSTANCE, LeakDirection, Packets, UplinkProtocol, UplinksConfig};
+use api::types::config::{
+    DEFAULT_INSTANCE, LeakDirection, PacketMatch, UplinkProtocol, UplinksConfig,
+};
 use api::types::firewall::IpVersion;
 use dataplane::uplinks::Rule;
 use ipnet::IpNet;
@@ -40,7 +42,7 @@ fn intersect<T: Copy>(
     a.zip(b).map_or(Some(a.or(b)), |(a, b)| common(a, b).map(Some))
 }
 
-fn common(a: &Packets, b: &Packets) -> Option<Packets> {
+fn common(a: &PacketMatch, b: &PacketMatch) -> Option<PacketMatch> {
     let narrower = |a: IpNet, b: IpNet| {
         [(a, b), (b, a)].into_iter().find(|(x, y)| y.contains(x)).map(|(x, _)| x)
     };
@@ -49,10 +51,10 @@ fn common(a: &Packets, b: &Packets) -> Option<Packets> {
             .filter(|r| r.first <= r.last)
     };
     let named =
-        |of: &Packets| Some(of.protocol).filter(|protocol| *protocol != UplinkProtocol::Any);
+        |of: &PacketMatch| Some(of.protocol).filter(|protocol| *protocol != UplinkProtocol::Any);
     let network = |at: usize| intersect(a.networks[at], b.networks[at], narrower);
     let ports = |at: usize| intersect(a.ports[at], b.ports[at], overlap);
-    Some(Packets {
+    Some(PacketMatch {
         // Leaks have no IP version.
         version: a.version,
         protocol: intersect(named(a), named(b), |a, b| (a == b).then_some(a))?.unwrap_or_default(),
@@ -76,11 +78,18 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
-    fn add(&mut self, rank: u32, from: &[String], packets: &Packets, origin: &str, target: &str) {
+    fn add(
+        &mut self,
+        rank: u32,
+        from: &[String],
+        packets: &PacketMatch,
+        origin: &str,
+        target: &str,
+    ) {
         if self.config.instances.get(target).is_some_and(|instance| !instance.enabled) {
             return;
         }
-        let Packets { networks, ports, .. } = *packets;
+        let PacketMatch { networks, ports, .. } = *packets;
         for is_v6 in [false, true].into_iter().filter(|is_v6| packets.has_version(*is_v6)) {
             let protocol = number(packets.protocol, is_v6);
             let rule = Rule { rank, is_v6, protocol, networks, ports, ..Rule::default() };
@@ -92,14 +101,15 @@ impl Compiler<'_> {
     }
 
     /// Adds the rules that leak part of `packets` out of `instance`.
-    fn leaks(&mut self, rank: u32, from: &[String], packets: &Packets, instance: &str) {
+    fn leaks(&mut self, rank: u32, from: &[String], packets: &PacketMatch, instance: &str) {
         let leaks = self.config.leaks.iter().filter(|(_, leak)| leak.enabled);
         let each = leaks.flat_map(|(id, leak)| {
             leak.packets().into_iter().flatten().map(move |forward| (id, leak, forward))
         });
         for (id, leak, forward) in each {
             let ([_, network], [_, ports]) = (forward.networks, forward.ports);
-            let reverse = Packets { networks: [network, None], ports: [ports, None], ..forward };
+            let reverse =
+                PacketMatch { networks: [network, None], ports: [ports, None], ..forward };
             let (leaked, target) = if leak.src_instance_id == instance {
                 (forward, &leak.dst_instance_id)
             } else if leak.dst_instance_id == instance
@@ -136,7 +146,7 @@ pub(super) fn compile(
         }
         rank += RANKS;
     }
-    let all = Packets { version: IpVersion::Both, ..Packets::default() };
+    let all = PacketMatch { version: IpVersion::Both, ..PacketMatch::default() };
     for (id, instance) in config.instances.iter().filter(|(_, instance)| instance.enabled) {
         let from = Vec::from_iter(instance.interfaces.iter().cloned());
         compiler.leaks(rank, &from, &all, id);

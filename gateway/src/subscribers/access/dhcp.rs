@@ -20,8 +20,8 @@ use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
 use dhcp::wire::{CLIENT_PORT, Message, SERVER_PORT, code};
 use dhcp::{
-    Action, ClientKey, Commit, Destination, DropReason, Extras, Lease, Leases, Origin, Outcome,
-    PoolConfig, Server, Token,
+    Action, ClientKey, Commit, CustomOptions, Destination, DropReason, Lease, Leases, Origin,
+    Outcome, PoolConfig, Server, Token,
 };
 use ether::{Udp4, ethertype};
 use model::{
@@ -45,7 +45,7 @@ pub(super) struct DhcpAccess {
     /// The group's addresses that relay agents may send to.
     addresses: Vec<Ipv4Addr>,
     /// Configured DHCP options, by pool.
-    extras: BTreeMap<String, Arc<Extras>>,
+    extras: BTreeMap<String, Arc<CustomOptions>>,
     /// Lease time for new clients that do not support FORCERENEW.
     first_lease_s: Option<u32>,
     is_stopped: bool,
@@ -100,8 +100,8 @@ impl Leases for LeaseView<'_> {
         self.assigned.or_else(reserved).or(self.fixed)
     }
 
-    fn is_for_another(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
-        self.state.is_for_another(address, Some(client))
+    fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
+        self.state.is_reserved_for_other(address, Some(client))
     }
 }
 
@@ -124,7 +124,7 @@ impl DhcpAccess {
         let dhcp_config = settings.dhcp;
         let extras = pools().map(|pool| {
             let (all, of) = dhcp_config.of_pool(pool);
-            (pool.name.clone(), Arc::new(Extras { all, of }))
+            (pool.name.clone(), Arc::new(CustomOptions { all, by_address: of }))
         });
         let host_logins = HostLogins::new(
             settings.radius.dhcp,
@@ -157,11 +157,11 @@ impl DhcpAccess {
         let defaults = config(pool);
         let dns = authorisation.map(|auth| &auth.dns).filter(|dns| !dns.is_empty());
         PoolConfig {
-            extras,
+            custom_options: extras,
             lease_s: lease_s(pool, authorisation),
             first_lease_s: self.first_lease_s,
             dns: dns.unwrap_or(&defaults.dns).clone(),
-            waker: Some(waker(state)),
+            signer: Some(waker(state)),
             ..defaults
         }
     }
@@ -214,7 +214,8 @@ impl DhcpAccess {
         }
         let session = session.filter(|_| moved.is_none());
         // The customer record applies only to clients without an existing session.
-        let user = session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
+        let user =
+            session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
         let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
         let preferred = preferred
             .or_else(|| pool_choice::reserved(state, wire.group, host, udp.payload))
@@ -477,7 +478,7 @@ fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
     state.session(session).is_some_and(|session| {
         let client = DhcpClient::at(session.attachment, &session.kind);
         session.ipv6.as_ref().is_some_and(|ipv6| ipv6.lease.is_some())
-            && !state.is_for_another(session.address, client.as_ref())
+            && !state.is_reserved_for_other(session.address, client.as_ref())
     })
 }
 
@@ -542,8 +543,8 @@ fn config(pool: &Pool) -> PoolConfig {
         first_lease_s: None,
         mtu: MTU_BYTES,
         domain: String::new(),
-        extras: Default::default(),
+        custom_options: Default::default(),
         relays: pool.relays.clone(),
-        waker: None,
+        signer: None,
     }
 }

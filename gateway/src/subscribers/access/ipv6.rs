@@ -21,7 +21,8 @@ use crate::subscribers::proposer::OpOutcome;
 use dhcp::nd::{self, Advertiser, RouterConfig};
 use dhcp::v6::wire::{IaKind, Message, MessageType, SERVER_PORT};
 use dhcp::v6::{
-    Action, Commit, Datagram, Held, Holding, Lease, Leases, LinkConfig, Outcome, Server, takes_key,
+    Action, Binding, Commit, Datagram, Holding, Lease, Leases, LinkConfig, Outcome, Server,
+    accepts_reconfigure,
 };
 use dhcp::{ClientKey, Token};
 use ether::{Frame, Ipv6, Udp6, ethertype, ip_protocol};
@@ -111,7 +112,7 @@ impl Leases for LeaseView<'_> {
 fn lease_of(session: &Session) -> Option<Lease> {
     let ipv6 = session.ipv6.as_deref()?;
     let lease = ipv6.lease.as_ref()?;
-    let held = |iaid: Option<u32>, purpose| Some(Held { iaid: iaid?, net: ipv6.get(purpose)? });
+    let held = |iaid: Option<u32>, purpose| Some(Binding { iaid: iaid?, net: ipv6.get(purpose)? });
     Some(Lease {
         session: session.id,
         key: ClientKey { attachment: session.attachment, client_id: lease.duid.clone() },
@@ -141,7 +142,7 @@ fn op(request: Commit, session: &Session, now: UnixMs) -> SessionOp {
         Commit::Grant { key, holding, valid_s, .. } => lease(key.client_id, holding, valid_s),
         Commit::Renew { valid_s, .. } => lease(duid, current, valid_s),
         Commit::Release { holding: released, .. } => {
-            let remaining = |current: Option<Held>, released: Option<Held>| {
+            let remaining = |current: Option<Binding>, released: Option<Binding>| {
                 current.filter(|_| current != released)
             };
             let address = remaining(current.address, released.address);
@@ -254,7 +255,7 @@ impl Ipv6Access {
             dns: dns(session, pool),
             domain: String::new(),
             rapid_commit: true,
-            waker: Some(waker(state)),
+            signer: Some(waker(state)),
         }
     }
 
@@ -311,7 +312,7 @@ impl Ipv6Access {
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
         }
-        if Message::decode(udp.payload).is_ok_and(|message| takes_key(&message)) {
+        if Message::decode(udp.payload).is_ok_and(|message| accepts_reconfigure(&message)) {
             self.renewals.register(incoming.session.attachment, udp.src);
         } else if let Some(first_s) = self.first_lease_s
             && lease_of(incoming.session).is_none()

@@ -7,7 +7,7 @@ use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
 use api::types::config::{LoginOrder, RadiusConfig};
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Use, Ipv6Request,
+    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Request, Ipv6Use,
     Rate, Session,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};

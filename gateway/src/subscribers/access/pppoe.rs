@@ -499,7 +499,7 @@ impl PppoeAccess {
             }
             self.timers.pop_first();
             if self.has_recent_traffic(sid, now) {
-                self.step(wire, sid, Event::Heard, state, now);
+                self.step(wire, sid, Event::TrafficSeen, state, now);
             }
             self.step(wire, sid, Event::Deadline, state, now);
         }

@@ -3,7 +3,7 @@
 //! Client support is not replicated. After a failover, a client can be reached again only once it has advertised
 //! support to the new owner.
 
-use dhcp::Waker;
+use dhcp::ReconfigureSigner;
 use model::{Attachment, Pool, Session, SessionId, Tick};
 use raft_store::State;
 use std::collections::{BTreeMap, VecDeque};
@@ -75,6 +75,6 @@ impl<Contact: Copy, Settings: PartialEq> RenewalRequests<Contact, Settings> {
 }
 
 /// Returns the generator of client keys, seeded with the cluster's shared key.
-pub(super) fn waker(state: &State) -> Waker {
-    Waker::new(state.cookie_key().copied().unwrap_or_default(), state.time().0)
+pub(super) fn waker(state: &State) -> ReconfigureSigner {
+    ReconfigureSigner::new(state.cookie_key().copied().unwrap_or_default(), state.time().0)
 }

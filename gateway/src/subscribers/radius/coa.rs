@@ -175,7 +175,7 @@ async fn select_session(state: Arc<State>, selector: Selector) -> Result<Session
 fn find(state: &State, selector: &Selector) -> Result<SessionId, ErrorCause> {
     let fits = |session: &&Arc<Session>| {
         attributes::of_session(session)
-            .is_some_and(|(id, addresses)| selector.fits(&id, &addresses))
+            .is_some_and(|(id, addresses)| selector.matches(&id, &addresses))
     };
     if let Some(id) = &selector.session_id {
         let session = SessionId::of_accounting_id(id).and_then(|id| state.session(id));

@@ -69,7 +69,7 @@ fn only_the_changes_of_a_large_tree_are_validated_and_logged() {
     assert!(values < 50, "{values} values are checked");
     let Compiled { config, new_firewall, commands } = compiled(&tree, &state).unwrap();
     assert_eq!(new_firewall.rules.len(), 1);
-    let [Command::EditPool { pool, gone }] = &*commands else {
+    let [Command::EditPool { pool, removed: gone }] = &*commands else {
         panic!("{} commands", commands.len())
     };
     assert_eq!((pool.reservations.len(), gone.len()), (2, 1));

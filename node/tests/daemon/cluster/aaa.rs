@@ -24,7 +24,7 @@ async fn the_new_active_node_sends_the_records_that_the_failed_one_could_not() {
     let session = connect_pppoe(trio.member(owner), 1).await;
     let missed = || accounting_server.missed.load(Ordering::Acquire) > 0;
     eventually("a request goes unanswered", || missed().then_some(())).await;
-    let index = trio.members().position(|member| member.local.me == owner).unwrap();
+    let index = trio.members().position(|member| member.context.me == owner).unwrap();
     trio.crash(index).await;
     accounting_server.is_up.store(true, Ordering::Release);
 
@@ -44,7 +44,7 @@ async fn the_new_active_node_sends_the_records_that_the_failed_one_could_not() {
     };
     assert_eq!(names(&stop), names(&start));
     assert_eq!(names(&start)[0], session.accounting_id().write());
-    let waiting = || trio.any().local.store.state().accounting_len();
+    let waiting = || trio.any().context.store.state().accounting_len();
     eventually("the queue is empty", || (waiting() == 0).then_some(())).await;
     assert_eq!(accounting_server.records.lock().unwrap().len(), 2, "one Start and one Stop");
 }

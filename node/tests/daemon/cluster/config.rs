@@ -24,7 +24,7 @@ async fn a_commit_confirm_window_rolls_back_although_the_leader_dies() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
     trio.wait_for_active("the group is served", |_| true).await;
-    let name = |member: &Arc<Member>| settings(&member.local.store.state()).system.name;
+    let name = |member: &Arc<Member>| settings(&member.context.store.state()).system.name;
     let request = ArmRequest { timeout_secs: 10, description: "new cable".into() };
     open_window(admin_caller(), trio.api(0), OptionalBody(request.clone())).await.unwrap();
     change(&trio.client(1), "system.name", "lost").await.unwrap();
@@ -34,13 +34,13 @@ async fn a_commit_confirm_window_rolls_back_although_the_leader_dies() {
         .await;
 
     let leader = eventually("there is a leader", || trio.leader()).await;
-    trio.member(leader).local.store.clone().shutdown().await;
-    let rest: Vec<_> = trio.members().filter(|m| m.local.me != leader).collect();
+    trio.member(leader).context.store.clone().shutdown().await;
+    let rest: Vec<_> = trio.members().filter(|m| m.context.me != leader).collect();
     eventually("the other nodes roll back", || {
         rest.iter().all(|member| name(member).is_empty()).then_some(())
     })
     .await;
-    let state = rest[0].local.store.state();
+    let state = rest[0].context.store.state();
     // The initial version, the change and the rollback.
     assert_eq!(state.document_count(Collection::ConfigArchive), 3);
     assert!(
@@ -85,7 +85,7 @@ async fn a_commit_reports_an_unreachable_data_node_which_applies_it_later() {
     trio.restart(config).await;
     eventually("the restarted node has the change", || {
         let member = trio.daemons.last()?.member.get()?;
-        (settings(&member.local.store.state()).system.name == "one less").then_some(())
+        (settings(&member.context.store.state()).system.name == "one less").then_some(())
     })
     .await;
 }
@@ -97,7 +97,7 @@ async fn a_peer_validates_a_list_of_changes_by_itself() {
     trio.wait_for_active("the group is served", |_| true).await;
     let version = change(&trio.client(0), "system.name", "all").await.unwrap().version;
     let mut members = trio.members();
-    let (sender, other) = (&members.next().unwrap().local, &members.next().unwrap().local);
+    let (sender, other) = (&members.next().unwrap().context, &members.next().unwrap().context);
     let validate = async |name: Value, version: u64| -> Option<Vec<FieldError>> {
         let changes = json!([Amendment::put(&["system", "name"], &name).unwrap()]);
         let revision = sender.store.state().applied();
@@ -132,7 +132,7 @@ async fn a_cluster_is_bootstrapped_with_a_full_configuration() {
     assert!(errors[0].path.starts_with("config.nodes.nobody"), "{errors:?}");
 
     bootstrap(json!({"pppoe": {"lcp_echo_interval": 7}})).await.unwrap();
-    let state = machine.daemon.member.get().unwrap().local.store.state();
+    let state = machine.daemon.member.get().unwrap().context.store.state();
     let running = settings(&state);
     assert_eq!((running.system.name.as_str(), running.pppoe.lcp_echo_interval), ("south", 7));
     assert!(state.groups().all(|group| group.placement.preempt));

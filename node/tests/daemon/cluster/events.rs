@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 /// Creates PPPoE sessions in one batch and returns their ids.
 pub(crate) async fn connect_pppoe(trio: &Trio, users: std::ops::Range<u8>) -> Vec<SessionId> {
     let owner = trio.wait_for_active("the group is served", |_| true).await;
-    let store = trio.member(owner).local.store.clone();
+    let store = trio.member(owner).context.store.clone();
     let epoch = store.state().group(trio.group()).unwrap().epoch;
     let proposer = Proposer::start(store, owner, trio.group());
     let up = |user: u8| {
@@ -63,7 +63,7 @@ async fn a_client_that_switches_nodes_gets_each_event_exactly_once() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
     trio.wait_for_active("the group is served", |_| true).await;
-    let start = EventId::all_of(trio.any().local.store.state().applied());
+    let start = EventId::all_of(trio.any().context.store.state().applied());
     let ids = connect_pppoe(&trio, 1..13).await;
     trio.client(0).disconnect(ids[3]).await.unwrap();
     let count = ids.len() + 1;
@@ -127,7 +127,7 @@ async fn a_webhook_gets_every_event_despite_failures_and_a_leader_change() {
     eventually("a delivery fails", || (receiver.refused.load(Ordering::SeqCst) > 0).then_some(()))
         .await;
     let failing = || {
-        let state = trio.any().local.store.state();
+        let state = trio.any().context.store.state();
         let cursor = state.document(model::Collection::WebhookCursor, &hook.id)?;
         String::from_utf8_lossy(&cursor.value).contains("returned 500").then_some(())
     };
@@ -138,9 +138,9 @@ async fn a_webhook_gets_every_event_despite_failures_and_a_leader_change() {
     // The next leader resumes the deliveries. Avoid the active node, which would transfer leadership away at once.
     let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
-    let others = || trio.members().map(|m| m.local.me);
+    let others = || trio.members().map(|m| m.context.me);
     let next = others().find(|n| *n != leader && *n != owner).unwrap();
-    trio.member(next).local.store.transfer_leader(next).await.unwrap();
+    trio.member(next).context.store.transfer_leader(next).await.unwrap();
     eventually("another leader", || trio.leader().filter(|l| *l != leader)).await;
     receiver.respond_with(204);
     eventually("all five", || (users(&receiver) == names(1..6)).then_some(())).await;
@@ -166,7 +166,7 @@ async fn a_leader_crash_loses_no_event_and_no_write() {
     // Leadership moves off the active node automatically.
     let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
-    let at = trio.members().position(|m| m.local.me == leader).unwrap();
+    let at = trio.members().position(|m| m.context.me == leader).unwrap();
 
     let query = EventQuery { events: Some("session.up".into()), ..EventQuery::default() };
     let mut follower = trio.client_of_all(at).follow_events(query);
@@ -192,7 +192,7 @@ async fn a_leader_crash_loses_no_event_and_no_write() {
     trio.crash(at).await;
     eventually("the others follow a new leader", || {
         let new = trio.leader()?;
-        let follows = |m: &Arc<Member>| m.local.store.status().borrow().leader == Some(new);
+        let follows = |m: &Arc<Member>| m.context.store.status().borrow().leader == Some(new);
         trio.members().all(follows).then_some(())
     })
     .await;
@@ -229,7 +229,7 @@ async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
     let hook = client.webhook_add(&request).await.unwrap().data;
     connect_pppoe(&trio, 1..2).await;
     let dead =
-        || trio.any().local.store.state().document_count(model::Collection::WebhookDeadLetter);
+        || trio.any().context.store.state().document_count(model::Collection::WebhookDeadLetter);
     eventually("a dead letter", || (dead() == 1).then_some(())).await;
     receiver.respond_with(200);
     connect_pppoe(&trio, 2..3).await;

@@ -15,19 +15,19 @@ async fn every_node_has_the_history_after_failovers_and_a_restart() {
     trio.client(2).disconnect(ids[0]).await.unwrap();
     let first = trio.wait_for_active("a data node serves", |_| true).await;
     let second = trio.standby_of(first);
-    let settled = || trio.member(second).local.lease.status().borrow().settled.then_some(());
+    let settled = || trio.member(second).context.lease.status().borrow().settled.then_some(());
     eventually("the standby has known the members for a lease", settled).await;
     trio.client(2).failover("g1", &FailoverRequest::default()).await.unwrap();
     trio.wait_for_active("the other one serves", |owner| owner == second).await;
 
-    let index = trio.members().position(|member| member.local.me == second).unwrap();
+    let index = trio.members().position(|member| member.context.me == second).unwrap();
     let config = trio.crash(index).await;
     trio.wait_for_active("the first one takes over", |owner| owner == first).await;
     trio.restart(config).await;
     eventually("it is back", || trio.daemons[2].member.get().map(|_| ())).await;
 
     for member in trio.members() {
-        let store = &member.local.store;
+        let store = &member.context.store;
         let lost = |takeover: &&Takeover| takeover.reason == Some(MoveReason::OwnerLost);
         let takeover = eventually("the new active node has recorded the outage", || {
             store

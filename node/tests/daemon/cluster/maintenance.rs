@@ -14,18 +14,20 @@ async fn a_drained_node_hands_over_and_is_only_a_last_resort() {
     let done = trio.client(2).drain(first, true).await.unwrap().data;
     assert_eq!(done.owns, ["g1"]);
     trio.wait_for_active("the other one serves", |owner| owner == second).await;
-    let revision = trio.any().local.store.state().applied();
-    let answer = trio.member(first).local.candidate(trio.group(), revision).await;
+    let revision = trio.any().context.store.state().applied();
+    let answer = trio.member(first).context.candidate(trio.group(), revision).await;
     assert!(answer.refusal.unwrap().contains("drained") && answer.last_resort);
     eventually("a drained node does not lead", || trio.leader().filter(|l| *l != first)).await;
 
     // The drain is stored in the Raft log, so it survives a restart.
-    let index = trio.members().position(|m| m.local.me == first).unwrap();
+    let index = trio.members().position(|m| m.context.me == first).unwrap();
     let config = trio.crash(index).await;
     trio.restart(config).await;
     eventually("it is back", || trio.daemons[2].member.get().map(|_| ())).await;
-    eventually("the node is still drained", || trio.member(first).local.is_drained().then_some(()))
-        .await;
+    eventually("the node is still drained", || {
+        trio.member(first).context.is_drained().then_some(())
+    })
+    .await;
 
     // A drained active node is better than none. The group moves as soon as another node is undrained.
     trio.client(0).drain(second, true).await.unwrap();
@@ -40,7 +42,7 @@ async fn a_data_node_with_a_missing_nic_votes_but_is_ineligible() {
     let mut trio = Trio::start(dir.path()).await;
     let owner = trio.wait_for_active("a data node serves", |_| true).await;
     let standby = trio.standby_of(owner);
-    let index = trio.members().position(|member| member.local.me == standby).unwrap();
+    let index = trio.members().position(|member| member.context.me == standby).unwrap();
     let mut config = trio.crash(index).await;
     let plane = config.dataplane.as_mut().unwrap();
     plane.simulated = false;
@@ -50,7 +52,7 @@ async fn a_data_node_with_a_missing_nic_votes_but_is_ineligible() {
     let group = trio.group();
     // The first request may time out, because it needs a new connection.
     let query = async || loop {
-        let answer = trio.member(owner).local.query_candidate(standby, group, Revision(0)).await;
+        let answer = trio.member(owner).context.query_candidate(standby, group, Revision(0)).await;
         if let Ok(answer) = answer {
             return answer;
         }
@@ -60,7 +62,7 @@ async fn a_data_node_with_a_missing_nic_votes_but_is_ineligible() {
     assert!(why.contains("TANDEM-DATAPLANE-FAILED"), "{why}");
 
     // Its vote is needed as soon as another node is down.
-    let witness = trio.members().position(|member| member.local.config.dataplane.is_none());
+    let witness = trio.members().position(|member| member.context.config.dataplane.is_none());
     trio.crash(witness.unwrap()).await;
-    trio.any().local.store.propose(Command::Expire).await.expect("two of three are a majority");
+    trio.any().context.store.propose(Command::Expire).await.expect("two of three are a majority");
 }

@@ -47,7 +47,7 @@ async fn shaping_vlans_and_cgnat_are_the_same_on_every_node() {
         assert_eq!(bgp.running, bgp.reason.is_none(), "{bgp:?}");
     }
     let owner = eventually("the owner", || trio.serving()).await;
-    let serving = trio.members().position(|m| m.local.me == owner).unwrap();
+    let serving = trio.members().position(|m| m.context.me == owner).unwrap();
     let health =
         network::system_health(trio.api(serving), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!(health.serving, ["g1"]);

@@ -16,14 +16,14 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
 
     trio.set(first, Fault::Disk, Some("its disk is slow"));
     trio.wait_for_active("the other one takes over", |owner| owner == second).await;
-    let revision = trio.any().local.store.state().applied();
-    let answer = trio.member(first).local.candidate(trio.group(), revision).await;
+    let revision = trio.any().context.store.state().applied();
+    let answer = trio.member(first).context.candidate(trio.group(), revision).await;
     assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
 
-    let epoch = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
+    let epoch = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
     trio.set(second, Fault::Disk, Some("its disk is slow, too"));
     eventually("released and active again, as a last resort", || {
-        let now = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
+        let now = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
         trio.serving().filter(|_| now > epoch)
     })
     .await;
@@ -45,10 +45,10 @@ async fn leadership_moves_off_the_active_node() {
     eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
 
     // Force leadership onto the active node, which transfers it away at once.
-    let term = || trio.any().local.store.status().borrow().term;
+    let term = || trio.any().context.store.status().borrow().term;
     let before = term();
     // Ignore the result: leadership may move on before the transfer is observed.
-    let _ = trio.member(owner).local.store.transfer_leader(owner).await;
+    let _ = trio.member(owner).context.store.transfer_leader(owner).await;
     eventually("the active node gained and gave up leadership", || {
         trio.leader().filter(|l| *l != owner && term() >= before + 2)
     })
@@ -58,12 +58,12 @@ async fn leadership_moves_off_the_active_node() {
     // Planned failover to the leader, which must transfer leadership first. The standby joined while the group was
     // active, so it becomes eligible only after it has known the members for one lease period.
     let standby = trio.standby_of(owner);
-    let settled = || trio.member(standby).local.lease.status().borrow().settled.then_some(());
+    let settled = || trio.member(standby).context.lease.status().borrow().settled.then_some(());
     eventually("the standby has known the members for a lease", settled).await;
     let member = trio.member(standby);
     let moved = loop {
         // On a busy machine another leader may be elected at any time.
-        let _ = member.local.store.transfer_leader(standby).await;
+        let _ = member.context.store.transfer_leader(standby).await;
         if eventually("there is a leader", || trio.leader()).await != standby {
             clock::until(Some(clock::now() + Duration::from_millis(20))).await;
             continue;

@@ -26,7 +26,7 @@ async fn assert_listed(trio: &Trio, want: &[u8]) {
             }
         };
         let got: Vec<u8> = list.iter().map(|waiting| waiting.address.octets()[3]).collect();
-        assert_eq!(got, want, "on node {}", member.local.me);
+        assert_eq!(got, want, "on node {}", member.context.me);
     }
 }
 
@@ -50,7 +50,7 @@ async fn pending_hosts_survive_a_planned_failover_and_a_crash() {
     see_host(&trio, second, 2);
     eventually("the standby gets a periodic update", || has_hosts(&trio, first, 2)).await;
     trio.set(first, Fault::Disk, None);
-    let index = trio.members().position(|member| member.local.me == second).unwrap();
+    let index = trio.members().position(|member| member.context.me == second).unwrap();
     trio.crash(index).await;
     trio.wait_for_active("the first one serves again", |owner| owner == first).await;
     assert_listed(&trio, &[1, 2]).await;

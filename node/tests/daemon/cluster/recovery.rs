@@ -15,7 +15,7 @@ const KEY: &str =
     "tandem-backup-key-1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 fn sessions(member: &Member) -> Vec<SessionId> {
-    member.local.store.state().sessions().map(|s| s.id).collect()
+    member.context.store.state().sessions().map(|s| s.id).collect()
 }
 
 async fn log_in(daemon: &node::daemon::Daemon) -> api::Client {
@@ -28,7 +28,7 @@ async fn log_in(daemon: &node::daemon::Daemon) -> api::Client {
 /// Waits until the node's fence for the group is open, and returns the epoch.
 async fn wait_until_active(member: &Arc<Member>) -> Epoch {
     eventually("it serves the group", || {
-        let open = member.local.lease.status().borrow().open.clone();
+        let open = member.context.lease.status().borrow().open.clone();
         open.into_values().next()
     })
     .await
@@ -39,7 +39,7 @@ async fn a_backup_is_restored_only_once_the_old_cluster_is_down() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
     let ids = connect_pppoe(&trio, 1..5).await;
-    let before = trio.any().local.store.state();
+    let before = trio.any().context.store.state();
     let old_epoch = before.group(trio.group()).unwrap().epoch;
 
     let mut download = trio.client(2).backup(Secret::new(KEY)).await.unwrap();
@@ -84,11 +84,11 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let mut trio = Trio::start(dir.path()).await;
     let ids = connect_pppoe(&trio, 1..5).await;
     let group = trio.group();
-    let old_epoch = trio.any().local.store.state().group(group).unwrap().epoch;
+    let old_epoch = trio.any().context.store.state().group(group).unwrap().epoch;
     let cluster_id = trio.any().identity.cluster_id.clone();
-    let local = trio.daemons[0].bootstrap.clone();
+    let context = trio.daemons[0].bootstrap.clone();
     let recover = RecoverRequest { cluster_id };
-    let refused = trio.client(0).recover(&recover, &local).await.unwrap_err();
+    let refused = trio.client(0).recover(&recover, &context).await.unwrap_err();
     assert!(refused.to_string().contains("has a quorum"), "{refused}");
 
     // The survivor must have all sessions, and a follower applies them slightly later.
@@ -97,11 +97,11 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let other = trio.crash(1).await;
     trio.crash(1).await;
     let wrong = RecoverRequest { cluster_id: model::ClusterId("another".into()) };
-    assert_eq!(trio.client(0).recover(&wrong, &local).await.unwrap_err().code(), Some("invalid"));
+    assert_eq!(trio.client(0).recover(&wrong, &context).await.unwrap_err().code(), Some("invalid"));
     let wrong_token = Secret::new("guess");
     let refused = trio.client(0).recover(&recover, &wrong_token).await.unwrap_err();
     assert_eq!(refused.code(), Some("unauthorized"));
-    let done = trio.client(0).recover(&recover, &local).await.unwrap().data;
+    let done = trio.client(0).recover(&recover, &context).await.unwrap().data;
     assert_eq!(done.lost, ["n2", "n3"]);
     let ended = trio.machine(0).ended().await;
     assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
@@ -127,7 +127,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let fresh = Machine::start(config("n5", NodeRole::Witness, dir.path())).await;
     join(&admin, &fresh).await;
     eventually("the new node votes", || {
-        let voters = member.local.store.status().borrow().membership.voters.clone();
+        let voters = member.context.store.status().borrow().membership.voters.clone();
         (voters.len() == 1 && voters[0].len() == 2).then_some(())
     })
     .await;
@@ -139,9 +139,9 @@ async fn a_node_with_a_damaged_store_rejoins_under_a_new_id() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
     let ids = connect_pppoe(&trio, 1..5).await;
-    let (first, old) = (trio.any().clone(), trio.daemons[1].member.get().unwrap().local.me);
-    let local = trio.daemons[1].bootstrap.clone();
-    let healthy = trio.client(1).rejoin(&RejoinRequest::default(), &local).await.unwrap_err();
+    let (first, old) = (trio.any().clone(), trio.daemons[1].member.get().unwrap().context.me);
+    let context = trio.daemons[1].bootstrap.clone();
+    let healthy = trio.client(1).rejoin(&RejoinRequest::default(), &context).await.unwrap_err();
     assert!(healthy.to_string().contains("does not need to rejoin"), "{healthy}");
 
     let damaged = trio.crash(1).await;
@@ -154,10 +154,10 @@ async fn a_node_with_a_damaged_store_rejoins_under_a_new_id() {
     assert!(health.initialised && !health.has_leader);
     assert_eq!(trio.client(2).cluster().await.unwrap_err().code(), Some("out_of_service"));
 
-    let joined = trio.client(2).rejoin(&RejoinRequest::default(), &local).await.unwrap().data;
+    let joined = trio.client(2).rejoin(&RejoinRequest::default(), &context).await.unwrap().data;
     assert_ne!(joined.node_id, old);
     trio.all_vote().await;
-    let state = first.local.store.state();
+    let state = first.context.store.state();
     assert!(state.is_retired(old) && state.node(joined.node_id).is_some_and(|n| n.name == "n2"));
     let back = trio.daemons[2].member.get().unwrap();
     eventually("it has the sessions", || (sessions(back) == ids).then_some(())).await;

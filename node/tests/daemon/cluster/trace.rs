@@ -93,7 +93,7 @@ async fn one_trace_covers_the_request_the_leader_all_members_and_the_kernels() {
     // Send the request to a follower, so that the proposal is forwarded.
     let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another one leads", || trio.leader().filter(|l| *l != owner)).await;
-    let follower = trio.members().position(|m| m.local.me != leader).unwrap();
+    let follower = trio.members().position(|m| m.context.me != leader).unwrap();
     let request = RateRequest { rate_down: 1_000_000, rate_up: 1_000_000 };
     trio.client(follower).set_rate(id, &request).await.unwrap();
 
@@ -120,16 +120,16 @@ async fn one_trace_covers_the_request_the_leader_all_members_and_the_kernels() {
     };
     let number = |n: model::NodeId| n.0;
     let propose = part("raft.propose", 1).await.remove(0);
-    let follower = trio.members().nth(follower).unwrap().local.me;
+    let follower = trio.members().nth(follower).unwrap().context.me;
     assert_eq!((&propose.parent_span_id, node(&propose)), (&root.span_id, number(follower)));
     let replicate = part("raft.replicate", 1).await.remove(0);
     assert_eq!((&replicate.parent_span_id, node(&replicate)), (&propose.span_id, number(leader)));
     let nodes = |spans: &[Span]| spans.iter().map(node).collect::<BTreeSet<u64>>();
-    let all: BTreeSet<u64> = trio.members().map(|m| number(m.local.me)).collect();
+    let all: BTreeSet<u64> = trio.members().map(|m| number(m.context.me)).collect();
     let applied = part("raft.apply", 3).await;
     assert_eq!(nodes(&applied), all);
-    let data = trio.members().filter(|m| m.local.programmed.is_some());
-    let data: BTreeSet<u64> = data.map(|m| number(m.local.me)).collect();
+    let data = trio.members().filter(|m| m.context.programmed.is_some());
+    let data: BTreeSet<u64> = data.map(|m| number(m.context.me)).collect();
     let programmed = part("kernel.program", 2).await;
     assert_eq!(nodes(&programmed), data);
     for span in applied.iter().chain(&programmed) {

@@ -79,7 +79,7 @@ async fn a_frame_has_name_id_and_data(node: &Fixture) {
 }
 
 async fn the_position_comes_from_the_header_or_the_query(node: &Fixture) {
-    let now = node.site.daemon.member.get().unwrap().local.store.state().applied().0;
+    let now = node.site.daemon.member.get().unwrap().context.store.state().applied().0;
     let (one, other) = (format!("{}", now - 1), format!("{now}.2"));
     let in_query = format!("?last_event_id={one}");
     for (query, header, want) in [

@@ -26,7 +26,7 @@ async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
     }
     admin.config_commit(&CommitRequest::default()).await.unwrap();
     join(&admin, &other).await;
-    let store = &alone.daemon.member.get().unwrap().local.store;
+    let store = &alone.daemon.member.get().unwrap().context.store;
     let both_vote = || store.status().borrow().membership.voters.iter().all(|set| set.len() == 2);
     eventually("both vote", || both_vote().then_some(())).await;
     other.crash().await;

@@ -64,7 +64,7 @@ async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
     });
     let site = Site::start(&[("radius", radius)]).await;
     let member = site.daemon.member.get().unwrap();
-    let state = || member.local.store.state();
+    let state = || member.context.store.state();
 
     // The server does not respond yet, so the records stay queued.
     let (first, second) = (connect_pppoe(member, 1).await, connect_pppoe(member, 2).await);

@@ -104,7 +104,7 @@ impl Node {
     }
 
     fn state(&self) -> Arc<raft_store::State> {
-        self.daemon.member.get().unwrap().local.store.state()
+        self.daemon.member.get().unwrap().context.store.state()
     }
 
     async fn send(

@@ -16,7 +16,7 @@ async fn import_errors(client: &api::Client, file: &[u8]) -> Vec<String> {
 async fn a_customer_import_is_all_or_nothing() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
-    let state = || site.daemon.member.get().unwrap().local.store.state();
+    let state = || site.daemon.member.get().unwrap().context.store.state();
     let before = state().subscribers().count();
     // A CSV file as the German version of Excel saves it.
     let list = b"Kunden;;;;;\r\nUser Name;Password;Download;Upload;IP;Tariff\r\nj\xfcrgen;gr\xfc\xdfe;100 Mbit/s;20M;;Gold\r\n02-00-00-00-00-AA;;;;100.64.200.7;\r\n";
@@ -64,7 +64,7 @@ async fn a_suspended_customer_is_disconnected_and_listed_as_suspended() {
         list.into_iter().map(|user| user.username).collect::<Vec<_>>()
     };
     assert_eq!(names().await, std::slice::from_ref(&name));
-    let state = || site.daemon.member.get().unwrap().local.store.state();
+    let state = || site.daemon.member.get().unwrap().context.store.state();
     assert!(state().sessions().all(|session| session.username != name));
     client.set_user_state(&name, UserState::Active).await.unwrap();
     assert_eq!(names().await, [""; 0]);

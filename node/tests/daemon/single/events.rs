@@ -59,7 +59,7 @@ async fn a_consumer_that_is_too_far_behind_gets_a_resync_and_continues() {
     eventually("it is refused", || (receiver.refused.load(Ordering::SeqCst) > 0).then_some(()))
         .await;
     let lost = change(&client, session, 2_000_000).await;
-    let store = site.daemon.member.get().unwrap().local.store.clone();
+    let store = site.daemon.member.get().unwrap().context.store.clone();
     expire_history(&store, lost).await;
 
     let last_event_id = Some(EventId::all_of(old));

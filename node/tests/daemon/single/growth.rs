@@ -58,7 +58,7 @@ impl Bench {
 
     /// Returns the bytes appended to the Raft log so far.
     fn logged(&self) -> u64 {
-        self.site.daemon.member.get().unwrap().local.store.metrics().bytes_appended
+        self.site.daemon.member.get().unwrap().context.store.metrics().bytes_appended
     }
 }
 
@@ -224,10 +224,7 @@ async fn an_oversized_configuration_is_refused_as_too_large() {
     let bench = Bench::start().await;
     let tree = json!({ "system": { "banner": "x".repeat(3 << 20) } });
     let refused = load_config(admin_caller(), bench.site.api(), Body(tree)).await.err().unwrap();
-    assert_eq!(
-        refused.to_string(),
-        "the configuration would be 3073 KiB; the limit is 2048 KiB"
-    );
+    assert_eq!(refused.to_string(), "the configuration would be 3073 KiB; the limit is 2048 KiB");
 
     // Clients get 413 and `too_large`, whichever operation exceeds the limit.
     let site = &bench.site;
@@ -251,9 +248,9 @@ async fn a_build_that_lacks_some_settings_applies_the_rest_and_becomes_ineligibl
     let bench = Bench::start().await;
     bench.set("system.name", json!("south")).await;
     bench.commit().await;
-    let local = &bench.site.daemon.member.get().unwrap().local;
-    assert_eq!(local.fitness.refusal(), None);
-    let mut faults = local.fitness.subscribe();
+    let context = &bench.site.daemon.member.get().unwrap().context;
+    assert_eq!(context.fitness.refusal(), None);
+    let mut faults = context.fitness.subscribe();
     let newer = json!({ "config": {
         "teleport": { "on": true },
         "webhooks": { "attempts": 3, "colour": "red" },
@@ -265,7 +262,7 @@ async fn a_build_that_lacks_some_settings_applies_the_rest_and_becomes_ineligibl
         tokio::time::timeout(Duration::from_secs(10), ineligible).await.unwrap().unwrap().clone();
     let message = message.values().next().unwrap();
     assert!(message.contains("and 1 more") && message.contains("upgrade this node"), "{message}");
-    let known = settings(&local.store.state());
+    let known = settings(&context.store.state());
     assert_eq!((known.webhooks.attempts, known.routes.len()), (3, 1), "the known settings apply");
 
     // A write would drop the unknown parts of the configuration, so it is refused.

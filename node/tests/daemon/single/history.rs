@@ -11,7 +11,7 @@ use raft_store::Command;
 async fn ended_sessions_are_listed_by_username_and_grouped_into_outages() {
     let site = Site::start(&[]).await;
     let (client, member) = (site.client().await, site.daemon.member.get().unwrap());
-    let store = &member.local.store;
+    let store = &member.context.store;
     let mut lost = Vec::new();
     for n in 1..=6 {
         lost.push(connect_pppoe(member, n).await);

@@ -15,7 +15,7 @@ async fn a_user_is_added_changed_and_removed_and_its_password_never_shown() {
         (reply.status, reply.body["data"].clone())
     };
     let password = || {
-        let state = site.daemon.member.get().unwrap().local.store.state();
+        let state = site.daemon.member.get().unwrap().context.store.state();
         state.subscriber("alice@example.net").map(|user| user.password.expose().to_owned())
     };
     let mut plan = json!({

@@ -172,7 +172,7 @@ async fn a_reserved_address_is_a_subscriber_before_it_has_a_lease() {
 async fn a_pending_host_is_listed_and_allowed_where_it_was_seen() {
     let site = Site::start(Some(KEY)).await;
     let member = site.0.daemon.member.get().unwrap();
-    let group = member.local.store.state().groups().next().unwrap().id;
+    let group = member.context.store.state().groups().next().unwrap().id;
     let empty = json!({ "success": true, "waitauth": [] });
     assert_eq!(site.get("subscriber/getwaitauth").await, empty);
     let mac = MacAddr([2, 0, 0, 0, 0, 0x77]);

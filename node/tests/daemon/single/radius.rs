@@ -146,7 +146,7 @@ async fn concurrent_reports_share_log_entries() {
         let reply = router.clone().oneshot(request.unwrap());
         async { reply.await.unwrap().status().as_u16() }
     };
-    let store = &site.daemon.member.get().unwrap().local.store;
+    let store = &site.daemon.member.get().unwrap().context.store;
     let before = store.state().applied().0;
     let all = (0..SESSIONS).flat_map(|id| {
         let all = [("Start", 0), ("Stop", 120), ("Interim-Update", 60)];

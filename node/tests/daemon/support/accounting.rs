@@ -79,9 +79,9 @@ pub(crate) async fn eventually_after<T>(
 
 /// Creates a session as if RADIUS had authorised it.
 pub(crate) async fn connect_pppoe(member: &Member, n: u8) -> Arc<Session> {
-    let store = member.local.store.clone();
+    let store = member.context.store.clone();
     let group = store.state().groups().next().unwrap().clone();
-    let proposer = Proposer::start(store, member.local.me, group.id);
+    let proposer = Proposer::start(store, member.context.me, group.id);
     let terms = Terms { class: vec![vec![n]], ..Terms::default() };
     let authorisation = Authorisation {
         username: format!("u{n}@isp"),

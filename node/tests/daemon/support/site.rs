@@ -60,8 +60,13 @@ impl Site {
         let value = value.to_string().into_bytes();
         let op = DocumentOp::Put { collection, key, value, expect: Expect::Any };
         let command = Command::Documents(vec![op].into());
-        let store = &self.daemon.member.get().unwrap().local.store;
-        let done = store.propose_as(command, raft_store::RequestId::new(rand::random(), 1), None, Duration::from_secs(30));
+        let store = &self.daemon.member.get().unwrap().context.store;
+        let done = store.propose_as(
+            command,
+            raft_store::RequestId::new(rand::random(), 1),
+            None,
+            Duration::from_secs(30),
+        );
         done.await.unwrap().accepted().unwrap().revision
     }
 

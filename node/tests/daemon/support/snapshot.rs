@@ -24,7 +24,7 @@ pub(crate) struct StateSnapshot {
 
 impl StateSnapshot {
     pub(crate) fn of(node: &Daemon) -> Self {
-        let state = node.member.get().unwrap().local.store.state();
+        let state = node.member.get().unwrap().context.store.state();
         let mut sections: BTreeMap<u32, Vec<Vec<u8>>> = BTreeMap::new();
         for section in state.sections() {
             if section.kind != DOCUMENTS_SECTION && !VOLATILE_SECTIONS.contains(&section.kind) {

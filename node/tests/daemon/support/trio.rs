@@ -210,7 +210,7 @@ impl Trio {
 
     pub(crate) async fn all_vote(&self) {
         eventually("all vote", || {
-            let status = self.any().local.store.status().borrow().clone();
+            let status = self.any().context.store.status().borrow().clone();
             let voters = status.membership.voters;
             (voters.len() == 1 && voters[0].len() == 3).then_some(())
         })
@@ -244,7 +244,7 @@ impl Trio {
     }
 
     pub(crate) fn member(&self, id: NodeId) -> &Arc<Member> {
-        self.members().find(|m| m.local.me == id).unwrap()
+        self.members().find(|m| m.context.me == id).unwrap()
     }
 
     /// Returns a client for one node, logged in as administrator.
@@ -267,17 +267,17 @@ impl Trio {
     }
 
     pub(crate) fn group(&self) -> GroupId {
-        self.any().local.store.state().groups().next().unwrap().id
+        self.any().context.store.state().groups().next().unwrap().id
     }
 
     /// Returns the active node once its fence is open at the group's current epoch.
     pub(crate) fn serving(&self) -> Option<NodeId> {
-        let state = self.any().local.store.state();
+        let state = self.any().context.store.state();
         let group = state.groups().next()?;
         let owner = group.owner?;
         // A crashed node is not in the list.
-        let member = self.members().find(|member| member.local.me == owner)?;
-        let open = member.local.lease.status().borrow().open.get(&group.id).copied();
+        let member = self.members().find(|member| member.context.me == owner)?;
+        let open = member.context.lease.status().borrow().open.get(&group.id).copied();
         (open == Some(group.epoch)).then_some(owner)
     }
 
@@ -290,17 +290,17 @@ impl Trio {
     }
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        let status = |m: &Arc<Member>| m.local.store.status().borrow().clone();
+        let status = |m: &Arc<Member>| m.context.store.status().borrow().clone();
         self.members().map(status).find(|s| s.leads_within(TIMEOUT)).map(|s| s.node)
     }
 
     /// Returns the other data node.
     pub(crate) fn standby_of(&self, owner: NodeId) -> NodeId {
-        let data = self.members().filter(|m| m.local.programmed.is_some());
-        data.map(|m| m.local.me).find(|n| *n != owner).unwrap()
+        let data = self.members().filter(|m| m.context.programmed.is_some());
+        data.map(|m| m.context.me).find(|n| *n != owner).unwrap()
     }
 
     pub(crate) fn set(&self, node: NodeId, fault: Fault, reason: Option<&str>) {
-        self.member(node).local.fitness.set(fault, reason.map(str::to_owned));
+        self.member(node).context.fitness.set(fault, reason.map(str::to_owned));
     }
 }

@@ -16,7 +16,8 @@ pub(super) fn lease() -> LeaseIpv6 {
 
 /// Returns a sample with every field set.
 pub(super) fn host() -> HostUp {
-    let requested = Ipv6Request { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Request::default() };
+    let requested =
+        Ipv6Request { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Request::default() };
     HostUp {
         attachment: attachment(),
         interface_id: 0x0000_00ff_fe00_abcd,

@@ -5,9 +5,9 @@ use super::*;
 #[test]
 fn the_bytes_of_every_form_of_a_reservation_are_frozen() {
     let clients = [
-        ("mac", ClientMark::Mac(MacAddr([2, 0, 0, 0, 0, 1]))),
-        ("client_id", ClientMark::ClientId(vec![1, 2, 0, 0, 0, 0, 1])),
-        ("circuit_id", ClientMark::CircuitId(b"olt1 0/3/7".to_vec())),
+        ("mac", ReservationKey::Mac(MacAddr([2, 0, 0, 0, 0, 1]))),
+        ("client_id", ReservationKey::ClientId(vec![1, 2, 0, 0, 0, 0, 1])),
+        ("circuit_id", ReservationKey::CircuitId(b"olt1 0/3/7".to_vec())),
     ];
     let reserved = |(name, client)| {
         let (hostname, description) = ("nas".to_owned(), "contract 17".to_owned());

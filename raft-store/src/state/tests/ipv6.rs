@@ -5,7 +5,7 @@ use crate::change::Change;
 use crate::command::{Command, HostUp, LeaseGrant, LeaseIpv6, PppoeUp, Refusal, SessionOp};
 use crate::{LEVEL_ACCESS, LEVEL_HOSTS, State};
 use model::{
-    DownReason, Ipv6Binding, Ipv6Net, Ipv6Use, Ipv6Request, Pool, PoolIpv6, Session, SessionId,
+    DownReason, Ipv6Binding, Ipv6Net, Ipv6Request, Ipv6Use, Pool, PoolIpv6, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
 };
 use std::net::Ipv6Addr;

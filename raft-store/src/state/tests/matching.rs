@@ -4,7 +4,7 @@ use super::fixture::*;
 use crate::command::{
     Command, LEVEL_HOSTS_AND_LINES, LeaseGrant, PppoeUp, SessionLimits, SessionOp,
 };
-use model::{AgentIds, Authorisation, ClientMark, Reservation};
+use model::{AgentIds, Authorisation, Reservation, ReservationKey};
 
 /// Returns an option 82 with the given circuit ID.
 fn line(name: &str) -> Vec<u8> {
@@ -66,7 +66,7 @@ fn a_dhcp_client_is_identified_by_mac_address_and_line() {
 
 #[test]
 fn a_circuit_id_reservation_moves_to_the_newest_device() {
-    let client = ClientMark::CircuitId(b"olt1 a".to_vec());
+    let client = ReservationKey::CircuitId(b"olt1 a".to_vec());
     let reserved = Reservation { client, hostname: String::new(), description: String::new() };
     for (level, moves) in [(LEVEL_HOSTS_AND_LINES, true), (LEVEL_HOSTS_AND_LINES - 1, false)] {
         let mut cluster = cluster(level);

@@ -3,7 +3,7 @@
 use super::fixture::*;
 use crate::command::{Command, LeaseGrant, Refusal, SessionOp};
 use crate::{LEVEL_RESERVATIONS, Section, State};
-use model::{ClientMark, DhcpClient, DownReason, Pool, Reservation};
+use model::{DhcpClient, DownReason, Pool, Reservation, ReservationKey};
 use std::net::Ipv4Addr;
 
 /// Returns an option 82 with the given circuit ID.
@@ -11,16 +11,16 @@ fn line(id: &[u8]) -> Vec<u8> {
     [&[1, u8::try_from(id.len()).unwrap()], id].concat()
 }
 
-pub(super) fn reserved(all: &[(&str, ClientMark)]) -> Pool {
-    let one = |(address, client): &(&str, ClientMark)| {
+pub(super) fn reserved(all: &[(&str, ReservationKey)]) -> Pool {
+    let one = |(address, client): &(&str, ReservationKey)| {
         let (hostname, description) = (String::new(), "by hand".to_owned());
         (ip(address), Reservation { client: client.clone(), hostname, description })
     };
     Pool { reservations: all.iter().map(one).collect(), ..dhcp_pool() }
 }
 
-pub(super) fn by_mac(n: u8) -> ClientMark {
-    ClientMark::Mac(at(n).mac)
+pub(super) fn by_mac(n: u8) -> ReservationKey {
+    ReservationKey::Mac(at(n).mac)
 }
 
 /// Returns a lease request with the given circuit ID.
@@ -49,8 +49,8 @@ fn only_the_matching_client_gets_a_reserved_address() {
     // how the client is matched, its request, another client's request
     let table = [
         (by_mac(1), lease(1, b"", None), lease(2, b"", Some("10.0.1.7"))),
-        (ClientMark::ClientId(b"pc".to_vec()), lease(1, b"pc", None), lease(1, b"cp", None)),
-        (ClientMark::CircuitId(b"0/7".to_vec()), from_line(1, b"0/7"), from_line(2, b"0/8")),
+        (ReservationKey::ClientId(b"pc".to_vec()), lease(1, b"pc", None), lease(1, b"cp", None)),
+        (ReservationKey::CircuitId(b"0/7".to_vec()), from_line(1, b"0/7"), from_line(2, b"0/8")),
     ];
     for (client, own, other) in table {
         for address in ["10.0.1.7", "10.0.1.77"] {
@@ -108,7 +108,7 @@ fn an_earlier_holder_keeps_the_address_until_its_next_request() {
 #[test]
 fn a_circuit_id_reservation_survives_a_unicast_renewal() {
     let mut cluster = cluster();
-    let line = ClientMark::CircuitId(b"0/7".to_vec());
+    let line = ReservationKey::CircuitId(b"0/7".to_vec());
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", line)])));
     assert_eq!(wanted(&cluster.state, 1), None, "an unknown client without a lease");
     let session = cluster.up(from_line(1, b"0/7"));
@@ -143,9 +143,9 @@ fn an_invalid_reservation_is_refused() {
         (vec![("10.0.1.255", by_mac(1))], "the broadcast address"),
         (vec![("10.0.1.8", by_mac(1))], "a user's fixed address"),
         (vec![("10.0.1.6", by_mac(1)), ("10.0.1.7", by_mac(1))], "two for one client"),
-        (vec![("10.0.1.6", ClientMark::ClientId(vec![]))], "an empty client id"),
+        (vec![("10.0.1.6", ReservationKey::ClientId(vec![]))], "an empty client id"),
         (
-            vec![("10.0.1.6", ClientMark::Mac(model::MacAddr::BROADCAST))],
+            vec![("10.0.1.6", ReservationKey::Mac(model::MacAddr::BROADCAST))],
             "the broadcast MAC address",
         ),
     ];

@@ -4,6 +4,7 @@ use super::users::User;
 use super::{AifwResult, Bare, Created, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, Flat, LoginCaller, NoQuery, OptionalBody, TokenOf};
 use crate::http::router::App;
+use crate::http::routes::{get, post, put};
 use crate::operations::auth::{account, login, settings};
 use api::PermissionSet;
 use api::types::{
@@ -12,7 +13,6 @@ use api::types::{
 };
 use axum::Router;
 use axum::extract::{Extension, State};
-use axum::routing::{get, post};
 use management::caller::{Caller, CredentialRef, Origin};
 use management::service::Api;
 use model::{ApiRole, Secret};
@@ -209,5 +209,5 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/auth/totp/setup", post(begin_totp))
         .route("/api/v1/auth/totp/verify", post(confirm_totp))
         .route("/api/v1/auth/totp/disable", post(disable_totp))
-        .route("/api/v1/auth/settings", get(show_settings).put(change_settings))
+        .route("/api/v1/auth/settings", get(show_settings).merge(put(change_settings)))
 }

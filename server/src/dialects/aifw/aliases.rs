@@ -5,12 +5,12 @@ use super::rules::{address, non_empty};
 use super::{Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::config::configuration;
 use crate::operations::firewall::named;
 use api::types::firewall::{Alias, AliasConfig, AliasRequest, AliasType, FirewallConfig};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::routing::get;
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -127,7 +127,7 @@ async fn remove(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/aliases", get(list).post(add))
-        .route("/api/v1/aliases/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/aliases", get(list).merge(post(add)))
+        .route("/api/v1/aliases/{id}", get(show).merge(put(change)).merge(delete(remove)))
         .layer(DefaultBodyLimit::max(named::ALIAS_BYTES_MAX))
 }

@@ -4,12 +4,12 @@ use super::forms::{Form, extract};
 use super::{AifwResult, Bare, Data, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery};
 use crate::http::router::App;
+use crate::http::routes::{get, put};
 use crate::operations::firewall::observed;
 use api::types::firewall::{LoggedPacket, LoggedQuery, StateTable};
 use api::types::timestamp;
 use axum::Router;
 use axum::extract::State;
-use axum::routing::get;
 use management::caller::Caller;
 use management::service::Api;
 use model::UnixMs;
@@ -62,5 +62,5 @@ async fn resize(
 pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/blocked", get(list))
-        .route("/api/v1/settings/pf-tuning", get(size).put(resize))
+        .route("/api/v1/settings/pf-tuning", get(size).merge(put(resize)))
 }

@@ -4,6 +4,7 @@ use super::rules::non_empty;
 use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, OptionalBody, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{get, post, put};
 use crate::operations::config::TREE_BYTES_MAX;
 use crate::operations::{confirm, history, interfaces};
 use api::types::config::HistoryQuery;
@@ -14,7 +15,6 @@ use api::types::history::{
 use api::types::interface::{InterfaceDetail, NodeQuery};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::routing::{get, post};
 use gateway::clock;
 use management::caller::Caller;
 use management::service::Api;
@@ -449,7 +449,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/config/export", get(export))
         .route("/api/v1/config/restore", post(restore))
         .route("/api/v1/config/restore-preview", get(preview_restore))
-        .route("/api/v1/config/retention", get(retention).put(set_retention))
+        .route("/api/v1/config/retention", get(retention).merge(put(set_retention)))
         .route("/api/v1/config/commit-confirm", post(open_window))
         .route("/api/v1/config/commit-confirm/confirm", post(confirm_window))
         .route("/api/v1/config/commit-confirm/status", get(show_window))

@@ -5,11 +5,11 @@ use super::rules::non_empty;
 use super::{AifwResult, Bare, Created, Data, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::firewall::countries;
 use api::types::firewall::{CountryLookup, CountryRule};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ async fn look_up(api: State<Arc<Api>>, ip: PathArg<IpAddr>) -> AifwResult<Bare<V
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/geoip", get(list).post(add))
-        .route("/api/v1/geoip/{id}", put(change).delete(remove))
+        .route("/api/v1/geoip", get(list).merge(post(add)))
+        .route("/api/v1/geoip/{id}", put(change).merge(delete(remove)))
         .route("/api/v1/geoip/lookup/{ip}", get(look_up))
 }

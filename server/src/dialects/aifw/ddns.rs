@@ -4,12 +4,12 @@ use super::forms::{Form, check, extract, fields, to_form};
 use super::{AifwResult, Bare, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::ddns;
 use api::types::ddns::{DdnsPolling, DdnsRecord, DdnsServer};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
@@ -122,9 +122,9 @@ async fn write(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Bare<Val
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dhcp/ddns", get(server).put(set_server))
-        .route("/api/v1/ddns/config", get(polling).put(set_polling))
-        .route("/api/v1/ddns/records", get(list).post(add))
-        .route("/api/v1/ddns/records/{id}", put(change).delete(remove))
+        .route("/api/v1/dhcp/ddns", get(server).merge(put(set_server)))
+        .route("/api/v1/ddns/config", get(polling).merge(put(set_polling)))
+        .route("/api/v1/ddns/records", get(list).merge(post(add)))
+        .route("/api/v1/ddns/records/{id}", put(change).merge(delete(remove)))
         .route("/api/v1/ddns/records/{id}/update", post(write))
 }

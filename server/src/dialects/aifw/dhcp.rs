@@ -8,13 +8,13 @@ use super::rules::non_empty;
 use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::dhcp::{self, service};
 use api::types::dhcp::{DhcpHaStatus, DhcpLease, DhcpPoolStats, DhcpV4Config};
 use api::types::network::PageQuery;
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::routing::{delete, get, post};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -206,7 +206,7 @@ async fn show_ha_status(api: State<Arc<Api>>) -> AifwResult<Bare<DhcpHaStatus>> 
 }
 
 async fn show_ha_config(State(api): State<Arc<Api>>) -> AifwResult<Bare<Value>> {
-    let me = api.member()?.local.me.0;
+    let me = api.member()?.context.me.0;
     let Enveloped(config, _) = dhcp::dhcp_ha_config(State(api), read(NoQuery {})).await?;
     Ok(Bare(json!({
         "mode": config.mode, "node_id": me, "peers": config.peers,
@@ -297,14 +297,14 @@ pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/dhcp/status", get(show_status))
         .route("/api/v1/dhcp/ha/status", get(show_ha_status))
-        .route("/api/v1/dhcp/ha/config", get(show_ha_config).put(set_ha_config))
+        .route("/api/v1/dhcp/ha/config", get(show_ha_config).merge(put(set_ha_config)))
         .route("/api/v1/dhcp/start", post(start))
         .route("/api/v1/dhcp/restart", post(start))
         .route("/api/v1/dhcp/stop", post(stop))
         .route("/api/v1/dhcp/logs", get(log))
         .route("/api/v1/dhcp/pool-stats", get(show_usage))
         .route("/api/v1/dhcp/metrics", get(dhcp::dhcp_metrics))
-        .route("/api/v1/dhcp/v4/config", get(show_settings).put(change_settings))
+        .route("/api/v1/dhcp/v4/config", get(show_settings).merge(put(change_settings)))
         .route("/api/v1/dhcp/v4/apply", post(apply))
         .route("/api/v1/dhcp/v4/leases", get(list_leases))
         .route("/api/v1/dhcp/v4/leases/{ip}", delete(end_lease))

@@ -8,6 +8,7 @@ use super::ntp::Lines;
 use super::{AifwResult, Bare, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::http::stream::StreamGrant;
 use crate::operations::dns::{self, records};
 use crate::operations::live::open;
@@ -19,7 +20,6 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use axum::routing::{delete, get, post, put};
 use futures::StreamExt as _;
 use management::caller::Caller;
 use management::service::Api;
@@ -362,21 +362,21 @@ async fn remove_acl(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dns", get(host_resolvers).put(super::updates::set_name_servers))
+        .route("/api/v1/dns", get(host_resolvers).merge(put(super::updates::set_name_servers)))
         .route("/api/v1/dns/stats", get(stats))
         .route("/api/v1/dns/stream", get(socket))
         .route("/api/v1/dns/resolver/status", get(status))
-        .route("/api/v1/dns/resolver/config", get(settings).put(change))
+        .route("/api/v1/dns/resolver/config", get(settings).merge(put(change)))
         .route("/api/v1/dns/resolver/apply", post(apply))
         .route("/api/v1/dns/resolver/start", post(start))
         .route("/api/v1/dns/resolver/stop", post(stop))
         .route("/api/v1/dns/resolver/restart", post(restart))
         .route("/api/v1/dns/resolver/logs", get(log))
-        .route("/api/v1/dns/resolver/hosts", get(hosts).post(add_host))
-        .route("/api/v1/dns/resolver/hosts/{id}", put(change_host).delete(remove_host))
-        .route("/api/v1/dns/resolver/domains", get(domains).post(add_domain))
-        .route("/api/v1/dns/resolver/domains/{id}", put(change_domain).delete(remove_domain))
-        .route("/api/v1/dns/resolver/acls", get(acls).post(add_acl))
+        .route("/api/v1/dns/resolver/hosts", get(hosts).merge(post(add_host)))
+        .route("/api/v1/dns/resolver/hosts/{id}", put(change_host).merge(delete(remove_host)))
+        .route("/api/v1/dns/resolver/domains", get(domains).merge(post(add_domain)))
+        .route("/api/v1/dns/resolver/domains/{id}", put(change_domain).merge(delete(remove_domain)))
+        .route("/api/v1/dns/resolver/acls", get(acls).merge(post(add_acl)))
         .route("/api/v1/dns/resolver/acls/{id}", delete(remove_acl))
         .merge(blocklists::routes())
 }

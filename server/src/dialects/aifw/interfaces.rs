@@ -4,6 +4,7 @@ use super::rules::non_empty;
 use super::{AifwError, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, put};
 use crate::operations::{interfaces, network};
 use api::ApiError;
 use api::types::interface::{InterfaceDetail, InterfaceRequest, NodeQuery, RoleRequest};
@@ -11,7 +12,6 @@ use api::types::network::Interface;
 use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -294,6 +294,6 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/interfaces/detailed", get(list_details))
         .route("/api/v1/interfaces/roles", get(list_roles))
         .route("/api/v1/interfaces/{name}/stats", get(count))
-        .route("/api/v1/interfaces/{name}/role", put(set_role).delete(drop_role))
+        .route("/api/v1/interfaces/{name}/role", put(set_role).merge(delete(drop_role)))
         .route("/api/v1/interfaces/config/{name}", put(configure))
 }

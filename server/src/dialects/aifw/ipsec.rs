@@ -5,13 +5,13 @@ use super::forms::{Form, check, extract, fields};
 use super::{AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::vpn::ipsec;
 use api::ReadLevel;
 use api::types::config::IpsecTunnelConfig;
 use api::types::vpn::IpsecTunnel;
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use gateway::settings::running;
 use management::caller::Caller;
 use management::service::Api;
@@ -84,6 +84,6 @@ async fn remove(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Do
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/vpn/ipsec", get(list).post(add))
-        .route("/api/v1/vpn/ipsec/{id}", put(change).delete(remove))
+        .route("/api/v1/vpn/ipsec", get(list).merge(post(add)))
+        .route("/api/v1/vpn/ipsec/{id}", put(change).merge(delete(remove)))
 }

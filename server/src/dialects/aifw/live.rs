@@ -6,6 +6,7 @@ use super::interfaces::role;
 use super::status::{ConntrackEntry, Status, own_rules};
 use super::vpn::live as tunnels;
 use crate::http::router::App;
+use crate::http::routes::get;
 use crate::http::stream::StreamGrant;
 use crate::operations::auth::credentials;
 use crate::operations::live::open;
@@ -20,7 +21,6 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Extension, State};
 use axum::response::Response;
-use axum::routing::get;
 use futures::{StreamExt as _, stream};
 use ipnet::Ipv4Net;
 use management::host::{self, InterfaceCounters};
@@ -76,7 +76,9 @@ impl SlowData {
         Self {
             disks: host::file_systems().into_iter().filter_map(disk).collect(),
             dns_servers: host::name_servers(),
-            default_gateway: default.and_then(|route| route.gateway.clone()).unwrap_or_default(),
+            default_gateway: default
+                .and_then(|route| Some(route.gateway?.to_string()))
+                .unwrap_or_default(),
             route_count: routes.len(),
             own_rules: own_rules(api).await,
         }

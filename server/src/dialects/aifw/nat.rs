@@ -7,13 +7,13 @@ use super::rules::{
 use super::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::firewall::nat;
 use api::types::firewall::{
     NatItem, NatRedirectRequest, NatRequest, NatRuleConfig, NatType, RuleProtocol, RuleStatus,
 };
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -187,8 +187,8 @@ async fn list_rendered(api: State<Arc<Api>>) -> AifwResult<Data<Vec<String>>> {
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/nat", get(list).post(add))
-        .route("/api/v1/nat/{id}", put(change).delete(remove))
+        .route("/api/v1/nat", get(list).merge(post(add)))
+        .route("/api/v1/nat/{id}", put(change).merge(delete(remove)))
         .route("/api/v1/nat/reorder", put(move_rules))
         .route("/api/v1/nat/pf-output", get(list_rendered))
 }
@@ -220,7 +220,7 @@ mod tests {
             });
             let form: Form = serde_json::from_value(form).unwrap();
             let mut rule = before.clone();
-            rule.take(form.request().unwrap()).unwrap();
+            rule.apply(form.request().unwrap()).unwrap();
             keep_ports(before.clone(), &mut rule);
             assert_eq!(rule.dst_port, want, "{status} {redirect_addr}");
             assert_eq!(rule.redirect_port, text("80"));
@@ -236,7 +236,7 @@ mod tests {
             });
             let form: Form = serde_json::from_value(form).unwrap();
             let mut rule = NatRuleConfig::new(NatType::Masquerade);
-            rule.take(form.request().unwrap()).unwrap();
+            rule.apply(form.request().unwrap()).unwrap();
             assert_eq!((rule.redirect_addr, rule.redirect_port), (None, None));
         }
     }

@@ -5,13 +5,13 @@ use super::interfaces::MessageError;
 use super::{AifwResult, Bare, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::time;
 use api::types::config::TimeSourceConfig;
 use api::types::ntp::{TimeSettings, TimeSource};
 use api::types::service::ServiceLogQuery;
 use axum::Router;
 use axum::extract::{Query, State};
-use axum::routing::{get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -181,12 +181,12 @@ async fn remove_source(
 pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/time/status", get(status))
-        .route("/api/v1/time/config", get(settings).put(change))
+        .route("/api/v1/time/config", get(settings).merge(put(change)))
         .route("/api/v1/time/apply", post(apply))
         .route("/api/v1/time/start", post(start))
         .route("/api/v1/time/stop", post(stop))
         .route("/api/v1/time/restart", post(restart))
         .route("/api/v1/time/logs", get(log))
-        .route("/api/v1/time/sources", get(sources).post(add_source))
-        .route("/api/v1/time/sources/{id}", put(change_source).delete(remove_source))
+        .route("/api/v1/time/sources", get(sources).merge(post(add_source)))
+        .route("/api/v1/time/sources/{id}", put(change_source).merge(delete(remove_source)))
 }

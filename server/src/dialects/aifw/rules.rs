@@ -9,6 +9,7 @@ pub(super) use traffic::{
 use super::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::config::configuration;
 use crate::operations::firewall;
 use api::ApiError;
@@ -18,7 +19,6 @@ use api::types::firewall::{
 };
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -338,8 +338,8 @@ async fn log_blocked(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/rules", get(list).post(add))
-        .route("/api/v1/rules/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/rules", get(list).merge(post(add)))
+        .route("/api/v1/rules/{id}", get(show).merge(put(change)).merge(delete(remove)))
         .route("/api/v1/rules/reorder", put(move_rules))
         .route("/api/v1/rules/system", get(list_system_rules))
         .route("/api/v1/rules/block-logging", post(log_blocked))
@@ -363,7 +363,7 @@ mod tests {
         let mut rule = RuleConfig::new(RuleAction::Pass);
         rule.interface = Some("eth0".to_owned());
         rule.dst_port = Some("22".to_owned());
-        rule.take(form(json!({})).unwrap()).unwrap();
+        rule.apply(form(json!({})).unwrap()).unwrap();
         let tcp =
             RuleConfig { protocol: RuleProtocol::Tcp, ..RuleConfig::new(RuleAction::BlockReturn) };
         assert_eq!(rule, RuleConfig { direction: RuleDirection::In, ..tcp });

@@ -4,11 +4,11 @@ use super::rules::non_empty;
 use super::{AifwResult, Created, Data, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::firewall::named;
 use api::types::firewall::{Schedule, ScheduleRequest};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -112,6 +112,6 @@ async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Ai
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/schedules", get(list).post(add))
-        .route("/api/v1/schedules/{id}", put(change).delete(remove))
+        .route("/api/v1/schedules", get(list).merge(post(add)))
+        .route("/api/v1/schedules/{id}", put(change).merge(delete(remove)))
 }

@@ -5,12 +5,12 @@ use super::rules::{address, non_empty};
 use super::{Created, Data, Done, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::static_routes;
 use api::types::network::RouteInfo;
 use api::types::route::{StaticRouteInfo, StaticRouteRequest};
 use axum::Router;
 use axum::extract::{Query, State};
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -162,7 +162,7 @@ async fn list_kernel(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/routes", get(list).post(add))
-        .route("/api/v1/routes/{id}", put(change).delete(remove))
+        .route("/api/v1/routes", get(list).merge(post(add)))
+        .route("/api/v1/routes/{id}", put(change).merge(delete(remove)))
         .route("/api/v1/routes/system", get(list_kernel))
 }

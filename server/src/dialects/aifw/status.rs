@@ -4,6 +4,7 @@ use super::config::versions;
 use super::{AifwResult, Bare, Data, Done, read, time};
 use crate::http::extract::{Enveloped, NoQuery, Read, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{get, post};
 use crate::operations::{firewall, status};
 use api::ReadLevel;
 use api::types::history::HistoryEntry;
@@ -11,7 +12,6 @@ use api::types::status::{Connection, NodeOverview, Point, SeriesQuery};
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::routing::{get, post};
 use futures::{Stream, StreamExt as _, stream};
 use management::caller::Caller;
 use management::host;
@@ -191,7 +191,7 @@ async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
         metrics_history_count: api.process.live.trace_history().len(),
         pf_states,
         pf_states_max,
-        db_size_mb: mib(api.member()?.local.store.metrics().log_bytes),
+        db_size_mb: mib(api.member()?.context.store.metrics().log_bytes),
         ..Memory::default()
     };
     let built_at = about.built_at.map(time);

@@ -3,11 +3,11 @@
 use super::{AifwResult, Bare, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{get, put};
 use crate::operations::machine;
 use api::types::machine::{Banner, BannerRequest, GeneralRequest, SettingsChanged};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::get;
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -135,8 +135,8 @@ async fn timezones() -> AifwResult<Bare<Vec<String>>> {
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/system/general", get(general).put(set_general))
-        .route("/api/v1/system/banner", get(banner).put(set_banner))
+        .route("/api/v1/system/general", get(general).merge(put(set_general)))
+        .route("/api/v1/system/banner", get(banner).merge(put(set_banner)))
         .route("/api/v1/system/info", get(info))
         .route("/api/v1/system/timezones", get(timezones))
 }

@@ -4,6 +4,7 @@ use super::forms::{Form, check, extract, fields};
 use super::{AifwResult, Bare, Data, Done, Json, read, time};
 use crate::http::extract::{Body, NoQuery, OptionalBody, WithMessage};
 use crate::http::router::App;
+use crate::http::routes::{get, post, put};
 use crate::operations::updates;
 use api::ApiError;
 use api::types::updates::{
@@ -11,7 +12,6 @@ use api::types::updates::{
 };
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, post};
 use management::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
@@ -151,7 +151,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/updates/check", post(check))
         .route("/api/v1/updates/install", post(install))
         .route("/api/v1/updates/history", get(history))
-        .route("/api/v1/updates/schedule", get(schedule).put(set_schedule))
+        .route("/api/v1/updates/schedule", get(schedule).merge(put(set_schedule)))
         .route("/api/v1/updates/reboot", post(reboot))
         .route("/api/v1/updates/shutdown", post(shut_down))
         .route("/api/v1/updates/aifw/status", get(product))
@@ -160,6 +160,6 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/updates/aifw/rollback", post(roll_back))
         .route("/api/v1/updates/aifw/restart", post(restart))
         .route("/api/v1/updates/aifw/reboot", post(reboot))
-        .route("/api/v1/system/ssh", get(ssh).put(set_ssh))
-        .route("/api/v1/system/console", get(console).put(set_console))
+        .route("/api/v1/system/ssh", get(ssh).merge(put(set_ssh)))
+        .route("/api/v1/system/console", get(console).merge(put(set_console)))
 }

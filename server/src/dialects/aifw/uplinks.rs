@@ -8,13 +8,13 @@ use super::forms::{Form, extract};
 use super::{AifwResult, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::uplinks::{kinds, parts};
 use api::ApiError;
 use api::types::config::{DEFAULT_INSTANCE, UplinksConfig};
 use api::types::uplinks::{PolicyOrder, PolicySwitch, UplinkMemberRequest};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{delete, get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use records::{default_instance, item, record};
@@ -84,8 +84,8 @@ macro_rules! pages {
 
             pub(super) fn routes() -> Router<App> {
                 Router::new()
-                    .route(&format!("/api/v1/multiwan/{KIND}"), get(list).post(add))
-                    .route(&format!("/api/v1/multiwan/{KIND}/{{id}}"), get(show).put(change).delete(remove))
+                    .route(&format!("/api/v1/multiwan/{KIND}"), get(list).merge(post(add)))
+                    .route(&format!("/api/v1/multiwan/{KIND}/{{id}}"), get(show).merge(put(change)).merge(delete(remove)))
             }
         }
     )+};
@@ -241,9 +241,12 @@ pub(super) fn routes() -> Router<App> {
     pages
         .into_iter()
         .fold(live::routes(), Router::merge)
-        .route("/api/v1/multiwan/instances/{id}/members", get(interfaces).post(add_interface))
+        .route(
+            "/api/v1/multiwan/instances/{id}/members",
+            get(interfaces).merge(post(add_interface)),
+        )
         .route("/api/v1/multiwan/instances/{id}/members/{interface}", delete(remove_interface))
-        .route("/api/v1/multiwan/groups/{id}/members", get(members).post(add_member))
+        .route("/api/v1/multiwan/groups/{id}/members", get(members).merge(post(add_member)))
         .route("/api/v1/multiwan/groups/{id}/members/{gateway}", delete(remove_member))
         .route("/api/v1/multiwan/policies/reorder", put(reorder))
         .route("/api/v1/multiwan/policies/{id}/duplicate", post(duplicate))

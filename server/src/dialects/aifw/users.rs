@@ -4,6 +4,7 @@ use super::interfaces::MessageError;
 use super::{AifwError, AifwResult, Bare, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, LoginCaller, NoQuery, PathArg, TokenOf};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::auth::{audit, keys, roles, users};
 use api::types::{
     ApiKeyRequest, AuditEntry, AuditQuery, PermissionInfo, RoleCreate, RoleInfo, RoleUpdate,
@@ -13,7 +14,6 @@ use api::{ApiError, PermissionSet, builtin_role};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use model::{ApiRole, Secret};
@@ -276,11 +276,11 @@ async fn add_key(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/auth/users", get(list).post(add))
-        .route("/api/v1/auth/users/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/auth/users", get(list).merge(post(add)))
+        .route("/api/v1/auth/users/{id}", get(show).merge(put(change)).merge(delete(remove)))
         .route("/api/v1/auth/audit", get(audit_log))
         .route("/api/v1/auth/permissions", get(list_permissions))
-        .route("/api/v1/auth/roles", get(list_roles).post(add_role))
-        .route("/api/v1/auth/roles/{id}", put(change_role).delete(remove_role))
+        .route("/api/v1/auth/roles", get(list_roles).merge(post(add_role)))
+        .route("/api/v1/auth/roles/{id}", put(change_role).merge(delete(remove_role)))
         .route("/api/v1/auth/api-keys", post(add_key))
 }

@@ -5,11 +5,11 @@ use super::rules::non_empty;
 use super::{Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::vlans;
 use api::types::interface::{NodeQuery, Vlan, VlanDevice, VlanRequest};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -130,6 +130,6 @@ async fn remove(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/vlans", get(list).post(add))
-        .route("/api/v1/vlans/{id}", put(change).delete(remove))
+        .route("/api/v1/vlans", get(list).merge(post(add)))
+        .route("/api/v1/vlans/{id}", put(change).merge(delete(remove)))
 }

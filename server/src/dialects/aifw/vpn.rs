@@ -4,12 +4,12 @@ use super::forms::{Form, extract, fields};
 use super::{AifwResult, Bare, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::vpn::{self, peers};
 use api::types::config::{PeerConfig, TunnelConfig};
 use api::types::vpn::{Peer, PeerFiles, PeerState, Tunnel};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, post};
 use ipnet::IpNet;
 use management::caller::Caller;
 use management::service::Api;
@@ -195,16 +195,16 @@ async fn files(api: Node, ids: IdPair) -> AifwResult<Bare<PeerFiles>> {
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/vpn/wg", get(list).post(add))
-        .route("/api/v1/vpn/wg/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/vpn/wg", get(list).merge(post(add)))
+        .route("/api/v1/vpn/wg/{id}", get(show).merge(put(change)).merge(delete(remove)))
         .route("/api/v1/vpn/wg/{id}/start", post(start))
         .route("/api/v1/vpn/wg/{id}/stop", post(stop))
         .route("/api/v1/vpn/wg/{id}/status", get(status))
-        .route("/api/v1/vpn/wg/{id}/peers", get(list_peers).post(add_peer))
+        .route("/api/v1/vpn/wg/{id}/peers", get(list_peers).merge(post(add_peer)))
         .route("/api/v1/vpn/wg/{id}/peers/next-ip", get(next_address))
         .route(
             "/api/v1/vpn/wg/{id}/peers/{peer}",
-            get(show_peer).put(change_peer).delete(remove_peer),
+            get(show_peer).merge(put(change_peer)).merge(delete(remove_peer)),
         )
         .route("/api/v1/vpn/wg/{id}/peers/{peer}/config", get(files))
 }

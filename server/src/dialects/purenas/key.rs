@@ -32,7 +32,7 @@ impl FromRequestParts<App> for Keyed {
             return Err(DialectError::Request(ONLY_GET));
         }
         let member = app.api.process.member.get().ok_or(DialectError::Request(UNAUTHORIZED))?;
-        let running = running(&member.local.store.state());
+        let running = running(&member.context.store.state());
         let empty = Secret::new("");
         let given = parts.extensions.get::<QueryCredential>().map_or(&empty, |given| &given.0);
         check(&running.config.api.purenas, given, peer(parts)).map_err(DialectError::Request)?;

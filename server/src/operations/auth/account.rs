@@ -55,7 +55,7 @@ async fn change_own<T: Send>(
     security(("jwt" = [])),
 )]
 pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<Me> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
     let me = Me {
         id: caller.username.clone(),
@@ -87,7 +87,7 @@ pub async fn stream_ticket(
     if caller.credential == CredentialKind::Ticket {
         return Err(ApiError::denied("A ticket cannot be used to create tickets"));
     }
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
     let ticket = hex::encode(api.secret_for(&caller, "ticket")?);
     let document = TicketDoc {
@@ -100,7 +100,8 @@ pub async fn stream_ticket(
     let op = records::put(Collection::Ticket, &sha256(&ticket), &document, Expect::Any);
     let command = Command::Documents(DocumentBatch::from(vec![op]));
     let key = caller.idempotency_key.as_deref();
-    let client = audit::client(&caller.username, key, "ticket").map(|client| raft_store::RequestId::new(client, 1));
+    let client = audit::client(&caller.username, key, "ticket")
+        .map(|client| raft_store::RequestId::new(client, 1));
     let committed = api.propose(command, client).await?;
     let ticket =
         StreamTicket { ticket: Secret::new(ticket), expires_in_seconds: TICKET_LIFETIME_S };

@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 fn limits(api: &Api) -> Limits {
     let settings = api.member().map_or_else(
         |_| AuthSettings::default(),
-        |member| records::settings(&member.local.store.state()).0,
+        |member| records::settings(&member.context.store.state()).0,
     );
     Limits {
         failures_max: settings.max_login_attempts,

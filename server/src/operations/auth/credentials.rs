@@ -42,7 +42,7 @@ fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> 
 /// [`ApiError::Unauthorized`] if the token was revoked, the key is unknown or expired, or the user is deleted, disabled
 /// or has a newer generation.
 pub(crate) fn identify(api: &Api, presented: Presented<'_>) -> Result<Identity, ApiError> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let identity = match presented {
         Presented::Token(claims) => {
             let revoked = records::revoked_key(&claims.jti);
@@ -64,7 +64,7 @@ pub fn stream_permissions(
     api: &Api,
     credential_ref: &CredentialRef,
 ) -> Result<PermissionSet, ApiError> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let now = api.now();
     let identity = match credential_ref {
         CredentialRef::ApiKey { id } => live_key(&state, id, now).map(|(_, identity)| identity),

@@ -29,7 +29,7 @@ async fn check_password(
     api: &Api,
     request: &LoginRequest,
 ) -> Result<(ApiUser, Option<Secret>), ApiError> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let user = state.api_user(&request.username).cloned();
     let hash = user.as_ref().map(|user| user.password_hash.clone());
     let is_valid = api.hasher.verify(hash, request.password.clone()).await?;
@@ -221,7 +221,7 @@ pub async fn logout(
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<LogoutRequest>,
 ) -> Result<Message, ApiError> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let mut ops = Vec::new();
     let family = |id: &str| -> DocumentOp {
         records::delete(Collection::RefreshToken, &records::family_key(id), Expect::Any)

@@ -88,7 +88,7 @@ fn session_of(
 
 /// Starts a session without a refresh token, which needs no write.
 pub(super) fn begin_unstored(api: &Api, user: &ApiUser) -> Result<Session, ApiError> {
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     Ok(session_of(&state, user, new_jti(), api.now(), None))
 }
 
@@ -99,7 +99,7 @@ pub(super) async fn begin(
     changed: Option<ApiUser>,
     origin: &Origin,
 ) -> Result<Session, WriteError> {
-    let state = api.member().map_err(WriteError::Failed)?.local.store.state();
+    let state = api.member().map_err(WriteError::Failed)?.context.store.state();
     let now = api.now();
     let (settings, _) = records::settings(&state);
     let family = records::family_id(&user.username, rand::random());

@@ -120,7 +120,7 @@ pub(super) async fn add_user(
             error.into()
         }
     })?;
-    let state = api.member()?.local.store.state();
+    let state = api.member()?.context.store.state();
     let created = ApiUser { modified: committed.revision, ..user };
     let stored = state.api_user(&name).filter(|stored| stored.modified >= created.modified);
     let user = info(stored.unwrap_or(&created));

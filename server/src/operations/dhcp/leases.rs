@@ -36,7 +36,8 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
         starts: session.started_at.as_secs(),
         expires: dhcp.expires_at.as_secs(),
         subnet: session.pool.clone(),
-        reserved: reservation.is_some() && !state.is_for_another(session.address, client.as_ref()),
+        reserved: reservation.is_some()
+            && !state.is_reserved_for_other(session.address, client.as_ref()),
     })
 }
 

@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use management::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
-use model::{ReservationKey, DhcpClient, Pool, Reservation, Session, octets_text};
+use model::{DhcpClient, Pool, Reservation, ReservationKey, Session, octets_text};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -24,8 +24,9 @@ fn reservation(
     reservation: &Reservation,
 ) -> DhcpReservation {
     let holder = state.session_by_address(address);
-    let own =
-        |session: &Arc<Session>| !state.is_for_another(address, DhcpClient::of(session).as_ref());
+    let own = |session: &Arc<Session>| {
+        !state.is_reserved_for_other(address, DhcpClient::of(session).as_ref())
+    };
     let (mut mac_address, mut client_id, mut circuit_id) = (None, None, None);
     match &reservation.client {
         ReservationKey::Mac(mac) => mac_address = Some(mac.to_string()),

@@ -121,7 +121,7 @@ pub async fn update_blocklist(
     Body(config): Body<BlocklistConfig>,
 ) -> ApiResult<Blocklist> {
     let meta = LISTS.replace(&api, &id, &config, &caller).await?;
-    let status = state_of(&api.member()?.local.store.state(), &id);
+    let status = state_of(&api.member()?.context.store.state(), &id);
     Ok(Enveloped(to_info(&id, config, status), meta))
 }
 
@@ -150,7 +150,7 @@ async fn refresh_one(
     id: &str,
     list: &BlocklistConfig,
 ) -> Result<BlocklistOutcome, ApiError> {
-    let status = refresh(&api.member()?.local, id, list).await?;
+    let status = refresh(&api.member()?.context, id, list).await?;
     Ok(BlocklistOutcome {
         source_id: id.to_owned(),
         ok: status.error.is_none(),
@@ -179,7 +179,7 @@ pub async fn refresh_blocklist(
 ) -> ApiResult<BlocklistOutcome> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let outcome = refresh_one(&api, &id, &list_of(&config(&state), &id)?).await?;
-    Ok(Enveloped(outcome, Meta::at(api.member()?.local.store.state().applied())))
+    Ok(Enveloped(outcome, Meta::at(api.member()?.context.store.state().applied())))
 }
 
 /// Refresh all blocklists now
@@ -194,7 +194,7 @@ pub async fn refresh_blocklists(State(api): State<Arc<Api>>) -> ApiResult<Blockl
     let used = lists.iter().filter(|(_, list)| list.enabled);
     let outcomes = join_all(used.map(|(id, list)| refresh_one(&api, id, list))).await;
     let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let meta = Meta::at(api.member()?.local.store.state().applied());
+    let meta = Meta::at(api.member()?.context.store.state().applied());
     Ok(Enveloped(BlocklistOutcomes { count: outcomes.len(), outcomes }, meta))
 }
 

@@ -43,8 +43,8 @@ fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
 /// Returns the latest log lines about blocked queries.
 async fn lines(api: &Api) -> Option<Vec<String>> {
     let member = api.member().ok()?;
-    running(&member.local.store.state()).config.dns.log_blocked.then_some(())?;
-    member.companions.log(DNS.name, BLOCKED_MAX, |line| blocked(line, 0).is_some()).await.ok()
+    running(&member.context.store.state()).config.dns.log_blocked.then_some(())?;
+    member.services.log(DNS.name, BLOCKED_MAX, |line| blocked(line, 0).is_some()).await.ok()
 }
 
 /// Returns a stream of frames that starts immediately and ends when the node stops.

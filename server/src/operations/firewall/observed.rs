@@ -7,8 +7,7 @@ use crate::operations::config::configuration;
 use crate::operations::services::request_all;
 use api::types::Envelope;
 use api::types::firewall::{
-    FirewallConfig, LoggedList, LoggedQuery, RuleHitList, StateTable,
-    StateTableRequest,
+    FirewallConfig, LoggedList, LoggedQuery, RuleHitList, StateTable, StateTableRequest,
 };
 use axum::extract::State;
 use dataplane::{Hits, RuleHits};
@@ -33,7 +32,7 @@ async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> ApiRes
             all.bytes = all.bytes.saturating_add(octets);
         }
     }
-    Ok(Enveloped(list, Meta::at(api.member()?.local.store.state().applied())))
+    Ok(Enveloped(list, Meta::at(api.member()?.context.store.state().applied())))
 }
 
 /// Show firewall rule hit counters
@@ -75,7 +74,7 @@ pub async fn logged_packets(
     let mut packets: Vec<_> = lists.into_iter().filter_map(|(_, list)| list).flatten().collect();
     packets.sort_by_key(|packet| Reverse(packet.at_ms));
     packets.truncate(limit);
-    let meta = Meta::at(api.member()?.local.store.state().applied());
+    let meta = Meta::at(api.member()?.context.store.state().applied());
     Ok(Enveloped(LoggedList { count: packets.len(), packets }, meta))
 }
 

@@ -73,8 +73,8 @@ pub(crate) async fn status(api: &Arc<Api>) -> Result<StatusUpdate, ApiError> {
 }
 
 fn services(member: &Member) -> Vec<ServiceState> {
-    let state = member.local.store.state();
-    let open = member.local.lease.status().borrow().open.clone();
+    let state = member.context.store.state();
+    let open = member.context.lease.status().borrow().open.clone();
     let service = |service: GroupService| {
         let mut groups = state.groups().filter(|g| g.services.contains(&service)).peekable();
         let enabled = groups.peek().is_some();
@@ -83,7 +83,7 @@ fn services(member: &Member) -> Vec<ServiceState> {
     };
     let cluster = ServiceState {
         name: "cluster".to_owned(),
-        running: member.local.store.status().borrow().leader.is_some(),
+        running: member.context.store.status().borrow().leader.is_some(),
         enabled: true,
     };
     vec![service(GroupService::Pppoe), service(GroupService::Dhcp), cluster]

@@ -121,9 +121,9 @@ pub async fn line_history(
         echo_ms,
         echoes_lost_percent: lost_percent,
     };
-    let steps = member.lines.steps(&name, level == ReadLevel::Local).await;
+    let steps = member.line_history.steps(&name, level == ReadLevel::Local).await;
     let history = LineHistory { step_s: STEP_S, steps: steps.into_iter().map(to_info).collect() };
-    Ok(Enveloped(history, Meta::at(member.local.store.state().applied())))
+    Ok(Enveloped(history, Meta::at(member.context.store.state().applied())))
 }
 
 /// Returns whether a session was lost instead of ended deliberately. That includes a subscriber who reconnects before

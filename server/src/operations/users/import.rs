@@ -3,7 +3,7 @@
 use super::disconnect_all;
 use crate::http::extract::{ApiResult, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
-use api::types::customer_file::{CustomerFile, CustomerRow, ERRORS_MAX, mistake};
+use api::types::customer_file::{CustomerFile, CustomerRow, ERRORS_MAX, line_error};
 use api::types::local_user::{ImportQuery, ImportReport, customer_name};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
@@ -33,7 +33,7 @@ struct Plan {
 }
 
 fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError> {
-    let CustomerFile { rows, encoding, unused, tells } = file;
+    let CustomerFile { rows, encoding, unused, present_columns: tells } = file;
     let report = ImportReport { encoding, unused, ..ImportReport::default() };
     let mut plan = Plan { users: Vec::new(), report, suspended: BTreeSet::new() };
     let mut errors = Vec::new();
@@ -50,10 +50,10 @@ fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError>
             let message = format!(
                 "{username} is a RADIUS batch user: set its password and state individually"
             );
-            errors.push(mistake(line, "username", message));
+            errors.push(line_error(line, "username", message));
             continue;
         }
-        request.complete(tells, existing.as_ref());
+        request.fill_missing(tells, existing.as_ref());
         match request.plan(&username, existing.as_ref(), state.pools()) {
             Ok(new) => {
                 match &existing {
@@ -71,7 +71,7 @@ fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError>
                 }
             }
             Err(row_errors) => {
-                errors.extend(row_errors.into_iter().map(|e| mistake(line, &e.path, e.message)))
+                errors.extend(row_errors.into_iter().map(|e| line_error(line, &e.path, e.message)))
             }
         }
         if errors.len() >= ERRORS_MAX {

@@ -126,14 +126,17 @@ pub async fn refused_logins(
 ) -> ApiResult<RefusedList> {
     check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
     let member = api.member()?;
-    let local = &member.local;
-    let state = local.store.state();
-    let data = state.nodes().filter(|node| node.role == NodeRole::Data || node.id == local.me);
+    let context = &member.context;
+    let state = context.store.state();
+    let data = state.nodes().filter(|node| node.role == NodeRole::Data || node.id == context.me);
     let lists = data.map(|node| async move {
-        let refused = if node.id == local.me {
+        let refused = if node.id == context.me {
             member.counters.refused.list()
         } else {
-            local.request(node.id, &peer::request::Refusals, PEER_TIMEOUT).await.unwrap_or_default()
+            context
+                .request(node.id, &peer::request::Refusals, PEER_TIMEOUT)
+                .await
+                .unwrap_or_default()
         };
         let to_info = |refused: Refused| RefusedLogin {
             at: refused.at.as_secs(),
@@ -176,7 +179,7 @@ pub async fn subscriber_usage(
     check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let member = api.member()?;
-    let now = member.local.store.now();
+    let now = member.context.store.now();
     let today = local_day(&running(&state).config.system.timezone, now);
     let from = day("from", query.from.as_deref())?.unwrap_or(0);
     let to = day("to", query.to.as_deref())?.unwrap_or(u32::MAX);

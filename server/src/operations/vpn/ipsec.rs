@@ -9,7 +9,7 @@ use crate::operations::items::Items;
 use crate::operations::services::request_all;
 use api::ApiError;
 use api::types::config::IpsecTunnelConfig;
-use api::types::vpn::{IpsecFile, IpsecState, IpsecTunnel, IpsecTunnelList};
+use api::types::vpn::{IpsecFile, IpsecTunnel, IpsecTunnelList};
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;

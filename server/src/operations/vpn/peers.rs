@@ -251,7 +251,8 @@ pub async fn peer_files(
         || ApiError::conflict("vpn.address is not set: it is the endpoint that peers connect to");
     let endpoint = running(&state).config.vpn.address.ok_or_else(unset)?;
     let routes = tunnel.split_routes.iter().filter_map(|text| network(text.trim()));
-    let split: Vec<_> = tunnel.own().into_iter().chain(routes).map(|net| net.trunc()).collect();
+    let split: Vec<_> =
+        tunnel.interface_address().into_iter().chain(routes).map(|net| net.trunc()).collect();
     let all = [IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())];
     let [full_tunnel, split_tunnel] =
         [&all[..], &split].map(|routed| file(&tunnel, peer, endpoint, routed));

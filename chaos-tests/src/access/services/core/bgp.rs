@@ -66,7 +66,7 @@ impl Site {
                 routes.contains(&TARGET.to_string()) && !routes.contains("100.65."),
                 "{routes}"
             );
-            let status = self.cluster.ask(async |c| c.bgp().await).await?;
+            let status = self.cluster.request(async |c| c.bgp().await).await?;
             ensure!(status.neighbors.iter().any(|one| one.state == "Established"), "{status:?}");
             Ok(String::new())
         });
@@ -98,7 +98,7 @@ impl Site {
         checks.note("bgp", "a killed daemon is restarted and reconfigured", again.await);
         let off = async {
             self.cluster
-                .ask(async |c| c.service_action(&["services", "bgp"], "stop").await)
+                .request(async |c| c.service_action(&["services", "bgp"], "stop").await)
                 .await?;
             learned(&router, PUBLIC.1, 0).await
         };

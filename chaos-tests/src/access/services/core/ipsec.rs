@@ -47,8 +47,8 @@ impl Site {
             remote_networks: vec![format!("{HOST}/24")],
             ..IpsecTunnelConfig::default()
         };
-        let id = self.cluster.ask(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;
-        let exported = self.cluster.ask(async |c| c.ipsec_file(&id).await).await?.swanctl;
+        let id = self.cluster.request(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;
+        let exported = self.cluster.request(async |c| c.ipsec_file(&id).await).await?.swanctl;
         let [own, file, socket, log_file] =
             ["conf", "swanctl", "vici", "out"].map(|end| format!("{WORK_DIR}/site.{end}"));
         let settings = format!(
@@ -88,8 +88,13 @@ impl Site {
     async fn reports_tunnel_up(&self) -> Result<String> {
         eventually("the tunnel is up", TIMEOUT, || async {
             self.client.ping_at(HOST)?;
-            let state =
-                self.cluster.ask(async |c| c.ipsec_tunnels().await).await?.tunnels.remove(0).state;
+            let state = self
+                .cluster
+                .request(async |c| c.ipsec_tunnels().await)
+                .await?
+                .tunnels
+                .remove(0)
+                .state;
             let owner = Some(self.cluster.owner().await?.to_string());
             ensure!(state.is_up && state.node == owner && state.bytes_in > 0, "{state:?}");
             Ok(state.cipher.unwrap_or_default())
@@ -114,7 +119,7 @@ impl Site {
             eventually("the tunnel is down", TIMEOUT, || async {
                 let state = self
                     .cluster
-                    .ask(async |c| c.ipsec_tunnels().await)
+                    .request(async |c| c.ipsec_tunnels().await)
                     .await?
                     .tunnels
                     .remove(0)

@@ -120,14 +120,14 @@ impl Site {
             let query = SubscriberQuery::default();
             let id = self
                 .cluster
-                .ask(async |c| c.subscribers(&query, ReadLevel::default()).await)
+                .request(async |c| c.subscribers(&query, ReadLevel::default()).await)
                 .await?
                 .sessions
                 .remove(0)
                 .id;
             let now = self
                 .cluster
-                .ask(async |c| c.subscriber(id, ReadLevel::default()).await)
+                .request(async |c| c.subscriber(id, ReadLevel::default()).await)
                 .await?
                 .forwarding;
             ensure!(now.as_deref() == Some(way), "it is {now:?}");
@@ -138,7 +138,7 @@ impl Site {
 
     async fn probes_are_answered(&self) -> Result<String> {
         eventually("both nodes have probed all gateways", TIMEOUT, || async {
-            let nodes = self.cluster.ask(async |c| c.uplinks().await).await?.nodes;
+            let nodes = self.cluster.request(async |c| c.uplinks().await).await?.nodes;
             let all = || nodes.iter().flat_map(|node| &node.gateways);
             let is_right = all().all(|(id, one)| {
                 one.state == if id == "astray" { GatewayState::Down } else { GatewayState::Up }
@@ -182,7 +182,8 @@ impl Site {
         let policies = json!({ "all": { "src_addr": "100.65.0.0/16", "target_id": "out" } });
         let preview = async {
             let request = PreviewRequest { policies: serde_json::from_value(policies.clone())? };
-            let moved = self.cluster.ask(async |c| c.preview_uplinks(&request).await).await?.flows;
+            let moved =
+                self.cluster.request(async |c| c.preview_uplinks(&request).await).await?.flows;
             let previewed = moved
                 .into_iter()
                 .find(|flow| flow.dst.port() == PORT)
@@ -194,7 +195,7 @@ impl Site {
             uplinks.leaves_by('m').await?;
             self.set("uplinks.policies", policies).await?;
             uplinks.leaves_by('a').await?;
-            let now = self.cluster.ask(async |c| c.uplink_flows().await).await?.flows;
+            let now = self.cluster.request(async |c| c.uplink_flows().await).await?.flows;
             ensure!(
                 now.iter().any(|flow| flow.src == previewed.src
                     && Some(&flow.way) == previewed.future_way.as_ref()),

@@ -4,14 +4,14 @@ use super::{DhcpAccess, reply};
 use crate::subscribers::access::engine::Wire;
 use crate::subscribers::access::renewal_requests::{RenewalRequests, waker};
 use dhcp::wire::{CLIENT_PORT, Message, MessageType};
-use dhcp::{Destination, Extras};
+use dhcp::{CustomOptions, Destination};
 use model::{Attachment, GroupService, Pool, Session, SessionKind, Tick};
 use raft_store::State;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// The pool settings that clients receive: gateway, DNS servers, lease time and options.
-type ClientSettings = (Ipv4Addr, Vec<Ipv4Addr>, u32, Arc<Extras>);
+type ClientSettings = (Ipv4Addr, Vec<Ipv4Addr>, u32, Arc<CustomOptions>);
 
 /// FORCERENEW state. Keeps each client's last transaction ID, which the message must carry.
 pub(in crate::subscribers::access) type ForceRenew = RenewalRequests<u32, ClientSettings>;
@@ -20,7 +20,7 @@ impl ForceRenew {
     /// Records the transaction ID of a REQUEST whose client supports FORCERENEW.
     pub(super) fn on_message(&mut self, host: Attachment, payload: &[u8]) {
         let Ok(message) = Message::decode(payload) else { return };
-        if message.kind == MessageType::Request && message.takes_key() {
+        if message.kind == MessageType::Request && message.accepts_force_renew() {
             self.register(host, message.xid);
         }
     }

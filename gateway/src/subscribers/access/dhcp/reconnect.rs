@@ -8,7 +8,7 @@ use super::{Admission, DhcpAccess, Grant};
 use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
-use model::{DhcpClient, DownReason, Ipv6Use, Ipv6Request, Session, SessionKind, Tick};
+use model::{DhcpClient, DownReason, Ipv6Request, Ipv6Use, Session, SessionKind, Tick};
 use raft_store::{LeaseGrant, SessionOp, State};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub(super) fn has_lease(session: &Session, reason: DownReason, state: &State) ->
         && lease.expires_at > state.time()
         && state.session_by_address(session.address).is_none()
         && matches_reservation
-        && !state.is_for_another(session.address, client.as_ref())
+        && !state.is_reserved_for_other(session.address, client.as_ref())
 }
 
 impl DhcpAccess {

@@ -2,7 +2,7 @@
 
 use super::{Holding, lease_of, remaining_s};
 use crate::subscribers::access::engine::{Pending, Wire};
-use dhcp::v6::Held;
+use dhcp::v6::Binding;
 use model::{Ipv6Use, Session};
 use raft_store::{LeaseIpv6, SessionOp, State};
 
@@ -14,7 +14,7 @@ pub(in crate::subscribers::access) fn transfer_lease(
     state: &State,
 ) {
     let Some(lease) = lease_of(previous) else { return };
-    let is_kept = |held: &Held| {
+    let is_kept = |held: &Binding| {
         let ipv6 = session.ipv6.as_deref();
         let assigned = [Ipv6Use::Address, Ipv6Use::Delegated].map(|purpose| ipv6?.get(purpose));
         assigned.contains(&Some(held.net))

@@ -4,11 +4,11 @@ use crate::dialects::aifw::rules::non_empty;
 use crate::dialects::aifw::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::dhcp;
 use api::types::dhcp::{DhcpReservation, DhcpReservationRequest};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use model::MacAddr;
@@ -110,6 +110,6 @@ async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<Ipv4Addr>) -> 
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dhcp/v4/reservations", get(list).post(add))
-        .route("/api/v1/dhcp/v4/reservations/{id}", put(change).delete(remove))
+        .route("/api/v1/dhcp/v4/reservations", get(list).merge(post(add)))
+        .route("/api/v1/dhcp/v4/reservations/{id}", put(change).merge(delete(remove)))
 }

@@ -4,11 +4,11 @@ use crate::dialects::aifw::rules::{address, non_empty};
 use crate::dialects::aifw::{AifwResult, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::dhcp;
 use api::types::dhcp::{DhcpOption, DhcpSubnet, DhcpSubnetRequest};
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, put};
 use management::caller::Caller;
 use management::service::Api;
 use model::lease_timers;
@@ -160,6 +160,6 @@ async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Ai
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dhcp/v4/subnets", get(list).post(add))
-        .route("/api/v1/dhcp/v4/subnets/{id}", put(change).delete(remove))
+        .route("/api/v1/dhcp/v4/subnets", get(list).merge(post(add)))
+        .route("/api/v1/dhcp/v4/subnets/{id}", put(change).merge(delete(remove)))
 }

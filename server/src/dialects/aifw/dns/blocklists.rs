@@ -4,6 +4,7 @@ use crate::dialects::aifw::forms::{Form, extract};
 use crate::dialects::aifw::{AifwResult, Bare, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
 use crate::operations::dns::{self, blocklists};
 use api::types::dns::{
     Blocklist, BlocklistOutcome, BlocklistsEnabled, DnsPattern, DnsPatternRequest, DnsSettings,
@@ -11,7 +12,6 @@ use api::types::dns::{
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::routing::{delete, get, post, put};
 use management::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
@@ -221,15 +221,15 @@ async fn remove_allowed(
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dns/blocklists", get(lists).post(add))
-        .route("/api/v1/dns/blocklists/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/dns/blocklists", get(lists).merge(post(add)))
+        .route("/api/v1/dns/blocklists/{id}", get(show).merge(put(change)).merge(delete(remove)))
         .route("/api/v1/dns/blocklists/{id}/refresh", post(refresh))
         .route("/api/v1/dns/blocklists/refresh-all", post(refresh_all))
         .route("/api/v1/dns/blocklists/enabled", put(switch))
-        .route("/api/v1/dns/blocklists/schedule", get(schedule).put(set_schedule))
-        .route("/api/v1/dns/customblocks", get(blocked).post(block))
+        .route("/api/v1/dns/blocklists/schedule", get(schedule).merge(put(set_schedule)))
+        .route("/api/v1/dns/customblocks", get(blocked).merge(post(block)))
         .route("/api/v1/dns/customblocks/{id}", delete(unblock))
-        .route("/api/v1/dns/whitelist", get(allowed).post(allow))
+        .route("/api/v1/dns/whitelist", get(allowed).merge(post(allow)))
         .route("/api/v1/dns/whitelist/{id}", delete(remove_allowed))
 }
 

@@ -5,6 +5,7 @@ use super::{Id, Node, Records, items, settings};
 use crate::dialects::aifw::{AifwResult, Data, Done, Json, read, time};
 use crate::http::extract::{Body, NoQuery, Read};
 use crate::http::router::App;
+use crate::http::routes::{get, post};
 use crate::operations::uplinks;
 use api::ApiError;
 use api::types::config::{Sharing, UplinkPolicyConfig, UplinksConfig};
@@ -12,7 +13,6 @@ use api::types::uplinks::{
     FlowWay, GatewayEvent, GatewaySample, PreviewRequest, SlaQuery, UplinkFlow, UplinkFlowList,
 };
 use axum::Router;
-use axum::routing::{get, post};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

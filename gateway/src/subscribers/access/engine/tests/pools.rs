@@ -3,7 +3,7 @@
 use super::statics::arp;
 use super::*;
 use dhcp::client::{Client, Config, Event};
-use model::{ReservationKey, Reservation};
+use model::{Reservation, ReservationKey};
 
 fn client(fixture: &mut Fixture, last: u8) -> Client {
     let mac = MacAddr([2, 0, 0, 0, 0, last]);
