@@ -12,14 +12,14 @@ fn see_host(trio: &Trio, node: NodeId, n: u8) {
     let mac = MacAddr([2, 0, 0, 0, 0, n]);
     let attachment = Attachment { port: PortId(1), vlans: Vlans::NONE, mac };
     let address = Ipv4Addr::new(100, 65, 0, n);
-    trio.member(node).waiting.note(trio.group(), address, attachment, clock::now(), clock::wall());
+    trio.member(node).pending_hosts.note(trio.group(), address, attachment, clock::now(), clock::wall());
 }
 
 /// Checks the list of pending hosts on every node.
 async fn assert_listed(trio: &Trio, want: &[u8]) {
     for member in trio.members() {
         let list = loop {
-            match member.waiting(trio.group()).await {
+            match member.pending_hosts(trio.group()).await {
                 Ok(list) => break list,
                 // The node may not know the new active node yet.
                 Err(_) => clock::until(Some(clock::now() + Duration::from_millis(10))).await,
@@ -37,7 +37,7 @@ async fn pending_hosts_survive_a_planned_failover_and_a_crash() {
     let first = trio.wait_for_active("the group is served", |_| true).await;
     let second = trio.standby_of(first);
     let has_hosts = |trio: &Trio, node, count| {
-        (trio.member(node).waiting.len(trio.group()) == count).then_some(())
+        (trio.member(node).pending_hosts.len(trio.group()) == count).then_some(())
     };
 
     // A host seen just before a planned failover is handed over.

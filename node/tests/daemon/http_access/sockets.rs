@@ -86,7 +86,7 @@ async fn a_ticket_opens_one_socket_that_shows_the_node(node: &Fixture) {
     for part in ["status", "system", "connections", "interfaces", "services", "metrics"] {
         assert!(update.get(part).is_some(), "{part} in {update}");
     }
-    let fitness = &node.site.daemon.member.get().unwrap().local.fitness;
+    let fitness = &node.site.daemon.member.get().unwrap().context.eligibility;
     fitness.set(Fault::Interface, Some("eth1 is missing".to_owned()));
     let changed = frame(&mut socket, |frame| frame["event"]["type"] == "health_changed").await;
     let event = json!({ "type": "health_changed", "node": "dev", "healthy": false, "reason": "eth1 is missing" });

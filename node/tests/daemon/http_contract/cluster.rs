@@ -140,7 +140,7 @@ async fn pair(dir: &Path) -> (Vec<Machine>, Vec<HttpsClient>) {
     let first = machines[0].daemon.clone();
     let init = async move { first.init(init_request().plan().unwrap()).await };
     machines[0].run(init).await.unwrap();
-    let lease = machines[0].daemon.member.get().unwrap().local.lease.status();
+    let lease = machines[0].daemon.member.get().unwrap().context.lease.status();
     eventually("it serves the group", || (!lease.borrow().open.is_empty()).then_some(())).await;
     let anonymous = client(&machines[0].daemon, None);
     let login = LoginRequest { username: "admin".into(), password: Secret::new("test-password") };

@@ -249,8 +249,8 @@ async fn a_build_that_lacks_some_settings_applies_the_rest_and_becomes_ineligibl
     bench.set("system.name", json!("south")).await;
     bench.commit().await;
     let context = &bench.site.daemon.member.get().unwrap().context;
-    assert_eq!(context.fitness.refusal(), None);
-    let mut faults = context.fitness.subscribe();
+    assert_eq!(context.eligibility.refusal(), None);
+    let mut faults = context.eligibility.subscribe();
     let newer = json!({ "config": {
         "teleport": { "on": true },
         "webhooks": { "attempts": 3, "colour": "red" },

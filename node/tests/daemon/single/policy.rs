@@ -177,7 +177,7 @@ async fn a_pending_host_is_listed_and_allowed_where_it_was_seen() {
     assert_eq!(site.get("subscriber/getwaitauth").await, empty);
     let mac = MacAddr([2, 0, 0, 0, 0, 0x77]);
     let attachment = Attachment { port: PortId(1), vlans: Vlans { outer: 7, inner: 0 }, mac };
-    member.waiting.note(group, FREE, attachment, Tick::from_ms(u64::MAX / 2), UnixMs(5_000));
+    member.pending_hosts.note(group, FREE, attachment, Tick::from_ms(u64::MAX / 2), UnixMs(5_000));
     let want = json!([{ "ip": FREE.to_string(), "mac": "02:00:00:00:00:77" }]);
     assert_eq!(site.get("subscriber/getwaitauth").await["waitauth"], want);
     let listed = site.client().await.waiting().await.unwrap().data.sources;

@@ -301,6 +301,6 @@ impl Trio {
     }
 
     pub(crate) fn set(&self, node: NodeId, fault: Fault, reason: Option<&str>) {
-        self.member(node).context.fitness.set(fault, reason.map(str::to_owned));
+        self.member(node).context.eligibility.set(fault, reason.map(str::to_owned));
     }
 }
