@@ -83,7 +83,7 @@ struct Run {
 /// Runs every check on the lab network.
 ///
 /// # Errors
-/// When a check fails or the lab cannot start.
+/// Fails if a check does not pass or the lab cannot start.
 pub async fn run(args: AaaArgs) -> Result<()> {
     let started = boottime_now();
     let mut run = Run::start(args.json).await?;
@@ -177,7 +177,7 @@ impl Run {
                 ensure!(is_right, "{} has {address:?}", user_name(i));
             }
             let [one, other] = POOLED.map(|i| self.address(i));
-            ensure!(one != other, "the server gives two sessions the address {one:?}");
+            ensure!(one != other, "two sessions share the address {one:?}");
             Ok(())
         })
         .await?;
@@ -285,7 +285,7 @@ impl Run {
         self.wait_accounted(STARTED, 1).await?;
         let stop = read_records(self.server.dir())?.into_iter().find(|record| record.is("Stop"));
         let stop = stop.context("no Stop record")?;
-        ensure!(stop.octets() > 0, "the session has carried nothing");
+        ensure!(stop.octets() > 0, "the Stop has zero octets");
         ensure!(
             stop.get("Acct-Terminate-Cause") == "User-Request",
             "{}",
@@ -403,9 +403,9 @@ impl Run {
         ensure!(answer.contains("Received Disconnect-ACK"), "{answer}");
         let seen = &self.subscribers.shared().seen;
         let silent = || boottime_now().since(seen[FILTERED].up.last()) > BLOCKED_FOR;
-        eventually("its packets are dropped", TIMEOUT, || async {
-            ensure!(self.address(FILTERED).is_some(), "it is not back");
-            ensure!(silent(), "its packets pass");
+        eventually("the filter drops it", TIMEOUT, || async {
+            ensure!(self.address(FILTERED).is_some(), "no session yet");
+            ensure!(silent(), "traffic passes");
             ensure!(
                 boottime_now().since(seen[6].up.last()) < BLOCKED_FOR,
                 "other subscribers are blocked too"
@@ -416,7 +416,7 @@ impl Run {
         let request = format!("Framed-IP-Address = {}, Filter-Id = \"home\"\n", framed(FILTERED));
         let answer = radclient(&to, "coa", SECRET, &request)?;
         ensure!(answer.contains("Received CoA-ACK"), "{answer}");
-        eventually("its packets pass", TIMEOUT, || async {
+        eventually("traffic passes", TIMEOUT, || async {
             ensure!(!silent(), "still blocked");
             Ok(())
         })

@@ -85,7 +85,7 @@ struct Site {
 /// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// When a step or a check fails.
+/// Fails if a step or a check does not succeed.
 pub async fn run(args: AccessArgs) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
@@ -243,7 +243,7 @@ impl Site {
         let seen = &self.lab.subscribers.shared().seen[i];
         let ip = seen.address().with_context(|| format!("subscriber {i} has no address"))?;
         let query = SubscriberQuery { ip: Some(ip), ..SubscriberQuery::default() };
-        self.find(&query).await?.with_context(|| format!("the API knows no session of {ip}"))
+        self.find(&query).await?.with_context(|| format!("the API has no session for {ip}"))
     }
 
     async fn find(&self, query: &SubscriberQuery) -> Result<Option<SubscriberDetail>> {

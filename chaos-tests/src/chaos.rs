@@ -269,7 +269,7 @@ impl Run {
             return Ok(());
         }
         let (within, stalled) = (RECOVERY_MAX.as_secs(), stalled.as_millis());
-        Err(error.context(format!("not within {within} s; the host stalled for {stalled} ms")))
+        Err(error.context(format!("timeout after {within} s; host stalled for {stalled} ms")))
     }
 
     async fn is_healthy(&self, healed: model::Tick) -> Result<()> {

@@ -60,7 +60,7 @@ pub async fn run(args: ConsoleArgs) -> Result<()> {
     let outcome = tokio::time::timeout(RUN_TIMEOUT, scenario(&mut checks, &args)).await;
     let outcome =
         outcome.unwrap_or_else(|_| Err(anyhow!("not within {} s", RUN_TIMEOUT.as_secs())));
-    checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
+    checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     checks.report(boottime_now().since(started))
 }
 

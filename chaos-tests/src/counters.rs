@@ -55,7 +55,7 @@ impl Watch {
     /// Picks sample sessions and starts polling them.
     ///
     /// # Errors
-    /// When no node lists them.
+    /// Fails if no node lists the sessions.
     pub async fn start(lab: &Lab) -> Result<Self> {
         let mut sessions = BTreeMap::new();
         let plan = *lab.subscribers.plan();
@@ -90,16 +90,16 @@ impl Watch {
     /// Waits until the standby and the witness have received the counters of the sampled sessions.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub async fn wait_replicated(&self, lab: &Lab) -> Result<()> {
         let owner = lab.cluster.owner().await?;
         for node in (0..lab.cluster.nodes()).map(NodeName).filter(|n| *n != owner) {
             for id in self.sessions.values() {
                 let now = self.at_owner(lab, *id).await?;
-                eventually(&format!("{node} knows {now:?} of session {id}"), WITHIN, || async {
+                eventually(&format!("{node} has {now:?} for session {id}"), WITHIN, || async {
                     let read = lab.cluster.client(node).subscriber(*id, ReadLevel::Local).await?;
                     let read = Reading::of(&read.data);
-                    ensure!(read.reaches(now), "it has {read:?}");
+                    ensure!(read.reaches(now), "read {read:?}");
                     Ok(())
                 })
                 .await?;
@@ -116,7 +116,7 @@ impl Watch {
     /// Stops the probes, takes a snapshot once all counts have settled, and restarts the probes.
     ///
     /// # Errors
-    /// When the counts do not settle.
+    /// Fails if the counts do not settle.
     pub async fn snapshot(&self, lab: &Lab) -> Result<Snapshot> {
         lab.subscribers.probe(false);
         let last = Mutex::new(None);
@@ -132,7 +132,7 @@ impl Watch {
                 return Ok(Snapshot(now));
             }
             *last = Some(now);
-            Err(anyhow!("they still change"))
+            Err(anyhow!("still changing"))
         })
         .await;
         lab.subscribers.probe(true);

@@ -38,7 +38,7 @@ pub struct DemoArgs {
 /// Builds the lab network. Call before spawning threads: the process enters the lab's namespace.
 ///
 /// # Errors
-/// When not root or the network cannot be built.
+/// Fails if the process is not root or the network cannot be built.
 pub fn prepare() -> Result<()> {
     Topology::build(DATA_NODES)?;
     crate::lab::cluster::enter_ops()
@@ -47,7 +47,7 @@ pub fn prepare() -> Result<()> {
 /// Runs the demo. With `--keep` it returns the lab, for [`keep`].
 ///
 /// # Errors
-/// When a step fails, a session is lost, two nodes were active at once, or counters miss packets.
+/// Returns an error if a step fails, a session is lost, two nodes were active at once, or counters miss packets.
 pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
     let quiet = args.json;
     let plan = Plan::new(args.pppoe, args.dhcp);
@@ -127,7 +127,7 @@ fn report(print: &impl Fn(String), name: &str, m: &Measured) {
 /// running and returns `true`.
 ///
 /// # Errors
-/// When a lab binary is missing.
+/// Fails if a lab binary is missing.
 pub async fn keep(lab: Lab) -> Result<bool> {
     let (user, password) = crate::lab::cluster::ADMIN;
     let bngctl = crate::lab::cluster::sibling("bngctl")?.display().to_string();

@@ -41,7 +41,7 @@ pub struct InstallArgs {
 /// Whether the test must be skipped on this host; prints the reason.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// Fails if `/proc` cannot be read.
 pub fn skip(args: &InstallArgs) -> Result<bool> {
     let Some(reason) = machine::missing()? else { return Ok(false) };
     if args.json {
@@ -61,7 +61,7 @@ struct Site {
 /// Runs the test on the lab network.
 ///
 /// # Errors
-/// When a step does not work as the guide describes.
+/// Fails if a step does not work as the guide describes.
 pub async fn run(args: InstallArgs) -> Result<()> {
     // Remove cgroups left by a killed run.
     machine::clean();
@@ -117,7 +117,7 @@ impl Site {
             eventually("systemd has booted", TIMEOUT, || async {
                 // Ignore the exit code: it also reflects failed units inherited from the host.
                 let state = machine.run("sh", &["-c", "systemctl is-system-running || true"])?;
-                ensure!(["running", "degraded"].contains(&state.trim()), "it is {state}");
+                ensure!(["running", "degraded"].contains(&state.trim()), "state {state}");
                 Ok(())
             })
             .await?;
@@ -134,7 +134,7 @@ impl Site {
             dpkg_install(machine)?;
             let enabled = machine.run("sh", &["-c", "systemctl is-enabled bngd || true"])?;
             ensure!(enabled.trim() == "disabled", "installing enables the daemon: {enabled}");
-            ensure!(machine.property("bngd", "ActiveState")? == "inactive", "it was started");
+            ensure!(machine.property("bngd", "ActiveState")? == "inactive", "daemon started");
             let example = match i {
                 0 => "etc/tandem/bngd.toml".to_owned(),
                 1 => format!("{EXAMPLES}/bng2.toml"),
@@ -302,7 +302,7 @@ impl Site {
         ctl(owner, &["node", "drain", name])?;
         owner.run("systemctl", &["restart", "bngd"])?;
         let moved = |s: &ClusterStatus| s.groups.iter().all(|g| g.owner.as_deref() == Some("bng2"));
-        eventually("its maintenance ends", TIMEOUT, || async {
+        eventually("maintenance ends", TIMEOUT, || async {
             ctl(owner, &["node", "undrain", name]).map(drop)
         })
         .await?;
@@ -322,7 +322,7 @@ impl Site {
         witness.run("systemctl", &["kill", "--signal=STOP", "bngd"])?;
         eventually("the watchdog restarts the daemon", TIMEOUT, || async {
             let restarts = witness.property("bngd", "NRestarts")?;
-            ensure!(restarts == "1", "it was restarted {restarts} times");
+            ensure!(restarts == "1", "restarted {restarts} times");
             Ok(())
         })
         .await?;
@@ -335,7 +335,7 @@ impl Site {
     async fn damaged_store(&self) -> Result<()> {
         let witness = &self.machines[DATA_NODES];
         witness.run("systemctl", &["stop", "bngd"])?;
-        ensure!(witness.property("bngd", "Result")? == "success", "it did not stop cleanly");
+        ensure!(witness.property("bngd", "Result")? == "success", "unclean daemon shutdown");
         witness.run("rm", &["-r", "/var/lib/bngd/raft/log"])?;
         witness.run("systemctl", &["start", "bngd"])?;
         eventually("the node rejoins with a new ID", TIMEOUT, || async {

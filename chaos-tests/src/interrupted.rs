@@ -31,12 +31,12 @@ struct Stage {
 
 const STAGES: [Stage; 3] = [
     Stage {
-        name: "while the network is built",
+        name: "during network setup",
         signal: Signal::SIGINT,
         is_reached: || Ok(!netns::existing()?.is_empty()),
     },
     Stage {
-        name: "while the cluster starts",
+        name: "during cluster startup",
         signal: Signal::SIGINT,
         is_reached: || Ok(Path::new(topology::WORK_DIR).join("n1/bngd.log").exists()),
     },
@@ -53,7 +53,7 @@ const STAGES: [Stage; 3] = [
 /// Starts a demo for each stage, interrupts it there, and checks for leftovers.
 ///
 /// # Errors
-/// When something is left behind.
+/// Fails if the cleanup is incomplete.
 pub async fn run(args: InterruptedArgs) -> Result<()> {
     for stage in &STAGES {
         interrupt(stage).await.with_context(|| format!("a demo interrupted {}", stage.name))?;
@@ -83,7 +83,7 @@ async fn interrupt(stage: &Stage) -> Result<()> {
     std::fs::create_dir_all(topology::SCRATCH_DIR)?;
     let pid = demo.id().context("the demo exited early")?;
     kill(Pid::from_raw(i32::try_from(pid)?), stage.signal)?;
-    let status = timeout(WITHIN, demo.wait()).await.context("the demo does not exit")??;
+    let status = timeout(WITHIN, demo.wait()).await.context("the demo did not exit")??;
     ensure!(!status.success(), "the interrupted demo reported success");
     let left = netns::existing()?;
     ensure!(left.is_empty(), "namespaces are left: {left:?}");

@@ -131,7 +131,7 @@ struct Run {
 /// Runs every check on the lab network.
 ///
 /// # Errors
-/// When a check fails or the lab cannot start.
+/// Fails if a check does not pass or the lab cannot start.
 pub async fn run(args: PolicyArgs) -> Result<()> {
     let started = boottime_now();
     let mut run = Run::start(args.json).await?;

@@ -61,7 +61,7 @@ const BOOTSTRAP_CUT_MS: std::ops::Range<u64> = 0..3_000;
 /// Runs the suite. Call before spawning threads.
 ///
 /// # Errors
-/// When a cut loses data or the guests cannot be created.
+/// Fails if a cut loses data or the guests cannot be created.
 pub fn run(args: &PowercutArgs) -> Result<()> {
     let topology = Topology::build_private()?;
     cluster::enter_ops()?;

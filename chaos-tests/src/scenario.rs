@@ -119,7 +119,7 @@ impl Lab {
     /// Connects the first `pppoe` and `dhcp` subscribers that are not yet up, and waits until they carry traffic.
     ///
     /// # Errors
-    /// When some do not come up in time.
+    /// Fails if a subscriber does not connect in time.
     pub async fn connect_subscribers(&self, pppoe: usize, dhcp: usize, quiet: bool) -> Result<()> {
         let total = u64::try_from(pppoe + dhcp)?;
         let bar = if quiet { ProgressBar::hidden() } else { ProgressBar::new(total) };
@@ -148,7 +148,7 @@ impl Lab {
     /// Waits until every probed session has carried traffic in both directions after `since`.
     ///
     /// # Errors
-    /// When one stays silent.
+    /// Fails if a session carries no traffic.
     pub async fn flowing(&self, since: Tick) -> Result<()> {
         eventually("every probed session carries traffic in both directions", RECOVER, || async {
             ensure!(self.subscribers.all_flowing(since), "{}", self.silent(since));
@@ -160,7 +160,7 @@ impl Lab {
     /// Waits until every session carries traffic in both directions, including those not probed continuously.
     ///
     /// # Errors
-    /// When sessions stay silent.
+    /// Fails if a session carries no traffic.
     pub async fn probe_all(&self) -> Result<()> {
         let since = boottime_now();
         self.subscribers.probe_all(true);
@@ -189,7 +189,7 @@ impl Lab {
     /// Waits until the cluster is healthy.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub async fn wait_ready(&self, within: Duration) -> Result<()> {
         self.cluster
             .wait("the cluster is healthy", within, |s| self.cluster.is_ready(s))
@@ -200,7 +200,7 @@ impl Lab {
     /// Injects `fault` on the active node, measures the outage, heals the fault and waits for a healthy cluster.
     ///
     /// # Errors
-    /// When the sessions do not flow again or the cluster does not recover.
+    /// Fails if the sessions do not flow again or the cluster does not recover.
     pub async fn measure(&mut self, fault: Fault) -> Result<Measured> {
         let node = self.cluster.owner().await?;
         let mark = self.subscribers.mark();

@@ -83,7 +83,7 @@ impl fmt::Display for Round {
 /// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// When a step fails, the leader or active node changes, or memory exceeds the limit.
+/// Returns an error if a step fails, the leader or active node changes, or memory exceeds the limit.
 pub async fn run(args: StormArgs) -> Result<()> {
     let lab = start(args).await?;
     let before = settled(&lab).await?;
@@ -117,7 +117,7 @@ pub async fn run(args: StormArgs) -> Result<()> {
     }
     println!("{line}");
     if is_judged {
-        ensure!(leaders == 0, "the cluster had {leaders} elections meanwhile");
+        ensure!(leaders == 0, "{leaders} elections during the storm");
         ensure!(owners == 0, "the group failed over {owners} times");
     }
     ensure!(on_wire == 1, "{on_wire} nodes sent from the virtual MAC at one time");
@@ -125,7 +125,7 @@ pub async fn run(args: StormArgs) -> Result<()> {
     ensure!(usize::try_from(sessions)? == args.clients, "the cluster has {sessions} sessions");
     let bound = IDLE_KIB + PER_SUBSCRIBER_KIB * u64::try_from(args.clients)?;
     let most = rounds.iter().flat_map(|round| round.memory_kib).max().unwrap_or(0);
-    ensure!(most <= bound, "a data node took {most} KiB, more than {bound}");
+    ensure!(most <= bound, "a data node used {most} KiB, more than {bound}");
     Ok(())
 }
 

@@ -52,7 +52,7 @@ impl Machine<'_> {
     /// Boots the guest. Its output is appended to `console` in its directory.
     ///
     /// # Errors
-    /// When the kernel cannot be run.
+    /// Fails if the kernel cannot be run.
     pub fn start(&self) -> Result<Guest> {
         let dir = fs::canonicalize(self.dir)?;
         let (init, script) = (dir.join("init.sh"), dir.join("script.sh"));
@@ -106,7 +106,7 @@ impl Guest {
     /// Cuts the power, losing all unflushed writes. Returns when all its processes have exited.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub fn cut(mut self) -> Result<()> {
         self.end()
     }
@@ -121,7 +121,7 @@ impl Guest {
             }
             std::thread::park_timeout(Duration::from_millis(10));
         }
-        anyhow::bail!("processes of the guest do not end: group {group}")
+        anyhow::bail!("guest processes did not exit: group {group}")
     }
 
     /// Whether it has powered off by itself.
@@ -132,7 +132,7 @@ impl Guest {
     /// Returns the console output of this boot.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn output(&self) -> Result<String> {
         let bytes = fs::read(&self.console)?;
         Ok(String::from_utf8_lossy(bytes.get(self.start..).unwrap_or_default()).into_owned())
@@ -150,11 +150,11 @@ impl Drop for Guest {
 /// Creates an empty ext4 file system in a sparse file.
 ///
 /// # Errors
-/// When `mkfs.ext4` fails.
+/// Returns an error if `mkfs.ext4` fails.
 pub fn format(disk: &Path, mib: u64) -> Result<()> {
     File::create(disk)?.set_len(mib << 20)?;
     let made = Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(disk).output();
-    let made = made.context("cannot run mkfs.ext4; the package e2fsprogs has it")?;
+    let made = made.context("cannot run mkfs.ext4; is e2fsprogs installed?")?;
     ensure!(made.status.success(), "mkfs.ext4: {}", String::from_utf8_lossy(&made.stderr));
     Ok(())
 }

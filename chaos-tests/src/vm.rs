@@ -66,7 +66,7 @@ const LINES: [Line; 3] = [
 /// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// When a step or a check fails.
+/// Fails if a step or a check does not succeed.
 pub async fn run(args: VmArgs) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
@@ -127,14 +127,14 @@ impl Site {
         let log = || self.guest.output_of(&format!("pppd{i}"));
         let address = eventually("pppd has an address", TIMEOUT, || async {
             let found = log().iter().find_map(|s| address_in(&s.what));
-            found.with_context(|| format!("its log: {}", text_of(&log())))
+            found.with_context(|| format!("log: {}", text_of(&log())))
         })
         .await?;
         let agreed =
             |s: &ConsoleLine| s.what.contains("[LCP ConfAck") && s.what.contains(line.agreed);
         ensure!(
             log().iter().any(agreed),
-            "it did not agree to {}: {}",
+            "{} was not negotiated: {}",
             line.agreed,
             text_of(&log())
         );
@@ -195,22 +195,22 @@ impl Site {
         })
         .await?;
         let connects = log().iter().filter(|s| s.what.starts_with("Connect: ")).count();
-        ensure!(connects == 1, "it connected {connects} times: {}", text_of(&log()));
+        ensure!(connects == 1, "{connects} connections: {}", text_of(&log()));
         self.answered(i, boottime_now()).await?;
         let mut longest = Vec::new();
         for by in PINGS {
             let answers = self.answers(by, i).into_iter().filter(|at| *at >= since);
             let answers: Vec<Tick> = answers.collect();
             let pauses = answers.windows(2).map(|pair| pair[1].since(pair[0]));
-            let pause = pauses.max().context("fewer than two answers")?;
+            let pause = pauses.max().context("fewer than two replies")?;
             ensure!(
                 pause <= PAUSE_MAX + stalls.longest(),
-                "no {by} was answered for {} ms",
+                "no {by} reply for {} ms",
                 pause.as_millis()
             );
             longest.push(pause.as_millis().to_string());
         }
-        Ok(format!("longest pause between answers {} ms (IPv4, IPv6)", longest.join(" and ")))
+        Ok(format!("longest gap between replies {} ms (IPv4, IPv6)", longest.join(" and ")))
     }
 
     async fn disconnect_all(&mut self) -> Result<String> {

@@ -21,7 +21,7 @@ pub use checker::Report;
 pub use director::{LEASE, MARGIN};
 pub use scenario::{Bug, Fault, Kind, Scenario, Side};
 
-/// Plays `scenario` with the delays and losses of `seed`.
+/// Runs `scenario` with the delays and losses of `seed`.
 ///
 /// Equal arguments give equal reports.
 #[must_use]

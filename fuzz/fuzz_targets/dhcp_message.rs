@@ -1,3 +1,5 @@
+//! Entry point of the `dhcp_message` fuzz target.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::run("dhcp_message", data));

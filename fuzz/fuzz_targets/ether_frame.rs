@@ -1,3 +1,5 @@
+//! Entry point of the `ether_frame` fuzz target.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::run("ether_frame", data));

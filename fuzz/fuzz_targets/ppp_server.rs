@@ -1,3 +1,5 @@
+//! Entry point of the `ppp_server` fuzz target.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::run("ppp_server", data));

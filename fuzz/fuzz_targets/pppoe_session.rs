@@ -1,3 +1,5 @@
+//! Entry point of the `pppoe_session` fuzz target.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::run("pppoe_session", data));

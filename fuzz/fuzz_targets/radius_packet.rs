@@ -1,3 +1,5 @@
+//! Entry point of the `radius_packet` fuzz target.
+
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzz::run("radius_packet", data));

@@ -1,3 +1,5 @@
+//! Deterministic input mutator for fuzzing without libFuzzer.
+
 /// Generates inputs by mutating a corpus, deterministically for a seed.
 #[derive(Clone, Debug)]
 pub struct Mutator {

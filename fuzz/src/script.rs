@@ -1,3 +1,5 @@
+//! Decodes fuzz input into a sequence of steps for a PPP engine.
+
 /// One step of a script: an input to a PPP engine from the peer, the clock or the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step<'a> {

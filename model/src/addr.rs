@@ -1,3 +1,5 @@
+//! MAC addresses and IPv6 link-local addresses.
+
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};

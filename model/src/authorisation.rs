@@ -1,3 +1,5 @@
+//! Session authorisation attributes and usage counters.
+
 use crate::{Ipv4Net, Session, SessionId, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};

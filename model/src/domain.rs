@@ -1,3 +1,5 @@
+//! Core domain types: nodes, redundancy groups, pools and sessions.
+
 use crate::placement::Placement;
 use crate::{
     Authorisation, Epoch, GroupId, Ipv4Range, MacAddr, NodeId, PoolIpv6, PortId, Relay,

@@ -1,3 +1,5 @@
+//! Typed identifiers and epochs.
+
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -1,3 +1,5 @@
+//! IPv6 networks and delegated prefixes.
+
 use crate::ParseNetError;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;

@@ -1,3 +1,5 @@
+//! IPv4 networks and access policy types, such as bans.
+
 use crate::{Attachment, MacAddr, PortId, UnixMs, Vlans};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;

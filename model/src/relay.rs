@@ -1,3 +1,5 @@
+//! DHCP relay agents in front of routed subscribers.
+
 use crate::{Attachment, Line, MacAddr, Pool, Session, SessionKind};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;

@@ -1,3 +1,5 @@
+//! DHCP reservations and the client identifiers that they match.
+
 use crate::{AgentIds, Attachment, DhcpSession, MacAddr, PppoeSession, Session, SessionKind};
 use serde::{Deserialize, Serialize};
 

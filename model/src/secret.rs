@@ -1,3 +1,5 @@
+//! Wrappers that keep secrets out of logs and API responses.
+
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

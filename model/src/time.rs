@@ -1,3 +1,5 @@
+//! Monotonic and replicated wall-clock time.
+
 use serde::{Deserialize, Serialize};
 use std::ops::{Add, Sub};
 use std::time::Duration;

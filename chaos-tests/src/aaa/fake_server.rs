@@ -35,7 +35,7 @@ impl FakeServer {
     /// Starts acknowledging every accounting request, signed with the wrong secret.
     ///
     /// # Errors
-    /// When the ports are still in use.
+    /// Fails if the ports are still in use.
     pub(super) async fn start() -> Result<Self> {
         let logins = UdpSocket::bind("10.255.0.254:1812")
             .await
@@ -61,7 +61,7 @@ impl FakeServer {
     /// Receives an Access-Request without answering it.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub(super) async fn hold(&self) -> Result<Held> {
         let mut octets = vec![0; PACKET_OCTETS_MAX];
         let heard = tokio::time::timeout(TIMEOUT, self.logins.recv_from(&mut octets)).await;
@@ -72,7 +72,7 @@ impl FakeServer {
     /// Sends a valid Access-Accept for `held`.
     ///
     /// # Errors
-    /// When the answer cannot be sent.
+    /// Fails if the response cannot be sent.
     pub(super) async fn answer(&self, held: &Held) -> Result<()> {
         let secret = Secret::new(SECRET);
         let answer = held.request.answer(Code::AccessAccept, &Attributes::default(), &secret)?;

@@ -103,7 +103,7 @@ fn pool(dir: &Path) -> Result<()> {
 /// Starts the server with a user for every subscriber except the unknown one.
 ///
 /// # Errors
-/// When its files cannot be written or it does not start.
+/// Fails if the configuration cannot be written or the process does not start.
 pub(super) fn start() -> Result<FreeRadius> {
     FreeRadius::start(|dir: &Path| {
         fs::write(dir.join("sites-enabled/lab"), SITE)?;
@@ -177,7 +177,7 @@ impl Record {
 /// Reads all accounting records, in the order in which each node sent them.
 ///
 /// # Errors
-/// When a file cannot be read.
+/// Fails if a file cannot be read.
 pub(super) fn read_records(dir: &Path) -> Result<Vec<Record>> {
     let mut all = Vec::new();
     let acct_dir = dir.join("radacct");

@@ -86,7 +86,7 @@ impl Checks {
     /// Prints the summary.
     ///
     /// # Errors
-    /// When a check failed.
+    /// Returns an error if a check failed.
     pub(crate) fn report(&self, took: Duration) -> Result<()> {
         if self.quiet {
             println!("{}", self.json(took));

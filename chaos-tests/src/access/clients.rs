@@ -99,7 +99,7 @@ pub(super) struct RealClient {
     /// Name in check titles and paths.
     pub(super) name: String,
     pub(super) mac: MacAddr,
-    /// Its namespace.
+    /// The client's network namespace.
     pub(super) ns: String,
     dir: PathBuf,
     child: Child,
@@ -109,7 +109,7 @@ impl RealClient {
     /// Connects a client to the access switch and starts it.
     ///
     /// # Errors
-    /// When its setup fails or it does not start.
+    /// Fails if the client cannot be set up or started.
     pub(super) fn start(topology: &Topology, program: Program) -> Result<Self> {
         let name = if program == Program::Dhcpcd6 { "dhcpcd6" } else { program.name() };
         Self::start_as(topology, program, name, program.mac())
@@ -168,7 +168,7 @@ impl RealClient {
     /// Sends one ping to the target.
     ///
     /// # Errors
-    /// When no answer comes, with the client's events.
+    /// Fails if there is no reply; the error includes the client's events.
     pub(super) fn ping(&self) -> Result<()> {
         self.ping_at(TARGET)
     }
@@ -182,7 +182,7 @@ impl RealClient {
         let net = format!("--net=/run/netns/{}", self.ns);
         run("nsenter", &[&net, "fping", "-q", "-r", "0", "-t", "300", &target])
             .map(drop)
-            .with_context(|| format!("no answer; its events: {:?}", self.events()))
+            .with_context(|| format!("no reply; events: {:?}", self.events()))
     }
 
     /// Fails if its process has exited.
@@ -195,7 +195,7 @@ impl RealClient {
     /// Triggers a renewal; dhclient renews on its own timer.
     ///
     /// # Errors
-    /// When it is not running.
+    /// Fails if the process is not running.
     pub(super) fn renew(&mut self) -> Result<()> {
         self.check()?;
         match self.program {
@@ -207,7 +207,7 @@ impl RealClient {
     /// Releases its lease.
     ///
     /// # Errors
-    /// When it is not running.
+    /// Fails if the process is not running.
     pub(super) fn release(&mut self) -> Result<()> {
         self.check()?;
         match self.program {

@@ -27,10 +27,10 @@ pub(super) struct Dhclient6 {
 }
 
 impl Dhclient6 {
-    /// Starts it in a namespace with a link that is up.
+    /// Starts the client in a namespace whose link is up.
     ///
     /// # Errors
-    /// When its files cannot be written or it does not start.
+    /// Fails if the configuration cannot be written or the process does not start.
     pub(super) fn start(ns: &str) -> Result<Self> {
         let dir = PathBuf::from(WORK_DIR).join("client-dhclient6");
         std::fs::create_dir_all(&dir)?;
@@ -68,11 +68,11 @@ impl Dhclient6 {
     /// Sends a ping to the target from an address of the delegated prefix, and returns that address.
     ///
     /// # Errors
-    /// When there is no prefix, or no answer comes.
+    /// Fails if there is no prefix, or there is no reply.
     pub(super) fn ping(&self) -> Result<String> {
         let events = self.events();
         let prefix = events.lines().rev().find_map(prefix_of);
-        let prefix = prefix.with_context(|| format!("no prefix; its events: {events:?}"))?;
+        let prefix = prefix.with_context(|| format!("no prefix; events: {events:?}"))?;
         let source = format!("{prefix}1");
         ping6(&self.ns, &["-S", &source]).with_context(|| format!("from {source}"))?;
         Ok(source)
@@ -89,7 +89,7 @@ fn prefix_of(event: &str) -> Option<&str> {
 /// Sends one ping to the target from a namespace.
 ///
 /// # Errors
-/// When no answer comes.
+/// Fails if there is no reply.
 pub(super) fn ping6(ns: &str, options: &[&str]) -> Result<()> {
     ping6_at(ns, options, &TARGET6.to_string())
 }
@@ -97,7 +97,7 @@ pub(super) fn ping6(ns: &str, options: &[&str]) -> Result<()> {
 /// Like [`ping6`], to `target`.
 ///
 /// # Errors
-/// When there is no reply.
+/// Fails if there is no reply.
 pub(super) fn ping6_at(ns: &str, options: &[&str], target: &str) -> Result<()> {
     let net = format!("--net=/run/netns/{ns}");
     let ping = [&net, "fping", "-6", "-q", "-r", "0", "-t", "300"];

@@ -29,7 +29,7 @@ const SECTION: &str = "clients";
 pub(super) struct TestClient {
     client: RealClient,
     lease: Option<SubscriberDetail>,
-    /// Whether a router is between it and the access switch.
+    /// Whether the client is behind a router.
     pub(super) is_routed: bool,
 }
 
@@ -76,7 +76,7 @@ impl Site {
     pub(super) async fn check_clients_bound(&mut self, checks: &mut Checks) {
         let mut clients = std::mem::take(&mut self.clients);
         for entry in &mut clients {
-            let found = eventually("it has a lease and its pings are answered", BIND, || async {
+            let found = eventually("the client has a lease and can ping", BIND, || async {
                 let lease = self.lease_of(entry).await?;
                 let lease = lease
                     .with_context(|| format!("no lease; events {:?}", entry.client.events()))?;
@@ -101,7 +101,7 @@ impl Site {
     pub(super) async fn check_clients_ping(&self, checks: &mut Checks, when: &str) {
         for entry in &self.clients {
             let found = async {
-                eventually("its ping is answered", PING, || async { entry.client.ping() }).await?;
+                eventually("the ping succeeds", PING, || async { entry.client.ping() }).await?;
                 self.same_lease(entry).await.map(|now| now.ip_address.to_string())
             };
             checks.note(SECTION, &format!("{} still pings: {when}", entry.name()), found.await);
@@ -113,7 +113,7 @@ impl Site {
     async fn check_neighbours(&self, checks: &mut Checks, when: &str) {
         let [one, other, ..] = self.clients.as_slice() else { return };
         let Some(lease) = &other.lease else { return };
-        let ping = eventually("its ping is answered", PING, || async {
+        let ping = eventually("the ping succeeds", PING, || async {
             one.client.ping_at(lease.ip_address).map(|()| lease.ip_address.to_string())
         });
         let name = format!("{} pings its neighbour {}: {when}", one.name(), other.name());
@@ -122,11 +122,11 @@ impl Site {
 
     /// Returns the client's current lease; fails if the session or address has changed.
     async fn same_lease(&self, entry: &TestClient) -> Result<SubscriberDetail> {
-        let had = entry.lease.as_ref().context("it had no lease")?;
-        let now = self.lease_of(entry).await?.context("its session is gone")?;
+        let had = entry.lease.as_ref().context("no prior lease")?;
+        let now = self.lease_of(entry).await?.context("the session is gone")?;
         ensure!(
             (now.id, now.ip_address) == (had.id, had.ip_address),
-            "it had session {} with {} and has {} with {}",
+            "session {} with {} changed to {} with {}",
             had.id,
             had.ip_address,
             now.id,
@@ -144,9 +144,9 @@ impl Site {
         checks.note(SECTION, "dhcpcd renews when its pool changes", found);
         let found = async {
             let client = RealClient::start(self.lab.cluster.topology(), Program::Dhcpcd6)?;
-            eventually("it has a lease", BIND, || async {
+            eventually("DHCPv6 binds", BIND, || async {
                 let events = client.events();
-                ensure!(events.contains("BOUND6"), "its events: {events:?}");
+                ensure!(events.contains("BOUND6"), "events: {events:?}");
                 Ok(())
             })
             .await?;
@@ -182,9 +182,9 @@ impl Site {
     async fn force_renew(&self, client: &RealClient, path: &str, dns: &str) -> Result<String> {
         let before = client.renewals();
         self.commit(path, json!([dns])).await?;
-        eventually("it renews", FORCED_RENEW, || async {
+        eventually("renewal", FORCED_RENEW, || async {
             let events = client.events();
-            ensure!(client.renewals() > before, "its events: {events:?}");
+            ensure!(client.renewals() > before, "events: {events:?}");
             Ok("at once".to_owned())
         })
         .await
@@ -221,9 +221,9 @@ impl Site {
         eventually("the lease is extended and the client logs it", RENEW, || async {
             let now = self.same_lease(entry).await?;
             let end = now.lease_expires_at;
-            ensure!(end > expires, "the lease ends at {end:?} as before");
+            ensure!(end > expires, "the lease still ends at {end:?}");
             let renewals = entry.client.renewals();
-            ensure!(renewals > renewals_before, "its events: {:?}", entry.client.events());
+            ensure!(renewals > renewals_before, "events: {:?}", entry.client.events());
             let node = now.node.unwrap_or_default();
             Ok(format!(
                 "{} at {node}, {} s later",
@@ -248,8 +248,8 @@ impl Site {
     }
 
     async fn released(&self, entry: &TestClient) -> Result<String> {
-        let address = entry.lease.as_ref().context("it had no lease")?.ip_address;
-        eventually("its session is gone and its address free", RELEASE, || async {
+        let address = entry.lease.as_ref().context("no prior lease")?.ip_address;
+        eventually("the session and address are released", RELEASE, || async {
             let session = self.lease_of(entry).await?;
             let events = entry.client.events();
             let ipv6 = session.as_ref().and_then(|session| session.ipv6.as_ref());
@@ -257,11 +257,11 @@ impl Site {
             {
                 // The host's DHCPv6 client still holds a lease in this session.
                 ensure!(events.contains("RELEASE") && prefix.is_some(), "{prefix:?}; {events:?}");
-                return Ok(format!("{address}; the session stays for its IPv6"));
+                return Ok(format!("{address}; DHCPv6 keeps the session up"));
             }
-            ensure!(session.is_none(), "still there; events {events:?}");
+            ensure!(session.is_none(), "still bound; events {events:?}");
             let query = SubscriberQuery { ip: Some(address), ..SubscriberQuery::default() };
-            ensure!(self.find(&query).await?.is_none(), "{address} is held by another");
+            ensure!(self.find(&query).await?.is_none(), "{address} is still in use");
             Ok(address.to_string())
         })
         .await

@@ -40,18 +40,17 @@ impl Site {
         let Some(mut host) = self.host6.take() else { return };
         // Customer firewalls monitor the gateway's link-local address.
         let gateway = format!("{}%acc", MacAddr::virtual_router(VRID).link_local());
-        let found =
-            eventually("it has a session and its ping is answered", SESSION_TIMEOUT, || async {
-                let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
-                let session = self.find(&query).await?.context("it has no session")?;
-                ping6(&host.ns, &[])?;
-                ping6_at(&host.ns, &[], &gateway)?;
-                Ok(session)
-            });
+        let found = eventually("the host has a session and can ping", SESSION_TIMEOUT, || async {
+            let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
+            let session = self.find(&query).await?.context("no session")?;
+            ping6(&host.ns, &[])?;
+            ping6_at(&host.ns, &[], &gateway)?;
+            Ok(session)
+        });
         let found = found.await.and_then(|session| {
             let had = *host.session.get_or_insert(session.id);
-            ensure!(session.id == had, "it had session {had} and has {}", session.id);
-            let link = session.ipv6.and_then(|ipv6| ipv6.link).context("it has no prefix")?;
+            ensure!(session.id == had, "session {had} changed to {}", session.id);
+            let link = session.ipv6.and_then(|ipv6| ipv6.link).context("no link prefix")?;
             Ok(format!("{link} at {}", session.node.unwrap_or_default()))
         });
         checks.note(SECTION, &format!("a host without DHCP pings: {when}"), found);

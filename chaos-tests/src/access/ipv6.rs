@@ -38,8 +38,8 @@ fn flows(seen: &Ipv6State, since: Tick) -> Result<()> {
     for (n, address) in seen.addresses().into_iter().enumerate() {
         let source = SOURCES[n];
         ensure!(address.is_some(), "no address from {source}");
-        ensure!(seen.up[n].last() > since, "nothing came from the address from {source}");
-        ensure!(seen.down[n].last() > since, "nothing came to the address from {source}");
+        ensure!(seen.up[n].last() > since, "no upstream traffic ({source})");
+        ensure!(seen.down[n].last() > since, "no downstream traffic ({source})");
     }
     Ok(())
 }
@@ -92,13 +92,13 @@ impl Site {
             let same = if changed == 0 {
                 Ok(format!("{} subscribers", now.len()))
             } else {
-                Err(anyhow::anyhow!("{changed} subscribers have other addresses"))
+                Err(anyhow::anyhow!("{changed} subscribers changed address"))
             };
             checks.note(SECTION, &format!("all addresses are unchanged: {when}"), same);
         }
         for host in self.clients.iter().filter(|host| !host.is_routed) {
             let found =
-                eventually("its ping is answered", FLOW, || async { ping6(host.namespace(), &[]) })
+                eventually("the ping succeeds", FLOW, || async { ping6(host.namespace(), &[]) })
                     .await;
             let name = format!("the host of {} pings with its own address: {when}", host.name());
             checks.note(SECTION, &name, found.map(|()| String::new()));
@@ -124,7 +124,7 @@ impl Site {
         ensure!(covers(ipv6.delegated, behind), "{behind:?} is not in {ipv6:?}");
         let query = SubscriberQuery { ipv6: behind, ..SubscriberQuery::default() };
         let found = self.find(&query).await?.context("not found by its delegated prefix")?;
-        ensure!(found.id == shown.id, "{behind:?} leads to session {}", found.id);
+        ensure!(found.id == shown.id, "{behind:?} matches session {}", found.id);
         Ok(ipv6.delegated.map(|net| net.to_string()).unwrap_or_default())
     }
 
@@ -172,8 +172,8 @@ impl Site {
     async fn check_dhclient6(&self, checks: &mut Checks, when: &str) {
         let Some(client) = &self.dhclient6 else { return };
         let before = client.answers();
-        let found = eventually("it has leases and its ping is answered", RENEW, || async {
-            ensure!(client.answers() > before, "no answer; its events: {:?}", client.events());
+        let found = eventually("dhclient has leases and can ping", RENEW, || async {
+            ensure!(client.answers() > before, "no reply; events: {:?}", client.events());
             client.ping()
         });
         let name = format!("dhclient -6 has an address and a routed prefix: {when}");

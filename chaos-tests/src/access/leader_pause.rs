@@ -44,7 +44,7 @@ impl Site {
         let epoch = |status: &api::types::ClusterStatus| status.groups.first().map(|g| g.epoch);
         let is_same = epoch(&before) == epoch(&after);
         ensure!(is_same || stalls.may_have_cost_a_lease(), "the group failed over");
-        ensure!(pauses > 0, "the leader owned the group all the time");
+        ensure!(pauses > 0, "the leader was always the active node");
         Ok(format!("{pauses} times {} ms", PAUSE.as_millis()))
     }
 }

@@ -36,7 +36,7 @@ impl Site {
     /// Checks that each CGNAT subscriber uses its own, unchanged port block and receives replies.
     pub(super) async fn check_blocks(&mut self, checks: &mut Checks, when: &str) {
         let found = self.blocks_in_force().await;
-        checks.note("nat", &format!("each subscriber keeps to its port block: {when}"), found);
+        checks.note("nat", &format!("each subscriber uses its port block: {when}"), found);
         let found = self.block_by_bngctl().await;
         checks.note("nat", &format!("bngctl session show prints the block: {when}"), found);
     }
@@ -54,7 +54,7 @@ impl Site {
             };
             ensure!(
                 u32::from(block.last_port - block.first_port) + 1 == PORTS_PER_BLOCK,
-                "{block:?} has not {PORTS_PER_BLOCK} ports"
+                "{block:?} is not {PORTS_PER_BLOCK} ports"
             );
             ensure!(blocks.insert(block), "two subscribers have {block:?}");
             let before = *self.blocks.entry(i).or_insert(block);

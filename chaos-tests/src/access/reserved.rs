@@ -53,9 +53,9 @@ impl Site {
         checks.note(SECTION, &format!("udhcpc has it: {when}"), bound);
         let again = async {
             client.release()?;
-            eventually("the lease is over", BIND, || async {
+            eventually("the lease ends", BIND, || async {
                 let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
-                ensure!(self.find(&query).await?.is_none(), "the session is there");
+                ensure!(self.find(&query).await?.is_none(), "session still exists");
                 Ok(())
             })
             .await?;
@@ -67,11 +67,11 @@ impl Site {
     }
 
     async fn has_reserved(&self, client: &RealClient) -> Result<String> {
-        eventually("it has the reserved address and its pings are answered", BIND, || async {
+        eventually("the client has the reserved address and can ping", BIND, || async {
             let query = SubscriberQuery { mac: Some(MAC), ..SubscriberQuery::default() };
             let lease = self.find(&query).await?;
             let lease = lease.with_context(|| format!("no lease; events {:?}", client.events()))?;
-            ensure!(lease.ip_address == ADDRESS, "it has {}", lease.ip_address);
+            ensure!(lease.ip_address == ADDRESS, "got {}", lease.ip_address);
             client.ping()?;
             Ok(format!("{ADDRESS} at {}", lease.node.unwrap_or_default()))
         })

@@ -80,7 +80,7 @@ impl Site {
     pub(super) async fn check_routing(&self, checks: &mut Checks, when: &str) {
         let Some(routing) = &self.routing else { return };
         for node in (0..DATA_NODES).map(NodeName) {
-            let found = eventually("its API shows the session", BGP, || self.bgp_of(node)).await;
+            let found = eventually("the API shows the session", BGP, || self.bgp_of(node)).await;
             checks.note(SECTION, &format!("{node} has an established BGP session: {when}"), found);
         }
         let all: Vec<_> = (0..DATA_NODES).map(own_address).collect();
@@ -136,13 +136,13 @@ impl Site {
         };
         let added = self.lab.cluster.request(async |c| c.add_route(&request).await).await;
         let added = match added {
-            Ok(_) => eventually("every data node has it", REPAIR, || async { has_static() }).await,
+            Ok(_) => eventually("the route is installed", REPAIR, || async { has_static() }).await,
             Err(error) => Err(error),
         };
         checks.note(SECTION, "a static route is on every data node", added);
         let repaired = async {
             run("ip", &["-n", &node_ns(0), "route", "del", STATIC])?;
-            eventually("it is back", REPAIR, || async { has_static() }).await
+            eventually("repair", REPAIR, || async { has_static() }).await
         };
         checks.note(SECTION, "a deleted static route is restored", repaired.await);
     }

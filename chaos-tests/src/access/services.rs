@@ -78,7 +78,7 @@ struct Site {
 /// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// When a step or a check fails.
+/// Fails if a step or a check does not succeed.
 pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
 }
@@ -165,7 +165,7 @@ fn query_ntp(client: &RealClient) -> Result<()> {
         .output()
         .context("cannot run chronyd")?;
     let text = String::from_utf8_lossy(&output.stderr);
-    ensure!(text.contains("System clock wrong by"), "no answer: {text}");
+    ensure!(text.contains("System clock wrong by"), "no reply: {text}");
     Ok(())
 }
 
@@ -176,7 +176,7 @@ fn look_up(client: &RealClient, name: &str) -> Result<String> {
         .output()
         .context("cannot run dig")?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    ensure!(output.status.success(), "no answer: {text}");
+    ensure!(output.status.success(), "no reply: {text}");
     Ok(text)
 }
 
@@ -238,7 +238,7 @@ impl Site {
     fn check_closed(&self, checks: &mut Checks) {
         for Service { name, query, .. } in &SERVICES {
             let closed = match query(&self.client) {
-                Ok(()) => Err(anyhow!("it answers")),
+                Ok(()) => Err(anyhow!("it replied")),
                 Err(_) => Ok(String::new()),
             };
             checks.note(name, "no response while disabled", closed);
@@ -292,7 +292,7 @@ impl Site {
         let since = boottime_now();
         for Service { name, query, .. } in &SERVICES {
             let answer =
-                eventually("the gateway answers", TIMEOUT, || async { query(&self.client) }).await;
+                eventually("the gateway replies", TIMEOUT, || async { query(&self.client) }).await;
             let took = format!("after {} ms", boottime_now().since(since).as_millis());
             let what = format!("a subscriber gets a response: {when}");
             checks.note(name, &what, answer.map(|()| took));
@@ -302,7 +302,7 @@ impl Site {
     /// Whether the last name of the block list is blocked.
     fn blocks(&self) -> Result<()> {
         let resolved = look_up(&self.client, &listed(LIST_NAMES - 1))?;
-        ensure!(resolved == BLOCKED, "it is {resolved:?}");
+        ensure!(resolved == BLOCKED, "got {resolved:?}");
         Ok(())
     }
 
@@ -313,7 +313,7 @@ impl Site {
         checks.note("dns", &format!("{LIST_NAMES} names are blocked"), blocked.map(|()| took));
         // The lab has no upstream resolver, so a failed lookup also passes.
         let allowed = match look_up(&self.client, &listed(0)) {
-            Ok(resolved) if resolved == BLOCKED => Err(anyhow!("it is blocked")),
+            Ok(resolved) if resolved == BLOCKED => Err(anyhow!("name blocked")),
             Ok(_) | Err(_) => Ok(String::new()),
         };
         checks.note("dns", "an allowlisted name is not blocked", allowed);
@@ -342,14 +342,14 @@ impl Site {
         let owner = self.cluster.owner().await?;
         let before = self.at(owner, service.name).await?;
         kill_program(owner, service.program)?;
-        eventually("it runs again", TIMEOUT, || async {
+        eventually("a restart", TIMEOUT, || async {
             let now = self.at(owner, service.name).await?;
             ensure!(now.running && now.restarts > before.restarts, "{now:?}");
             Ok(())
         })
         .await?;
         // The resolver loads its block list before it responds.
-        eventually("the gateway answers", TIMEOUT, || async { (service.query)(&self.client) }).await
+        eventually("the gateway replies", TIMEOUT, || async { (service.query)(&self.client) }).await
     }
 
     async fn check_disabled(&self, checks: &mut Checks) {
@@ -359,7 +359,7 @@ impl Site {
                 eventually("the daemon stops", TIMEOUT, || async {
                     let nodes = self.nodes(name).await?;
                     ensure!(nodes.iter().all(|(_, info)| !info.running), "{nodes:?}");
-                    ensure!(query(&self.client).is_err(), "the gateway answers");
+                    ensure!(query(&self.client).is_err(), "the gateway replies");
                     Ok(String::new())
                 })
                 .await

@@ -50,7 +50,7 @@ impl Tap {
     /// Starts capturing on all access and core links.
     ///
     /// # Errors
-    /// When the thread cannot start.
+    /// Fails if the thread cannot start.
     pub(super) fn start() -> Result<Self> {
         let seen = Arc::new(Mutex::new(Captured::default()));
         let stop = Arc::new(AtomicBool::new(false));

@@ -75,7 +75,7 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
         name,
         spread.map(|[_, other]| format!("{OTHER} at epoch {}", other.epoch)),
     );
-    ensure!(is_spread, "the groups are not where they should be");
+    ensure!(is_spread, "a group is not on its preferred node");
     lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
     checks.note("groups", "subscribers get addresses of their VLAN's group", addresses(&lab));
 
@@ -111,7 +111,7 @@ async fn groups(lab: &Lab) -> Result<[GroupStatus; 2]> {
 
 /// Waits until each group is active on its node in `owners`.
 async fn owned(lab: &Lab, owners: [NodeName; 2]) -> Result<[GroupStatus; 2]> {
-    eventually("each group is at its node", PLACED, || async {
+    eventually("the groups are placed", PLACED, || async {
         let groups = groups(lab).await?;
         for (group, owner) in groups.iter().zip(owners) {
             let is_there = group.owner.as_ref() == Some(&owner.to_string());
@@ -145,12 +145,12 @@ async fn kill_first_node(lab: &mut Lab) -> Result<String> {
     let (up, down) = lab.subscribers.gaps(&mark);
     let kept = lab.subscribers.kept(&mark);
     ensure!(kept.kept == PPPOE + DHCP, "{kept:?}");
-    ensure!(after[1].epoch == before[1].epoch, "{OTHER} has moved, too");
+    ensure!(after[1].epoch == before[1].epoch, "{OTHER} also moved");
     let mut missed = [0, 0];
     for (i, (up, down)) in up.iter().zip(&down).enumerate() {
         missed[usize::from(is_other(i))] += up.lost + down.lost;
     }
-    ensure!(missed[1] == 0, "those of {OTHER} missed {} packets", missed[1]);
+    ensure!(missed[1] == 0, "{OTHER} lost {} packets", missed[1]);
     ensure!(missed[0] > 0, "killing the node caused no loss");
     Ok(format!("0 lost in {OTHER}, {} in {GROUP}", missed[0]))
 }

@@ -31,8 +31,8 @@ fn flows(shared: &Shared, kind: (&str, &str), since: Tick) -> Result<String> {
     let mut flowing = 0;
     for (i, seen) in shared.seen.iter().enumerate().filter(|(i, _)| kind_of(*i) == kind) {
         ensure!(seen.address().is_some(), "subscriber {i} has no address");
-        ensure!(seen.up.last() > since, "nothing came from subscriber {i}");
-        ensure!(seen.down.last() > since, "nothing came to subscriber {i}");
+        ensure!(seen.up.last() > since, "subscriber {i}: no upstream");
+        ensure!(seen.down.last() > since, "subscriber {i}: no downstream");
         flowing += 1;
     }
     ensure!(flowing > 0, "there is no such subscriber");

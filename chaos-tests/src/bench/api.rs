@@ -100,7 +100,7 @@ struct Figures {
 /// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When the lab or etcd fails, or a session or an acknowledged write is lost.
+/// Returns an error if the lab or etcd fails, or a session or an acknowledged write is lost.
 pub async fn run(args: ApiArgs) -> Result<()> {
     let scratch = Scratch::new()?;
     keep_data_in(&scratch)?;
@@ -289,7 +289,7 @@ async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
     let there = client.subscriber_totals(ReadLevel::Linearizable).await?.data.total;
     let missing = listed.saturating_sub(usize::try_from(there)?);
     ensure!(missing <= STATICS_PER_NET * STATIC_NETS.len(), "at most 120,000 more sessions");
-    let step = spinner(args.json, &format!("making {missing} static subscribers"));
+    let step = spinner(args.json, &format!("adding {missing} static subscribers"));
     let address = |n: usize| {
         let [.., high, low] = (n % STATICS_PER_NET + 2).to_be_bytes();
         Ipv4Addr::new(100, STATIC_NETS[n / STATICS_PER_NET], high, low)
@@ -303,7 +303,7 @@ async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
         making.spawn(async move {
             for address in mine {
                 let made = || async { Ok(client.allow(address, true).await.map(drop)?) };
-                eventually("a static subscriber is made", CREATE_TIMEOUT, made).await?;
+                eventually("the subscriber is created", CREATE_TIMEOUT, made).await?;
             }
             anyhow::Ok(())
         });
@@ -312,7 +312,7 @@ async fn fill(lab: &Lab, listed: usize, args: &ApiArgs) -> Result<()> {
         made??;
     }
     let took = begun.elapsed().as_secs();
-    step.finish_with_message(format!("made {missing} static subscribers in {took} s"));
+    step.finish_with_message(format!("added {missing} static subscribers in {took}s"));
     lab.wait_ready(Duration::from_secs(60)).await
 }
 

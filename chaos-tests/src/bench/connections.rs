@@ -192,7 +192,7 @@ impl Hosts {
     /// Creates the hosts and allows them as static subscribers.
     ///
     /// # Errors
-    /// When the lab or the cluster refuses.
+    /// Fails if a namespace cannot be created or an API request fails.
     pub(super) async fn plug_in(lab: &Lab) -> Result<Self> {
         let mut namespaces = Vec::new();
         for n in 1..=HOSTS {
@@ -219,7 +219,7 @@ impl Connections {
     /// Opens `count` connections, an equal number of each kind, and waits until data has come through each.
     ///
     /// # Errors
-    /// When some do not open.
+    /// Fails if a connection does not open in time.
     pub(super) async fn open(hosts: &Hosts, count: usize) -> Result<Self> {
         let apart = Duration::from_secs(u64::try_from(count)?) / u32::try_from(MESSAGES_PER_S)?;
         let shared = Arc::new(Shared {
@@ -232,7 +232,7 @@ impl Connections {
         let at_core = shared.clone();
         let server = thread_in("tdm-core", "server", move || server::run(at_core, ready))?;
         let mut this = Self { shared: shared.clone(), threads: vec![server] };
-        listening.await.map_err(|_| anyhow!("the server does not listen"))?;
+        listening.await.map_err(|_| anyhow!("the server failed to start"))?;
         let namespaces = hosts.0.clone();
         let clients = thread_in("tdm-sub", "clients", move || client::run(shared, namespaces))?;
         this.threads.push(clients);

@@ -77,7 +77,7 @@ struct Report {
 /// Runs the benchmark on a lab network that is already built.
 ///
 /// # Errors
-/// If a node does not start or a page does not load.
+/// Fails if a node does not start or a page does not load.
 pub async fn run(args: ConsoleArgs) -> Result<()> {
     let scratch = Scratch::new()?;
     let node = Node::start(&scratch, args.sessions, args.json).await?;
@@ -154,7 +154,7 @@ impl Node {
             Ok(())
         })
         .await
-        .with_context(|| format!("its log: {}", log.display()))?;
+        .with_context(|| format!("log: {}", log.display()))?;
         this.cookies = this.log_in().await?;
         step.finish_with_message(format!("a node with {sessions} sessions"));
         Ok(this)

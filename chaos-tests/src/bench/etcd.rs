@@ -77,7 +77,7 @@ impl Etcd {
     /// Starts three members that keep their data in `dir`, and waits until they have a leader.
     ///
     /// # Errors
-    /// When they do not start; their logs are in `dir`.
+    /// Fails if the members do not start; their logs are in `dir`.
     pub(super) async fn start(dir: &Path) -> Result<Self> {
         let cluster = ClusterId("etcd".into());
         let ca = ClusterCa::generate(&cluster)?;
@@ -103,7 +103,7 @@ impl Etcd {
         let led = || async { this.leader().await.map(drop) };
         eventually("etcd has a leader", FORMING, led)
             .await
-            .with_context(|| format!("its logs are in {}", dir.display()))?;
+            .with_context(|| format!("logs are in {}", dir.display()))?;
         Ok(this)
     }
 
@@ -119,7 +119,7 @@ impl Etcd {
     /// Returns the index of the leader.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if there is no leader.
     pub(super) async fn leader(&self) -> Result<usize> {
         for i in 0..MEMBERS {
             let path = "/etcdserverpb.Maintenance/Status";
@@ -207,7 +207,7 @@ impl Scratch {
     /// Creates the directory.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// Fails if the directory cannot be created.
     pub(super) fn new() -> Result<Self> {
         let dir = PathBuf::from(SCRATCH_DIR);
         std::fs::create_dir_all(&dir)?;

@@ -65,7 +65,7 @@ struct Series {
 /// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When a fault is not survived, or the lab fails.
+/// Fails if the cluster does not recover from a fault, or on a lab error.
 pub async fn failover(args: FailoverArgs) -> Result<()> {
     let most = connections::MAX;
     ensure!(args.connections <= most, "--connections must be at most {most}");

@@ -118,7 +118,7 @@ type Costs = BTreeMap<(&'static str, Direction), Cost>;
 /// Runs the benchmark. To be called before any other thread runs.
 ///
 /// # Errors
-/// When the kernel refuses something, or a packet is lost.
+/// Fails on a kernel error or if a packet is lost.
 pub fn run(args: &ForwardArgs) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "network namespaces and BPF programs need root");
     ensure!(args.rounds > 0 && args.packets > 0, "--rounds and --packets must be at least 1");

@@ -20,7 +20,7 @@ const READY: Duration = Duration::from_secs(60);
 /// Timeout for a status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How Kea is run.
+/// Kea's deployment mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Alone,
@@ -42,7 +42,7 @@ impl Kea {
     /// Builds the network and starts the servers, which keep their leases in `dir`.
     ///
     /// # Errors
-    /// When Kea is missing or does not become ready; its logs are in `dir`.
+    /// Fails if Kea is missing or does not become ready; its logs are in `dir`.
     pub(super) async fn start(topology: &Topology, mode: Mode, dir: &Path) -> Result<Self> {
         let (switch, addresses) = match mode {
             Mode::Alone => ("kea", &[SERVER][..]),
@@ -59,22 +59,22 @@ impl Kea {
             let name = format!("{switch}{}", i + 1);
             let ns = host(&name, address)?;
             // Kea skips interfaces that are not yet running and does not retry.
-            eventually("a cable is up", STATUS_TIMEOUT, || async { is_running(&ns) }).await?;
+            eventually("link up", STATUS_TIMEOUT, || async { is_running(&ns) }).await?;
             let home = dir.join(&name);
             std::fs::create_dir_all(&home)?;
             std::fs::write(home.join("kea.json"), config(mode, i, &home)?.to_string())?;
             this.servers.push(spawn(&ns, &home)?);
         }
-        this.ready().await.with_context(|| format!("its logs are in {}", dir.display()))?;
+        this.ready().await.with_context(|| format!("logs are in {}", dir.display()))?;
         Ok(this)
     }
 
     /// Waits until Kea is ready and, in hot standby, both servers are connected.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub(super) async fn ready(&self) -> Result<()> {
-        eventually("Kea serves", READY, || self.is_healthy()).await
+        eventually("Kea is up", READY, || self.is_healthy()).await
     }
 
     /// Checks that Kea runs in its configured mode; a server that has lost its partner is unfairly fast.
@@ -86,11 +86,11 @@ impl Kea {
             tokio::time::timeout(STATUS_TIMEOUT, send_command(&self.control, "status-get"))
                 .await??;
         let arguments = &status["arguments"];
-        ensure!(arguments["sockets"]["status"] == "ready", "its sockets: {status}");
+        ensure!(arguments["sockets"]["status"] == "ready", "sockets: {status}");
         if self.mode == Mode::HotStandby {
             let servers = &arguments["high-availability"][0]["ha-servers"];
             let both = [&servers["local"]["state"], &servers["remote"]["last-state"]];
-            ensure!(both.iter().all(|state| *state == "hot-standby"), "its partners: {servers}");
+            ensure!(both.iter().all(|state| *state == "hot-standby"), "HA state: {servers}");
         }
         Ok(())
     }

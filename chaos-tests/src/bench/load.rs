@@ -51,7 +51,7 @@ impl Tally {
 /// Runs all callers for an unmeasured `warm_up` and then measures for `lasts`.
 ///
 /// # Errors
-/// When a caller panicked.
+/// Fails if a caller panicked.
 pub(super) async fn run<C: Caller>(
     callers: Vec<C>,
     warm_up: Duration,

@@ -45,7 +45,7 @@ pub(super) struct Exchanges {
 /// Runs perfdhcp in a namespace. Calls with different `turn` values use disjoint clients.
 ///
 /// # Errors
-/// When perfdhcp fails or its report cannot be parsed.
+/// Returns an error if perfdhcp fails or its report cannot be parsed.
 pub(super) async fn run(ns: &str, turn: u8, offer: Offer) -> Result<Exchanges> {
     let out = Command::new("nsenter")
         .arg(format!("--net=/run/netns/{ns}"))

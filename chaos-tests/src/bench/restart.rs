@@ -69,7 +69,7 @@ impl std::fmt::Display for Start {
 /// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When a node does not come back, or the lab fails.
+/// Fails if a node does not restart in time, or on a lab error.
 pub async fn run(args: RestartArgs) -> Result<()> {
     let scratch = Scratch::new()?;
     keep_data_in(&scratch)?;
@@ -175,7 +175,7 @@ async fn restart(lab: &mut Lab) -> Result<Start> {
 
 async fn until(began: Instant, mut condition: impl AsyncFnMut() -> bool) -> Result<Duration> {
     while !condition().await {
-        ensure!(began.elapsed() < BACK_WITHIN, "the node is not back in time");
+        ensure!(began.elapsed() < BACK_WITHIN, "the node restart timed out");
         pause(POLL).await;
     }
     Ok(began.elapsed())

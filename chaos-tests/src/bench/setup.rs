@@ -72,7 +72,7 @@ impl SetupArgs {
             "up to {sessions} sessions; the data plane has room for {SESSIONS_MAX}"
         );
         let turns = self.rounds * self.offered.len();
-        ensure!((1..=255).contains(&turns), "{turns} turns; there can be 1 to 255");
+        ensure!((1..=255).contains(&turns), "{turns} turns; the range is 1 to 255");
         ensure!(
             self.pppoe >= 2 * self.dialling && self.dialling > 0,
             "with {} subscribers, --dialling must be between 1 and {}",
@@ -122,7 +122,7 @@ struct Report {
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Figures {
     done_per_s: f64,
-    /// Exchanges that were begun and not finished.
+    /// Exchanges that did not complete.
     dropped: u64,
 }
 
@@ -138,7 +138,7 @@ impl Figures {
 /// Runs the benchmark on the lab network.
 ///
 /// # Errors
-/// When the lab or Kea fails, a subscriber does not come up, or the group fails over.
+/// Returns an error if the lab or Kea fails, a subscriber does not come up, or the group fails over.
 pub async fn run(args: SetupArgs) -> Result<()> {
     args.check()?;
     let scratch = Scratch::new()?;
@@ -168,7 +168,7 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     }
     let now = bench.lab.cluster.owner().await?;
     let is_same = owner == now || stalls.may_have_cost_a_lease();
-    ensure!(is_same, "the group went from {owner} to {now} under load");
+    ensure!(is_same, "the group moved from {owner} to {now} in load");
     let report = bench.report()?;
     if !args.json {
         print_table(&report);
@@ -300,7 +300,7 @@ impl Bench {
         let best = |server: Server| {
             let figures = dhcp.get(&server).into_iter().flat_map(BTreeMap::values);
             let best = figures.map(|f| f.done_per_s).reduce(f64::max).filter(|best| *best > 0.0);
-            best.with_context(|| format!("{server:?} has no figure"))
+            best.with_context(|| format!("{server:?} has no result"))
         };
         let (ours, kea, pair) =
             (best(Server::Tandem)?, best(Server::Kea)?, best(Server::KeaHotStandby)?);

@@ -55,5 +55,5 @@ fn prepare() -> Result<()> {
     }
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow!("a TLS provider is installed already"))
+        .map_err(|_| anyhow!("a TLS provider is already installed"))
 }

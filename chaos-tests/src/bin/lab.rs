@@ -136,7 +136,7 @@ fn run(task: Task) -> Result<()> {
     }
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider is installed already"))?;
+        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
     // Block signals until the handlers are installed, so that a half-built lab is cleaned up too.
     let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]);
     signals.thread_block()?;
@@ -172,7 +172,7 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
             biased;
             _ = interrupt.recv() => Err(anyhow!("interrupted")),
             _ = terminate.recv() => Err(anyhow!("terminated")),
-            _ = hangup.recv(), if !outlives_terminal => Err(anyhow!("the terminal is gone")),
+            _ = hangup.recv(), if !outlives_terminal => Err(anyhow!("the terminal closed")),
             kept = work(task) => kept,
         };
         match kept? {

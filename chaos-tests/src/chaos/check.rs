@@ -119,7 +119,7 @@ pub(super) async fn addresses(lab: &Lab, listeners: &Listeners) -> Result<()> {
     let mut used = BTreeSet::new();
     for (i, (seen, before)) in seen.iter().zip(before).enumerate() {
         if let Some(address) = seen.address() {
-            ensure!(used.insert(address), "subscriber {i} uses {address}, and so does another");
+            ensure!(used.insert(address), "subscriber {i} has duplicate address {address}");
             let is_known = before != Some(address) || held.contains(&address);
             let history_of = || listeners.history_of(address).join("\n");
             ensure!(

@@ -123,7 +123,7 @@ pub(super) fn listed(sessions: &[SubscriberSummary]) -> Sessions {
 /// Applies `events` to a session list, as a client that mirrors the list would.
 ///
 /// # Errors
-/// When a session starts twice, or an unknown session changes or ends.
+/// Fails if a session starts twice, or an unknown session changes or ends.
 pub(super) fn after(
     mut sessions: Sessions,
     events: impl Iterator<Item = SubscriberEvent>,
@@ -145,7 +145,7 @@ pub(super) fn after(
 pub(super) fn compare(log: &Sessions, listed: &Sessions) -> Result<()> {
     for id in log.keys().chain(listed.keys()) {
         let (a, b) = (log.get(id), listed.get(id));
-        ensure!(a == b, "session {id} is {a:?} by the events, and {b:?} in the list");
+        ensure!(a == b, "session {id} is {a:?} per the events but {b:?} in the list");
     }
     Ok(())
 }
@@ -153,9 +153,9 @@ pub(super) fn compare(log: &Sessions, listed: &Sessions) -> Result<()> {
 /// Returns the stream position of the event that a write caused.
 ///
 /// # Errors
-/// When the response has no revision.
+/// Fails if the response has no revision.
 pub(super) fn position_of<T>(answer: &api::Answer<T>) -> Result<EventId> {
-    answer.revision.map(EventId::all_of).context("an answer without a revision")
+    answer.revision.map(EventId::all_of).context("response has no revision")
 }
 
 #[cfg(test)]

@@ -1,21 +1,20 @@
 //! Linearizability checker for register histories.
 //!
-//! The rate of a session is a register, and so is a value of the configuration: REST writes and
-//! linearizable reads of it, through random nodes,
-//! are recorded with the times of their invocation and response. Every write has a value of its own,
-//! and for such histories there is an exact test in polynomial time (Gibbons and Korach, "Testing shared
-//! memories", 1997): take all operations of one value together; value *a* has to come before value *b*
-//! when an operation of *a* had returned before one of *b* was invoked; the history is linearizable
-//! unless two values each have to come before the other, or a read returned before its write began.
-//! `stateright`'s brute-force tester cross-checks the result in this module's tests;
-//! it is too slow for the history of a whole run.
+//! Each session rate and one configuration value are registers. REST writes and linearizable reads go through random
+//! nodes and are recorded with their invocation and response times. Every write has a unique value, which permits an
+//! exact polynomial-time test (Gibbons and Korach, "Testing shared memories", 1997). Group the operations by value.
+//! Value *a* must precede value *b* if an operation on *a* returned before one on *b* was invoked. The history is
+//! linearizable unless two values must each precede the other, or a read returned before its write began.
+//!
+//! This module's tests cross-check the result with `stateright`'s brute-force tester, which is too slow for a whole
+//! run.
 
 use model::{SessionId, Tick};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// What an operation did to its register.
+/// The effect of an operation on its register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// Wrote a value that no other operation writes.
@@ -45,7 +44,7 @@ pub(super) enum Anomaly {
     FromTheFuture {
         value: u64,
     },
-    /// Two values each have to come before the other: one was lost, or came back.
+    /// Each of two values must precede the other: one was lost or reappeared.
     Crossed {
         values: (u64, u64),
     },
@@ -61,7 +60,7 @@ impl fmt::Display for Anomaly {
             Self::FromTheFuture { value } => write!(f, "{value} was read before it was written"),
             Self::Crossed { values: (a, b) } => write!(
                 f,
-                "{a} was there before {b} and {b} before {a}: an acknowledged write was lost, or an old value came back"
+                "{a} precedes {b} and {b} precedes {a}: an acknowledged write was lost, or an old value reappeared"
             ),
             Self::DoublyWritten { value } => {
                 write!(f, "{value} was written twice: a bug in the test")

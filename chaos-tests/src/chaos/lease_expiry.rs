@@ -43,7 +43,7 @@ impl LeaseExpiry {
     /// Takes over these subscribers; no other code may connect them.
     ///
     /// # Errors
-    /// When the clock cannot be read.
+    /// Fails if the clock cannot be read.
     pub(super) fn new(indices: impl Iterator<Item = usize>, lease: Duration) -> Result<Self> {
         let clients = indices.map(|index| SilentClient { index, abandoned: None }).collect();
         Ok(Self { clients, lease, lapsed: 0, started_s: started_s()? })
@@ -57,14 +57,14 @@ impl LeaseExpiry {
     /// Checks every abandoned lease. Call only while the cluster is healthy.
     ///
     /// # Errors
-    /// When a lease expired early or late, or the cluster does not respond.
+    /// Fails if a lease expired early or late, or the cluster does not respond.
     pub(super) async fn check(&mut self, lab: &Lab) -> Result<()> {
         let clock =
             lab.cluster.request_with_retry("the cluster's time", async |c| c.clock().await).await?;
         let true_s = self.started_s + boottime_now().as_ms() / 1000;
         ensure!(
             clock.time.abs_diff(true_s) <= EARLY_MAX.as_secs(),
-            "the replicated time is {}, and true time {true_s}: {clock:?}",
+            "replicated time is {}, real time is {true_s}: {clock:?}",
             clock.time
         );
         for client in &mut self.clients {
@@ -122,7 +122,7 @@ async fn abandon(
         Duration::from_secs(ends_s.saturating_sub(started_s + boottime_now().as_ms() / 1000));
     ensure!(
         left > EARLY_MAX && left <= lease + EARLY_MAX,
-        "a lease of {} s that was just used ends in {} s by true time",
+        "a fresh lease of {} s expires in {} s of real time",
         lease.as_secs(),
         left.as_secs()
     );

@@ -56,16 +56,16 @@ impl Listener {
     fn receive(&mut self, headers: &HeaderMap, body: &[u8]) -> Result<()> {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let signature = header("x-tandem-signature").and_then(|text| text.strip_prefix("sha256="));
-        let signature = hex::decode(signature.context("a delivery without a signature")?)?;
+        let signature = hex::decode(signature.context("delivery has no signature")?)?;
         let mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).map_err(|e| anyhow!("{e}"))?;
-        ensure!(mac.chain_update(body).verify_slice(&signature).is_ok(), "a wrong signature");
+        ensure!(mac.chain_update(body).verify_slice(&signature).is_ok(), "invalid signature");
         let event: SubscriberEvent = serde_json::from_slice(body)?;
         let delivery = header("x-tandem-delivery").and_then(|text| text.split_once(':'));
-        let id = delivery.context("a delivery without an id")?.1;
+        let id = delivery.context("delivery has no ID")?.1;
         ensure!(id == event.id.to_string(), "delivery {id} holds {event:?}");
         match self.log.find(event.id) {
             Some(same) => {
-                ensure!(agree(same, &event), "{event:?} came as {same:?} before");
+                ensure!(agree(same, &event), "{event:?} differs from {same:?}");
                 self.repeated += 1;
             }
             None => self.log.record(event),
@@ -99,7 +99,7 @@ impl Listeners {
     /// Starts the listeners.
     ///
     /// # Errors
-    /// When the cluster does not answer.
+    /// Fails if the cluster does not respond.
     pub(super) async fn start(lab: &Lab) -> Result<Self> {
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
         let anonymous = client_of(0, REQUEST_MAX)?;
@@ -141,7 +141,7 @@ impl Listeners {
     /// replay and with the session list. Requires a healthy cluster.
     ///
     /// # Errors
-    /// When an event was lost or wrong.
+    /// Fails if an event was lost or wrong.
     pub(super) async fn finish(&self, lab: &Lab) -> Result<()> {
         let any = client(mgmt_urls(lab.cluster.nodes()), &self.token)?;
         let (now, at) = sessions(&any).await?;
@@ -195,7 +195,7 @@ fn client(urls: Vec<String>, token: &Secret) -> Result<Client> {
 async fn sessions(client: &Client) -> Result<(Sessions, EventId)> {
     let query = SubscriberQuery { limit: Some(1000), ..SubscriberQuery::default() };
     let answer = client.subscribers(&query, ReadLevel::Linearizable).await?;
-    ensure!(answer.data.next.is_none(), "more sessions than one page has");
+    ensure!(answer.data.next.is_none(), "the sessions exceed one page");
     Ok((listed(&answer.data.sessions), position_of(&answer)?))
 }
 
@@ -214,7 +214,7 @@ async fn wait_received(state: &Shared, end: EventId, within: Duration) -> Result
     let what = format!("{} receives event {end}", lock(state).log.name());
     let all = eventually(&what, within, || async {
         let state = lock(state);
-        ensure!(state.wrong.is_some() || state.log.last() >= end, "it is at {}", state.log.last());
+        ensure!(state.wrong.is_some() || state.log.last() >= end, "at {}", state.log.last());
         Ok((state.log.clone(), state.wrong.clone()))
     });
     let (log, wrong) = all.await?;

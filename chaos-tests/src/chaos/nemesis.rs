@@ -250,7 +250,7 @@ impl Injected {
     /// Heals the fault; returns whether it had an effect.
     ///
     /// # Errors
-    /// When it cannot be undone.
+    /// Fails if the fault cannot be healed.
     pub(super) async fn heal(self, lab: &mut Lab) -> Result<bool> {
         match self.nemesis {
             Nemesis::Node(Fault::Planned, _) | Nemesis::Clock(..) => Ok(self.acted),
@@ -339,9 +339,9 @@ async fn step(lab: &mut Lab, node: NodeName, offset_s: i64) -> Result<bool> {
         lab.cluster.set_clock(other, if other == node { offset_s } else { 0 })?;
     }
     let client = lab.cluster.client(node).clone();
-    let shown = eventually("the daemon shows its new clock", CLOCK_MAX, || async {
+    let shown = eventually("the daemon sees the clock step", CLOCK_MAX, || async {
         let shown = clock_offset_s(&client.metrics().await?)?;
-        ensure!(shown.abs_diff(offset_s) <= CLOCK_ERROR_S, "it is {shown} s off");
+        ensure!(shown.abs_diff(offset_s) <= CLOCK_ERROR_S, "offset is {shown} s");
         Ok(())
     });
     // No response proves nothing: the node may be down.

@@ -44,7 +44,7 @@ impl Registers {
     /// Creates registers from the first PPPoE sessions, which stay up, and from the configuration.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// Fails if the initial values cannot be read.
     pub(super) async fn start(lab: &Lab) -> Result<Self> {
         let mut history = History::default();
         for i in 0..REGISTERS {
@@ -97,8 +97,8 @@ impl Registers {
     /// Waits for operations in flight, reads every register once more, and checks the history.
     ///
     /// # Errors
-    /// When a register is unreadable or not linearizable, a write was applied twice, or no configuration write was ever
-    /// acknowledged (so nothing was tested).
+    /// Fails if a register is unreadable or not linearizable, a write was applied twice, or no configuration write was
+    /// ever acknowledged (so nothing was tested).
     pub(super) async fn finish(&mut self, lab: &Lab) -> Result<()> {
         while self.tasks.join_next().await.is_some() {}
         for &key in &self.keys {
@@ -116,7 +116,7 @@ impl Registers {
         self.verdict()
     }
 
-    /// Counts what was recorded.
+    /// Returns the operation counts.
     pub(super) fn size(&self) -> Size {
         lock(&self.history).size()
     }
@@ -162,13 +162,13 @@ async fn check_exactly_once(lab: &Lab) -> Result<()> {
     loop {
         let page = lab
             .cluster
-            .request_with_retry("the audit trail", async |c| c.audit(&query).await)
+            .request_with_retry("the audit log", async |c| c.audit(&query).await)
             .await?;
         for record in
             page.audit.iter().filter(|r| r.action == "session.rate" && r.outcome == "done")
         {
             let written = (record.object.clone(), record.after.to_string());
-            ensure!(done.insert(written), "a write was done twice: {record:?}");
+            ensure!(done.insert(written), "write applied twice: {record:?}");
         }
         query.before = page.next;
         if query.before.is_none() {

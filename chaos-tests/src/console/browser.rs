@@ -39,7 +39,7 @@ impl Browser {
     /// Starts the browser with `hosts` as its private `/etc/hosts`.
     ///
     /// # Errors
-    /// If the browser does not start.
+    /// Fails if the browser does not start.
     pub(super) async fn start(hosts: &str) -> Result<Self> {
         let dir = Path::new(WORK_DIR).join("browser");
         fs::create_dir_all(&dir)?;
@@ -86,7 +86,7 @@ impl Browser {
     /// Runs a script in the page, and awaits its result if that is a promise.
     ///
     /// # Errors
-    /// If the script throws.
+    /// Fails if the script throws.
     pub(super) async fn run(&self, script: &str, arguments: &Value) -> Result<Value> {
         self.call("execute/sync", Some(&json!({"script": script, "args": arguments}))).await
     }
@@ -94,7 +94,7 @@ impl Browser {
     /// Sets the window width and the preferred colour scheme, `light` or `dark`.
     ///
     /// # Errors
-    /// If the browser rejects the command.
+    /// Fails if the browser rejects the command.
     pub(super) async fn resize(&self, width: u32, scheme: &str) -> Result<()> {
         let size = json!({"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false});
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
@@ -108,7 +108,7 @@ impl Browser {
     /// Navigates to a URL.
     ///
     /// # Errors
-    /// If the server does not respond.
+    /// Fails if the server does not respond.
     pub(super) async fn open(&self, url: &str) -> Result<()> {
         self.call("url", Some(&json!({"url": url}))).await.map(drop)
     }
@@ -116,7 +116,7 @@ impl Browser {
     /// Clicks the first link whose text starts with `link`.
     ///
     /// # Errors
-    /// If there is no such link.
+    /// Fails if there is no such link.
     pub(super) async fn follow(&self, link: &str) -> Result<()> {
         self.act(Target::named("link", link), "click", &json!({})).await
     }
@@ -124,7 +124,7 @@ impl Browser {
     /// Clicks the first link in the table row that contains `text`.
     ///
     /// # Errors
-    /// If there is no such link.
+    /// Fails if there is no such link.
     pub(super) async fn follow_row(&self, text: &str) -> Result<()> {
         self.act(Target { kind: "link", name: "", row: text }, "click", &json!({})).await
     }
@@ -132,7 +132,7 @@ impl Browser {
     /// Clicks a button.
     ///
     /// # Errors
-    /// If there is no such button.
+    /// Fails if there is no such button.
     pub(super) async fn press(&self, button: &str) -> Result<()> {
         self.act(Target::named("button", button), "click", &json!({})).await
     }
@@ -140,7 +140,7 @@ impl Browser {
     /// Replaces the content of the field with this label.
     ///
     /// # Errors
-    /// If there is no such field.
+    /// Fails if there is no such field.
     pub(super) async fn fill(&self, label: &str, text: &str) -> Result<()> {
         self.act(Target::named("field", label), "clear", &json!({})).await?;
         self.act(Target::named("field", label), "value", &json!({"text": text})).await
@@ -163,7 +163,7 @@ impl Browser {
     /// Accepts the confirmation dialog and returns its text.
     ///
     /// # Errors
-    /// If no dialog opens.
+    /// Fails if no dialog opens.
     pub(super) async fn accept_dialog(&self) -> Result<String> {
         let question =
             self.until("a dialog opens", async |this| this.call("alert/text", None).await).await?;
@@ -174,7 +174,7 @@ impl Browser {
     /// Waits until the page contains `text`.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub(super) async fn wait_for_text(&self, text: &str) -> Result<()> {
         self.until(&format!("the page contains {text:?}"), async |this| {
             ensure!(this.page_text().await?.contains(text), "text not found");

@@ -34,7 +34,7 @@ impl Site {
     /// Checks every page of the menu, the list of refused logins and the pages of two subscribers.
     ///
     /// # Errors
-    /// If there is no menu. Problems with a page are recorded in `checks`.
+    /// Fails if there is no menu. Problems with a page are recorded in `checks`.
     pub(super) async fn check_all_pages(&self, checks: &mut Checks) -> Result<()> {
         let menu = self.browser.run(MENU, &json!([])).await?;
         let menu: Vec<&str> =

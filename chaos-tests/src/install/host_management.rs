@@ -113,7 +113,7 @@ impl<'a> Admin<'a> {
         );
         set["password_auth"] = json!(true);
         self.request_ok("PUT", "system/ssh", &set)?;
-        ensure!(offered()?.contains("password"), "it takes no password");
+        ensure!(offered()?.contains("password"), "password auth is off");
         // This port is in use by the API.
         let taken = json!({ "enabled": true, "port": 8443, "password_auth": false, "permit_root_login": false });
         fs::write(self.machine.path("etc/ssh/sshd_config.d/ipv4.conf"), "AddressFamily inet\n")?;
@@ -121,7 +121,7 @@ impl<'a> Admin<'a> {
         ensure!(refused["code"] == "conflict" && offered()?.contains("password"), "{refused}");
         set["enabled"] = json!(false);
         self.request_ok("PUT", "system/ssh", &set)?;
-        ensure!(offered().is_err() && self.get("system/ssh")? == set, "it is not off");
+        ensure!(offered().is_err() && self.get("system/ssh")? == set, "sshd still up");
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl<'a> Admin<'a> {
             && status["restart_pending"] == true;
         ensure!(is_new && status["backup_version"] == old, "{status}");
         self.run_job("updates/aifw/rollback").await?;
-        ensure!(self.version("tandem")? == old, "it was not rolled back");
+        ensure!(self.version("tandem")? == old, "no rollback happened");
         Ok(())
     }
 
@@ -258,10 +258,10 @@ impl Site {
     /// Checks the reboot of the active node, which the caller has requested.
     async fn reboot(&mut self, subscribers: &Subscribers) -> Result<()> {
         let status = ctl(&self.machines[0], &["cluster", "status"])?;
-        ensure!(status["groups"][0]["owner"] == "bng1", "it was not drained first: {status}");
+        ensure!(status["groups"][0]["owner"] == "bng1", "not drained first: {status}");
         let mut machine = self.machines.remove(1);
-        eventually("it goes down", 2 * TIMEOUT, || {
-            std::future::ready(machine.has_ended().then_some(()).context("it runs"))
+        eventually("shutdown", 2 * TIMEOUT, || {
+            std::future::ready(machine.has_ended().then_some(()).context("running"))
         })
         .await?;
         drop(machine);
@@ -270,7 +270,7 @@ impl Site {
         self.boot().await?;
         // These containers boot only to basic.target.
         self.machines[1].run("systemctl", &["start", "bngd"])?;
-        self.wait("it is a standby again, and drained no more", |_| true).await?;
+        self.wait("the node is a standby and undrained again", |_| true).await?;
         self.print(
             "the active node was drained and rebooted; no other node could reboot meanwhile",
         );

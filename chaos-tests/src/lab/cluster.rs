@@ -36,7 +36,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client of one node.
 ///
 /// # Errors
-/// When TLS cannot be set up.
+/// Fails if TLS cannot be set up.
 pub fn client_of(node: usize, timeout: Duration) -> Result<api::Client> {
     Ok(api::Client::new(api::ClientConfig {
         urls: vec![format!("https://{}:8443", mgmt(node))],
@@ -117,7 +117,7 @@ impl Settings {
     /// Returns default settings: two plain pools, the users, and the same shaper on each node.
     ///
     /// # Errors
-    /// When the daemon was not built.
+    /// Fails if the daemon was not built.
     pub fn plain(users: usize, lease_s: u32, shaper: &'static str) -> Result<Self> {
         let shapers = [shaper; DATA_NODES];
         let (bngd, profile) = (sibling("bngd")?, Profile::Default);
@@ -218,7 +218,7 @@ impl Cluster {
     /// Returns the cluster status from the first node that responds.
     ///
     /// # Errors
-    /// When no node answers.
+    /// Fails if no node responds.
     pub async fn status(&self) -> Result<ClusterStatus> {
         self.request(async |c| c.cluster().await).await
     }
@@ -267,7 +267,7 @@ impl Cluster {
     /// Starts the daemon of a node.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Fails if the process cannot be started.
     pub fn spawn(&mut self, node: NodeName) -> Result<()> {
         let dir = self.topology.data_dir(node.0);
         let log = File::options().create(true).append(true).open(dir.join("bngd.log"))?;
@@ -298,7 +298,7 @@ impl Cluster {
     /// Steps a node's wall clock to real time plus `offset_s`. The daemon need not be running.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn set_clock(&self, node: NodeName, offset_s: i64) -> Result<()> {
         wall_clock::set(&self.topology.data_dir(node.0).join("clock"), offset_s)
     }
@@ -354,7 +354,7 @@ impl Cluster {
     /// Waits until the cluster's own status satisfies `good`.
     ///
     /// # Errors
-    /// When it does not in time, with the last status.
+    /// Fails on timeout; the error includes the last status.
     pub async fn wait(
         &self,
         what: &str,
@@ -375,7 +375,7 @@ impl Cluster {
     /// Returns the active node of the group.
     ///
     /// # Errors
-    /// When no node responds or none is active.
+    /// Fails if no node responds or none is active.
     pub async fn owner(&self) -> Result<NodeName> {
         let status = self.status().await?;
         let group = status.groups.iter().find(|g| g.name == GROUP).context("the group is gone")?;
@@ -386,7 +386,7 @@ impl Cluster {
     /// A node by the name that the API shows.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// Fails if there is no such node.
     pub fn by_name(&self, name: &str) -> Result<NodeName> {
         (0..self.nodes())
             .map(NodeName)
@@ -397,7 +397,7 @@ impl Cluster {
     /// Runs a planned failover to the other data node and returns its duration in milliseconds.
     ///
     /// # Errors
-    /// When the API rejects it.
+    /// Fails if the API rejects the request.
     pub async fn planned(&self) -> Result<u64> {
         // Name the target, so that a retry after a lost response does not move the group back.
         let owner = self.owner().await.ok();
@@ -409,7 +409,7 @@ impl Cluster {
     /// Sends a signal to a node's daemon.
     ///
     /// # Errors
-    /// When it is not running.
+    /// Fails if the process is not running.
     pub fn signal(&self, node: NodeName, signal: Signal) -> Result<()> {
         let child =
             self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
@@ -420,7 +420,7 @@ impl Cluster {
     /// Kills a node's daemon and waits until it is gone.
     ///
     /// # Errors
-    /// When it is not running.
+    /// Fails if the process is not running.
     pub fn kill(&mut self, node: NodeName) -> Result<()> {
         self.signal(node, Signal::SIGKILL)?;
         if let Some(mut child) = self.children[node.0].take() {
@@ -432,7 +432,7 @@ impl Cluster {
     /// Starts a node's daemon. A previous process gets 2 s to exit and is then killed.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Fails if the daemon cannot be started.
     pub fn ensure_running(&mut self, node: NodeName) -> Result<()> {
         if let Some(mut child) = self.children[node.0].take() {
             let _ = kill(Pid::from_raw(i32::try_from(child.id())?), Signal::SIGCONT);
@@ -468,7 +468,7 @@ impl Cluster {
     /// maps.
     ///
     /// # Errors
-    /// When it is not running.
+    /// Fails if the process is not running.
     pub fn memory_bytes(&self, node: NodeName, what: &str) -> Result<u64> {
         let child =
             self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
@@ -536,7 +536,7 @@ pub async fn pause(time: Duration) {
 /// Returns the path of a binary in the same directory as this executable.
 ///
 /// # Errors
-/// When it was not built.
+/// Fails if the binary was not built.
 pub fn sibling(name: &str) -> Result<PathBuf> {
     let me = std::env::current_exe()?;
     let path = me.parent().unwrap_or(Path::new(".")).join(name);
@@ -550,7 +550,7 @@ pub fn sibling(name: &str) -> Result<PathBuf> {
 /// Enters the operator namespace, `tdm-ops`. Call before spawning threads.
 ///
 /// # Errors
-/// When there is no lab.
+/// Fails if there is no lab.
 pub fn enter_ops() -> Result<()> {
     netns::enter("tdm-ops")
 }

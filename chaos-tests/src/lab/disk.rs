@@ -29,7 +29,7 @@ pub fn available() -> Result<()> {
 /// Makes the image `image` and mounts it at `data`.
 ///
 /// # Errors
-/// When a tool fails.
+/// Fails if an external command reports an error.
 pub fn mount(image: &Path, data: &Path) -> Result<()> {
     File::create(image)?.set_len(BYTES)?;
     let (image, at) = (text(image)?, text(data)?);
@@ -42,7 +42,7 @@ pub fn mount(image: &Path, data: &Path) -> Result<()> {
 /// Fills the file system at `data` and verifies that a write fails.
 ///
 /// # Errors
-/// When it cannot be filled.
+/// Fails if the file system cannot be filled.
 pub fn fill(data: &Path) -> Result<()> {
     let mut filler = File::create(data.join(FILLER))?;
     let mut end = 0;
@@ -68,7 +68,7 @@ pub fn fill(data: &Path) -> Result<()> {
 /// Whether writing a new two-block file fails with ENOSPC.
 ///
 /// # Errors
-/// When it fails for another reason.
+/// Returns any other I/O error.
 pub fn is_full(data: &Path) -> Result<bool> {
     let probe = data.join(PROBE);
     let written = File::create(&probe).and_then(|mut f| f.write_all(&[1; 8192]).and(f.sync_all()));
@@ -83,7 +83,7 @@ pub fn is_full(data: &Path) -> Result<bool> {
 /// Deletes the filler file.
 ///
 /// # Errors
-/// When there was no filler.
+/// Fails if the file does not exist.
 pub fn free(data: &Path) -> Result<()> {
     fs::remove_file(data.join(FILLER)).with_context(|| data.display().to_string())
 }
@@ -98,7 +98,7 @@ impl Stalled {
     /// Freezes the file system at `data` and starts a probe write, which should block.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn begin(data: &Path) -> Result<Self> {
         run("fsfreeze", &["-f", text(data)?])?;
         let probe = Command::new("touch")
@@ -112,7 +112,7 @@ impl Stalled {
     /// Thaws the file system; returns whether the probe write was blocked until then.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn end(mut self) -> Result<bool> {
         let waited = self.probe.try_wait()?.is_none();
         run("fsfreeze", &["-u", text(&self.data)?])?;
@@ -124,7 +124,7 @@ impl Stalled {
 /// Thaws and unmounts `dir` and everything below it. Open files only delay the release of the loop device.
 ///
 /// # Errors
-/// When something stays mounted.
+/// Fails if a file system stays mounted.
 pub fn unmount(dir: &Path) -> Result<()> {
     // Newest first, because mounts may be nested.
     for line in fs::read_to_string("/proc/mounts")?.lines().rev() {
@@ -139,5 +139,5 @@ pub fn unmount(dir: &Path) -> Result<()> {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is not UTF-8")
+    path.to_str().context("the path is not UTF-8")
 }

@@ -44,7 +44,7 @@ impl Fault {
     /// Injects the fault on `node`.
     ///
     /// # Errors
-    /// When injection fails.
+    /// Returns an error if injection fails.
     pub async fn inject(self, cluster: &mut Cluster, node: NodeName) -> Result<()> {
         match self {
             Self::Kill => cluster.kill(node),
@@ -59,7 +59,7 @@ impl Fault {
     /// Undoes the fault.
     ///
     /// # Errors
-    /// When it cannot be undone.
+    /// Fails if the fault cannot be healed.
     pub fn heal(self, cluster: &mut Cluster, node: NodeName) -> Result<()> {
         match self {
             Self::Kill => cluster.spawn(node),
@@ -91,7 +91,7 @@ impl FromStr for Fault {
 /// Whether a node's link is up at the switch end.
 ///
 /// # Errors
-/// When `ip` fails.
+/// Returns an error if `ip` fails.
 pub fn is_up(cable: &str, node: NodeName) -> Result<bool> {
     let shown =
         run("ip", &["-n", "tdm-sw", "-o", "link", "show", "dev", &format!("{cable}-{node}")])?;
@@ -102,7 +102,7 @@ pub fn is_up(cable: &str, node: NodeName) -> Result<bool> {
 /// Sets a node's links down or up at the switch end, in one `ip` process.
 ///
 /// # Errors
-/// When `ip` refuses.
+/// Fails if `ip` reports an error.
 pub fn links(node: NodeName, cables: &[&str], up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
     let lines: String = cables.iter().map(|c| format!("link set {c}-{node} {state}\n")).collect();

@@ -35,7 +35,7 @@ impl FreeRadius {
     /// Copies Debian's configuration without its virtual servers, lets `prepare` complete it, and starts the server.
     ///
     /// # Errors
-    /// When its files cannot be written or it does not start.
+    /// Fails if the configuration cannot be written or the process does not start.
     pub fn start(prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         let dir = PathBuf::from(WORK_DIR).join("freeradius");
         run("cp", &["-a", DEBIAN, &dir.display().to_string()])?;
@@ -64,7 +64,7 @@ impl FreeRadius {
     /// Starts its process, with a new log.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Fails if the process cannot be started.
     pub fn resume(&mut self) -> Result<()> {
         let log = File::create(self.dir.join("freeradius.log"))?;
         let child = Command::new("freeradius")
@@ -82,7 +82,7 @@ impl FreeRadius {
     /// Kills the process and keeps its files.
     ///
     /// # Errors
-    /// When it does not end.
+    /// Fails if the process does not exit.
     pub fn stop(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -100,7 +100,7 @@ impl FreeRadius {
     /// Checks that it is ready for requests.
     ///
     /// # Errors
-    /// When it does not, with the end of its log.
+    /// Fails if the server is not ready; the error includes the end of its log.
     pub fn ready(&self) -> Result<()> {
         let log = self.log();
         ensure!(log.contains("Ready to process requests"), "{log}");
@@ -113,7 +113,7 @@ impl FreeRadius {
     /// Includes the end of its log.
     pub fn check(&mut self) -> Result<()> {
         let ended = self.child.as_mut().map(Child::try_wait).transpose()?.flatten();
-        ensure!(ended.is_none(), "freeradius has ended: {}", self.log());
+        ensure!(ended.is_none(), "freeradius exited: {}", self.log());
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl Drop for FreeRadius {
 /// output.
 ///
 /// # Errors
-/// When no answer comes.
+/// Fails if there is no reply.
 pub fn radclient(to: &str, kind: &str, secret: &str, attributes: &str) -> Result<String> {
     let mut client = Command::new("radclient")
         .args(["-x", "-t", "3", "-r", "3", to, kind, secret])
@@ -149,7 +149,7 @@ pub fn radclient(to: &str, kind: &str, secret: &str, attributes: &str) -> Result
     let out = client.wait_with_output()?;
     let text = String::from_utf8_lossy(&out.stdout).into_owned();
     if !text.contains("\nReceived ") {
-        bail!("no answer from {to}");
+        bail!("no reply from {to}");
     }
     Ok(text)
 }

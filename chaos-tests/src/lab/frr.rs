@@ -30,7 +30,7 @@ impl Frr {
     /// Starts the daemons and loads a configuration.
     ///
     /// # Errors
-    /// When they do not start or reject the configuration.
+    /// Fails if the daemons do not start or reject the configuration.
     pub async fn start(namespace: &str, dir: &Path, config: &str) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
         let user = User::from_name(USER)?.with_context(|| format!("no user {USER}"))?;
@@ -42,7 +42,7 @@ impl Frr {
         let file = dir.join("frr.conf");
         std::fs::write(&file, config)?;
         let file = file.display().to_string();
-        eventually("FRR takes its configuration", START, || async {
+        eventually("FRR loads its configuration", START, || async {
             // Both daemons must be up: vtysh silently skips the commands of a missing one.
             this.show("show version", "zebra")?;
             this.show("show version", "bgpd")?;
@@ -61,7 +61,7 @@ impl Frr {
     /// Runs a `vtysh` command on one daemon and returns its output.
     ///
     /// # Errors
-    /// When `vtysh` fails.
+    /// Returns an error if `vtysh` fails.
     pub fn show(&self, command: &str, daemon: &str) -> Result<String> {
         run("vtysh", &["--vty_socket", &self.socket(), "-d", daemon, "-c", command])
     }

@@ -20,7 +20,7 @@ impl Keepalived {
     /// Builds the network and starts both routers: 100 ms adverts, priorities 150 and 100.
     ///
     /// # Errors
-    /// When keepalived or fping is missing, or the network cannot be built.
+    /// Fails if keepalived or fping is missing, or the network cannot be built.
     pub fn start() -> Result<Self> {
         let mut lines = String::from("netns add tdm-ka1\nnetns add tdm-ka2\nnetns add tdm-kac\n");
         for (n, ns) in ["tdm-ka1", "tdm-ka2", "tdm-kac"].iter().enumerate() {
@@ -50,7 +50,7 @@ impl Keepalived {
     /// Takes the master's link down `runs` times and returns the outage of each run.
     ///
     /// # Errors
-    /// When the address never responds or fping's output is malformed.
+    /// Fails if the address never responds or fping's output is malformed.
     pub fn gaps(&self, runs: usize) -> Result<Vec<Duration>> {
         let mut gaps = Vec::new();
         for _ in 0..runs {
@@ -143,7 +143,7 @@ fn longest_silence(output: &str) -> Result<Duration> {
             .strip_prefix('[')
             .and_then(|l| l.split(']').next())
             .and_then(|t| t.parse().ok())
-            .with_context(|| format!("fping said {line:?}"))?;
+            .with_context(|| format!("bad output {line:?}"))?;
         if let Some(last) = last {
             longest = longest.max(at - last);
         }

@@ -58,7 +58,7 @@ impl Loss {
     /// Starts dropping packets.
     ///
     /// # Errors
-    /// When nftables refuses.
+    /// Fails if `nft` reports an error.
     pub fn begin(&self) -> Result<()> {
         nft(&[&self.rules()]).map(|_| ())
     }
@@ -66,7 +66,7 @@ impl Loss {
     /// Stops dropping; returns the number of dropped packets.
     ///
     /// # Errors
-    /// When nftables refuses.
+    /// Fails if `nft` reports an error.
     pub fn end(&self) -> Result<u64> {
         let listed = nft(&["-j", "list", "table", "netdev", &self.table()])?;
         nft(&["delete", "table", "netdev", &self.table()])?;

@@ -38,7 +38,7 @@ const CGROUP_TRIES: u32 = 20;
 /// Returns the reason why containers cannot run on this host, if any.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// Fails if `/proc` cannot be read.
 pub fn missing() -> Result<Option<String>> {
     if !Path::new(SYSTEMD).exists() {
         return Ok(Some("systemd is not installed".into()));
@@ -47,7 +47,7 @@ pub fn missing() -> Result<Option<String>> {
         return Ok(Some("the kernel has no overlay file system".into()));
     }
     if cgroup_root()?.is_none() {
-        return Ok(Some("no unified control group hierarchy is mounted".into()));
+        return Ok(Some("cgroup v2 is not mounted".into()));
     }
     Ok(None)
 }
@@ -63,7 +63,7 @@ fn cgroup_root() -> Result<Option<PathBuf>> {
 }
 
 fn cgroup_of(node: usize) -> Result<PathBuf> {
-    let root = cgroup_root()?.context("no unified control group hierarchy is mounted")?;
+    let root = cgroup_root()?.context("cgroup v2 is not mounted")?;
     Ok(root.join(format!("{CGROUP}n{}", node + 1)))
 }
 
@@ -79,7 +79,7 @@ impl Machine {
     /// Starts a node's container in the node's network namespace. Does not wait for it to boot.
     ///
     /// # Errors
-    /// When a namespace, a mount or systemd fails.
+    /// Returns an error if a namespace, a mount or systemd fails.
     pub fn start(node: usize) -> Result<Self> {
         fs::create_dir_all(cgroup_of(node)?)?;
         let mut outer = Command::new(std::env::current_exe()?)
@@ -112,7 +112,7 @@ impl Machine {
     /// Runs a program as root inside and returns its output.
     ///
     /// # Errors
-    /// Its error output when it does not succeed.
+    /// Returns the program's stderr if it fails.
     pub fn run(&self, program: &str, args: &[&str]) -> Result<String> {
         self.run_with(program, args, &[])
     }
@@ -147,7 +147,7 @@ impl Machine {
     /// A property of a unit.
     ///
     /// # Errors
-    /// When systemd does not answer.
+    /// Fails if systemd does not respond.
     pub fn property(&self, unit: &str, name: &str) -> Result<String> {
         let value = self.run("systemctl", &["show", "--value", "-p", name, unit])?;
         Ok(value.trim().to_owned())
@@ -156,7 +156,7 @@ impl Machine {
     /// Saves the journal of `bngd` as the node's log file.
     ///
     /// # Errors
-    /// When the journal cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn keep_journal(&self) -> Result<()> {
         let text = self.run(
             "journalctl",
@@ -214,7 +214,7 @@ fn remove_cgroup(dir: &Path) {
 /// PID of init, and waits for it.
 ///
 /// # Errors
-/// When not root, or the kernel refuses.
+/// Fails without root or on a kernel error.
 pub fn outer(node: usize) -> Result<()> {
     fs::write(cgroup_of(node)?.join("cgroup.procs"), "0")?;
     netns::enter(&node_ns(node))?;
@@ -237,7 +237,7 @@ pub fn outer(node: usize) -> Result<()> {
 /// PID 1, `lab machine-init N`: builds the root file system and executes systemd.
 ///
 /// # Errors
-/// When the kernel refuses a mount. On success it does not return.
+/// Fails if a mount is rejected. Does not return on success.
 pub fn init(node: usize) -> Result<()> {
     let base = Path::new(WORK_DIR).join(format!("n{}", node + 1)).join("machine");
     fs::create_dir_all(&base)?;

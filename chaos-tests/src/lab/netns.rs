@@ -15,7 +15,7 @@ pub(crate) const NAMES: &str = "/run/netns";
 /// Runs a command and returns its output; its error output becomes the error.
 ///
 /// # Errors
-/// When it cannot start or does not succeed.
+/// Fails if the command cannot start or exits with an error.
 pub fn run(program: &str, args: &[&str]) -> Result<String> {
     let out = Command::new(program)
         .args(args)
@@ -60,7 +60,7 @@ pub fn ip_batch(namespace: Option<&str>, lines: &str) -> Result<()> {
 /// Moves the calling thread into a namespace; threads that it starts later live there too.
 ///
 /// # Errors
-/// When the namespace does not exist or the process is not root.
+/// Fails if the namespace does not exist or the process is not root.
 pub fn enter(namespace: &str) -> Result<()> {
     let path = format!("{NAMES}/{namespace}");
     let file = File::open(&path).with_context(|| format!("no namespace {namespace}"))?;
@@ -72,7 +72,7 @@ pub fn enter(namespace: &str) -> Result<()> {
 /// Moves this process into a new mount namespace with an empty tmpfs on `dir`; call before any other thread runs.
 ///
 /// # Errors
-/// When a kernel operation fails.
+/// Fails on a kernel error.
 pub fn hide(dir: &str) -> Result<()> {
     let nothing: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace; are you root?")?;
@@ -103,7 +103,7 @@ where
 /// The lab's namespaces that exist now.
 ///
 /// # Errors
-/// When `ip` cannot run.
+/// Fails if `ip` cannot run.
 pub fn existing() -> Result<Vec<String>> {
     let listed = run("ip", &["netns", "list"])?;
     let names = listed.lines().filter_map(|l| l.split_whitespace().next());

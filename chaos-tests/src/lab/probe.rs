@@ -202,7 +202,7 @@ mod tests {
         hear(&[1, 2, 5]);
         assert_eq!(track.lost(), 2);
         track.arm();
-        assert_eq!(track.lost(), 0, "those were lost before");
+        assert_eq!(track.lost(), 0, "earlier loss excluded");
         hear(&[6, 10, 8, 11]);
         assert_eq!(track.lost(), 2, "7 and 9");
         let gaps = [0, 2, 7].map(|lost| Gap { lost, ..Gap::default() });

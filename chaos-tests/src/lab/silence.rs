@@ -216,7 +216,7 @@ impl FenceLog {
 /// A frame that a node sent while its fence was shut.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The cable, `acc-n1`.
+    /// The link, such as `acc-n1`.
     pub cable: String,
     /// The frame's class.
     pub class: FrameClass,
@@ -268,7 +268,7 @@ impl FrameChecker {
     /// Queues a frame with timestamp `at`.
     ///
     /// # Errors
-    /// When [`PENDING_MAX`] frames are queued: fence sampling has stopped.
+    /// Fails if [`PENDING_MAX`] frames are queued: fence sampling has stopped.
     pub fn frame(&mut self, at: Tick, bytes: &[u8]) -> anyhow::Result<()> {
         match FrameClass::of(self.side, bytes) {
             Some(class) => self.pending.push_back((at, class)),

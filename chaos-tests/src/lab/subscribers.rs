@@ -161,7 +161,7 @@ impl Plan {
 /// State and statistics of one subscriber, shared between threads.
 #[derive(Debug, Default)]
 pub struct SubscriberState {
-    /// Its address as a number, 0 while it has none.
+    /// IPv4 address as an integer; 0 if unassigned.
     pub address: AtomicU32,
     /// Number of established sessions that were lost.
     pub lost: AtomicU64,
@@ -171,9 +171,9 @@ pub struct SubscriberState {
     pub(crate) login_started_ns: AtomicU64,
     /// Nanoseconds from that start until it had an address; 0 while it has none.
     pub(crate) login_ns: AtomicU64,
-    /// Probes from it that reached the core.
+    /// Upstream probes that reached the core.
     pub up: Track,
-    /// Probes to it that arrived.
+    /// Downstream probes that reached the subscriber.
     pub down: Track,
     /// Upstream [`Load`] bytes received, IP headers included.
     pub up_bytes: AtomicU64,
@@ -280,7 +280,7 @@ impl Subscribers {
     /// Starts the threads; no subscriber connects yet.
     ///
     /// # Errors
-    /// When a thread cannot start.
+    /// Fails if a thread cannot start.
     pub fn start(plan: Plan) -> Result<Self> {
         let shared = Arc::new(Shared {
             seen: (0..plan.total()).map(|_| SubscriberState::default()).collect(),
@@ -326,13 +326,13 @@ impl Subscribers {
     /// Simulates a power cut: all subscribers drop their state silently, then reconnect. Returns once all are down.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub async fn power_cut(&self) -> Result<()> {
         for i in 0..self.plan.total() {
             self.send(SubscriberCommand::Vanish(i));
         }
         super::cluster::eventually("all subscribers are down", Duration::from_secs(10), || async {
-            anyhow::ensure!(self.up() == (0, 0), "some have an address");
+            anyhow::ensure!(self.up() == (0, 0), "some are still up");
             Ok(())
         })
         .await?;
@@ -348,11 +348,11 @@ impl Subscribers {
     /// Makes one subscriber go silent without disconnecting, until its next [`connect`](Self::connect).
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub async fn vanish(&self, i: usize) -> Result<()> {
         self.send(SubscriberCommand::Vanish(i));
         super::cluster::eventually("the subscriber is down", Duration::from_secs(5), || async {
-            anyhow::ensure!(self.shared.seen[i].address().is_none(), "it has an address");
+            anyhow::ensure!(self.shared.seen[i].address().is_none(), "address assigned");
             Ok(())
         })
         .await
@@ -414,10 +414,10 @@ impl Subscribers {
     /// Checks that the threads are running.
     ///
     /// # Errors
-    /// When one has exited.
+    /// Fails if a thread has exited.
     pub fn check(&self) -> Result<()> {
         if self.threads.iter().any(std::thread::JoinHandle::is_finished) {
-            bail!("a subscriber thread has ended; see the messages above");
+            bail!("a subscriber thread exited; see the messages above");
         }
         Ok(())
     }

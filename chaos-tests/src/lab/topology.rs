@@ -62,7 +62,7 @@ impl Topology {
     /// Builds the network for `data` data nodes and one witness. An old lab is removed first.
     ///
     /// # Errors
-    /// When not root, or the kernel refuses something.
+    /// Fails without root or on a kernel error.
     pub fn build(data: usize) -> Result<Self> {
         if !nix::unistd::geteuid().is_root() {
             bail!("the lab creates network namespaces and loads BPF programs: run it as root");
@@ -118,7 +118,7 @@ impl Topology {
     /// Adds an isolated bridge.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_switch(&self, bridge: &str) -> Result<()> {
         ip_batch(
             Some("tdm-sw"),
@@ -211,7 +211,7 @@ impl Topology {
     /// Adds a namespace for a third-party DHCP client, on an isolated port of the access switch. Returns its name.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_client(&self, name: &str, mac: MacAddr) -> Result<String> {
         let ns = self.add_namespace("acc", name)?;
         let apart = format!("link set acc-{name} type bridge_slave isolated on\n");
@@ -224,7 +224,7 @@ impl Topology {
     /// namespace.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_router(
         &self,
         name: &str,
@@ -246,7 +246,7 @@ impl Topology {
     /// Adds a namespace for a third-party DHCP client behind `router`. Returns its name.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_behind(&self, router: &str, name: &str, mac: MacAddr) -> Result<String> {
         let ns = format!("{}c-{name}", netns::PREFIX);
         ip_batch(None, &format!("netns add {ns}\n"))?;
@@ -259,7 +259,7 @@ impl Topology {
     /// Adds a namespace with a static address on `bridge`. Returns its name.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_host(&self, bridge: &str, name: &str, address: &str) -> Result<String> {
         let ns = self.add_namespace(bridge, name)?;
         ip_batch(Some(&ns), &format!("addr add {address} dev acc\n"))?;
@@ -269,7 +269,7 @@ impl Topology {
     /// Adds a TAP device for a virtual machine to `bridge`.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn add_tap(&self, bridge: &str, name: &str) -> Result<()> {
         let lines = format!(
             "tuntap add dev {name} mode tap\nlink set {name} mtu {ACCESS_MTU} master br-{bridge} up\n"
@@ -289,7 +289,7 @@ impl Topology {
     /// Replaces all nodes with empty ones, `data` of them data nodes. Processes and stored state are removed.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub fn renew_nodes(&self, data: usize) -> Result<()> {
         for i in 0..self.nodes {
             let (ns, name) = (node_ns(i), node_name(i));
@@ -322,7 +322,7 @@ impl Topology {
 /// Total bytes that the nodes have sent on the management network, from the switch's counters.
 ///
 /// # Errors
-/// When `ip` fails.
+/// Returns an error if `ip` fails.
 pub fn mgmt_bytes() -> Result<u64> {
     let shown = run("ip", &["-n", "tdm-sw", "-s", "-j", "link", "show"])?;
     let links: Vec<serde_json::Value> = serde_json::from_str(&shown)?;
@@ -336,7 +336,7 @@ pub fn mgmt_bytes() -> Result<u64> {
 /// before any other thread runs.
 ///
 /// # Errors
-/// When the process is not root.
+/// Fails if the process is not root.
 pub fn isolate() -> Result<()> {
     netns::hide("/run")?;
     run("mount", &["-t", "bpf", "bpf", "/sys/fs/bpf"]).map(drop)
@@ -365,7 +365,7 @@ fn kill_processes(ns: &str) -> Result<()> {
 /// Removes every trace of a lab: processes in its namespaces, the namespaces, pinned objects, files.
 ///
 /// # Errors
-/// When something cannot be removed.
+/// Fails if the cleanup is incomplete.
 pub fn clean() -> Result<usize> {
     let namespaces = netns::existing()?;
     namespaces.iter().try_for_each(|ns| kill_processes(ns))?;

@@ -12,7 +12,7 @@ const CACHE_S: &str = "1";
 /// Returns the path of libfaketime for this architecture.
 ///
 /// # Errors
-/// When it is not installed.
+/// Fails if the library is not installed.
 pub fn library() -> Result<PathBuf> {
     let dirs = std::fs::read_dir("/usr/lib")?.flatten().map(|entry| entry.path().join(LIBRARY));
     dirs.into_iter().find(|path| path.exists()).context("the package libfaketime is missing")
@@ -21,7 +21,7 @@ pub fn library() -> Result<PathBuf> {
 /// Makes `command` use the clock offset in `file`.
 ///
 /// # Errors
-/// When the library is not installed.
+/// Fails if the library is not installed.
 pub fn preload(command: &mut Command, file: &Path) -> Result<()> {
     command
         .env("LD_PRELOAD", library()?)
@@ -35,7 +35,7 @@ pub fn preload(command: &mut Command, file: &Path) -> Result<()> {
 /// Writes the offset from real time to `file`.
 ///
 /// # Errors
-/// When the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn set(file: &Path, offset_s: i64) -> Result<()> {
     let next = file.with_extension("next");
     std::fs::write(&next, format!("{offset_s:+}\n"))?;
@@ -46,7 +46,7 @@ pub fn set(file: &Path, offset_s: i64) -> Result<()> {
 /// Removes the shared memory that libfaketime leaks for killed processes.
 ///
 /// # Errors
-/// When the directory cannot be read.
+/// Fails if the directory cannot be read.
 pub fn clean_up() -> Result<()> {
     for entry in std::fs::read_dir("/dev/shm")?.flatten() {
         let name = entry.file_name();

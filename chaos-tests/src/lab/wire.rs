@@ -90,7 +90,7 @@ impl Watcher {
     /// Starts watching the links and fences of `data` running data nodes.
     ///
     /// # Errors
-    /// When a thread cannot start.
+    /// Fails if a thread cannot start.
     pub fn start(data: usize) -> Result<Self> {
         let shared = Arc::new(Shared {
             fences: Mutex::new(vec![FenceLog::default(); data]),
@@ -143,10 +143,10 @@ impl Watcher {
     /// Checks that the watcher threads are running.
     ///
     /// # Errors
-    /// When one has exited.
+    /// Fails if a thread has exited.
     pub fn check(&self) -> Result<()> {
         if self.threads.iter().any(std::thread::JoinHandle::is_finished) {
-            bail!("a thread of the wire watcher has ended");
+            bail!("a wire watcher thread has exited");
         }
         Ok(())
     }

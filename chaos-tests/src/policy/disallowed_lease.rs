@@ -40,8 +40,8 @@ impl Run {
         self.shared().request_new_lease();
         eventually("mona has a new lease", TIMEOUT, || async {
             let now = self.session().await?;
-            ensure!(now.id != before.id, "it is the old one");
-            ensure!(now.state == "disallowed", "it is {}", now.state);
+            ensure!(now.id != before.id, "same lease");
+            ensure!(now.state == "disallowed", "got {}", now.state);
             Ok(())
         })
         .await?;

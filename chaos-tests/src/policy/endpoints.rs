@@ -158,7 +158,7 @@ impl Endpoints {
     }
 
     pub(super) fn check(&self) -> Result<()> {
-        anyhow::ensure!(!self.threads.iter().any(|t| t.is_finished()), "a thread has ended");
+        anyhow::ensure!(!self.threads.iter().any(|t| t.is_finished()), "a thread exited");
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// by a retry.
 ///
 /// # Errors
-/// When the node cannot be bootstrapped, or has lost an acknowledged bootstrap.
+/// Fails if the node cannot be bootstrapped, or has lost an acknowledged bootstrap.
 pub(super) async fn cut(node: &mut Node, after: Duration) -> Result<String> {
     node.on()?;
     node.wait_for_api().await?;

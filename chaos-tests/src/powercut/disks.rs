@@ -46,7 +46,7 @@ const SHORT: [&str; 2] = ["full", "gone"];
 /// bootstrapped and on; it is on afterwards.
 ///
 /// # Errors
-/// When the node does not recover with all its data.
+/// Fails if the node does not recover with all its data.
 pub(super) async fn run(
     node: &mut Node,
     ledger: &Arc<Mutex<Ledger>>,
@@ -140,7 +140,7 @@ async fn at_start(node: &mut Node, script: &str) -> Result<String> {
             return Ok(message);
         }
         // On a full disk, the newest log segment still has its preallocated blocks.
-        node.try_log_in().await.map(|_| "it serves as long as it has room".to_owned())
+        node.try_log_in().await.map(|_| "it runs while space remains".to_owned())
     });
     outcome.await.map_err(|error| node.with_log(&error))
 }
@@ -156,7 +156,7 @@ async fn wait_injected(node: &Node) -> Result<()> {
 /// Returns the daemon's exit message, or else its first warning or error, in the console output from `start` on.
 ///
 /// # Errors
-/// When it has panicked.
+/// Fails if the daemon has panicked.
 fn logged_error(node: &Node, start: usize) -> Result<Option<String>> {
     let output = node.output()?;
     let output = output.get(start..).unwrap_or_default();

@@ -37,7 +37,7 @@ impl Node {
     /// Creates a powered-off node with an empty disk under `dir`, connected to the management switch.
     ///
     /// # Errors
-    /// When the disk or the TAP device cannot be created.
+    /// Fails if the disk or the TAP device cannot be created.
     pub(super) fn make(
         topology: &Topology,
         dir: &Path,
@@ -59,24 +59,24 @@ impl Node {
     /// Writes the configuration for the next start of the daemon, with `more` at its end.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the file cannot be written.
     pub(super) fn configure(&self, more: &str) -> Result<()> {
         let text = daemon_config(self.name, self.role) + "\n" + more;
         Ok(std::fs::write(self.dir.join("bngd.toml"), text)?)
     }
 
-    /// Powers it on.
+    /// Powers the node on.
     ///
     /// # Errors
-    /// When the machine cannot be started.
+    /// Fails if the machine cannot be started.
     pub(super) fn on(&mut self) -> Result<()> {
         self.on_after("")
     }
 
-    /// Powers it on and runs shell `commands` before the daemon starts.
+    /// Powers the node on and runs shell `commands` before the daemon starts.
     ///
     /// # Errors
-    /// When the machine cannot be started.
+    /// Fails if the machine cannot be started.
     pub(super) fn on_after(&mut self, commands: &str) -> Result<()> {
         std::fs::write(self.dir.join("before"), commands)?;
         for number in 1..=std::mem::take(&mut self.commands_sent) {
@@ -101,7 +101,7 @@ impl Node {
     /// Queues shell commands for the running guest.
     ///
     /// # Errors
-    /// When the command file cannot be written.
+    /// Fails if the command file cannot be written.
     pub(super) fn run_commands(&mut self, commands: &str) -> Result<()> {
         let next = self.dir.join("wish.next");
         std::fs::write(&next, commands)?;
@@ -109,15 +109,15 @@ impl Node {
         Ok(std::fs::rename(&next, self.command_file(self.commands_sent))?)
     }
 
-    /// Cuts its power.
+    /// Cuts the node's power.
     ///
     /// # Errors
-    /// When the machine does not end.
+    /// Fails if the guest's processes do not exit.
     pub(super) fn cut(&mut self) -> Result<()> {
         self.guest.take().map_or(Ok(()), Guest::cut)
     }
 
-    /// Whether it has no power, by [`cut`](Self::cut) or by itself.
+    /// Whether the node is off, after [`cut`](Self::cut) or its own power-off.
     pub(super) fn is_off(&mut self) -> bool {
         self.guest.as_mut().is_none_or(Guest::has_ended)
     }
@@ -142,13 +142,13 @@ impl Node {
         cluster::client_of(self.name.0, TIMEOUT)
     }
 
-    /// Waits until the API answers.
+    /// Waits until the API responds.
     ///
     /// # Errors
-    /// With the end of its log.
+    /// Fails on timeout; the error includes the end of the node's log.
     pub(super) async fn wait_for_api(&self) -> Result<()> {
         let client = self.client()?;
-        eventually(&format!("{} answers", self.name), BACK_WITHIN, || async {
+        eventually(&format!("{} is up", self.name), BACK_WITHIN, || async {
             Ok(client.health().await.map(drop)?)
         })
         .await
@@ -187,7 +187,7 @@ impl Node {
     /// Waits until the administrator can log in; returns a client with a token.
     ///
     /// # Errors
-    /// With the end of its log.
+    /// Fails on timeout; the error includes the end of the node's log.
     pub(super) async fn log_in(&self) -> Result<api::Client> {
         let client = eventually("the administrator can log in", BACK_WITHIN, || self.try_log_in());
         client.await.map_err(|error| self.with_log(&error))

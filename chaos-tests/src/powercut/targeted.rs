@@ -56,7 +56,7 @@ pub(super) fn tally(dir: &Path) -> Result<BTreeMap<Phase, usize>> {
 /// phases that need a second snapshot are skipped.
 ///
 /// # Errors
-/// When a cut loses data.
+/// Fails if a cut loses data.
 pub(super) async fn run(
     node: &mut Node,
     ledger: &Arc<Mutex<Ledger>>,
@@ -81,7 +81,7 @@ pub(super) async fn run(
 /// Creates a node with a sled log and cuts its power `times` during migration.
 ///
 /// # Errors
-/// When a cut loses data or the node cannot be created.
+/// Fails if a cut loses data or the node cannot be created.
 pub(super) async fn carried_over(
     topology: &Topology,
     dir: &Path,

@@ -27,7 +27,7 @@ const APART_MS: std::ops::Range<u64> = 0..1_000;
 /// Forms a three-node cluster and cuts all power `cuts` times during writes.
 ///
 /// # Errors
-/// When the cluster does not form, or does not recover by itself with all acknowledged writes.
+/// Fails if the cluster does not form, or does not recover by itself with all acknowledged writes.
 pub(super) async fn run(
     topology: &Topology,
     dir: &Path,
@@ -97,9 +97,9 @@ async fn truncated(
     };
     nodes[leader].run_commands(&apart("add"))?;
     let client = nodes[other].log_in().await?;
-    eventually("the others have a leader", BACK_WITHIN, || async {
+    eventually("a new leader is elected", BACK_WITHIN, || async {
         let new = self::leader(&client, nodes).await?;
-        ensure!(new != leader, "it is the former one");
+        ensure!(new != leader, "still the old leader");
         Ok(())
     })
     .await?;
@@ -133,8 +133,8 @@ fn others(node: usize, nodes: usize) -> Vec<usize> {
 /// Returns the index of the leader, as reported through `client`.
 async fn leader(client: &api::Client, nodes: &[Node]) -> Result<usize> {
     eventually("there is a leader", BACK_WITHIN, || async {
-        let leader = client.cluster().await?.data.leader.context("there is none")?;
-        nodes.iter().position(|node| node.name() == leader).context("it is none of these")
+        let leader = client.cluster().await?.data.leader.context("no leader")?;
+        nodes.iter().position(|node| node.name() == leader).context("unknown leader")
     })
     .await
 }
@@ -170,7 +170,7 @@ async fn wait_healthy(client: &api::Client, nodes: usize) -> Result<()> {
     eventually("the cluster is healthy", BACK_WITHIN, || async {
         let status = client.cluster().await?.data;
         let good = status.nodes.iter().filter(|node| node.voter && node.reachable).count();
-        ensure!(status.leader.is_some() && good == nodes, "{good} of {nodes} vote and answer");
+        ensure!(status.leader.is_some() && good == nodes, "{good} of {nodes} voters are up");
         Ok(())
     })
     .await

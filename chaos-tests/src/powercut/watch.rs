@@ -67,7 +67,7 @@ pub struct WatchArgs {
 /// Prints `watching` when ready, then powers off at the given step without syncing the disk.
 ///
 /// # Errors
-/// When the store cannot be watched or the power-off fails.
+/// Returns an error if the store cannot be watched or the power-off fails.
 pub fn run(args: &WatchArgs) -> Result<()> {
     let notify = Inotify::init(InitFlags::IN_CLOEXEC)?;
     let changes = AddWatchFlags::IN_CREATE

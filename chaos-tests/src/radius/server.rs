@@ -22,10 +22,10 @@ const NODES: [&str; 3] = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
 /// Shared secret of the client `localhost` in Debian's `clients.conf`.
 pub(super) const SECRET: &str = "testing123";
 
-/// Sets it up for a cluster and starts it.
+/// Configures FreeRADIUS for a cluster and starts it.
 ///
 /// # Errors
-/// When its files cannot be written or it does not start.
+/// Fails if the configuration cannot be written or the process does not start.
 pub(super) fn start(token: &str, ca_pem: &str) -> Result<FreeRadius> {
     FreeRadius::start(|dir: &Path| {
         for (to, text) in SAMPLE {

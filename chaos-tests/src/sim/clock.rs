@@ -34,15 +34,15 @@ impl DriftingClock {
     pub fn at(&self, now: TrueNs) -> Tick {
         let passed = u128::from(now.0 - self.set_at.0);
         let local = passed * (1_000_000 + u128::from(self.fast_ppm)) / 1_000_000;
-        Tick::from_ns(self.local_ns + u64::try_from(local).expect("a simulation of hours"))
+        Tick::from_ns(self.local_ns + u64::try_from(local).expect("time fits in u64 ns"))
     }
 
-    /// The first true time, `now` at least, at which the clock shows `local` or more.
+    /// Returns the first true time from `now` on at which the clock reads at least `local`.
     #[must_use]
     pub fn when(&self, local: Tick, now: TrueNs) -> TrueNs {
         let ahead = u128::from(local.as_ns().saturating_sub(self.local_ns));
         let passed = (ahead * 1_000_000).div_ceil(1_000_000 + u128::from(self.fast_ppm));
-        TrueNs(self.set_at.0 + u64::try_from(passed).expect("a simulation of hours")).max(now)
+        TrueNs(self.set_at.0 + u64::try_from(passed).expect("time fits in u64 ns")).max(now)
     }
 
     /// Changes the rate from `now` on.

@@ -222,7 +222,7 @@ impl World {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, bytes: &[u8]) {
         let (now, true_now) = (self.local(to), self.now);
-        let message = Message::decode(bytes).expect("the network does not damage octets");
+        let message = Message::decode(bytes).expect("messages are never corrupted");
         let Some(process) = self.process(to) else { return };
         match &message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
@@ -423,7 +423,7 @@ impl World {
             .rev()
             .find_map(members)
             .expect("the first entry is a membership");
-        Membership { log_index: u64::try_from(index).expect("a log in memory"), voters }
+        Membership { log_index: u64::try_from(index).expect("index fits"), voters }
     }
 
     /// Starts a process from its on-disk state. The kernel's fence is unchanged.

@@ -272,7 +272,7 @@ impl World {
 
     /// A follower's log holds a membership that will be truncated.
     fn uncommitted_members(&mut self, id: NodeId) {
-        let index = u64::try_from(self.log.len()).expect("a log in memory") + 1;
+        let index = u64::try_from(self.log.len()).expect("index fits") + 1;
         if let Some(process) = self.process(id) {
             process.voter.set_membership_index(index);
         }
@@ -301,7 +301,7 @@ impl World {
         let [_, new] = newest.voters.as_slice() else { return };
         if self.commit_members(vec![new.clone()]) {
             let pause = self.setup.timing.quarantine() + self.setup.timing.margin;
-            let us = u64::try_from(pause.as_micros()).expect("a lease of seconds");
+            let us = u64::try_from(pause.as_micros()).expect("lease fits in u64");
             self.next_change_at = self.now.plus_us(us);
         } else {
             self.schedule(self.now.plus_us(50_000), SimEvent::LeaveJoint);

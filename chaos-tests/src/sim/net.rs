@@ -37,7 +37,7 @@ impl Net {
         Self { faults, delay_us, cut: BTreeMap::new() }
     }
 
-    /// Drops all that `from` sends to `to` before `until`.
+    /// Drops all messages from `from` to `to` until `until`.
     pub fn cut(&mut self, from: NodeId, to: NodeId, until: TrueNs) {
         self.cut.insert((from, to), until);
     }

@@ -31,7 +31,7 @@ pub struct KernelArgs {
 /// Runs the test binary in a guest and reports the results.
 ///
 /// # Errors
-/// When a test fails or the guest does not finish.
+/// Returns an error if a test fails or the guest does not finish.
 pub async fn run(args: &KernelArgs) -> Result<()> {
     let started = boottime_now();
     let dir = PathBuf::from(format!("/var/tmp/tandem-kernel-{}", std::process::id()));
@@ -77,7 +77,7 @@ async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
     };
     let mut guest = machine.start()?;
     eventually("the tests end", WITHIN, || {
-        std::future::ready(if guest.has_ended() { Ok(()) } else { Err(anyhow!("they still run")) })
+        std::future::ready(if guest.has_ended() { Ok(()) } else { Err(anyhow!("still running")) })
     })
     .await
     .or_else(|error| if guest.output()?.contains("\ntest ") { Ok(()) } else { Err(error) })?;

@@ -42,7 +42,7 @@ impl Guest {
     /// Connects the guest to the access switch and boots it. `lines` is the subscriber list for `guest.sh`.
     ///
     /// # Errors
-    /// When it does not become ready with any accelerator.
+    /// Fails if the guest does not become ready with any accelerator.
     pub(super) async fn start(
         topology: &Topology,
         kernel: &Path,
@@ -100,8 +100,8 @@ impl Guest {
     }
 
     async fn ready(&self, timeout: Duration) -> Result<()> {
-        eventually("the guest prints something", timeout, || async {
-            ensure!(!self.all().is_empty(), "nothing on its serial line");
+        eventually("the guest prints output", timeout, || async {
+            ensure!(!self.all().is_empty(), "no serial console output");
             Ok(())
         })
         .await?;
@@ -126,7 +126,7 @@ impl Guest {
     /// Disconnects all subscribers.
     ///
     /// # Errors
-    /// When it does not run any more.
+    /// Fails if the guest has exited.
     pub(super) fn disconnect(&mut self) -> Result<()> {
         let input = self.machine.stdin.as_mut().context("the serial line is a pipe")?;
         input.write_all(b"\n")?;

@@ -65,7 +65,7 @@ impl Director {
         self.choosing = true;
     }
 
-    /// The owner has released, its fence is shut: the promise is void.
+    /// Clears the promise after the owner has shut its fence and released the group.
     pub(super) fn released(&mut self) {
         self.owner = None;
         self.promised_until = Tick::ZERO;

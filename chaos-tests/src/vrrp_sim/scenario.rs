@@ -1,3 +1,5 @@
+//! Scenario description of a VRRP simulation: topology, faults and planted bugs.
+
 use model::Tick;
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ impl Side {
     }
 }
 
-/// How the speakers decide who is master.
+/// The master election method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Raft and the quorum lease decide; VRRP only announces.
@@ -41,9 +43,9 @@ pub enum Kind {
 /// A planted bug that the checker must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// The kernel does not compare the deadline: a node is master as long as its daemon thinks so.
+    /// The kernel ignores the fence deadline, so only the daemon's state decides who is master.
     NoKernelFence,
-    /// The group goes to another node before the promise to the owner has run out.
+    /// The group is reassigned before the promise to the owner expires.
     EarlyTakeover,
 }
 
@@ -79,7 +81,7 @@ pub enum Fault {
 /// One run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// How mastership is decided.
+    /// The master election method.
     pub kind: Kind,
     /// The switch of each speaker.
     pub speakers: Vec<Side>,

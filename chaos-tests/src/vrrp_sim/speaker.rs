@@ -131,7 +131,7 @@ impl Speaker {
         }
     }
 
-    /// The daemon gives the group up, or finds that its lease has run out.
+    /// Stops announcing: the daemon released the group or its lease expired.
     pub(super) fn fall_silent(&mut self) {
         if let Engine::Tandem { announcer, thinks_open } = &mut self.engine {
             *thinks_open = false;
@@ -146,7 +146,7 @@ impl Speaker {
         }
     }
 
-    /// A new daemon on the same kernel. A stock one removes the address that the dead one left.
+    /// Restarts the daemon on the same kernel. A standard router removes the address that its predecessor left.
     pub(super) fn restart(&mut self, kind: Kind, index: usize) {
         self.engine = engine(kind, index);
         self.daemon = Daemon::Running;

@@ -241,7 +241,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Returns when a frame sent now comes out of a wire, `None` when it is lost.
+    /// Returns the arrival time of a frame sent now on a wire; `None` if it is lost.
     fn wire(&mut self, side: Side, port: Port, inwards: bool) -> Option<Tick> {
         let delay = Duration::from_micros(self.rng.random_range(HOP_US));
         let lost = self.rng.random_range(0..1000) < self.scenario.lost_per_mille;

@@ -136,21 +136,15 @@ mod tests {
         let rows = [
             ("a port", Protocol::Tcp, to(Some("203.0.113.5/32"), range(8080, 8080)), forward, 1),
             (
-                "of both protocols",
+                "both protocols",
                 Protocol::TcpUdp,
                 to(Some("203.0.113.5/32"), range(8080, 8081)),
                 forward,
                 4,
             ),
-            ("of a network", Protocol::Udp, to(Some("203.0.113.4/30"), range(53, 53)), forward, 4),
-            ("of any address", Protocol::Tcp, to(None, set()), forward, 2),
-            (
-                "of a large network",
-                Protocol::Tcp,
-                to(Some("203.0.0.0/16"), range(25, 25)),
-                forward,
-                1,
-            ),
+            ("a network", Protocol::Udp, to(Some("203.0.113.4/30"), range(53, 53)), forward, 4),
+            ("any address", Protocol::Tcp, to(None, set()), forward, 2),
+            ("a large network", Protocol::Tcp, to(Some("203.0.0.0/16"), range(25, 25)), forward, 1),
             ("all ports", Protocol::Tcp, to(Some("203.0.113.5/32"), Ports::Any), forward, 0),
             ("most ports", Protocol::Tcp, to(None, range(1, 60_000)), forward, 0),
             (

@@ -135,7 +135,7 @@ fn control_frames_reach_the_daemon_only_while_the_fence_is_open() {
             lab.client.send(&up(1)).unwrap();
             lab.client.send(&frame).unwrap();
             let (got, _) = receive(&access, "control frame", |_| true).await;
-            assert_eq!(got, frame, "whole, with its tags");
+            assert_eq!(got, frame, "intact, with tags");
         }
     });
 }
@@ -170,7 +170,7 @@ fn unknown_pppoe_sessions_reach_the_daemon_at_a_bounded_rate() {
         for frame in [up(2), ipv6] {
             lab.client.send(&frame).unwrap();
             let (got, _) = receive(&access, "frame of an unknown session", |_| true).await;
-            assert_eq!(got, frame, "whole, with its tags");
+            assert_eq!(got, frame, "intact, with tags");
         }
 
         let before = lab.dropped("no_session");
@@ -181,7 +181,7 @@ fn unknown_pppoe_sessions_reach_the_daemon_at_a_bounded_rate() {
         let received = drain(&access).len();
         assert!((1..1500).contains(&received), "{received} of {FLOOD} reached the daemon");
         assert_eq!(drain_udp(&lab.core), [], "the kernel itself routes none");
-        assert_eq!(drain(&lab.client), Vec::<Vec<u8>>::new(), "nor does it answer");
+        assert_eq!(drain(&lab.client), Vec::<Vec<u8>>::new(), "nor does it reply");
     });
 }
 

@@ -202,7 +202,7 @@ fn a_drop_all_rule_exempts_cluster_traffic() {
         for port in [22, 8443] {
             send(&tcp((SERVER, 999), (NODE_ADDRESS, port), SYN, (1, 0), 0));
             let is_answer = |f: &[u8]| read_tcp(f).is_some_and(|t| t.0 == (NODE_ADDRESS, port));
-            receive(&lab.core, &format!("answer of port {port}"), is_answer).await;
+            receive(&lab.core, &format!("port {port} replies"), is_answer).await;
         }
         send(&tcp((SERVER, 999), (NODE_ADDRESS, 7400), SYN, (1, 0), 0));
         lab.wait("the drop of an outside host's SYN", || rule_hits(lab, "node") == 2).await;
@@ -210,7 +210,7 @@ fn a_drop_all_rule_exempts_cluster_traffic() {
         lease.send_to(&[0, 0, 0, 9, 0, 0], (SERVER, 7)).unwrap();
         at_core(lab, 9).await;
         send(&udp((SERVER, 7), (NODE_ADDRESS, 7401), 4, 20));
-        lab.wait("the answer", || {
+        lab.wait("the reply", || {
             from = received();
             from.is_some()
         })
@@ -393,7 +393,7 @@ fn incremental_updates_match_a_full_load() {
                 firewall.nat.clear();
                 set(lab, &firewall).await;
             }
-            assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "as it was written");
+            assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "ruleset unchanged");
             let one_by_one = listed(lab);
             lab.reopen().await;
             lab.put(entry).await;

@@ -26,7 +26,7 @@ async fn warm_cache(lab: &Lab) -> (Ipv4Addr, u16) {
         let seen = public_source_to(lab, PORTS, marker).await;
         assert_eq!(*outside.get_or_insert(seen), seen);
         lab.core.send(&down(seen, marker)).unwrap();
-        receive(&lab.client, "an answer", is_data).await;
+        receive(&lab.client, "a reply", is_data).await;
     }
     outside.unwrap()
 }

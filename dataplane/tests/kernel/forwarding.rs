@@ -110,7 +110,7 @@ fn the_outer_tpid_is_learned_if_the_port_does_not_set_it() {
         lab.put(replicated).await;
         assert!(lab.dp().set_service_tag(replicated.attachment.port, false));
         let repaired = lab.dp().reconcile(&[replicated]).await.unwrap();
-        assert!(!repaired.is_none(), "it was under a service tag");
+        assert!(!repaired.is_none(), "it had an S-tag");
         both_ways_as(lab, encap, replicated).await;
     });
 }
@@ -192,7 +192,7 @@ fn spoofed_and_malformed_frames_are_dropped() {
         let mut long = encap.data(VMAC, CLIENT_MAC, &up(1));
         long.truncate(60);
         let rows: Vec<(&str, Vec<u8>, &str)> = vec![
-            ("address of another", encap.data(VMAC, CLIENT_MAC, &foreign), "spoofed_source"),
+            ("another's address", encap.data(VMAC, CLIENT_MAC, &foreign), "spoofed_source"),
             ("other MAC", encap.data(VMAC, other_mac, &up(1)), "spoofed_source"),
             (
                 "other VLAN",
@@ -214,7 +214,7 @@ fn spoofed_and_malformed_frames_are_dropped() {
             ("to another station", encap.data(ROUTER_MAC, CLIENT_MAC, &up(1)), "other_mac"),
             ("no IP", Encap::PLAIN.frame(VMAC, CLIENT_MAC, 0x88cc, &[0; 60]), "not_ipv4"),
             ("bad version", encap.data(VMAC, CLIENT_MAC, &bad_version), "malformed"),
-            ("cut short", long, "malformed"),
+            ("truncated", long, "malformed"),
             ("a forged acceptance", Encap::PLAIN.data(VMAC, accepted, &to_dhcp), "malformed"),
         ];
         for (name, frame, reason) in rows {
@@ -237,7 +237,7 @@ fn the_gateway_answers_pings_and_nothing_else() {
         let closed = udp((ADDRESS, 1), (GATEWAY, 9), 1, 20);
         lab.client.send(&encap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
         lab.client.send(&encap.data(VMAC, CLIENT_MAC, &frame::ping(ADDRESS, GATEWAY))).unwrap();
-        let (got, _) = receive(&lab.client, "first answer", |f| f[12..14] == [0x88, 0x64]).await;
+        let (got, _) = receive(&lab.client, "first reply", |f| f[12..14] == [0x88, 0x64]).await;
         assert_eq!(source_mac(&got), VMAC);
         assert_eq!(got[22 + 12..22 + 16], GATEWAY.octets());
         assert_eq!(got[22 + 20], 0, "an echo reply, not an error");
@@ -285,7 +285,7 @@ fn the_negotiated_mtu_is_enforced_and_reported_to_senders() {
         let drift = lab.dp().reconcile(&[entry]).await.unwrap();
         assert_eq!(drift, Drift { missing: 1, ..Drift::default() });
         lab.reopen().await;
-        assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "a restart keeps it");
+        assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "survives a restart");
         assert_mtu(lab, 1400).await;
         lab.dp().apply(&[SessionChange::Remove(entry)]).await.unwrap();
         assert!(!lab.node_command("ip", "route").contains("100.64.0.9"));

@@ -152,7 +152,7 @@ fn a_spoofed_ipv6_source_is_dropped() {
             ("link-local", encap.data(VMAC, CLIENT_MAC, &up("fe80::9", 1)), "link_local"),
             ("to a multicast group", encap.data(VMAC, CLIENT_MAC, &multicast), "link_local"),
             ("to another station", encap.data(ROUTER_MAC, CLIENT_MAC, &up(OWN[0], 1)), "other_mac"),
-            ("cut short", cut, "malformed"),
+            ("truncated", cut, "malformed"),
         ];
         for (name, frame, reason) in rows {
             let before = lab.dropped(reason);
@@ -190,7 +190,7 @@ fn neighbour_discovery_and_dhcpv6_are_for_the_daemon_alone() {
         for frame in &frames {
             lab.client.send(frame).unwrap();
             let (got, _) = receive(&access, "control frame", |_| true).await;
-            assert_eq!(got, *frame, "whole, with its tags");
+            assert_eq!(got, *frame, "intact, with tags");
         }
         lab.dp().shut_fence(GROUP).unwrap();
         let before = lab.dropped("fence_shut");
@@ -213,7 +213,7 @@ fn the_gateway_answers_pings_and_sends_packet_too_big() {
         lab.client.send(&encap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
         let ping = icmpv6(ip(OWN[0]), ip(ROUTER), 128, &[0, 1, 0, 1]);
         lab.client.send(&encap.data(VMAC, CLIENT_MAC, &ping)).unwrap();
-        let (got, _) = receive(&lab.client, "first answer", |f| f[..6] == CLIENT_MAC.0).await;
+        let (got, _) = receive(&lab.client, "first reply", |f| f[..6] == CLIENT_MAC.0).await;
         assert_eq!((source_mac(&got), got[22 + 40]), (VMAC, 129), "an echo reply, not an error");
 
         let large = udp6((ip(SERVER), 53), (ip(OWN[2]), 4000), 1, 1493 - 48);

@@ -216,8 +216,8 @@ fn a_successor_on_an_address_inherits_no_flow() {
         // The new session gets a mapping once it sends.
         let outside = public_source(lab, 4000, 3).await;
         lab.core.send(&from_router(&udp((SERVER, 53), outside, 4, 40))).unwrap();
-        receive(&lab.client, "answer to the successor", is_data).await;
-        assert!(!drain(&lab.client).iter().any(|f| is_data(f)), "one answer and no other");
+        receive(&lab.client, "reply to the successor", is_data).await;
+        assert!(!drain(&lab.client).iter().any(|f| is_data(f)), "exactly one reply");
         assert!(lab.dp().reconcile(&[second]).await.unwrap().is_none());
     });
 }
@@ -245,7 +245,7 @@ fn the_next_holder_of_a_block_inherits_no_flow() {
             "the same flow on a port of the new block: {new:?}"
         );
         lab.core.send(&from_router(&udp((SERVER, 53), new, 4, 40))).unwrap();
-        receive(&lab.client, "answer on the new port", is_data).await;
+        receive(&lab.client, "reply on the new port", is_data).await;
         assert!(!drain(&lab.client).iter().any(|f| is_data(f)), "none on the old port");
         assert!(lab.dp().reconcile(&[moved, other]).await.unwrap().is_none());
     });

@@ -112,7 +112,7 @@ fn a_ban_keeps_packets_from_the_node_itself() {
         let ping = ENCAP.data(node_mac, ROUTER_MAC, &frame::ping(SERVER, NODE_ADDRESS));
         let is_answer = |f: &[u8]| f.len() > 34 && f[23] == frame::ICMP && f[34] == 0;
         lab.core.send(&ping).unwrap();
-        receive(&lab.core, "answer of the node", is_answer).await;
+        receive(&lab.core, "the node's reply", is_answer).await;
         lab.dp().set_bans(&[ban("198.51.100.0/24", BanScope::All)]).unwrap();
         lab.core.send(&ping).unwrap();
         lab.wait_dropped("banned", 0, 1).await;
@@ -120,7 +120,7 @@ fn a_ban_keeps_packets_from_the_node_itself() {
         let other = Ipv4Addr::new(198, 51, 101, 1);
         let ping = ENCAP.data(node_mac, ROUTER_MAC, &frame::ping(other, NODE_ADDRESS));
         lab.core.send(&ping).unwrap();
-        let (got, _) = receive(&lab.core, "answer to another", is_answer).await;
+        let (got, _) = receive(&lab.core, "reply to another", is_answer).await;
         assert_eq!(got[30..34], other.octets());
     });
 }
@@ -164,7 +164,7 @@ fn all_traffic_of_a_blocked_subscriber_is_dropped() {
         drops_both_ways(lab, "disallowed", "after it was allowed").await;
         assert!(lab.dp().reconcile(&[blocked]).await.unwrap().is_none());
         lab.reopen().await;
-        assert!(lab.dp().reconcile(&[blocked]).await.unwrap().is_none(), "a restart keeps it");
+        assert!(lab.dp().reconcile(&[blocked]).await.unwrap().is_none(), "survives a restart");
         drops_both_ways(lab, "disallowed", "after a restart").await;
         lab.put(allowed).await;
         passes(lab, 2).await;
@@ -210,7 +210,7 @@ fn an_unknown_source_is_recorded_once_with_its_attachment() {
         assert_eq!(got, want);
         assert_eq!(lab.dp().take_unknown(GROUP).unwrap(), [], "the map was drained");
         lab.client.send(&from(ENCAP, other_mac, unknown)).unwrap();
-        lab.wait("noted again", || lab.dp().take_unknown(GROUP).unwrap().len() == 1).await;
+        lab.wait("seen again", || lab.dp().take_unknown(GROUP).unwrap().len() == 1).await;
     });
 }
 

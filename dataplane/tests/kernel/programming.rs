@@ -61,7 +61,7 @@ fn a_restart_takes_over_what_is_pinned_and_traffic_does_not_notice() {
             lab.dp.take().unwrap().close().await;
             passes(lab, 2).await;
             lab.reopen().await;
-            assert_eq!(lab.dp().fence(GROUP), fence, "the fence stands as it was");
+            assert_eq!(lab.dp().fence(GROUP), fence, "the fence is unchanged");
             passes(lab, 3).await;
             let counters = lab.dp().counters(rich().id).unwrap();
             assert_eq!((counters.packets_up, counters.bytes_down), (3, 5000));

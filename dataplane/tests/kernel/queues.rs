@@ -16,9 +16,9 @@ const CAKE: Shaper = Shaper::Cake(Overhead::RAW);
 /// an ECN mark would change it to another subscriber's VLAN.
 const ENCAPS: [(&str, Encap); 4] = [
     ("PPPoE", Encap { pppoe_sid: Some(7), ..Encap::PLAIN }),
-    ("IPoE behind a tag", Encap { vlans: vlans(101, 0), ..Encap::PLAIN }),
-    ("PPPoE behind a tag", Encap { vlans: vlans(1301, 0), pppoe_sid: Some(8), ..Encap::PLAIN }),
-    ("PPPoE behind two tags", Encap { vlans: vlans(101, 20), pppoe_sid: Some(9), ..Encap::PLAIN }),
+    ("IPoE, one tag", Encap { vlans: vlans(101, 0), ..Encap::PLAIN }),
+    ("PPPoE, one tag", Encap { vlans: vlans(1301, 0), pppoe_sid: Some(8), ..Encap::PLAIN }),
+    ("PPPoE, QinQ", Encap { vlans: vlans(101, 20), pppoe_sid: Some(9), ..Encap::PLAIN }),
 ];
 
 fn shaped(encap: Encap, bps: u64) -> SessionEntry {

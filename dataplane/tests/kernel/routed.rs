@@ -60,7 +60,7 @@ fn subscribers_behind_a_router_are_forwarded_and_counted_by_address() {
         for marker in 0..200 {
             lab.client.send(&up(NEAR, slow.address, marker)).unwrap();
         }
-        lab.wait("the slow one is held back", || {
+        lab.wait("the slow host is limited", || {
             lab.dp().counters(slow.id).is_some_and(|c| c.dropped_up > 0)
         })
         .await;

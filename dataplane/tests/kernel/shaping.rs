@@ -42,7 +42,7 @@ fn the_policer_passes_a_burst_and_then_the_rate() {
             let c = lab.dp().counters(entry.id).unwrap();
             c.packets_up + c.dropped_up == 1000 && c.packets_down + c.dropped_down == 1000
         };
-        lab.wait("all packets judged", done).await;
+        lab.wait("all packets seen", done).await;
         let elapsed_ms = dataplane::boottime_now().since(start).as_millis();
         let c = lab.dp().counters(entry.id).unwrap();
         for (direction, passed) in [("up", c.packets_up), ("down", c.packets_down)] {

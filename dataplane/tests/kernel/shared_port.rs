@@ -143,7 +143,7 @@ fn each_group_of_a_shared_port_has_a_fence_of_its_own() {
             daemon.send(&reply(shut)).unwrap();
             lab.wait_dropped("fence_shut", before, 1).await;
             daemon.send(&reply(open)).unwrap();
-            receive(&lab.client, "an answer", |f| *f == reply(open)).await;
+            receive(&lab.client, "a reply", |f| *f == reply(open)).await;
         }
         assert_eq!(drain_udp(&lab.core), []);
     });

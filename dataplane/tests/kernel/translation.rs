@@ -85,10 +85,10 @@ fn subscribers_of_one_node_reach_each_other_by_their_public_addresses() {
         let (got, _) = receive(&lab.client, "at the neighbour", is_data).await;
         let ip = &got[PPPOE..];
         assert_eq!(port(&got[16..]), 80, "in the neighbour's session");
-        assert_eq!((address(&ip[12..]), port(&ip[20..])), own, "from the outside end");
+        assert_eq!((address(&ip[12..]), port(&ip[20..])), own, "from the remote host");
         assert_eq!((address(&ip[16..]), port(&ip[22..])), (NEIGHBOUR, 7000));
         assert!(has_valid_checksums(ip));
-        assert!(drain(&lab.core).iter().all(|f| read_udp(f).is_none()), "not by way of the core");
+        assert!(drain(&lab.core).iter().all(|f| read_udp(f).is_none()), "not via the core");
         // An unmapped port is routed to the core like any other address.
         lab.client.send(&from_client(&udp((ADDRESS, 4000), (PUBLIC, 4999), 4, 40))).unwrap();
         let (got, _) = receive(&lab.core, "to an unmapped port", |f| read_udp(f).is_some()).await;
@@ -168,7 +168,7 @@ fn pings_get_their_answers() {
         let sum = checksum(&message);
         message[2..4].copy_from_slice(&sum.to_be_bytes());
         lab.core.send(&from_router(&ipv4(ICMP, SERVER, PUBLIC, &message))).unwrap();
-        let (got, _) = receive(&lab.client, "the answer", is_data).await;
+        let (got, _) = receive(&lab.client, "the reply", is_data).await;
         assert_eq!(port(&got[PPPOE + 24..]), 1, "its identifier");
         assert!(has_valid_checksums(&got[PPPOE..]));
     });
@@ -239,7 +239,7 @@ fn a_full_block_is_reported_and_limits_only_its_subscriber() {
         for n in 0..64 {
             used.insert(public_source_to(lab, (10_000 + n * 64, 5000), n.into()).await.1);
         }
-        assert_eq!(used, (2048..2112).collect(), "every port, although all prefer the same one");
+        assert_eq!(used, (2048..2112).collect(), "all ports are used despite collisions");
         let before = lab.dropped("no_port");
         let one_more = udp((ADDRESS, 30_000), (SERVER, 5000), 1, 40);
         lab.client.send(&from_client(&one_more)).unwrap();
@@ -262,7 +262,7 @@ fn the_gateway_answers_from_its_own_address() {
         open(lab).await;
         lab.put(subscriber()).await;
         lab.client.send(&from_client(&ping(ADDRESS, GATEWAY))).unwrap();
-        let (got, _) = receive(&lab.client, "the answer", is_data).await;
+        let (got, _) = receive(&lab.client, "the reply", is_data).await;
         assert_eq!(address(&got[PPPOE + 12..]), GATEWAY);
     });
 }

@@ -1,3 +1,5 @@
+//! Weekly schedules for firewall rules.
+
 use crate::UnixMs;
 
 /// Day names, starting with Monday.

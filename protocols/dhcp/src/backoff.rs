@@ -1,3 +1,5 @@
+//! Exponential retransmission backoff for clients.
+
 use model::Tick;
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! DHCPv4 server settings.
+
 use crate::ReconfigureSigner;
 use crate::wire::code;
 use model::{Ipv4Range, Relay, lease_timers};

@@ -1,3 +1,5 @@
+//! DHCPv4 parse errors and drop reasons.
+
 use std::net::Ipv4Addr;
 
 /// A message is malformed.

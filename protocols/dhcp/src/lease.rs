@@ -1,3 +1,5 @@
+//! DHCPv4 client identity and the server's view of committed leases.
+
 use model::{Attachment, DhcpClient, MacAddr, SessionId, UnixMs};
 use std::net::Ipv4Addr;
 

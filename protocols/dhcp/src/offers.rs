@@ -1,3 +1,5 @@
+//! Bounded table of outstanding offers.
+
 use crate::ClientKey;
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};

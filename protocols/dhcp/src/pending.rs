@@ -1,3 +1,5 @@
+//! Requests waiting for a Raft commit.
+
 use crate::{ClientKey, Token};
 use model::Tick;
 use std::collections::BTreeMap;

@@ -1,3 +1,5 @@
+//! Builds DHCPv4 replies and selects their destination.
+
 use crate::request::Request;
 use crate::wire::{CLIENT_PORT, Message, MessageType, OPTIONS_AT, Op, Options, SERVER_PORT, code};
 use crate::{Action, PoolConfig};

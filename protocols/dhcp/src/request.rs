@@ -1,3 +1,5 @@
+//! Parses and validates DHCPv4 client messages.
+
 use crate::wire::{Message, MessageType, Op, code};
 use crate::{ClientKey, DropReason, PoolConfig};
 use model::{Attachment, DhcpClient, MacAddr};

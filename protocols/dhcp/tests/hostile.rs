@@ -1,6 +1,6 @@
 //! Property tests with malformed DHCPv4 input: nothing may panic, and state stays bounded.
 
-#![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 #[path = "support/table.rs"]
 mod table;

@@ -3,7 +3,7 @@
 //!
 //! Invariants: an address has at most one holder, and no ACK is sent before its lease is committed.
 
-#![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 #[path = "support/faults.rs"]
 mod faults;

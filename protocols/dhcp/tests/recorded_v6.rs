@@ -2,7 +2,7 @@
 //!
 //! Commits complete immediately. `UPDATE_RECORDED=1` rewrites the expected output; review the diff.
 
-#![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 #[path = "support/cases.rs"]
 mod cases;

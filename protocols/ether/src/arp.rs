@@ -1,3 +1,5 @@
+//! ARP codec. RFC 826.
+
 use crate::{WireError, ethertype};
 use model::MacAddr;
 use std::net::Ipv4Addr;

@@ -1,3 +1,5 @@
+//! The Internet checksum. RFC 1071.
+
 /// Returns the Internet checksum of the concatenation of `parts`. RFC 1071 §1.
 ///
 /// To fill a checksum field, zero it before summing. Over data that includes a correct checksum, the result is 0. A

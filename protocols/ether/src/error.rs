@@ -1,3 +1,5 @@
+//! Frame and packet parse errors.
+
 use model::MacAddr;
 
 /// The input is not a valid or supported frame or packet.

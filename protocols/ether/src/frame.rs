@@ -1,3 +1,5 @@
+//! Ethernet frame codec, with VLAN and QinQ tags.
+
 use crate::WireError;
 use model::{MacAddr, Vlans};
 

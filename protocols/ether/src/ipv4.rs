@@ -1,3 +1,5 @@
+//! IPv4 and UDP codecs.
+
 use crate::{WireError, checksum};
 use std::net::Ipv4Addr;
 

@@ -1,3 +1,5 @@
+//! IPv6 and UDP codecs.
+
 use crate::{WireError, checksum, ip_protocol};
 use std::net::Ipv6Addr;
 

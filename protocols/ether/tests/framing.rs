@@ -1,6 +1,6 @@
 //! Ethernet, ARP, IPv4 and UDP codecs: known encodings, malformed input and property tests.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use ether::{
     Arp, ArpOperation, FRAME_OCTETS_MIN, Frame, Ipv4, Udp4, WireError, checksum, ethertype,

@@ -1,3 +1,5 @@
+//! PPP server settings.
+
 use std::time::Duration;
 
 /// A PPP authentication protocol.

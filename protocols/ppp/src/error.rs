@@ -1,3 +1,5 @@
+//! PPP drop reasons and statistics.
+
 /// The reason a received frame was dropped.
 ///
 /// Dropped frames get no reply. Errors that the protocol replies to are actions instead.

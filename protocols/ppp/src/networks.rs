@@ -1,3 +1,5 @@
+//! Network protocols (IPv4, IPv6) of a PPP session and their parameters.
+
 use crate::automaton::Automaton;
 use crate::fsm::State;
 use crate::ipcp::Addresses;

@@ -195,7 +195,7 @@ proptest! {
         }
         downs += last.iter().filter(|action| matches!(action, Action::Down(_))).count();
         prop_assert_eq!(downs, 1);
-        prop_assert!(server.deadline().is_none(), "a closed engine must come to an end");
+        prop_assert!(server.deadline().is_none(), "a closed engine must terminate");
     }
 
     #[test]

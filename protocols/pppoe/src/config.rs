@@ -1,3 +1,5 @@
+//! PPPoE server settings and MRU calculation.
+
 use crate::HostFilter;
 use model::Vlans;
 use std::fmt;

@@ -1,3 +1,5 @@
+//! PPPoE parse errors and drop reasons.
+
 /// The input is not a valid PPPoE packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

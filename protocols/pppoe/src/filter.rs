@@ -1,3 +1,5 @@
+//! MAC address filter for PPPoE discovery.
+
 use model::MacAddr;
 use std::collections::BTreeSet;
 

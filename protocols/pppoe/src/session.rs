@@ -1,3 +1,5 @@
+//! PPPoE session-stage codec. RFC 2516 §6.
+
 use crate::WireError;
 use crate::wire::{HEADER_OCTETS, VERSION_TYPE, parse_header};
 

@@ -1,3 +1,5 @@
+//! PPPoE discovery codec. RFC 2516 §5.
+
 use crate::WireError;
 use std::borrow::Cow;
 

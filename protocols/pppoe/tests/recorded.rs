@@ -1,6 +1,6 @@
 //! Captured PPPoE exchanges: parsed, re-encoded and replayed to the server.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use ether::{Frame, ethertype};
 use model::{Attachment, MacAddr, PortId, Tick, UnixMs, Vlans};

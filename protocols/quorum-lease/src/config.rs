@@ -1,3 +1,5 @@
+//! Timing parameters of the quorum lease.
+
 use crate::error::TimingError;
 use std::time::Duration;
 

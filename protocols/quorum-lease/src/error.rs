@@ -1,3 +1,5 @@
+//! Errors for invalid lease messages and timing parameters.
+
 use std::time::Duration;
 
 /// A datagram is not a valid lease message.

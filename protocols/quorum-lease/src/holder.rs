@@ -1,3 +1,5 @@
+//! Lease holder: renews the leases of a node's groups and computes their fence deadlines.
+
 use crate::config::Timing;
 use crate::membership::Membership;
 use crate::wire::{Answer, GRANTS_MAX, Message};

@@ -1,3 +1,5 @@
+//! Voter sets and quorum calculation.
+
 use model::NodeId;
 use std::collections::BTreeSet;
 

@@ -1,3 +1,5 @@
+//! Sealer: revokes a group's lease from an unresponsive owner before a takeover.
+
 use crate::config::Timing;
 use crate::membership::Membership;
 use crate::wire::{Message, SealOutcome};

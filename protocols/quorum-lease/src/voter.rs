@@ -1,3 +1,5 @@
+//! Lease voter: promises each group to one holder at a time.
+
 use crate::config::Timing;
 use crate::wire::{Answer, Message, SealOutcome};
 use model::{Epoch, GroupId, NodeId, Tick};

@@ -63,7 +63,7 @@ fn setup(seed: u64, bug: Bug) -> Setup {
 }
 
 fn lease_ms() -> u64 {
-    u64::try_from(TIGHT.lease.as_millis()).expect("a lease of milliseconds")
+    u64::try_from(TIGHT.lease.as_millis()).expect("lease fits in u64")
 }
 
 fn replay(seed: u64) -> String {

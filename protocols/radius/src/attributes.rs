@@ -1,3 +1,5 @@
+//! RADIUS attribute lists and data types. RFC 8044.
+
 use crate::dictionary::{definition, describe};
 use crate::error::{BadValue, Problem};
 use model::Ipv6Net;

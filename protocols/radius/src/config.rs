@@ -1,3 +1,5 @@
+//! RADIUS client settings.
+
 use model::Secret;
 use std::net::SocketAddr;
 use std::time::Duration;

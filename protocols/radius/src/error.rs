@@ -1,3 +1,5 @@
+//! RADIUS codec errors, drop reasons and request failures.
+
 use crate::attributes::AttributeId;
 use crate::wire::Code;
 use model::ParseRateError;

@@ -1,3 +1,5 @@
+//! Dead-server detection.
+
 use crate::config::Config;
 use model::Tick;
 

@@ -1,3 +1,5 @@
+//! Allocates RADIUS packet identifiers across source ports.
+
 use crate::fsm::Token;
 use crate::wire::Authenticator;
 

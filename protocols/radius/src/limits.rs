@@ -1,3 +1,5 @@
+//! Parses a session's rate limits and timers from RADIUS attributes.
+
 use crate::attributes::Reader;
 use crate::dictionary::attr;
 use crate::error::BadValue;

@@ -1,3 +1,5 @@
+//! PRNG seeded with the random octets of each request.
+
 use crate::authenticator::hmac_md5;
 use crate::wire::Authenticator;
 

@@ -1,3 +1,5 @@
+//! RADIUS requests and subscriber credentials.
+
 use crate::attributes::Attributes;
 use crate::authenticator::{hide_password, sign_request};
 use crate::dictionary::attr;

@@ -1,3 +1,5 @@
+//! Attributes that identify the NAS and a session.
+
 use crate::attributes::Attributes;
 use crate::dictionary::attr;
 use model::Ipv6Net;

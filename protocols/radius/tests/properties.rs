@@ -1,6 +1,6 @@
 //! Property tests: malformed input, codec round trips and arbitrary signed packets.
 
-#![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use model::{Secret, Tick, UnixMs};
 use proptest::prelude::*;

@@ -1,3 +1,5 @@
+//! VRRP router settings.
+
 use std::net::Ipv4Addr;
 
 /// Settings of a standard VRRP router. RFC 9568 §6.1.

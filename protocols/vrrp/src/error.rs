@@ -1,3 +1,5 @@
+//! VRRP parse errors.
+
 /// The input is not a valid VRRPv3 advertisement. RFC 9568 §7.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

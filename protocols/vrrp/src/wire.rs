@@ -1,3 +1,5 @@
+//! VRRPv3 advertisement codec. RFC 9568 §5.
+
 use crate::WireError;
 use ether::{Arp, Frame, Ipv4, checksum, ethertype, ip_protocol};
 use model::{MacAddr, Vlans};

@@ -1,6 +1,6 @@
 //! Captured keepalived adverts: parsed, re-encoded and replayed to the engines.
 
-#![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use model::{MacAddr, Tick};
 use std::net::{IpAddr, Ipv4Addr};

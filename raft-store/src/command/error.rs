@@ -1,3 +1,5 @@
+//! Decoding errors for commands, entries, replies and snapshot records.
+
 /// Error decoding a command, entry, reply or snapshot record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {

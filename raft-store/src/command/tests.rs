@@ -513,7 +513,7 @@ fn a_bootstrap_above_level_1_uses_a_variant_that_older_builds_reject() {
     let leveled = Command::Bootstrap(Box::new(Bootstrap { level: 2, ..(**bootstrap).clone() }));
     let field = |command: &Command| command.encode()[0] >> 3; // the field number, if below 16
     assert_eq!(field(&first), 1);
-    assert_ne!(field(&leveled), 1, "older builds ignore a field, but stop at a variant");
+    assert_ne!(field(&leveled), 1, "older builds skip new fields but fail on variants");
     assert_frozen(
         vec![("command.leveled_bootstrap".to_owned(), leveled)],
         Command::encode,

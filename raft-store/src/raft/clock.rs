@@ -211,7 +211,7 @@ mod tests {
         }
         assert!(
             previous.0.abs_diff(T0 + 3 * AHEAD) <= 1_000,
-            "it is right in the end: {previous:?}"
+            "converges to real time: {previous:?}"
         );
     }
 

@@ -71,7 +71,7 @@ mod tests {
         is(20, "a snapshot with an older one");
         logged.add(40);
         logged.truncate(Some(40));
-        is(40, "one that came inside a snapshot stays");
+        is(40, "a snapshot's membership is kept");
         logged.truncate(None);
         is(0, "an empty log");
     }

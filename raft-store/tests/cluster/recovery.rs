@@ -101,7 +101,7 @@ async fn a_backup_needs_its_key_and_restores_into_a_new_cluster() {
     create_from_state(&cluster.config(NodeId(9)), &recovered, &node, 1).unwrap();
     assert!(
         create_from_state(&cluster.config(NodeId(9)), &recovered, &node, 1).is_err(),
-        "never over a store"
+        "never overwrites"
     );
     cluster.start(NodeId(9)).await;
     until(cluster.store(9), "it leads", |s| s.leads_within(TIMEOUT)).await;

@@ -98,7 +98,7 @@ async fn a_dead_leader_is_replaced_and_nothing_acknowledged_is_lost() {
             let name = format!("user{n}");
             let within = Duration::from_secs(20);
             let done = client.propose_as(put(&name), RequestId::new(1, n), None, within).await;
-            acknowledged.push((name, done.expect("a proposal that may be repeated succeeds")));
+            acknowledged.push((name, done.expect("an idempotent proposal succeeds")));
         }
         acknowledged
     });

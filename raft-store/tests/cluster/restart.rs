@@ -35,7 +35,7 @@ async fn a_corrupt_newest_snapshot_loses_no_data() {
     let older = fill(&cluster, 10..20).await;
     let newest = fill(&cluster, 20..30).await;
     let store = cluster.store(1);
-    let log = until(store, "the log before both is gone", |s| s.purged == Some(older)).await;
+    let log = until(store, "the older log is purged", |s| s.purged == Some(older)).await;
     assert!(log.snapshot == Some(newest) && newest > older, "{log:?}");
     store.propose(put("last")).await.unwrap();
     cluster.stop(NodeId(1)).await;
@@ -76,10 +76,10 @@ async fn startup_reports_its_progress() {
     let OpenProgress::Applying { done, of } = *progress.borrow() else {
         panic!("no progress was reported")
     };
-    assert_eq!(of, last - at, "what comes after the snapshot");
+    assert_eq!(of, last - at, "entries after the snapshot");
     assert!(done > 0 && done <= of, "{done} of {of}");
     let applied = |n: u64| has(&store, &format!("user{n}"));
-    assert!((0..5 + done.min(200)).all(applied), "everything up to there");
+    assert!((0..5 + done.min(200)).all(applied), "all earlier entries");
     store.shutdown().await;
 }
 

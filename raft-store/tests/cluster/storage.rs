@@ -159,7 +159,7 @@ async fn documents_replicate_from_any_node_and_conflicts_are_reported() {
             }
         }
     };
-    assert_eq!(timeout(TIMEOUT, seen).await.expect("a change comes"), first.revision);
+    assert_eq!(timeout(TIMEOUT, seen).await.expect("a change event"), first.revision);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -181,7 +181,7 @@ async fn the_largest_batch_passes_log_network_and_snapshot_and_a_larger_entry_is
         let batch = Command::Documents(too_large.clone().into());
         let refused = cluster.store(n).propose(batch).await.unwrap();
         assert!(matches!(refused.reply, Reply::Refused(Refusal::Invalid(_))), "{refused:?}");
-        assert_eq!(refused.revision, Revision(0), "an entry that fits no message is not appended");
+        assert_eq!(refused.revision, Revision(0), "an oversized entry is not appended");
     }
     cluster.all_applied(done.revision).await;
     cluster.store(3).snapshot_and_purge().await.unwrap();
@@ -210,7 +210,7 @@ async fn the_level_is_raised_once_every_member_confirms_support() {
     // Node 3's build is unknown, so nothing may be appended that it might not decode.
     let refused = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
     assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
-    assert_eq!(refused.revision, Revision(0), "it made no entry");
+    assert_eq!(refused.revision, Revision(0), "no entry written");
     let forwarded = cluster.followers().await[0];
     let refused = cluster.stores[&forwarded].propose(setting("dns", "1", Expect::Any)).await;
     assert_eq!(refused.unwrap().reply, Reply::Refused(Refusal::LevelTooLow));

@@ -221,7 +221,7 @@ pub(crate) async fn until(
 pub(crate) async fn read(feed: &mut ChangeFeed, n: usize) -> Vec<Revision> {
     let mut out: Vec<Revision> = vec![];
     for _ in 0..n {
-        let batch = timeout(TIMEOUT, feed.next()).await.expect("a batch comes").unwrap();
+        let batch = timeout(TIMEOUT, feed.next()).await.expect("a batch").unwrap();
         assert!(out.last().is_none_or(|last| *last < batch.revision), "{out:?} {batch:?}");
         out.push(batch.revision);
     }

@@ -26,7 +26,7 @@ const PUBLIC: (&str, &str) = ("203.0.113.16-203.0.113.31", "203.0.113.16/28");
 /// Runs the scenario on the lab network.
 ///
 /// # Errors
-/// When a step or a check fails.
+/// Fails if a step or a check does not succeed.
 pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
 }

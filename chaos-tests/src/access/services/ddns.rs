@@ -62,7 +62,7 @@ impl Zone {
         let args = [&["+short", "+time=1", "+tries=1", &server][..], question].concat();
         until(&format!("{question:?} is {want:?}"), TIMEOUT, || {
             let answer = run("dig", &args)?;
-            ensure!(answer.trim() == want, "it is {answer:?}");
+            ensure!(answer.trim() == want, "got {answer:?}");
             Ok(())
         })
         .await?;
@@ -121,13 +121,13 @@ impl Site {
         let mac = MacAddr([2, 0x75, 0, 0, 1, 1]);
         let twin = RealClient::start_as(self.cluster.topology(), Program::Udhcpc, "twin", mac)?;
         let waits = async {
-            eventually("its request is dropped", TIMEOUT, || async {
+            eventually("the request is dropped", TIMEOUT, || async {
                 let metrics = self.cluster.client(self.cluster.owner().await?).metrics().await?;
                 ensure!(metrics.contains("\"stopped\""), "no drop is counted");
                 Ok(())
             })
             .await?;
-            ensure!(self.address_of(&twin).await.is_err(), "it has an address");
+            ensure!(self.address_of(&twin).await.is_err(), "address assigned");
             self.client.ping_at(GATEWAY.parse()?).map(|()| String::new())
         };
         checks.note(

@@ -121,13 +121,13 @@ impl Site {
         let revoked = async {
             self.cluster.request(async |c| c.delete_peer("wg0", &peer.id).await).await?;
             until("the peer loses access", TIMEOUT, || {
-                ensure!(ping(INSIDE).is_err(), "it is answered");
+                ensure!(ping(INSIDE).is_err(), "ping succeeded");
                 Ok(())
             })
             .await?;
             self.set("vpn.wireguard.wg0.enabled", json!(false)).await?;
             until("the device is gone", TIMEOUT, || {
-                ensure!(devices() == 0, "it still exists");
+                ensure!(devices() == 0, "wg0 remains");
                 Ok(())
             })
             .await?;

@@ -46,7 +46,7 @@ impl FlowGenerator {
     /// Starts `per_s` new flows per second, spread over the hosts.
     ///
     /// # Errors
-    /// When a thread cannot start.
+    /// Fails if a thread cannot start.
     pub(in crate::bench) fn start(hosts: &Hosts, per_s: u64) -> Result<Self> {
         let (stop, begun) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut threads = Vec::new();
@@ -61,7 +61,7 @@ impl FlowGenerator {
     /// Samples the nodes' NAT metrics; call while the cluster is healthy.
     ///
     /// # Errors
-    /// When a node does not answer.
+    /// Fails if a node does not respond.
     pub(in crate::bench) async fn sample(&mut self, lab: &Lab) -> Result<()> {
         let seconds = boottime_now().since(self.since).as_secs_f64();
         let begun = u32::try_from(self.begun.load(Ordering::Relaxed)).unwrap_or(u32::MAX);

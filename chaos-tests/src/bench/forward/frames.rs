@@ -132,7 +132,7 @@ impl Flow {
     /// Checks a packet that reached the core and returns its source.
     ///
     /// # Errors
-    /// When an address, a port or the TTL is wrong.
+    /// Fails if an address, a port or the TTL is wrong.
     pub(super) fn came_up(&self, packet: &Udp4<'_>, access: Access) -> Result<End> {
         let outside = (packet.src, packet.src_port);
         let block = self.subscriber.block();
@@ -150,7 +150,7 @@ impl Flow {
     /// Checks a packet that reached the access side.
     ///
     /// # Errors
-    /// When an address, a port or the PPPoE session is wrong.
+    /// Fails if an address, a port or the PPPoE session is wrong.
     pub(super) fn came_down(
         &self,
         packet: &Udp4<'_>,
@@ -180,7 +180,7 @@ fn datagram(at: usize, src: End, dst: End) -> Vec<u8> {
 /// Parses a forwarded frame into flow index, datagram and PPPoE session ID; `None` for other traffic.
 ///
 /// # Errors
-/// When headers or checksums are wrong.
+/// Fails if headers or checksums are wrong.
 pub(super) fn read(bytes: &[u8]) -> Result<Option<(usize, Udp4<'_>, Option<u16>)>> {
     let frame = Frame::parse(bytes)?;
     let (packet, sid) = match frame.ethertype {

@@ -62,7 +62,7 @@ pub(super) struct Variant {
     pub(super) subscribers: usize,
 }
 
-/// From or to subscribers.
+/// Traffic direction: upstream or downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Direction {
     Up,
@@ -92,7 +92,7 @@ impl Gateway {
     /// Builds gateway `n`, and leaves the thread in its namespace.
     ///
     /// # Errors
-    /// When the kernel or a tool refuses something.
+    /// Fails if a system call or an external command fails.
     pub(super) fn build(n: usize, variant: Variant, drops: &mut Drops) -> Result<Self> {
         // NAPI threads are named after their interface, so names must be unique across namespaces.
         let side = |letter: char| {
@@ -289,10 +289,10 @@ impl Drops {
     const FRAMES: &str = "drop_frame";
     const PACKETS: &str = "drop_packet";
 
-    /// Compiles and loads them.
+    /// Compiles and loads the programs.
     ///
     /// # Errors
-    /// When clang is missing or fails, or the kernel refuses.
+    /// Fails if the programs cannot be compiled with clang or loaded.
     pub(super) fn load() -> Result<Self> {
         let flags = ["-O2", "-target", "bpf", "-x", "c", "-c", "-", "-o", "-"];
         let object = feed("clang", &flags, DROP_SOURCE)?;
@@ -313,7 +313,7 @@ impl Drops {
     /// Drops frames in the driver of an interface of this thread's namespace.
     ///
     /// # Errors
-    /// When a kernel operation fails.
+    /// Fails on a kernel error.
     pub(super) fn frames(&mut self, device: &str) -> Result<()> {
         self.of_frames()?.attach(device, aya::programs::xdp::XdpMode::Driver)?;
         Ok(())
@@ -352,7 +352,7 @@ fn feed(program: &str, args: &[&str], input: &str) -> Result<Vec<u8>> {
 /// Disables IPv6, so that the namespace sends no packets of its own.
 ///
 /// # Errors
-/// When the sysctl fails.
+/// Returns an error if the sysctl fails.
 pub(super) fn silence_ipv6() -> Result<()> {
     sysctl("net/ipv6/conf/all/disable_ipv6", "1")
 }
@@ -364,7 +364,7 @@ fn sysctl(path: &str, value: &str) -> Result<()> {
 /// Sets offload features of an interface in a namespace.
 ///
 /// # Errors
-/// When `ethtool` fails.
+/// Returns an error if `ethtool` fails.
 pub(super) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Result<()> {
     let net = format!("--net=/run/netns/{namespace}");
     let args = [&[&*net, "ethtool", "-K", device], features].concat();
@@ -374,7 +374,7 @@ pub(super) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Resul
 /// Whether an interface in this thread's namespace has a native XDP program.
 ///
 /// # Errors
-/// When there is no such interface.
+/// Fails if there is no such interface.
 pub(super) fn has_native_xdp(device: &str) -> Result<bool> {
     /// `XDP_ATTACHED_DRV` of `linux/if_link.h`.
     const IN_DRIVER: u64 = 1;

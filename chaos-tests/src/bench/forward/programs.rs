@@ -123,7 +123,7 @@ impl Program {
 /// Times the programs of a gateway's data plane.
 ///
 /// # Errors
-/// When the kernel refuses a test run.
+/// Fails if the kernel rejects a test run.
 pub(super) fn time(
     gateway: &Gateway,
     outside: End,

@@ -51,7 +51,7 @@ impl Track {
     /// `outside` holds the flows' public endpoints: the upstream track fills it and the downstream track reads it.
     ///
     /// # Errors
-    /// When something is lost or wrong, or the kernel has no thread for an interface.
+    /// Fails if a packet is lost or wrong, or an interface has no NAPI thread.
     pub(super) fn open(
         gateway: &Gateway,
         direction: Direction,
@@ -99,7 +99,7 @@ impl Track {
             self.burst(burst.iter())?;
             while let Ok(got) = listener.try_recv(&mut buf) {
                 let Some((at, datagram, sid)) = read(&buf[..got.len])? else { continue };
-                let flow = gateway.flows.get(at).context("a datagram of no flow")?;
+                let flow = gateway.flows.get(at).context("unknown flow index")?;
                 let place = &mut seen[at];
                 ensure!(place.is_none(), "{flow:?} arrived twice");
                 *place = Some(match self.direction {
@@ -135,7 +135,7 @@ impl Track {
     /// Sends at least `packets` packets and returns the gateway's CPU time per packet in ns.
     ///
     /// # Errors
-    /// When a packet is lost.
+    /// Fails if a packet is lost.
     pub(super) fn measure(&self, packets: usize) -> Result<f64> {
         let mut frames = self.frames.iter().cycle();
         let before = self.busy_ns()?;

@@ -19,7 +19,7 @@ impl Reading {
     /// Reads the figures from every node.
     ///
     /// # Errors
-    /// When a node does not respond or the group has no active node.
+    /// Fails if a node does not respond or the group has no active node.
     pub(super) async fn take(cluster: &Cluster) -> Result<Self> {
         let owner = cluster.owner().await?;
         let mut this = Self { sent_bytes: mgmt_bytes()?, ..Self::default() };
@@ -58,7 +58,7 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    /// Adds what was used between two readings.
+    /// Adds the resources used between two readings.
     pub(super) fn add(&mut self, before: Reading, after: Reading) {
         *self = self.plus(Self {
             sessions: after.sessions.saturating_sub(before.sessions),

@@ -23,7 +23,7 @@ fn read(value: u64, from_ms: u64, to_ms: u64) -> Op {
 fn planted_anomalies_are_found_and_legal_histories_pass() {
     let crossed = |a, b| Err(Anomaly::Crossed { values: (a, b) });
     let rows: &[(&str, &[Op], Result<(), Anomaly>)] = &[
-        ("nothing happened", &[], Ok(())),
+        ("empty history", &[], Ok(())),
         (
             "in order",
             &[write(1, 10, 20), read(1, 30, 40), write(2, 50, 60), read(2, 70, 80)],
@@ -47,12 +47,12 @@ fn planted_anomalies_are_found_and_legal_histories_pass() {
             crossed(1, 2),
         ),
         (
-            "two writes at a time end in either order",
+            "concurrent writes end in either order",
             &[write(1, 10, 40), write(2, 10, 40), read(1, 50, 60)],
             Ok(()),
         ),
         (
-            "but in one",
+            "readers must agree on the order",
             &[write(1, 10, 40), write(2, 10, 40), read(1, 50, 60), read(2, 70, 80)],
             crossed(1, 2),
         ),
@@ -67,7 +67,7 @@ fn planted_anomalies_are_found_and_legal_histories_pass() {
             Ok(()),
         ),
         (
-            "an unknown write that came and went",
+            "an unknown write that was undone",
             &[write(1, 10, 0), read(1, 20, 30), read(0, 40, 50)],
             crossed(0, 1),
         ),
@@ -77,7 +77,7 @@ fn planted_anomalies_are_found_and_legal_histories_pass() {
             crossed(1, 2),
         ),
         ("a read without a response is ignored", &[write(1, 10, 20), read(0, 30, 0)], Ok(())),
-        ("a value from nowhere", &[read(7, 10, 20)], Err(Anomaly::NeverWritten { value: 7 })),
+        ("an unwritten value", &[read(7, 10, 20)], Err(Anomaly::NeverWritten { value: 7 })),
         (
             "a value from the future",
             &[read(1, 10, 20), write(1, 30, 40)],
@@ -171,7 +171,7 @@ fn the_verdict_is_the_one_of_stateright_on_random_histories() {
     }
     assert!(
         good > 1_000 && bad > 300,
-        "{good} good and {bad} bad ones: too few for a meaningful test"
+        "{good} valid and {bad} invalid: too few for a meaningful test"
     );
 }
 

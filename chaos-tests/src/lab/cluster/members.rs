@@ -21,10 +21,8 @@ impl Cluster {
         for i in 1..self.nodes() {
             self.join(NodeName(i)).await?;
         }
-        self.wait("all nodes vote and a data node owns the group", JOIN_TIMEOUT, |s| {
-            self.is_ready(s)
-        })
-        .await?;
+        self.wait("all nodes vote and a data node is active", JOIN_TIMEOUT, |s| self.is_ready(s))
+            .await?;
         Ok(())
     }
 
@@ -39,7 +37,7 @@ impl Cluster {
     /// Joins a fresh node to the cluster.
     ///
     /// # Errors
-    /// On timeout.
+    /// Fails on timeout.
     pub async fn join(&self, node: NodeName) -> Result<NodeId> {
         let role = if self.is_witness(node) { NodeRole::Witness } else { NodeRole::Data };
         let request = JoinTokenRequest { role: Some(role), ..JoinTokenRequest::default() };
@@ -51,14 +49,14 @@ impl Cluster {
             let client = client_of(node.0, JOIN_TIMEOUT)?;
             Ok(client.cluster_join(&join, &self.bootstrap(node)?).await?.data.node_id)
         });
-        joined.await.with_context(|| format!("its log: {}", self.log_path(node).display()))
+        joined.await.with_context(|| format!("log: {}", self.log_path(node).display()))
     }
 
     /// Simulates replacing a machine: removes the member, waits for the membership change, kills the daemon, wipes its
     /// data and starts it unconfigured.
     ///
     /// # Errors
-    /// When the removal does not commit in time; the node then remains a member.
+    /// Fails if the removal does not commit in time; the node then remains a member.
     pub async fn retire(&mut self, node: NodeName, within: Duration) -> Result<NodeId> {
         let name = node.to_string();
         let members = self.request(async |c| c.members().await).await?.members;
@@ -95,13 +93,13 @@ impl Cluster {
         Ok(Secret::new(std::fs::read_to_string(&path).with_context(|| path.display().to_string())?))
     }
 
-    /// Waits until a node's API answers.
+    /// Waits until a node's API responds.
     async fn wait_for_api(&self, node: NodeName) -> Result<()> {
-        eventually(&format!("{node} answers"), JOIN_TIMEOUT, || async {
+        eventually(&format!("{node} is up"), JOIN_TIMEOUT, || async {
             self.clients[node.0].health().await.map(|_| ()).map_err(|e| anyhow!(e))
         })
         .await
-        .map_err(|e| anyhow!("{e:#}; its log: {}", self.log_path(node).display()))
+        .map_err(|e| anyhow!("{e:#}; log: {}", self.log_path(node).display()))
     }
 
     fn init_request(&self) -> InitRequest {

@@ -41,7 +41,7 @@ pub enum Kind {
 /// A session event of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostEvent {
-    /// It has an address.
+    /// The subscriber got an address.
     Up(Ipv4Addr),
     /// Its session ended unexpectedly.
     Lost,

@@ -174,7 +174,7 @@ fn inside(net: Ipv6Net, host: u128) -> Ipv6Addr {
     Ipv6Addr::from(u128::from(net.address()) | host)
 }
 
-/// The Ethernet address of a multicast group. RFC 2464 §7.
+/// The MAC address of a multicast group. RFC 2464 §7.
 pub(super) fn group_mac(group: Ipv6Addr) -> MacAddr {
     let [.., a, b, c, d] = group.octets();
     MacAddr([0x33, 0x33, a, b, c, d])

@@ -210,6 +210,6 @@ mod tests {
         for cut in 1..whole.len() {
             assert!(read_all(&whole[..cut]).is_err(), "cut at {cut}");
         }
-        assert_eq!(read_all(&[0; 16]), Err(Malformed(0)), "a length of zero would never end");
+        assert_eq!(read_all(&[0; 16]), Err(Malformed(0)), "a zero length must not loop");
     }
 }

@@ -120,7 +120,7 @@ fn a_rule_becomes_as_many_lines_as_nftables_needs() {
             &["forward oifname \"eth2\" counter drop"],
         ),
         (
-            "either way",
+            "both ways",
             on(Interface::Core, Direction::Any),
             &["forward iifname \"eth0\" counter drop", "forward oifname \"eth0\" counter drop"],
         ),

@@ -156,7 +156,7 @@ mod tests {
         for cut in 0..all.len() {
             assert!(nftables(&all[..cut]).len() < 2, "cut at {cut}");
         }
-        assert_eq!(nftables(&[0; 32]), [], "a length of zero would never end");
+        assert_eq!(nftables(&[0; 32]), [], "a zero length must not loop");
     }
 
     #[test]

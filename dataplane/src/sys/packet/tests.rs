@@ -97,7 +97,7 @@ fn the_access_filter_passes_pppoe_and_control_frames_and_nothing_else() {
         ("to the client port", &[], 0x0800, &udp(68, 0, 0), false),
         ("don't fragment", &[], 0x0800, &udp(67, 0x4000, 0), true),
         ("later fragment", &[], 0x0800, &udp(67, 0x0010, 0), false),
-        ("nothing of ipv6", &[], 0x86dd, &[0; 60], false),
+        ("no IPv6 payload", &[], 0x86dd, &[0; 60], false),
         ("router solicitation", &[], 0x86dd, &ipv6(0xff02, 58, &[133, 0, 0, 0]), true),
         ("neighbour advertisement", &[c], 0x86dd, &ipv6(0xfe80, 58, &[136, 0, 0, 0]), true),
         ("redirect", &[c], 0x86dd, &ipv6(0xfe80, 58, &[137, 0, 0, 0]), false),
@@ -120,7 +120,7 @@ fn the_access_filter_passes_pppoe_and_control_frames_and_nothing_else() {
         p
     };
     assert_eq!(run(&ACCESS_FILTER, &frame(&[], 0x0800, &tcp)), Some(0));
-    assert_eq!(run(&ACCESS_FILTER, &frame(&[], 0x0800, &[0x45])), None, "a cut frame is refused");
+    assert_eq!(run(&ACCESS_FILTER, &frame(&[], 0x0800, &[0x45])), None, "short frame is dropped");
 }
 
 #[test]

@@ -32,8 +32,8 @@ fn disk_above_threshold_stays_slow_until_recovery_period_ends() {
         (0, IDLE, None, "nothing written yet"),
         (100, took(3, 10), None, "fast"),
         (1_000, hangs(490), None, "within the threshold"),
-        (1_020, hangs(510), None, "above it, not for long"),
-        (1_519, hangs(1_009), None, "a moment before"),
+        (1_020, hangs(510), None, "briefly above it"),
+        (1_519, hangs(1_009), None, "just before"),
         (
             1_520,
             hangs(1_010),
@@ -44,7 +44,7 @@ fn disk_above_threshold_stays_slow_until_recovery_period_ends() {
         (9_100, took(900, 5), None, "it finished, but the recent ones were slow"),
         (9_600, took(400, 5), None, "below the threshold is not yet fast"),
         (10_000, took(200, 5), None, "fast"),
-        (11_999, took(3, 5), None, "a moment before"),
+        (11_999, took(3, 5), None, "just before"),
         (12_000, took(3, 5), Some(Transition::Recovered), "fast for four threshold periods"),
         (12_010, took(3, 5), None, "no change"),
     ]);
@@ -94,10 +94,10 @@ fn only_idle_slow_disk_is_probed_once_per_period() {
         (0, took(700, 5), None, "above"),
         (500, took(700, 5), Some(Transition::Slow { took: ms(700) }), "slow"),
     ]);
-    assert!(!slow.wants_probe(hangs(10), Tick::from_ms(510)), "something is being written");
-    assert!(!slow.wants_probe(took(700, 499), Tick::from_ms(990)), "written lately");
+    assert!(!slow.wants_probe(hangs(10), Tick::from_ms(510)), "a write is in progress");
+    assert!(!slow.wants_probe(took(700, 499), Tick::from_ms(990)), "a recent write");
     assert!(slow.wants_probe(took(700, 500), Tick::from_ms(1_000)));
-    assert!(!slow.wants_probe(took(700, 900), Tick::from_ms(1_400)), "the probe is on its way");
+    assert!(!slow.wants_probe(took(700, 900), Tick::from_ms(1_400)), "the probe is in flight");
     assert!(slow.wants_probe(took(700, 1_000), Tick::from_ms(1_500)));
 }
 
@@ -131,7 +131,7 @@ fn flushes_are_measured_in_the_data_directory_and_leave_nothing_behind() {
     let mut sorted: Vec<Duration> = (1..=100).rev().map(ms).collect();
     assert_eq!(p99(&mut sorted), ms(99));
     assert_eq!(p99(&mut [ms(4), ms(9)]), ms(9));
-    assert_eq!(p99(&mut []), Duration::MAX, "nothing measured is not fast");
+    assert_eq!(p99(&mut []), Duration::MAX, "no samples is not fast");
 }
 
 #[test]

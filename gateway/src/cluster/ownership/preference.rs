@@ -118,11 +118,11 @@ mod tests {
         // preempt, how the owner got the group, owner, expected nodes out of 2 and 3
         type Row<'a> = (bool, Arrival, Option<u64>, &'a [u64], &'a str);
         let rows: &[Row<'_>] = &[
-            (stay, Moved, Some(1), &[], "after a failure it stays"),
-            (back, Moved, Some(1), &[2, 3], "or goes back"),
-            (back, Moved, Some(3), &[2], "to the best one"),
-            (back, Moved, Some(2), &[], "where it may be already"),
-            (stay, First, Some(1), &[2, 3], "they have joined after the first owner"),
+            (stay, Moved, Some(1), &[], "no failback by default"),
+            (back, Moved, Some(1), &[2, 3], "failback"),
+            (back, Moved, Some(3), &[2], "to the best node"),
+            (back, Moved, Some(2), &[], "already there"),
+            (stay, First, Some(1), &[2, 3], "preferred nodes joined later"),
             (back, ByHand, Some(1), &[], "a manual move overrides preemption"),
             (back, Moved, None, &[], "without an owner there is a takeover"),
         ];
@@ -146,10 +146,10 @@ mod tests {
     fn hold_down_restarts_after_each_fault() {
         let rows: &[(u64, Option<u64>, Option<u64>, &str)] = &[
             // time in s, reported eligible time, expected continuous time
-            (100, Some(500), Some(0), "heard of for the first time"),
+            (100, Some(500), Some(0), "first status received"),
             (130, Some(530), Some(30), "continuously eligible"),
             (131, Some(10), Some(10), "link flap between two polls"),
-            (150, None, None, "no answer, or a refusal"),
+            (150, None, None, "no reply, or an error"),
             (151, Some(30), Some(0), "the timer restarts"),
             (211, Some(90), Some(60), "long enough"),
         ];

@@ -48,16 +48,16 @@ mod tests {
         type Row<'a> = (u64, u64, &'a [&'a [u64]], u64, bool, &'a str);
         let rows: &[Row<'_>] = &[
             (0, 0, &[], 0, false, "nothing is known"),
-            (10, 5, &[&[1, 2]], 9, false, "seen first, perhaps committed just now"),
-            (213, 5, &[&[1, 2]], 9, false, "a moment before"),
-            (214, 5, &[&[1, 2]], 9, true, "a quarantine after"),
-            (300, 10, &[&[1, 2]], 12, true, "a learner more, the same voters"),
+            (10, 5, &[&[1, 2]], 9, false, "first seen, may be newly committed"),
+            (213, 5, &[&[1, 2]], 9, false, "just before"),
+            (214, 5, &[&[1, 2]], 9, true, "after quarantine"),
+            (300, 10, &[&[1, 2]], 12, true, "a learner added, same voters"),
             (400, 20, &[&[1, 2], &[1, 2, 3]], 19, true, "in the log, not committed"),
             (410, 20, &[&[1, 2], &[1, 2, 3]], 20, false, "joint and committed"),
-            (600, 21, &[&[1, 2, 3]], 20, false, "the next one is on its way"),
+            (600, 21, &[&[1, 2, 3]], 20, false, "the next one is in flight"),
             (614, 21, &[&[1, 2, 3]], 20, true, "a quarantine after the joint one"),
-            (620, 21, &[&[1, 2, 3]], 21, false, "and its successor is a change too"),
-            (823, 21, &[&[1, 2, 3]], 30, false, "a moment before"),
+            (620, 21, &[&[1, 2, 3]], 21, false, "the final config is a change too"),
+            (823, 21, &[&[1, 2, 3]], 30, false, "just before"),
             (824, 21, &[&[1, 2, 3]], 30, true, "settled"),
         ];
         let mut watch = VoterWatch::default();

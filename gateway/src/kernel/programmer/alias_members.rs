@@ -76,7 +76,7 @@ mod tests {
         let rows = [
             (Change::SessionChanged(session(1, &["kids"], 2)), false, "a renewal"),
             (Change::SessionChanged(session(1, &["kids", "night"], 2)), true, "another alias"),
-            (Change::SessionChanged(session(1, &[], 2)), true, "none any more"),
+            (Change::SessionChanged(session(1, &[], 2)), true, "alias removed"),
             (Change::SessionUp(session(2, &[], 1)), false, "without filters"),
             (Change::SessionUp(session(2, &["kids"], 1)), true, "one more"),
             (down(session(2, &[], 1)), false, "a non-member ends"),

@@ -446,14 +446,14 @@ fn peer_gets_the_changes_since_its_last_ack() {
     let both = Outcome::Confirmed(BTreeSet::from([5, 6]));
     // description, values of the round, outcome of the pass, sessions sent
     let rounds = [
-        ("all at first", owned(1, &[(1, 10), (2, 20)]), confirmed(5), vec![1, 2]),
-        ("one that changed", owned(1, &[(1, 10), (2, 21)]), Some(Outcome::Failed), vec![2]),
+        ("full report", owned(1, &[(1, 10), (2, 20)]), confirmed(5), vec![1, 2]),
+        ("only the changed", owned(1, &[(1, 10), (2, 21)]), Some(Outcome::Failed), vec![2]),
         ("again after a failure", owned(1, &[(1, 10), (2, 21)]), confirmed(5), vec![2]),
         ("nothing", owned(1, &[(1, 10), (2, 21)]), confirmed(5), vec![]),
         ("a new one", owned(1, &[(1, 10), (2, 21), (3, 1)]), confirmed(6), vec![3]),
         ("all to a restarted node", owned(1, &[(1, 10), (2, 21)]), Some(both), vec![1, 2]),
         ("all when it restarted midway", owned(1, &[(1, 10), (2, 21)]), confirmed(6), vec![1, 2]),
-        ("nothing again", owned(1, &[(1, 10), (2, 21)]), confirmed(6), vec![]),
+        ("nothing new", owned(1, &[(1, 10), (2, 21)]), confirmed(6), vec![]),
         ("all at a new epoch", owned(2, &[(1, 10), (2, 21)]), confirmed(6), vec![1, 2]),
     ];
     let mut outbox = Outbox::default();

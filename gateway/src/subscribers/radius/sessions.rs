@@ -258,7 +258,7 @@ mod tests {
             assert!(due.windows(2).all(|two| two[1].abs_diff(two[0] + 60_000) <= 3_000), "{due:?}");
             firsts.insert(due[0] / 10_000);
         }
-        assert!(firsts.len() >= 5, "not all together: {firsts:?}");
+        assert!(firsts.len() >= 5, "must be spread: {firsts:?}");
         assert!(!is_due(1, 0, &[0, 1_000_000]), "no interval, no update");
     }
 }

@@ -1,3 +1,5 @@
+//! Lease state of the DHCPv4 client.
+
 use super::Action;
 use crate::wire::{Message, code};
 use model::Tick;

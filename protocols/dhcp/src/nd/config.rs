@@ -1,3 +1,5 @@
+//! Router advertisement settings.
+
 use model::MacAddr;
 use std::net::Ipv6Addr;
 use std::time::Duration;

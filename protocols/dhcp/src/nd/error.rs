@@ -1,3 +1,5 @@
+//! Neighbor Discovery parse errors and drop reasons.
+
 /// A packet is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

@@ -1,3 +1,5 @@
+//! Router advertisement state machine.
+
 use super::wire::{ALL_NODES, Advertisement, Message, Packet, Prefix};
 use super::{DropReason, RouterConfig};
 use crate::backoff;

@@ -1,3 +1,5 @@
+//! DHCPv6 server settings and the server DUID.
+
 use super::Pool;
 use crate::ReconfigureSigner;
 use model::{ClusterId, Ipv6Net};

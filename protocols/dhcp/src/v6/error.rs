@@ -1,3 +1,5 @@
+//! DHCPv6 parse errors and drop reasons.
+
 use std::net::Ipv6Addr;
 
 /// A message is malformed.

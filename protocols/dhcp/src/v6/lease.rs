@@ -1,3 +1,5 @@
+//! DHCPv6 bindings and the server's view of committed leases.
+
 use super::Binding;
 use super::wire::IaKind;
 use crate::ClientKey;

@@ -1,3 +1,5 @@
+//! DHCPv6 relay message encapsulation. RFC 8415 §9.
+
 use super::WireError;
 use super::wire::{Message, Options, code};
 use std::net::Ipv6Addr;

@@ -1,3 +1,5 @@
+//! Builds DHCPv6 replies.
+
 use super::relay::{Relay, Relayed};
 use super::request::Request;
 use super::wire::{

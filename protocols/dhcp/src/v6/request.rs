@@ -1,3 +1,5 @@
+//! Parses and validates DHCPv6 client messages.
+
 use super::relay::{RelayInfo, Relayed};
 use super::wire::{Ia, Message, MessageType, code};
 use super::{DropReason, LinkConfig};

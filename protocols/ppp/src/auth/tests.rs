@@ -255,6 +255,6 @@ fn a_radius_servers_texts_reach_an_ms_chap_peer() {
         let (_, frame) = auth.decide(accepted, message).unwrap();
         assert_eq!(frame[2], code);
         assert!(frame[6..].starts_with(start.as_bytes()), "{frame:?}");
-        assert!(!auth.may_retry(), "another password does not help a closed account");
+        assert!(!auth.may_retry(), "no retry for a disabled account");
     }
 }

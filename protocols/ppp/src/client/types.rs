@@ -1,3 +1,5 @@
+//! Settings, events and actions of the PPP client.
+
 use crate::config::{AuthProtocol, Policy};
 use crate::networks::OpenNetworks;
 use model::Secret;

@@ -26,13 +26,13 @@ fn request_is_evaluated_option_by_option() {
             "030600000000810600000000830600000000",
             nak("0306644000028106c00002358306c0000236"),
         ),
-        ("all right", &two, "0306644000028106c00002358306c0000236", Reply::Ack),
+        ("all valid", &two, "0306644000028106c00002358306c0000236", Reply::Ack),
         ("address alone", &two, "030664400002", Reply::Ack),
         ("another address", &two, "03060a090909", nak("030664400002")),
         ("another DNS server", &two, "030664400002810608080808", nak("8106c0000235")),
         ("no address", &two, "", nak("030664400002")),
         ("no address, DNS unknown", &two, "810600000000", nak("8106c0000235030664400002")),
-        ("second DNS that we lack", &one, "030664400002830600000000", reject("830600000000")),
+        ("unset secondary DNS", &one, "030664400002830600000000", reject("830600000000")),
         (
             "NetBIOS name servers",
             &two,
@@ -41,7 +41,7 @@ fn request_is_evaluated_option_by_option() {
         ),
         ("VJ compression", &two, "0206002d0f01030600000000", reject("0206002d0f01")),
         ("old addresses", &two, "010a0000000000000000", reject("010a0000000000000000")),
-        ("broken address", &two, "03050a0909", reject("03050a0909")),
+        ("bad address", &two, "03050a0909", reject("03050a0909")),
     ] {
         let request = hex::decode(request).unwrap();
         let got = options.clone().evaluate(&request, true, &ServerConfig::default().policy());

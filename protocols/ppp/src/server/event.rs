@@ -1,3 +1,5 @@
+//! Events and actions of the PPP server.
+
 use crate::auth::Credentials;
 use crate::ipcp::Addresses;
 use crate::networks::{Networks, OpenNetworks};

@@ -165,7 +165,7 @@ fn a_release_is_final() {
     assert_eq!(h.deadline(G), None);
     assert_eq!(h.on_ack(NodeId(3), &promised(a), at(1_003)), vec![]);
     assert_eq!(h.release(G, at(1_004)), None);
-    assert!(!h.acquire(G, Epoch(4), at(1_005)), "this epoch is over");
+    assert!(!h.acquire(G, Epoch(4), at(1_005)), "the epoch ended");
     assert!(h.step(at(1_010)).is_empty());
     assert!(h.acquire(G, Epoch(5), at(1_020)));
     assert_eq!(h.on_ack(NodeId(3), &promised(a), at(1_021)), vec![], "of an older epoch");

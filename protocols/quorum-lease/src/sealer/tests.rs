@@ -99,7 +99,7 @@ fn requests_are_retransmitted_to_voters_that_did_not_reply() {
     assert!(s.step(at(1_001)).is_empty(), "woken early");
     let want = vec![Message::Seal { seq: 71, group: GroupId(1), epoch: Epoch(4) }];
     assert_eq!(s.step(at(1_300)), want);
-    assert_eq!(s.next_wakeup(), Some(at(1_325)), "no longer eagerly");
+    assert_eq!(s.next_wakeup(), Some(at(1_325)), "no eager retries");
     for from in [2, 3] {
         s.on_ack(NodeId(from), &left(0), at(1_301));
     }

@@ -124,7 +124,7 @@ fn a_release_frees_the_voter_at_once() {
         ],
     );
     play(
-        "a renewal that the release overtook is refused",
+        "a renewal reordered after release is refused",
         &[
             (1_200, 1, renew(10, 1), "promised"),
             (1_210, 1, release(12, 1), ""),

@@ -301,7 +301,7 @@ fn acct_delay_time_grows_with_each_transmission() {
         assert_eq!(class, [b"one", b"two"]);
     }
     let slot = |n: usize| (fixture.sent[n].1, fixture.sent[n].2.packet.id);
-    assert!(slot(0) != slot(1) && slot(1) != slot(2), "each is a packet of its own");
+    assert!(slot(0) != slot(1) && slot(1) != slot(2), "each is a separate packet");
     // A slow server answers the first one.
     let response = fixture.answer(0, Code::AccountingResponse, "");
     assert_eq!(fixture.deliver(response), ["1 Recorded"]);

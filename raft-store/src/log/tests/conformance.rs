@@ -176,7 +176,7 @@ async fn corruption_missed_by_the_engine_is_detected() {
         ("an entry under another's key", |e| {
             e.append_batch(&[(10, frame::encode(&record(2, 11)))]).unwrap();
         }),
-        ("a term that falls", |e| e.append_batch(&[(10, frame::encode(&record(1, 10)))]).unwrap()),
+        ("a lower term", |e| e.append_batch(&[(10, frame::encode(&record(1, 10)))]).unwrap()),
         ("a lost tail", |e| e.truncate(18).unwrap()),
         ("a lost head", |e| e.purge(3).unwrap()),
         ("an old vote", |e| {
@@ -214,7 +214,7 @@ async fn corrupt_ciphertext_is_detected() {
         ("an entry under another's key", |e| {
             e.append_batch(&[(10, entry(e, 11))]).unwrap();
         }),
-        ("an entry in the clear", |e| {
+        ("an unencrypted entry", |e| {
             e.append_batch(&[(10, frame::encode(&record(2, 10)))]).unwrap();
         }),
         ("a value under another's name", |e| {
@@ -265,7 +265,7 @@ async fn no_plaintext_is_stored_on_disk() {
             assert!(!shows, "{} in {}", String::from_utf8_lossy(secret), path.display());
         }
     }
-    assert!(bytes > 20 * 300, "the entries are somewhere: {bytes}");
+    assert!(bytes > 20 * 300, "entries use disk space: {bytes}");
 }
 
 #[tokio::test]
@@ -359,7 +359,7 @@ async fn a_truncated_file_is_fully_recovered_or_refused() {
         refused += u64::from(open_at(image.path()).is_err());
         check_image(&format!("cut to {step} tenths"), image.path(), 199);
     }
-    assert!(refused > 0, "cutting the file was never noticed");
+    assert!(refused > 0, "truncation was never detected");
 }
 
 /// An engine with an injected flush function.

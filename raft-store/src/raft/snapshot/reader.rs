@@ -1,3 +1,5 @@
+//! Reads, decrypts and verifies snapshot files.
+
 use super::{
     BLOCK_BYTES, BLOCK_BYTES_MAX, DIGEST_BYTES, PREFIX_BYTES, SnapshotError, SnapshotHandle,
     SnapshotMeta, meta,

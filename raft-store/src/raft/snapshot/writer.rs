@@ -1,3 +1,5 @@
+//! Writes encrypted snapshot files.
+
 use super::{BLOCK_BYTES, SnapshotMeta, header, prefix};
 use crate::state::Section;
 use crate::vault::{BlockPosition, Blocks, Vault};

@@ -170,7 +170,7 @@ fn a_coa_changes_a_running_session() {
     assert_eq!((terms.session_timeout_s, terms.class), (Some(60), vec![vec![7]]));
     assert_eq!(cluster.state.next_expiry(), Some(UnixMs((cluster.now_s + 60) * 1000)));
     cluster.done(Command::ChangeTerms(change.clone()));
-    assert_eq!(cluster.changes, [], "the same again changes nothing");
+    assert_eq!(cluster.changes, [], "a repeat changes nothing");
 
     let filters = vec!["f".repeat(250); 40];
     let terms = Terms { filters, ..Terms::default() };
@@ -199,7 +199,7 @@ fn records_are_restored_from_a_snapshot() {
     let records = sections.iter().position(|section| section.kind == 50).unwrap();
     let record = sections[records].records[0].clone();
     sections[records].records.push(record);
-    assert!(State::from_sections(sections).is_err(), "a record twice");
+    assert!(State::from_sections(sections).is_err(), "duplicate record");
     read_damaged(&cluster.state.write_sections());
 }
 

@@ -16,7 +16,7 @@ fn a_group_is_validated_and_keeps_its_owner_on_update() {
         ("another's VRID", |g| g.vrid = 1),
         ("no prefix", |g| g.core_prefix_len = 0),
         ("a long prefix", |g| g.core_prefix_len = 33),
-        ("a core address of subscribers", |g| g.core_address = ip("10.0.0.12")),
+        ("core address in a pool", |g| g.core_address = ip("10.0.0.12")),
         ("a long list", |g| g.preferred = vec![NodeId(1); 65]),
     ];
     for (what, mutate) in mutations {
@@ -61,7 +61,7 @@ fn a_pool_is_validated() {
         ("this network", Box::new(|p| p.range = "0.0.0.1-0.0.0.9".parse().unwrap())),
         ("no prefix", Box::new(|p| p.prefix_len = 0)),
         ("no lease", Box::new(|p| p.lease_s = 0)),
-        ("a gateway elsewhere", Box::new(|p| p.gateway = ip("10.9.9.1"))),
+        ("off-link gateway", Box::new(|p| p.gateway = ip("10.9.9.1"))),
         ("another's addresses", Box::new(|p| p.range = "10.0.1.9-10.0.1.20".parse().unwrap())),
         (
             "a core address",
@@ -72,9 +72,9 @@ fn a_pool_is_validated() {
         ),
         ("no ports", Box::new(|p| p.nat = nat("198.51.100.9-198.51.100.9", 0))),
         ("no room for a block", Box::new(|p| p.nat = nat("198.51.100.9-198.51.100.9", 40_000))),
-        ("public addresses of subscribers", Box::new(|p| p.nat = nat("10.0.0.9-10.0.0.20", 1024))),
+        ("public addresses in a pool", Box::new(|p| p.nat = nat("10.0.0.9-10.0.0.20", 1024))),
         (
-            "half of another's public addresses",
+            "overlapping public address range",
             Box::new(|p| {
                 p.nat = nat("198.51.100.2-198.51.100.3", 16_384);
             }),

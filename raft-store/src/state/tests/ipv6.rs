@@ -234,7 +234,7 @@ fn an_ipoe_session_lasts_as_long_as_the_longer_of_its_leases() {
     assert!(ipv6(&renewed).link.is_some());
     cluster.up(leased(session.id, None, prefix));
     let end_s = |cluster: &Cluster| {
-        let session = cluster.state.session(session.id).expect("it lasts");
+        let session = cluster.state.session(session.id).expect("persists");
         let SessionKind::Dhcp(dhcp) = &session.kind else { panic!("{session:?}") };
         dhcp.expires_at.as_secs() - cluster.now_s
     };

@@ -44,7 +44,7 @@ fn a_blocked_client_stays_blocked_across_leases_until_allowed() {
     assert!(!is_allowed_on(&cluster, again.address), "on another address");
 
     cluster.done(allow(first.address, true));
-    assert!(is_allowed_on(&cluster, again.address), "at once, by the address that was named");
+    assert!(is_allowed_on(&cluster, again.address), "immediately, by the given address");
     assert_eq!(cluster.state.lease_policies().count(), 0);
 }
 
@@ -60,7 +60,7 @@ fn the_next_holder_of_a_blocked_clients_address_is_not_blocked() {
     let back = cluster.up(lease(1, b"", None));
     assert!(!is_allowed_on(&cluster, back.address));
     cluster.done(allow(back.address, true));
-    assert!(is_allowed_on(&cluster, back.address), "by the address that it has now");
+    assert!(is_allowed_on(&cluster, back.address), "by its current address");
     assert_eq!(cluster.state.lease_policies().count(), 0);
 }
 

@@ -100,7 +100,7 @@ fn an_earlier_holder_keeps_the_address_until_its_next_request() {
     assert_ne!(moved.address, holder.address);
 
     assert_eq!(wanted(&cluster.state, 1), Some(holder.address));
-    assert_eq!(cluster.op_refused(renew(own.id)), Refusal::AddressTaken, "it has to move, too");
+    assert_eq!(cluster.op_refused(renew(own.id)), Refusal::AddressTaken, "it must move too");
     assert_eq!(cluster.up(lease(1, b"", None)).address, holder.address);
     assert_eq!(cluster.state.sessions().len(), 2);
 }

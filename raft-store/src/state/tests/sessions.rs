@@ -328,7 +328,7 @@ fn a_lease_expires_only_through_an_expire_entry_and_can_be_renewed() {
     for &(now_s, gone) in script {
         cluster.now_s = now_s;
         cluster.done(Command::SetRate { session: ppp.id, rate: Rate::default() });
-        assert_eq!(downs(&cluster), [], "time alone ends nothing, at {now_s}");
+        assert_eq!(downs(&cluster), [], "time alone expires nothing: {now_s}");
         cluster.done(Command::Expire);
         let want: Vec<_> = gone.into_iter().map(|id| (id, DownReason::Expired)).collect();
         assert_eq!(downs(&cluster), want, "at {now_s}");

@@ -81,7 +81,7 @@ impl Site {
     /// Pings the remote host. The tunnel is its only route back to the subscriber's private address.
     pub(super) async fn reaches_site(&self) -> Result<String> {
         let since = boottime_now();
-        until("a host of the site answers", TIMEOUT, || self.client.ping_at(HOST)).await?;
+        until("the remote host replies", TIMEOUT, || self.client.ping_at(HOST)).await?;
         Ok(format!("after {} ms", boottime_now().since(since).as_millis()))
     }
 

@@ -52,7 +52,7 @@ fn serve(ns: &str, letter: char) -> Result<()> {
 /// One flow of the subscriber, and the namespace of router `a`.
 pub(super) struct Uplinks {
     flow: UdpSocket,
-    /// Its public address and port.
+    /// The flow's public address and port.
     outside: String,
     first: String,
 }
@@ -73,7 +73,7 @@ impl Uplinks {
     /// Waits until the flow uses `router`, with its original public address and port.
     pub(super) async fn leaves_by(&self, router: char) -> Result<String> {
         let since = boottime_now();
-        until(&format!("the flow leaves by {router}"), TIMEOUT, || {
+        until(&format!("the flow exits via {router}"), TIMEOUT, || {
             let reply = exchange(&self.flow)?;
             ensure!(reply == format!("{router}{}", self.outside), "the target replied {reply}");
             Ok(())
@@ -130,7 +130,7 @@ impl Site {
                 .request(async |c| c.subscriber(id, ReadLevel::default()).await)
                 .await?
                 .forwarding;
-            ensure!(now.as_deref() == Some(way), "it is {now:?}");
+            ensure!(now.as_deref() == Some(way), "got {now:?}");
             Ok(String::new())
         })
         .await

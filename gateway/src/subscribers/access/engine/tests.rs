@@ -205,7 +205,7 @@ impl Fixture {
                         let (reply, changes) = self.state.apply(Revision(self.revision), &entry);
                         self.committed.extend(changes);
                         let Reply::Sessions(mut replies) = reply else {
-                            panic!("a batch answers with one reply each");
+                            panic!("one reply per batched command");
                         };
                         let outcome = OpOutcome::Committed(replies.remove(0));
                         self.engine.on_outcome(pending, &outcome, &self.state, self.now);
@@ -327,7 +327,7 @@ impl PppoeClient {
             }
             frames = answers.iter().flat_map(|f| self.on_frame(f, fixture.now)).collect();
         }
-        panic!("the two sides never fall silent");
+        panic!("the exchange never ends");
     }
 
     fn connect(&mut self, fixture: &mut Fixture) {
@@ -482,7 +482,7 @@ fn unknown_or_spoofed_session_id_gets_a_padt() {
             );
         }
     }
-    assert_eq!(fixture.state.sessions().len(), 1, "the real one stays");
+    assert_eq!(fixture.state.sessions().len(), 1, "real session kept");
     let early = fixture.frame(&frame(ppp_client.sid, MAC, &data));
     assert_eq!(early, Vec::<Vec<u8>>::new(), "the kernel did not know its session yet");
 }
@@ -566,7 +566,7 @@ fn a_dhcp_lease_is_committed_before_the_ack_and_renewed_at_the_new_owner() {
     fixture.now = client.deadline().expect("T1");
     let actions = client.step(dhcp::client::Event::Deadline, fixture.now);
     dhcp_exchange(&mut fixture, &mut client, actions);
-    let renewed = fixture.state.session_by_address(address).expect("still there");
+    let renewed = fixture.state.session_by_address(address).expect("still up");
     assert_eq!(client.address(), Some(address));
     assert_eq!(renewed.id, session.id);
     assert!(renewed.modified > session.modified, "the renewal is in the log");

@@ -160,7 +160,7 @@ impl World {
             if is_readable {
                 self.nodes[owner].ledger.set_confirmed(id, epoch, value, &self.alive);
                 let before = self.seen.insert(id, value).unwrap_or_default();
-                assert_eq!(before.above(value), Counters::default(), "{id} ran backwards");
+                assert_eq!(before.above(value), Counters::default(), "{id} decreased");
                 return;
             }
         }
@@ -286,7 +286,7 @@ fn counters_never_decrease_or_count_twice() {
             world.seen.len()
         });
         match run {
-            Ok(seen) => assert!(seen > 0, "seed {seed}: nobody read anything"),
+            Ok(seen) => assert!(seen > 0, "seed {seed}: no reads happened"),
             Err(panic) => {
                 eprintln!("seed {seed}");
                 std::panic::resume_unwind(panic);

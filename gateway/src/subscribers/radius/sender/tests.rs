@@ -282,7 +282,7 @@ impl World {
         let (node, epoch) = (self.owner.me, self.epoch);
         let batch = SessionBatch { group: GROUP, node, epoch, ops: vec![op] };
         let Reply::Sessions(mut replies) = self.commit(Command::Sessions(batch)) else {
-            panic!("a batch answers with one reply each");
+            panic!("one reply per batched command");
         };
         replies.remove(0)
     }

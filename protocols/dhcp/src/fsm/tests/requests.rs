@@ -195,7 +195,7 @@ fn offer_prefers_lease_then_open_offer_then_requested_address() {
             Some(last) => assert_eq!(address, ip(*last), "{name}"),
             None => {
                 assert!(f.cfg.is_grantable(address), "{name}: {address}");
-                assert!(!offered.contains(&address), "{name}: {address} is another's");
+                assert!(!offered.contains(&address), "{name}: {address} is in use");
                 assert_eq!(f.table.by_address(address), None, "{name}");
             }
         }
@@ -387,7 +387,7 @@ fn reserved_address_goes_only_to_its_client_in_every_state() {
         ("SELECTING by another", select(3, ip(50)), BROADCAST, nak),
         ("INIT-REBOOT by another", reboot(3, ip(104)), BROADCAST, nak),
         (
-            "DISCOVER by one that holds another",
+            "DISCOVER with a different lease",
             discover(4),
             BROADCAST,
             "Offer 10.70.0.104 to 10.70.0.104",

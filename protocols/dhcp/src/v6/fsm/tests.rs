@@ -173,7 +173,7 @@ fn reply_is_sent_only_after_the_commit() {
     let mut late = fixture.server.on_committed(token, Outcome::Unknown, fixture.now, &fixture.cfg);
     assert_eq!(late, [], "the client will retransmit");
     late = fixture.server.on_committed(token, Outcome::Done, fixture.now, &fixture.cfg);
-    assert_eq!(late, [], "one outcome counts");
+    assert_eq!(late, [], "first outcome wins");
     let rows = [
         (MessageType::Request, Outcome::Refused, "Reply NoPrefixAvail"),
         (MessageType::Request, Outcome::Done, "Reply 2001:db8:7000:"),

@@ -94,7 +94,7 @@ fn relay_encapsulation_depth_is_limited() {
         }
         assert_eq!(got.as_ref(), Ok(&relayed), "{count} relay agents");
         let id = if count == 0 { vec![] } else { vec![0; 3] };
-        assert_eq!(relayed.info().interface_id, id, "the client's own relay agent counts");
+        assert_eq!(relayed.info().interface_id, id, "the first-hop relay agent is used");
         assert_eq!(Relayed::decode(&relayed.encode_reply()).as_ref(), Ok(&relayed));
     }
     assert_eq!(Relayed::decode(&[12; 34]), Err(WireError::NothingRelayed));

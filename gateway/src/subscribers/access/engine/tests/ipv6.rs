@@ -289,7 +289,7 @@ fn the_core_finds_the_next_hop_of_ipv6_at_the_virtual_mac() {
         let frame = Frame { dst, src: router, vlans, s_tag: false, ethertype, payload: &payload };
         core_reply(&group(), &frame.emit(), Tick::ZERO)
     };
-    let answer = solicit_core(vmac.link_local()).expect("an answer");
+    let answer = solicit_core(vmac.link_local()).expect("a reply");
     let frame = Frame::parse(&answer).unwrap();
     assert_eq!((frame.src, frame.dst), (vmac, router));
     let Message::NeighborAdvertisement { target, mac, .. } =
@@ -316,7 +316,7 @@ fn the_gateway_answers_pings_on_its_link() {
         };
         let gateway = group().virtual_mac().link_local();
         let answers = fixture.frame(&line.frame(&ping(gateway)));
-        let packet = answers.iter().find_map(|frame| line.packet(frame)).expect("an answer");
+        let packet = answers.iter().find_map(|frame| line.packet(frame)).expect("a reply");
         let reply = Ipv6::parse(&packet).unwrap();
         assert_eq!((reply.src, reply.dst, reply.payload_checksum()), (gateway, link_local(), 0));
         assert_eq!((reply.payload[0], &reply.payload[4..]), (129, &[0, 7, 0, 1, 42][..]));
@@ -340,7 +340,7 @@ fn dhcpv4_release_keeps_ipv6() {
     for event in [::dhcp::client::Event::Release, ::dhcp::client::Event::Start] {
         let actions = ipv4.step(event, fixture.now);
         dhcp_exchange(&mut fixture, &mut ipv4, actions);
-        let session = fixture.state.session_by_address(address).expect("still there");
+        let session = fixture.state.session_by_address(address).expect("still up");
         assert_eq!((session.id, session.ipv6.as_ref().unwrap().delegated), (before, bound.1));
     }
     assert_eq!(ipv4.address(), Some(address));

@@ -74,7 +74,7 @@ impl Fixture {
 
     fn expires_s(&self, session: &Session) -> u64 {
         let session = self.state.session(session.id).expect("the session exists");
-        session.ends_at().expect("it ends").as_secs() - 1_700_000_000
+        session.ends_at().expect("an expiry").as_secs() - 1_700_000_000
     }
 }
 
@@ -86,12 +86,12 @@ fn ipv6_only_host_keeps_its_session_when_it_adds_dhcpv4() {
     let mut client6 = Client::new(Config::new(DUID.to_vec()), 7);
     let bound = IPOE.lease(&mut fixture, &mut client6, Event::Start).expect("bound");
     fixture.take_over();
-    assert_eq!(IPOE.solicit(&mut fixture).len(), 1, "the new owner knows it");
+    assert_eq!(IPOE.solicit(&mut fixture).len(), 1, "known after takeover");
 
     let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
     let actions = client.step(::dhcp::client::Event::Start, fixture.now);
     dhcp_exchange(&mut fixture, &mut client, actions);
-    assert_eq!(client.address(), Some(session.address), "the address held for it");
+    assert_eq!(client.address(), Some(session.address), "its reserved address");
     let leased = fixture.state.session(session.id).expect("the same session").clone();
     assert!(!leased.waits_for_dhcp());
     assert_eq!(leased.ipv6.as_ref().unwrap().link, session.ipv6.as_ref().unwrap().link);
@@ -234,7 +234,7 @@ fn radius_can_override_dns_servers() {
 fn a_host_with_a_session_gets_no_second_one() {
     let mut fixture = fixture();
     connect_subscriber(&mut fixture, true);
-    assert!(fixture.frame(&solicitation(MAC)).is_empty(), "its session is PPPoE's");
+    assert!(fixture.frame(&solicitation(MAC)).is_empty(), "the session is PPPoE");
     fixture.reply_to_probe();
     assert_eq!(fixture.state.sessions().len(), 1);
     assert_eq!(count(&fixture, "ipv6_drop", "no_session"), 2);

@@ -63,7 +63,7 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     let mut fixture = Fixture::with_radius("radius");
     let mut ppp_client = PppoeClient::new("only the server knows it");
     ppp_client.connect(&mut fixture);
-    assert!(ppp_client.address.is_none() && !ppp_client.down, "it waits");
+    assert!(ppp_client.address.is_none() && !ppp_client.down, "pending");
     let (id, request) = fixture.take_login();
     assert!(matches!(request.credentials, Credentials::Chap { .. }), "{request:?}");
     let Authorisation { username, nas_identifier, is_accounted, .. } = &request.names;
@@ -85,11 +85,7 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     assert_eq!(ppp_client.address, address);
     let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).expect("committed");
     assert_eq!(session.authorisation.as_deref(), Some(&authorisation));
-    assert_eq!(
-        session.rate,
-        Rate { down_bps: 5_000_000, up_bps: 0 },
-        "the other one is the pool's"
-    );
+    assert_eq!(session.rate, Rate { down_bps: 5_000_000, up_bps: 0 }, "the other is from the pool");
     let SessionKind::Pppoe(link) = &session.kind else { panic!("{session:?}") };
     assert_eq!(link.mtu, 1400);
     assert_eq!(fixture.state.accounting_len(), 1, "an accounting Start is queued");
@@ -330,11 +326,8 @@ fn dhcp_client_is_authorised_once_and_gets_the_radius_attributes() {
     let frames = fixture.settle();
     let actions = offers(&mut client, &frames, fixture.now);
     dhcp_exchange(&mut fixture, &mut client, actions);
-    let session = fixture
-        .state
-        .session_by_address(address)
-        .expect("the address that the server gave")
-        .clone();
+    let session =
+        fixture.state.session_by_address(address).expect("the RADIUS-assigned address").clone();
     let SessionKind::Dhcp(lease) = &session.kind else { panic!("{session:?}") };
     assert_eq!(lease.expires_at, session.started_at.plus_secs(300));
     assert_eq!(session.rate.down_bps, 5_000_000);

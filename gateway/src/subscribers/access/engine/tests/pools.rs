@@ -41,7 +41,7 @@ fn proxy_arp_answers_only_known_subscribers() {
     let unassigned = Ipv4Addr::new(100, 65, 0, 9);
     let rows = [
         ("a neighbour", mac(10), ours, theirs, true),
-        ("a gateway that its pool had", mac(10), ours, unassigned, true),
+        ("a former pool gateway", mac(10), ours, unassigned, true),
         ("its own address", mac(10), ours, ours, false),
         ("an ARP probe", mac(10), Ipv4Addr::UNSPECIFIED, theirs, false),
         ("from another's address", mac(12), ours, theirs, false),

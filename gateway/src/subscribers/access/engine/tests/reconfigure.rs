@@ -22,7 +22,7 @@ fn renew(fixture: &mut Fixture, line: Line, client: &mut Client) -> Message {
         payload: &message.encode(),
     };
     let frames = fixture.frame(&line.frame(&packet.emit()));
-    messages(line, &frames).pop().expect("an answer")
+    messages(line, &frames).pop().expect("a reply")
 }
 
 /// Extracts the DHCPv6 messages to the client.

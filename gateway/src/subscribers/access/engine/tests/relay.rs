@@ -90,7 +90,7 @@ fn relayed_client_leases_and_renews_after_failover() {
     fixture.now = client.deadline().expect("T1");
     let actions = client.step(dhcp::client::Event::Deadline, fixture.now);
     exchange(&mut fixture, &mut client, actions);
-    let after = fixture.state.session_by_address(address).expect("still there");
+    let after = fixture.state.session_by_address(address).expect("still up");
     assert_eq!((after.id, after.station()), (before.id, attachment_of));
     assert!(after.modified > before.modified, "the renewal is in the log");
 }

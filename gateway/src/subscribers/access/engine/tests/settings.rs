@@ -107,7 +107,7 @@ fn active_host_gets_echoes_only_to_measure_latency() {
         ms += 500;
         fixture.until(ms);
     }
-    assert_eq!(fixture.state.sessions().len(), 0, "it fell silent");
+    assert_eq!(fixture.state.sessions().len(), 0, "no traffic");
     assert!(ms < 400_000 + 6 * 30_000, "found dead after {ms} ms");
     let lost = fixture.counters.take_echoes();
     assert!(lost.len() >= 3 && lost.iter().all(|echo| echo.1.is_none()), "{lost:?}");

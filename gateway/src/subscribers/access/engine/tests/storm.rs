@@ -90,7 +90,7 @@ fn a_copy_of_a_padr_gets_the_same_session_id_and_a_new_one_another() {
     let pado = fixture.frame(&padi(MAC)).remove(0);
     let answers = fixture.frame(&padr(&pado));
     assert_ne!(sid(&answers), first, "the host restarted discovery");
-    assert!(answers.iter().any(|bytes| kind(bytes) == PADT), "the old link is over");
+    assert!(answers.iter().any(|bytes| kind(bytes) == PADT), "the old link is down");
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn another_attachment_can_renew_a_lease_but_not_release_it() {
     let Action::Commit { request: Commit::Grant { key, holding, .. }, .. } =
         fixture.receive_at(&m, at(2), ALL_SERVERS)
     else {
-        panic!("the data plane must learn the new hardware address")
+        panic!("the data plane must learn the new MAC address")
     };
     assert_eq!(
         (key.attachment, holding.address.map(|binding| binding.net)),
