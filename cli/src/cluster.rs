@@ -1,7 +1,7 @@
 //! `bngctl cluster`: bootstrap, membership, status, backup and recovery.
 
 pub(crate) mod clock;
-mod rescue;
+mod recovery;
 
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
@@ -179,14 +179,14 @@ pub(crate) enum ClusterCommand {
     /// is not interrupted.
     ///
     /// Example: bngctl cluster backup /backup/tandem-$(date +%F) --key-file /root/backup.key
-    Backup(rescue::BackupArgs),
+    Backup(recovery::BackupArgs),
     /// Restore a backup as a new cluster with this node as its first member.
     ///
     /// Run it on a node that is not in a cluster. The new cluster gets a new ID and CA; sessions, users, settings and
     /// configuration come from the backup. The old cluster must be shut down.
     ///
     /// Example: bngctl cluster restore /backup/tandem-2026-11-02 --key-file /root/backup.key
-    Restore(rescue::RestoreArgs),
+    Restore(recovery::RestoreArgs),
     /// Recover the cluster from one survivor after the majority is permanently lost.
     ///
     /// Run it on the survivor with the highest revision. It keeps its data, restarts and becomes the only member.
@@ -194,7 +194,7 @@ pub(crate) enum ClusterCommand {
     /// their old data.
     ///
     /// Example: bngctl cluster recover
-    Recover(rescue::RecoverArgs),
+    Recover(recovery::RecoverArgs),
 }
 
 pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), CliError> {
@@ -224,9 +224,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
             let answer = if set { client.set_clock().await? } else { client.clock().await? };
             output::answer(global.json, &answer, clock::text)
         }
-        ClusterCommand::Backup(args) => rescue::backup(global, &args).await,
-        ClusterCommand::Restore(args) => rescue::restore(global, &args).await,
-        ClusterCommand::Recover(args) => rescue::recover(global, &args).await,
+        ClusterCommand::Backup(args) => recovery::backup(global, &args).await,
+        ClusterCommand::Restore(args) => recovery::restore(global, &args).await,
+        ClusterCommand::Recover(args) => recovery::recover(global, &args).await,
         ClusterCommand::Token { name, ttl, role, replace } => {
             let request =
                 JoinTokenRequest { ttl_s: ttl, name, role: role.map(Into::into), replace };

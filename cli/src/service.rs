@@ -224,7 +224,7 @@ fn list_table(list: &ServiceList) -> String {
         for service in services {
             let state = match &service.problem {
                 Some(problem) => problem.as_str(),
-                None if service.running => "runs",
+                None if service.running => "running",
                 None if service.installed => "off",
                 None => "not installed",
             };

@@ -6,7 +6,7 @@ use crate::ipv6::{self, OWN, prepare, session6};
 use crate::lab::{ADDRESS, CLIENT_MAC, Lab, SERVER, Setup, VMAC, drain, receive, run};
 use dataplane::{SessionChange, SessionEntry};
 use model::SessionId;
-use model::firewall::{Addresses, FilterRule, Interface, Place, Traffic, Verdict};
+use model::firewall::{Addresses, Endpoint, FilterRule, Interface, Traffic, Verdict};
 use std::net::IpAddr;
 
 const ENCAP: Encap = Encap::PLAIN;
@@ -15,7 +15,8 @@ const ENCAP: Encap = Encap::PLAIN;
 fn block_subscriber() -> Vec<FilterRule> {
     let own: [IpAddr; 2] = [ADDRESS.into(), OWN[0].parse().unwrap()];
     let [ipv4, ipv6] = own.map(|address| {
-        let source = Place { addresses: Addresses::Network(address.into()), ..Place::default() };
+        let source =
+            Endpoint { addresses: Addresses::Network(address.into()), ..Endpoint::default() };
         Traffic { source, ..Traffic::default() }
     });
     vec![rule("ipv4", Verdict::Drop, ipv4), rule("ipv6", Verdict::Drop, ipv6)]

@@ -8,8 +8,8 @@ use crate::lab::{
 use crate::nat;
 use dataplane::{DataplaneError, Drift, SessionEntry};
 use model::firewall::{
-    Addresses, ClusterAccess, Direction, FilterRule, Firewall, Interface, NamedSet, NatRule, Place,
-    PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
+    Addresses, ClusterAccess, Direction, Endpoint, FilterRule, Firewall, Interface, NamedSet,
+    NatRule, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
 };
 use model::{MacAddr, NatBlock, NatPool, UnixMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +36,7 @@ pub(crate) fn rule(id: &str, verdict: Verdict, traffic: Traffic) -> FilterRule {
 
 fn to(addresses: Addresses, ports: Ports) -> Traffic {
     let protocol = if ports == Ports::Any { Protocol::Any } else { Protocol::Udp };
-    Traffic { protocol, destination: Place { addresses, ports }, ..Traffic::default() }
+    Traffic { protocol, destination: Endpoint { addresses, ports }, ..Traffic::default() }
 }
 
 fn port(port: u16) -> Ports {

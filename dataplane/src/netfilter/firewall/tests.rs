@@ -21,8 +21,8 @@ fn net(text: &str) -> Addresses {
     Addresses::Network(text.parse().unwrap())
 }
 
-fn at(addresses: Addresses, ports: Ports) -> Place {
-    Place { addresses, ports }
+fn at(addresses: Addresses, ports: Ports) -> Endpoint {
+    Endpoint { addresses, ports }
 }
 
 fn range(first: u16, last: u16) -> PortRange {

@@ -12,7 +12,13 @@ fn see_host(trio: &Trio, node: NodeId, n: u8) {
     let mac = MacAddr([2, 0, 0, 0, 0, n]);
     let attachment = Attachment { port: PortId(1), vlans: Vlans::NONE, mac };
     let address = Ipv4Addr::new(100, 65, 0, n);
-    trio.member(node).pending_hosts.note(trio.group(), address, attachment, clock::now(), clock::wall());
+    trio.member(node).pending_hosts.note(
+        trio.group(),
+        address,
+        attachment,
+        clock::now(),
+        clock::wall(),
+    );
 }
 
 /// Checks the list of pending hosts on every node.
