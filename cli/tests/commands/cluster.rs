@@ -65,7 +65,7 @@ async fn a_cluster_is_bootstrapped_and_joined_with_the_local_token() {
     };
     assert_eq!(join(&["--bootstrap-token", "guess"]).0, 4);
     let (code, _, refused) = join(&["--data-dir", &second.data]);
-    assert!(code == 6 && refused.contains("for a node of another name"), "{refused}");
+    assert!(code == 6 && refused.contains("not for a node named"), "{refused}");
 
     let (joined, added) = add(&site, "bng3", &[]).await;
     let (message, id) = joined.trim().rsplit_once(' ').unwrap();

@@ -133,8 +133,20 @@ async fn unsupported_settings_are_refused_and_change_nothing() {
     let before = get("config/version").await;
     let elsewhere = json!({ "version": 1, "interface_map": { "em0": "eth0" } });
     let rows = [
-        ("PUT", "system/general", json!({ "domain": "x", "name": "y" }), 422, "domain: belongs to"),
-        ("PUT", "system/general", json!({ "hostname": "x", "node": "bng2" }), 422, "ask bng2"),
+        (
+            "PUT",
+            "system/general",
+            json!({ "domain": "x", "name": "y" }),
+            422,
+            "domain: is a host setting",
+        ),
+        (
+            "PUT",
+            "system/general",
+            json!({ "hostname": "x", "node": "bng2" }),
+            422,
+            "send the request to bng2",
+        ),
         ("PUT", "system/general", json!({ "name": "y".repeat(64) }), 422, "system.name"),
         ("PUT", "system/general", json!({ "ntp": "x" }), 422, "unknown field"),
         ("PUT", "config/retention", json!({ "max_versions": 0 }), 422, "must be 1 to 50"),

@@ -239,7 +239,7 @@ async fn an_oversized_configuration_is_refused_as_too_large() {
         let refused = site.call(&token, "POST", path, &[], &body).await;
         assert_eq!((refused.status, &refused.body["code"]), (413, &json!("too_large")), "{path}");
         let message = refused.body["message"].as_str().unwrap();
-        assert!(message.ends_with("KiB, 2048 KiB are possible"), "{path}: {message}");
+        assert!(message.ends_with("KiB; the limit is 2048 KiB"), "{path}: {message}");
     }
 }
 

@@ -56,7 +56,7 @@ async fn the_updates_page_works_but_a_simulated_node_refuses_host_changes() {
     for (method, path, body) in commands.into_iter().chain(settings).chain([read]) {
         let reply = firewall.call(method, &path, &body).await;
         assert!(
-            reply.status == 409 && reply.body.to_string().contains("not its own"),
+            reply.status == 409 && reply.body.to_string().contains("cannot manage its host"),
             "{path}: {reply:?}"
         );
     }
