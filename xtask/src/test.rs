@@ -15,40 +15,41 @@ const CHECKS: &[Step] = &[
     Step::new("cargo-deny", steps::deny),
 ];
 
-/// Steps that keep the CPUs busy or measure rates. They run one at a time.
+/// Steps that measure rates or fail when they are short of CPU time. They run one at a time.
 const EXCLUSIVE: &[Step] = &[
     Step::new("unit tests", steps::unit),
+    Step::new("kernel", steps::kernel),
+    Step::new("powercut", steps::powercut),
     Step::new("lab: demo", steps::demo),
     Step::new("lab: interrupted", steps::interrupted),
     Step::new("lab: storm", steps::storm),
     Step::new("lab: setup", steps::setup),
 ];
 
-/// Steps that start guests or a browser. They run one after the other, in parallel with [`WAITING`].
-const HEAVY: &[Step] = &[
-    Step::new("kernel", steps::kernel),
-    Step::new("powercut", steps::powercut),
-    Step::new("lab: console", steps::console),
-    Step::new("lab: vm", steps::vm),
-    Step::new("package", steps::package),
+/// Labs that spend much of their time waiting for protocol timers. The two lists run side by side, after [`EXCLUSIVE`].
+const PARALLEL: [&[Step]; 2] = [
+    &[
+        Step::new("lab: access", steps::access),
+        Step::new("lab: policy", steps::policy),
+        Step::new("lab: radius", steps::radius),
+        Step::new("lab: aaa", steps::aaa),
+        Step::new("lab: chaos", steps::chaos),
+    ],
+    &[
+        Step::new("lab: companions", steps::companions),
+        Step::new("lab: core", steps::core),
+        Step::new("lab: console", steps::console),
+        Step::new("package", steps::package),
+        Step::new("lab: vm", steps::vm),
+    ],
 ];
 
-/// Labs that spend most of their time waiting for protocol timers.
-const WAITING: &[Step] = &[
-    Step::new("lab: access", steps::access),
-    Step::new("lab: policy", steps::policy),
-    Step::new("lab: companions", steps::companions),
-    Step::new("lab: core", steps::core),
-    Step::new("lab: radius", steps::radius),
-    Step::new("lab: aaa", steps::aaa),
-    Step::new("lab: chaos", steps::chaos),
-];
-
-/// Steps without timing assertions. They run at idle priority, on the CPU time that the labs leave.
+/// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
+/// first because it needs no cargo: the unit tests must get cargo's lock on the target directory before clippy does.
 const BACKGROUND: &[Step] = &[
+    Step::new("fuzz corpus", steps::fuzz),
     Step::new("clippy", steps::clippy),
     Step::new("doc tests", steps::doc),
-    Step::new("fuzz corpus", steps::fuzz),
 ];
 
 /// The steps that `--fast` leaves out.
@@ -83,7 +84,7 @@ impl Options {
 /// # Errors
 /// When a word on the command line matches no step. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let all = [CHECKS, EXCLUSIVE, HEAVY, WAITING, BACKGROUND].concat();
+    let all = [CHECKS, EXCLUSIVE, PARALLEL[0], PARALLEL[1], BACKGROUND].concat();
     let names: Vec<&str> = all.iter().map(|step| step.name).collect();
     for word in &options.only {
         let is_known = names.iter().any(|name| name.contains(word));
@@ -93,20 +94,19 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let report = Report::start();
     report.run(Step::new("packages", steps::packages));
     report.run_all(&options.select(CHECKS));
-    let exclusive = options.select(EXCLUSIVE);
-    let lanes = [HEAVY, WAITING, BACKGROUND].map(|steps| options.select(steps));
+    let [exclusive, first, second, background] =
+        [EXCLUSIVE, PARALLEL[0], PARALLEL[1], BACKGROUND].map(|steps| options.select(steps));
+    let in_order = [&exclusive[..], &first, &second, &background].concat();
     if !report.run(Step::new("build", steps::build)) {
-        for step in exclusive.iter().chain(lanes.iter().flatten()) {
-            report.skip(step.name, "the build failed");
-        }
+        in_order.iter().for_each(|step| report.skip(step.name, "the build failed"));
     } else if options.serial {
-        report.run_all(&[exclusive, lanes.concat()].concat());
+        report.run_all(&in_order);
     } else {
-        report.run_all(&exclusive);
         std::thread::scope(|scope| {
-            for lane in &lanes {
-                scope.spawn(|| report.run_all(lane));
-            }
+            scope.spawn(|| report.run_all(&background));
+            report.run_all(&exclusive);
+            scope.spawn(|| report.run_all(&first));
+            report.run_all(&second);
         });
     }
     println!("{report}");

@@ -221,7 +221,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
 
 /// Saves the daemon logs outside the lab directory and prints the last warnings of each.
 fn keep_logs() {
-    let to = logs_dir();
+    let to = logs_dir().join(std::process::id().to_string());
     let _ = std::fs::create_dir_all(&to);
     let Ok(nodes) = std::fs::read_dir(topology::WORK_DIR) else { return };
     for node in nodes.flatten() {

@@ -5,12 +5,14 @@ use crate::access::checks::Checks;
 use crate::lab::cluster::eventually;
 use anyhow::{Result, anyhow, ensure};
 use dataplane::boottime_now;
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for all tests together.
-const WITHIN: Duration = Duration::from_secs(600);
+const WITHIN: Duration = Duration::from_secs(900);
 const MEMORY_MIB: u32 = 1024;
 /// Lines of a failed test that are shown.
 const LINES: usize = 12;
@@ -34,6 +36,7 @@ pub struct KernelArgs {
 /// Returns an error if a test fails or the guest does not finish.
 pub async fn run(args: &KernelArgs) -> Result<()> {
     let started = boottime_now();
+    pin_to_current_cpu()?;
     let dir = PathBuf::from(format!("/var/tmp/tandem-kernel-{}", std::process::id()));
     std::fs::create_dir_all(&dir)?;
     let output = in_guest(&dir, args).await;
@@ -59,6 +62,14 @@ pub async fn run(args: &KernelArgs) -> Result<()> {
     }
     ensure!(checks.failed() == 0, "{} tests failed", checks.failed());
     Ok(())
+}
+
+/// Pins this thread and the guest that it starts to one CPU. User-mode Linux switches host processes at every system
+/// call, which is much faster without wake-ups across CPUs.
+fn pin_to_current_cpu() -> Result<()> {
+    let mut cpus = CpuSet::new();
+    cpus.set(sched_getcpu()?)?;
+    Ok(sched_setaffinity(Pid::from_raw(0), &cpus)?)
 }
 
 async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
