@@ -24,6 +24,10 @@ const EXCLUSIVE: &[Step] = &[
     Step::new("lab: interrupted", steps::interrupted),
     Step::new("lab: storm", steps::storm),
     Step::new("lab: setup", steps::setup),
+    Step::new("lab: aaa", steps::aaa),
+    Step::new("lab: chaos", steps::chaos),
+    Step::new("lab: vm", steps::vm),
+    Step::new("package", steps::package),
 ];
 
 /// Labs that spend much of their time waiting for protocol timers. The two lists run side by side, after [`EXCLUSIVE`].
@@ -32,15 +36,11 @@ const PARALLEL: [&[Step]; 2] = [
         Step::new("lab: access", steps::access),
         Step::new("lab: policy", steps::policy),
         Step::new("lab: radius", steps::radius),
-        Step::new("lab: aaa", steps::aaa),
-        Step::new("lab: chaos", steps::chaos),
     ],
     &[
         Step::new("lab: companions", steps::companions),
         Step::new("lab: core", steps::core),
         Step::new("lab: console", steps::console),
-        Step::new("package", steps::package),
-        Step::new("lab: vm", steps::vm),
     ],
 ];
 
