@@ -44,9 +44,11 @@ pub(super) async fn run(radius: Arc<Radius>) {
         answers: FuturesUnordered::new(),
     };
     loop {
+        let polled_at = clock::now();
         driver.poll().await;
         clock::until(Some(clock::now() + POLL_DELAY)).await;
-        let wake = driver.sender.wake(&radius.context.store.state(), clock::now());
+        // Relative to the poll, so that a handover that ended during the delay still wakes this loop.
+        let wake = driver.sender.wake(&radius.context.store.state(), polled_at);
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
             changed = lease.changed() => if changed.is_err() { return },
