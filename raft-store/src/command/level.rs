@@ -3,7 +3,7 @@
 //! Each constant is the minimum level for one feature. The leader raises the level once all members are upgraded.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 8;
+pub const LEVEL_SUPPORTED: u32 = 9;
 
 /// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;
@@ -67,3 +67,6 @@ pub const LEVEL_PREFERRED: u32 = 8;
 
 /// Level that adds the history of ended sessions and takeovers.
 pub(crate) const LEVEL_HISTORY: u32 = 8;
+
+/// Level that adds holds, which let an active node forward without a quorum.
+pub const LEVEL_HOLDS: u32 = 9;
