@@ -15,6 +15,13 @@ const VOLATILE_COLLECTIONS: [Collection; 3] =
 /// The document in which the leader records the members' clocks.
 const CLOCK: (Collection, &str) = (Collection::Setting, "clock");
 
+/// Returns whether a background task may change this document at any time. The leader deletes the downloads of a
+/// blocklist some seconds after the list itself.
+fn is_volatile(collection: Collection, key: &str) -> bool {
+    let is_download = ["blocklist/", "blocklist-state/"].iter().any(|kind| key.starts_with(kind));
+    (collection, key) == CLOCK || (collection == Collection::Config && is_download)
+}
+
 /// The replicated state without its volatile parts.
 #[derive(PartialEq)]
 pub(crate) struct StateSnapshot {
@@ -34,7 +41,7 @@ impl StateSnapshot {
         let stable = Collection::ALL.into_iter().filter(|c| !VOLATILE_COLLECTIONS.contains(c));
         let documents = stable.flat_map(|collection| {
             let all = state.documents(collection);
-            let all = all.filter(move |(key, _)| (collection, *key) != CLOCK);
+            let all = all.filter(move |(key, _)| !is_volatile(collection, key));
             all.map(move |(key, document)| ((collection, key.to_owned()), document.clone()))
         });
         Self { sections, documents: documents.collect() }
