@@ -8,6 +8,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Instant;
 
@@ -50,27 +51,41 @@ pub(crate) fn root() -> PathBuf {
     manifest.parent().map_or(manifest.clone(), Path::to_path_buf)
 }
 
+/// Whether [`build_once`] was called.
+static BUILD_ONCE: AtomicBool = AtomicBool::new(false);
+
+/// Turns off incremental compilation and line tables for all later cargo commands, unless the environment sets them.
+/// This shortens a clean build. The dependencies are shared with other builds, but the workspace's crates are not.
+pub(crate) fn build_once() {
+    BUILD_ONCE.store(true, Ordering::Relaxed);
+}
+
 /// Returns a command for the cargo that started xtask, without xtask's own package variables. Build scripts that track
 /// those would rerun, and half of the tree would be built twice.
 pub(crate) fn cargo() -> Command {
-    without_package_variables(command(cargo_path()))
+    with_environment(command(cargo_path()))
 }
 
 /// Like [`cargo`], at idle priority.
 pub(crate) fn idle_cargo() -> Command {
-    without_package_variables(idle_command(cargo_path()))
+    with_environment(idle_command(cargo_path()))
 }
 
 fn cargo_path() -> OsString {
     std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }
 
-fn without_package_variables(mut cargo: Command) -> Command {
+fn with_environment(mut cargo: Command) -> Command {
     let is_package_variable =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(is_package_variable) {
             cargo.env_remove(name);
+        }
+    }
+    for name in ["CARGO_INCREMENTAL", "CARGO_PROFILE_DEV_DEBUG"] {
+        if BUILD_ONCE.load(Ordering::Relaxed) && std::env::var_os(name).is_none() {
+            cargo.env(name, "0");
         }
     }
     cargo

@@ -91,6 +91,9 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
         ensure!(is_known, "no step matches {word:?}; the steps are: {}", names.join(", "));
     }
 
+    if options.only.is_empty() {
+        crate::host::build_once();
+    }
     let report = Report::start();
     report.run(Step::new("packages", steps::packages));
     report.run_all(&options.select(CHECKS));
