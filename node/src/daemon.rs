@@ -36,7 +36,7 @@ use management::process::{Membership, Process};
 use management::service::Api;
 use management::telemetry;
 use model::{MoveReason, Node, NodeId, Secret};
-use raft_store::{ClusterCa, Identity, OpenError, OpenProgress, Store};
+use raft_store::{ClusterCa, Identity, OpenError, OpenProgress, Remedy, Store};
 use server::http::Routers;
 use server::operations::live::record;
 use std::io::ErrorKind;
@@ -91,7 +91,7 @@ pub enum DaemonError {
         "ABNG_API_SECRET has fewer than 16 characters; set a longer one, or unset it to use the cluster's own secret"
     )]
     ApiSecret,
-    /// The Raft store failed.
+    /// The Raft store failed in a way that needs a new process.
     #[error("this node stopped, and its groups fail over to another node: {0}")]
     Store(String),
     /// The disk is too slow for the timer profile.
@@ -372,7 +372,7 @@ impl Daemon {
     }
 
     async fn store_failed(&self) -> String {
-        failure(&mut self.member.wait().await.context.store.fatal()).await
+        final_failure(&self.member.wait().await.context.store).await
     }
 
     async fn dataplane_available(&self) {
@@ -433,14 +433,14 @@ impl Daemon {
             let (chain, key) = chain_of(&identity);
             self.tls.replace(&chain, &key).map_err(file_error(&self.config.data_dir))?;
         }
-        let mut fatal = store.fatal();
+        let watched = store.clone();
         let started = async {
             let packets = DataplaneStartup { dataplane: packets.await, policy: side };
             Member::start(&self.config, identity, ca, store, packets, management::above()).await
         };
         let member = tokio::select! {
             member = started => member?,
-            reason = failure(&mut fatal) => return Err(DaemonError::Store(reason)),
+            reason = final_failure(&watched) => return Err(DaemonError::Store(reason)),
         };
         management::start(&member);
         supervisor::spawn_vital(raft_membership::run(
@@ -521,10 +521,21 @@ async fn await_address(address: IpAddr) {
     }
 }
 
-/// Waits until the store fails, and returns the reason.
-async fn failure(fatal: &mut watch::Receiver<Option<String>>) -> String {
-    let failed = fatal.wait_for(Option::is_some).await.map(|f| f.clone());
-    failed.ok().flatten().unwrap_or_else(|| "the store has stopped".into())
+/// Waits for a store failure that ends the process, and returns the reason. The daemon outlives all others: it keeps
+/// voting on leases and serving its open groups.
+async fn final_failure(store: &Store) -> String {
+    let mut changes = store.fatal();
+    loop {
+        if let Some(failure) = store.failure()
+            && (failure.remedy == Remedy::Exit
+                || failure.reason.starts_with(raft_store::REMOVED_FROM_CLUSTER))
+        {
+            return failure.reason;
+        }
+        if changes.changed().await.is_err() {
+            return "the store has stopped".into();
+        }
+    }
 }
 
 fn api_ended(

@@ -8,11 +8,13 @@ mod open;
 mod propose;
 mod read;
 mod recovery;
+mod reopen;
 mod status;
 mod time;
 mod types;
 
 use crate::command::{Command, RequestId};
+use crate::fatal::{Failure, Remedy};
 use crate::identity::Identity;
 use crate::log::{DiskHealth, LogEngine, Writer};
 use crate::metrics::{Counters, StoreMetrics};
@@ -23,7 +25,7 @@ use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wire::proto;
 use crate::state::State;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use members::AdminOp;
 use model::{ClusterId, NodeId, Revision, UnixMs};
 use openraft::BasicNode;
@@ -63,7 +65,8 @@ pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) identity: Identity,
-    pub(crate) raft: Raft,
+    /// Replaced when the log is reopened after a failure.
+    raft: ArcSwap<Raft>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) snapshots: Arc<SnapshotDir>,
     pub(crate) counters: Arc<Counters>,
@@ -80,7 +83,7 @@ pub(crate) struct Inner {
     admin_lock: tokio::sync::Mutex<()>,
     handler: ArcSwapOption<RequestHandler>,
     /// Weak, so that the engine closes together with the log.
-    engine: Weak<dyn LogEngine>,
+    engine: Mutex<Weak<dyn LogEngine>>,
     writer: Mutex<Option<Writer>>,
     address: SocketAddr,
     tasks: TaskTracker,
@@ -92,9 +95,39 @@ impl Inner {
         *self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Reports a fatal error. Only the first one is kept.
+    /// Returns the current Raft instance. While the store has failed, it rejects every call.
+    pub(crate) fn raft(&self) -> Arc<Raft> {
+        self.raft.load_full()
+    }
+
+    /// Reports a failure that only a restart of the process ends.
     pub(crate) fn fail(&self, reason: String) {
-        self.published.fatal.report(reason);
+        self.published.fatal.report_with(Remedy::Exit, reason);
+    }
+
+    fn engine(&self) -> Option<Arc<dyn LogEngine>> {
+        self.engine.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+    }
+
+    async fn stop_raft(&self) {
+        if let Err(e) = self.raft().shutdown().await {
+            tracing::warn!(error = %e, "Raft did not shut down cleanly");
+        }
+    }
+
+    /// Waits until the queued writes are done and the log's files are closed. Raft must have stopped.
+    async fn close_log(&self) {
+        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(writer) = writer {
+            let join = tokio::task::spawn_blocking(move || writer.join());
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, join).await.is_err() {
+                tracing::warn!("the log is still being written");
+            }
+        }
+        let closed = Instant::now() + SHUTDOWN_TIMEOUT;
+        while self.engine().is_some() && Instant::now() < closed {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
@@ -180,7 +213,7 @@ impl Store {
     ) -> Result<(), InitializeError> {
         let members: BTreeMap<u64, BasicNode> =
             members.into_iter().map(|(id, addr)| (id.0, BasicNode::new(addr))).collect();
-        match self.inner.raft.initialize(members).await {
+        match self.inner.raft().initialize(members).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => {
                 Err(InitializeError::AlreadyInitialized)
@@ -331,7 +364,14 @@ impl Store {
         self.inner.handler.store(Some(Arc::new(handler)));
     }
 
-    /// Watches for a fatal error. The process must then exit, because this node can no longer take part in Raft safely.
+    /// Returns the failure that keeps this node out of Raft, if any. [`Store::state`], [`Store::logged_membership`] and
+    /// [`Store::request`] work regardless.
+    #[must_use]
+    pub fn failure(&self) -> Option<Failure> {
+        self.inner.published.fatal.failure()
+    }
+
+    /// Watches the reason of [`Store::failure`].
     #[must_use]
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.published.fatal.subscribe()
@@ -365,7 +405,7 @@ impl Store {
     /// Returns the store's metrics.
     #[must_use]
     pub fn metrics(&self) -> StoreMetrics {
-        let bytes = self.inner.engine.upgrade().and_then(|e| e.size_bytes().ok()).unwrap_or(0);
+        let bytes = self.inner.engine().and_then(|e| e.size_bytes().ok()).unwrap_or(0);
         self.inner.counters.read(bytes)
     }
 
@@ -374,7 +414,7 @@ impl Store {
     /// # Errors
     /// If the store has stopped.
     pub async fn snapshot(&self) -> Result<(), ProposeError> {
-        self.inner.raft.trigger().snapshot().await.map_err(|_| ProposeError::Stopped)
+        self.inner.raft().trigger().snapshot().await.map_err(|_| ProposeError::Stopped)
     }
 
     /// Writes a snapshot of everything applied so far and purges the log up to it.
@@ -383,7 +423,7 @@ impl Store {
     /// [`ProposeError::Timeout`] if the snapshot is not written in time.
     pub async fn snapshot_and_purge(&self) -> Result<(), ProposeError> {
         let inner = &self.inner;
-        let applied = inner.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
+        let applied = inner.raft().metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
         self.snapshot().await?;
         let mut status = inner.status.subscribe();
         let written = status.wait_for(|s| s.snapshot.is_some_and(|at| at >= applied));
@@ -392,30 +432,18 @@ impl Store {
             Ok(Err(_)) => return Err(ProposeError::Stopped),
             Err(_) => return Err(ProposeError::Timeout),
         }
-        inner.raft.trigger().purge_log(applied).await.map_err(|_| ProposeError::Stopped)
+        inner.raft().trigger().purge_log(applied).await.map_err(|_| ProposeError::Stopped)
     }
 
     /// Stops Raft, then the transport, and finally flushes and closes the log.
     pub async fn shutdown(self) {
         let inner = self.inner;
         inner.stop.cancel();
-        if let Err(e) = inner.raft.shutdown().await {
-            tracing::warn!(error = %e, "Raft did not shut down cleanly");
-        }
+        inner.stop_raft().await;
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, inner.tasks.wait()).await.is_err() {
             tracing::warn!("some tasks of the store are still running");
         }
-        let writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(writer) = writer {
-            let join = tokio::task::spawn_blocking(move || writer.join());
-            if tokio::time::timeout(SHUTDOWN_TIMEOUT, join).await.is_err() {
-                tracing::warn!("the log is still being written");
-            }
-        }
-        let closed = Instant::now() + SHUTDOWN_TIMEOUT;
-        while inner.engine.strong_count() > 0 && Instant::now() < closed {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        inner.close_log().await;
     }
 }
 

@@ -167,7 +167,7 @@ impl Inner {
         if members.values().any(|known| *known == addr) {
             return AdminOutcome::Refused(format!("{addr} is the address of another member"));
         }
-        to_outcome(self.raft.add_learner(node.0, BasicNode::new(addr), false).await)
+        to_outcome(self.raft().add_learner(node.0, BasicNode::new(addr), false).await)
     }
 
     async fn promote(&self, node: NodeId) -> AdminOutcome {
@@ -179,7 +179,7 @@ impl Inner {
             return AdminOutcome::Refused(reason);
         }
         let change = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
-        to_outcome(self.raft.change_membership(change, true).await)
+        to_outcome(self.raft().change_membership(change, true).await)
     }
 
     async fn remove(&self, node: NodeId) -> AdminOutcome {
@@ -190,13 +190,13 @@ impl Inner {
         let ids = BTreeSet::from([node.0]);
         if !membership.voters.iter().any(|set| set.contains(&node)) {
             return to_outcome(
-                self.raft.change_membership(ChangeMembers::RemoveNodes(ids), false).await,
+                self.raft().change_membership(ChangeMembers::RemoveNodes(ids), false).await,
             );
         }
         if membership.voters.iter().any(|set| set.len() <= 1) {
             return AdminOutcome::Refused(format!("node {node} is the last voter"));
         }
-        to_outcome(self.raft.change_membership(ChangeMembers::RemoveVoters(ids), false).await)
+        to_outcome(self.raft().change_membership(ChangeMembers::RemoveVoters(ids), false).await)
     }
 
     async fn transfer(&self, node: NodeId) -> AdminOutcome {
@@ -215,7 +215,7 @@ impl Inner {
         if age.is_none_or(|age| age > self.timing.election_max) {
             return AdminOutcome::Refused("this leader has no quorum".to_owned());
         }
-        if self.raft.trigger().transfer_leader(node.0).await.is_err() {
+        if self.raft().trigger().transfer_leader(node.0).await.is_err() {
             return AdminOutcome::NotLeader;
         }
         let mut status = self.status.subscribe();
@@ -272,7 +272,8 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if joint && let Ok(_guard) = inner.admin_lock.try_lock() {
             tracing::warn!("completing an interrupted voter change");
             let change = ChangeMembers::AddVoters(BTreeMap::new());
-            let finish = inner.raft.change_membership(change, true);
+            let raft = inner.raft();
+            let finish = raft.change_membership(change, true);
             match timeout(CHANGE_TIMEOUT, finish).await.map(to_outcome) {
                 Ok(AdminOutcome::Done) => {}
                 Ok(outcome) => tracing::warn!(?outcome, "cannot complete the voter change"),

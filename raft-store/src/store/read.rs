@@ -100,7 +100,8 @@ impl Inner {
     }
 
     async fn leader_index(&self) -> Result<u64, ReadError> {
-        let quorum = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let raft = self.raft();
+        let quorum = raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match timeout(self.round_timeout(), quorum).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(RaftError::APIError(

@@ -1,6 +1,7 @@
 //! Keeps [`RaftStatus`] up to date.
 
 use super::{Inner, Membership, RaftStatus, Role, Store};
+use crate::fatal::Remedy;
 use crate::raft::TypeConfig;
 use model::NodeId;
 
@@ -79,35 +80,41 @@ impl Store {
     }
 }
 
-/// Publishes the status until the store stops, and reports a fatal error if Raft stops unexpectedly.
+/// Publishes the status until the store or Raft stops, and reports a failure if only Raft does.
 pub(super) async fn run(inner: Arc<Inner>) {
-    let mut metrics = inner.raft.metrics();
+    let mut metrics = inner.raft().metrics();
     let mut age = tokio::time::interval(AGE_EVERY);
     age.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let stopped = |cause: &dyn std::fmt::Display| {
+        if !inner.stop.is_cancelled() {
+            let reason = format!(
+                "Raft has stopped: {cause}. Check the disk that holds the data directory (free space, kernel log); the \
+                 node recovers by itself once it can be read and written"
+            );
+            inner.published.fatal.report_with(Remedy::Reopen, reason);
+        }
+    };
     loop {
         // Clone at once, because holding the borrow blocks Raft.
         let now = metrics.borrow_and_update().clone();
         if let Err(fatal) = &now.running_state {
-            if !inner.stop.is_cancelled() {
-                inner.fail(format!("raft has stopped: {fatal}"));
-            }
-            return;
+            return stopped(fatal);
         }
         let status = status(&now);
         let members = status.membership.addresses.clone();
-        inner.peers.retain(|node| members.contains_key(&NodeId(node)));
-        inner.status.send_if_modified(|old| {
-            let changed = *old != status;
-            *old = status;
-            changed
-        });
+        // A new Raft instance reports no members at first. The quorum lease must not see that.
+        if !members.is_empty() || inner.status.borrow().membership.addresses.is_empty() {
+            inner.peers.retain(|node| members.contains_key(&NodeId(node)));
+            inner.status.send_if_modified(|old| {
+                let changed = *old != status;
+                *old = status;
+                changed
+            });
+        }
         tokio::select! {
             () = inner.stop.cancelled() => return,
             changed = metrics.changed() => if changed.is_err() {
-                if !inner.stop.is_cancelled() {
-                    inner.fail("raft has stopped".to_owned());
-                }
-                return;
+                return stopped(&"its task has ended");
             },
             _ = age.tick() => {}
         }
