@@ -1,7 +1,7 @@
 //! The node context: the handles that all tasks of a member share, and requests to its peers.
 
 use crate::config::{AccessConfig, Config};
-use crate::eligibility::Eligibility;
+use crate::eligibility::{Eligibility, Fault};
 use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use dataplane::Dataplane;
@@ -139,6 +139,8 @@ impl NodeContext {
                 .as_ref()
                 .filter(|plane| !plane.access.is_empty())
                 .and_then(|plane| port_bytes(&plane.access)),
+            store_failure: self.store.failure().map(|failure| failure.reason),
+            disk_fault: self.eligibility.has(Fault::Disk),
         }
     }
 

@@ -15,6 +15,8 @@ pub enum Fault {
     Interface,
     /// The Raft log disk is slow, full or read-only.
     Disk,
+    /// The store has failed, so the node learns no Raft entry. It still votes on leases and serves its open groups.
+    Store,
     /// The kernel rejects the replicated state, or reconciliation fails.
     Kernel,
     /// This build does not understand all of the running configuration.
@@ -23,8 +25,14 @@ pub enum Fault {
 
 impl Fault {
     /// All faults, in metric order.
-    pub const ALL: [Self; 5] =
-        [Self::Carrier, Self::Interface, Self::Disk, Self::Kernel, Self::Configuration];
+    pub const ALL: [Self; 6] = [
+        Self::Carrier,
+        Self::Interface,
+        Self::Disk,
+        Self::Store,
+        Self::Kernel,
+        Self::Configuration,
+    ];
 
     /// Returns the stable name used in metrics and logs.
     #[must_use]
@@ -33,6 +41,7 @@ impl Fault {
             Self::Carrier => "carrier",
             Self::Interface => "interface",
             Self::Disk => "disk",
+            Self::Store => "store",
             Self::Kernel => "kernel",
             Self::Configuration => "configuration",
         }
@@ -47,7 +56,18 @@ impl Fault {
     pub fn prevents_forwarding(self) -> bool {
         match self {
             Self::Carrier | Self::Interface => true,
-            Self::Disk | Self::Kernel | Self::Configuration => false,
+            Self::Disk | Self::Store | Self::Kernel | Self::Configuration => false,
+        }
+    }
+
+    /// Returns whether the node keeps its groups until another node has taken them, rather than releasing them.
+    ///
+    /// A released group needs a Raft entry to be served again, and disks that fail together cannot commit one.
+    #[must_use]
+    pub fn keeps_groups(self) -> bool {
+        match self {
+            Self::Disk | Self::Store => true,
+            Self::Carrier | Self::Interface | Self::Kernel | Self::Configuration => false,
         }
     }
 }
@@ -122,10 +142,10 @@ impl Eligibility {
         (!faults.is_empty()).then(|| describe(&faults))
     }
 
-    /// Returns whether this node can serve as a last resort.
+    /// Returns whether this node can serve as a last resort. With a failed store it would not learn of its assignment.
     #[must_use]
     pub fn last_resort(&self) -> bool {
-        !self.faults.borrow().keys().any(|f| f.prevents_forwarding())
+        !self.faults.borrow().keys().any(|f| f.prevents_forwarding() || *f == Fault::Store)
     }
 
     /// Subscribes to the active faults.
@@ -158,6 +178,9 @@ mod tests {
         assert!(!eligibility.explain(Fault::Disk, "the disk is gone".into()), "no change");
         assert_eq!(eligibility.refusal().as_deref(), Some("the disk is gone"));
         assert!(eligibility.set(Fault::Disk, None));
+        assert!(eligibility.set(Fault::Store, Some("its store has failed".into())));
+        assert!(!eligibility.last_resort());
+        assert!(eligibility.set(Fault::Store, None));
         assert_eq!(eligibility.refusal(), None);
     }
 }

@@ -359,6 +359,7 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
         context.eligibility.clone(),
         context.config.disk_slow,
     ));
+    supervisor::spawn_vital(disk::watch_store(store.clone(), context.eligibility.clone()));
     supervisor::spawn_vital(time::run(context.clone()));
     if context.has_kernel() {
         tokio::spawn(interfaces::run(store.clone(), context.config.clone()));

@@ -152,6 +152,21 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
     }
 }
 
+/// Keeps the node ineligible while its store has failed.
+pub async fn watch_store(store: Store, eligibility: Eligibility) {
+    let mut failure = store.fatal();
+    loop {
+        let reason = failure.borrow_and_update().clone();
+        match reason {
+            Some(why) => eligibility.explain(Fault::Store, format!("its store has failed: {why}")),
+            None => eligibility.set(Fault::Store, None),
+        };
+        if failure.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 fn log_space(space: &SpaceMonitor) {
     match space.lack {
         Some((lack, _)) => warn!(
@@ -202,7 +217,14 @@ pub fn check_fast(data_dir: &Path) -> Result<(), FastProfileError> {
     // Use a separate thread, because the raised priority stays with the thread.
     let realtime = std::thread::spawn(dataplane::raise_thread_priority).join().unwrap_or(false);
     let failed = |source| FastProfileError::Measure { dir: data_dir.display().to_string(), source };
-    let mut flushes = measure(data_dir).map_err(failed)?;
+    let mut flushes = match measure(data_dir) {
+        // The active node may need this node's lease vote, which needs no disk.
+        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
+            warn!(%error, "profile fast: cannot measure a full disk; starting without that check");
+            return evaluate(realtime, Duration::ZERO);
+        }
+        measured => measured.map_err(failed)?,
+    };
     let p99 = p99(&mut flushes);
     info!(realtime, p99_us = p99.as_micros(), flushes = flushes.len(), "profile fast: measured");
     evaluate(realtime, p99)

@@ -11,17 +11,17 @@ mod voters;
 
 use crate::clock;
 use crate::context::NodeContext;
-use crate::eligibility::Fault;
 use crate::peer::{self, request};
 use candidates::{Verdicts, collect_verdicts, last_resort, no_candidate, pick, verdict_of};
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use model::{Epoch, Group, GroupId, MoveReason, NodeId, NodeRole, Revision, Tick};
 use placement::TransferLimiter;
 use quorum_lease::Timing;
 use raft_store::{Change, Command, RaftStatus, Role, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -339,7 +339,12 @@ impl Manager {
             }
             None => {
                 let others = self.candidates(&state, group, record.revision, record.owner).await;
-                pick(&state, group, &others, record.owner).ok_or_else(|| no_candidate(&others))?
+                let mut target = pick(&state, group, &others, record.owner);
+                let wants_better = reason == MoveReason::BetterFound;
+                if target.is_none() && wants_better && self.owner_cannot_serve(&record).await {
+                    target = last_resort(&state, group, &others, record.owner);
+                }
+                target.ok_or_else(|| no_candidate(&others))?
             }
         };
         if target == self.context.me && self.transfer_before_owning(&state, &record).await {
@@ -355,6 +360,13 @@ impl Manager {
         info!(event = "TANDEM-OWNER-SWITCHED", %group, from = ?record.owner, to = %target, %epoch, "planned switch");
         drop(guard);
         Ok(peer::Failover { from: record.owner, to: target, epoch })
+    }
+
+    /// Returns whether the owner reports that it is not even a last resort, as it does with a failed store.
+    async fn owner_cannot_serve(&self, group: &Group) -> bool {
+        let Some(owner) = group.owner else { return false };
+        let answer = self.context.query_candidate(owner, group.id, group.revision).await;
+        answer.is_ok_and(|answer| answer.refusal.is_some() && !answer.last_resort)
     }
 
     async fn commit(&self, command: Command) -> Result<(), SwitchError> {
@@ -384,59 +396,6 @@ impl Manager {
         collect_verdicts(requests.collect()).await
     }
 
-    /// Transfers leadership away from this node if it owns a group, is drained or has a slow disk.
-    fn place_leader(&self, status: &RaftStatus, limiter: &mut TransferLimiter) {
-        let state = self.context.store.state();
-        let owners = placement::owners(&state);
-        let drained = state.is_drained(self.context.me);
-        if !owners.contains(&self.context.me)
-            && !drained
-            && !self.context.eligibility.has(Fault::Disk)
-        {
-            return;
-        }
-        // Let a running takeover or switchover finish first. The next check follows shortly.
-        if !self.moving().is_empty() {
-            return;
-        }
-        // A drained node is about to stop, so even an owner is a better leader.
-        let any = || drained.then(|| placement::target(status, &state, &BTreeSet::new())).flatten();
-        let Some(to) = placement::target(status, &state, &owners).or_else(any) else { return };
-        if !limiter.due((status.term, to, owners), clock::now()) {
-            return;
-        }
-        let this = self.clone();
-        // A transfer can hang and must not block takeovers.
-        tokio::spawn(async move { this.transfer_leadership(to).await });
-    }
-
-    /// Transfers leadership to `to`. Returns whether that succeeded.
-    async fn transfer_leadership(&self, to: NodeId) -> bool {
-        if self.transferring.swap(true, Ordering::AcqRel) {
-            return false;
-        }
-        let started = clock::now();
-        let moved = self.context.store.transfer_leader(to).await;
-        self.transferring.store(false, Ordering::Release);
-        let took_ms = clock::now().since(started).as_millis();
-        match &moved {
-            Ok(()) => info!(%to, took_ms, "moved the Raft leadership off a group owner"),
-            Err(error) => warn!(%to, took_ms, %error, "leadership transfer failed"),
-        }
-        moved.is_ok()
-    }
-
-    /// Transfers leadership away before a planned switchover makes this node an owner.
-    async fn transfer_before_owning(&self, state: &State, group: &Group) -> bool {
-        let others = state.groups().filter(|g| g.id != group.id).filter_map(|g| g.owner);
-        let owners = others.chain([self.context.me]).collect();
-        let status = self.context.store.status().borrow().clone();
-        match placement::target(&status, state, &owners) {
-            Some(to) => self.transfer_leadership(to).await,
-            None => false,
-        }
-    }
-
     /// Requests that the leader move one of this node's groups to a better node.
     ///
     /// # Errors
@@ -449,7 +408,23 @@ impl Manager {
         if self.context.store.status().borrow().leader == Some(self.context.me) {
             return self.switch(group, None, reason).await.map_err(|e| e.to_string());
         }
-        self.request_switch(&request::Failover { group, to: None, reason }).await
+        let request = request::Failover { group, to: None, reason };
+        if self.context.store.failure().is_none() {
+            return self.request_switch(&request).await;
+        }
+        // A node with a failed store does not know the leader. All other nodes reject the request.
+        let state = self.context.store.state();
+        let others = state.nodes().filter(|node| node.id != self.context.me);
+        let mut responses: FuturesUnordered<_> =
+            others.map(|node| self.context.request(node.id, &request, HANDOVER)).collect();
+        let mut errors = Vec::new();
+        while let Some(response) = responses.next().await {
+            match response {
+                Ok(moved) => return Ok(moved),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        Err(format!("no leader moved the group: {}", errors.join("; ")))
     }
 
     async fn request_switch(&self, request: &request::Failover) -> Result<peer::Failover, String> {

@@ -1,16 +1,21 @@
-//! Step-down: releases this node's groups when it becomes ineligible.
+//! Step-down: gives up this node's groups when it becomes ineligible.
 //!
 //! A node detects its own faults first. Releasing its groups saves the leader from waiting for the quorum lease to
-//! expire. The node also declines new groups while the fault lasts.
+//! expire. The node also declines new groups while the fault lasts. After a fault of its disk or store it keeps
+//! forwarding and requests a planned move instead; see [`Fault::keeps_groups`].
 
 use crate::clock;
 use crate::cluster::ownership::Manager;
 use crate::context::NodeContext;
 use crate::eligibility::{Fault, Faults, describe};
-use model::{Epoch, GroupId, MoveReason, Tick};
+use model::{Epoch, GroupId, MoveReason};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
+
+/// First delay between requests to move the groups. It doubles up to [`RETRY_MAX`].
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Decides which groups to release.
 #[derive(Debug, Default)]
@@ -22,9 +27,9 @@ impl StepDown {
     /// Returns the groups to release now.
     ///
     /// A new fault releases all open groups. A group opened later was assigned as a last resort and is kept, unless the
-    /// fault prevents forwarding.
+    /// fault prevents forwarding. Faults that [keep the groups](Fault::keeps_groups) do not count.
     fn step(&mut self, faults: &Faults, open: &BTreeMap<GroupId, Epoch>) -> Vec<GroupId> {
-        let now: BTreeSet<Fault> = faults.keys().copied().collect();
+        let now: BTreeSet<Fault> = faults.keys().copied().filter(|f| !f.keeps_groups()).collect();
         let is_new = now.difference(&self.previous).next().is_some();
         let cannot_forward = now.iter().any(|f| f.prevents_forwarding());
         self.previous = now;
@@ -32,14 +37,18 @@ impl StepDown {
     }
 }
 
-/// Releases groups when a fault is raised, and periodically requests a better owner while it lasts.
+/// Releases groups when a fault is raised, and requests a better owner for those that the node keeps.
 pub(crate) async fn watch(context: NodeContext, manager: Manager) {
-    /// Interval between requests to move groups held as a last resort.
-    const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+    tokio::select! {
+        () = release_groups(&context) => {}
+        () = request_moves(&context, &manager) => {}
+    }
+}
+
+async fn release_groups(context: &NodeContext) {
     let mut faults = context.eligibility.subscribe();
     let mut lease = context.lease.status();
     let mut step_down = StepDown::default();
-    let mut retry_at: Option<Tick> = None;
     loop {
         let now_faults = faults.borrow_and_update().clone();
         let open = lease.borrow_and_update().open.clone();
@@ -48,22 +57,47 @@ pub(crate) async fn watch(context: NodeContext, manager: Manager) {
             warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, "releasing the group");
             context.lease.release(group);
         }
-        if now_faults.is_empty() || open.is_empty() {
-            retry_at = None;
-        } else {
-            retry_at = retry_at.or_else(|| Some(clock::now() + RETRY_INTERVAL));
-        }
         tokio::select! {
             r = faults.changed() => if r.is_err() { return },
             r = lease.changed() => if r.is_err() { return },
-            () = clock::until(retry_at) => {
-                retry_at = None;
-                for group in open.into_keys() {
-                    match manager.move_away(group, MoveReason::BetterFound).await {
-                        Ok(moved) => info!(%group, to = %moved.to, "a better owner was found"),
-                        Err(error) => debug!(%group, %error, "no better owner"),
-                    }
+        }
+    }
+}
+
+async fn request_moves(context: &NodeContext, manager: &Manager) {
+    let mut faults = context.eligibility.subscribe();
+    let mut delay = RETRY_MIN;
+    loop {
+        let is_faulty = !faults.borrow_and_update().is_empty();
+        tokio::select! {
+            r = faults.changed() => {
+                if r.is_err() {
+                    return;
                 }
+                delay = RETRY_MIN;
+                // Otherwise the groups are being released.
+                if !faults.borrow().keys().all(|f| f.keeps_groups()) {
+                    continue;
+                }
+            }
+            () = clock::until(is_faulty.then(|| clock::now() + delay)) => {
+                delay = RETRY_MAX.min(delay * 2);
+            }
+        }
+        let Some(why) = context.eligibility.refusal() else { continue };
+        // Not the open fences: after a change of members, a node with a failed store still collects promises, which
+        // prevent a takeover, although they no longer open its fence.
+        let promises = context.lease.status().borrow().promises.clone();
+        for (group, (holder, _)) in promises {
+            let owner = context.store.state().group(group).and_then(|g| g.owner);
+            if holder != context.me || owner != Some(context.me) {
+                continue;
+            }
+            match manager.move_away(group, MoveReason::BetterFound).await {
+                Ok(moved) => {
+                    warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, to = %moved.to, "handed the group over");
+                }
+                Err(error) => debug!(%group, %error, "no better owner"),
             }
         }
     }
@@ -79,18 +113,20 @@ mod tests {
 
     #[test]
     fn fault_releases_groups_once_unless_it_prevents_forwarding() {
-        use Fault::{Carrier, Disk, Kernel};
+        use Fault::{Carrier, Configuration, Disk, Kernel, Store};
         let nothing: BTreeMap<GroupId, Epoch> = BTreeMap::new();
         let one: BTreeMap<GroupId, Epoch> = [(GroupId(1), Epoch(3))].into();
         // faults, open groups, whether they are released
         type Row<'a> = (&'a [Fault], &'a BTreeMap<GroupId, Epoch>, bool, &'a str);
         let rows: &[Row<'_>] = &[
             (&[], &one, false, "healthy"),
-            (&[Disk], &one, true, "the disk became slow"),
-            (&[Disk], &nothing, false, "given up"),
-            (&[Disk], &one, false, "reacquired as last resort"),
-            (&[Disk, Kernel], &one, true, "another fault"),
-            (&[Disk, Kernel], &one, false, "reacquired again"),
+            (&[Disk], &one, false, "a slow disk waits for a planned move"),
+            (&[Disk, Store], &one, false, "so does a failed store"),
+            (&[Configuration], &one, true, "a configuration of a newer build"),
+            (&[Configuration], &nothing, false, "given up"),
+            (&[Configuration], &one, false, "reacquired as last resort"),
+            (&[Configuration, Kernel], &one, true, "another fault"),
+            (&[Configuration, Kernel], &one, false, "reacquired again"),
             (&[], &one, false, "healthy again"),
             (&[Kernel], &one, true, "a new episode"),
             (&[Carrier], &one, true, "carrier lost"),

@@ -1,12 +1,13 @@
 //! Handles requests from other nodes.
 
 use super::{ManagementHandler, Member};
+use crate::cluster::ownership::SwitchError;
 use crate::peer::counters::Record;
 use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
 use crate::resync::RESYNC_TIMEOUT;
 use crate::subscribers::forwarding_status::ForwardingStatus;
 use crate::subscribers::pending_hosts::sync;
-use model::{NodeId, Revision};
+use model::{MoveReason, NodeId, Revision};
 use raft_store::State;
 use std::sync::Arc;
 use tracing::info;
@@ -101,6 +102,11 @@ impl Member {
         request: &request::Failover,
     ) -> Result<peer::Failover, String> {
         let request::Failover { group, to, reason } = *request;
+        // A node with a failed store does not learn that its group has moved, and may ask again.
+        let owner = self.context.store.state().group(group).and_then(|g| g.owner);
+        if reason == MoveReason::BetterFound && to.is_none() && owner != Some(from) {
+            return Err(SwitchError::Superseded.to_string());
+        }
         info!(%from, %group, ?to, "planned switchover requested");
         self.manager.switch(group, to, reason).await.map_err(|e| e.to_string())
     }

@@ -2,61 +2,132 @@
 //!
 //! If the owner is also the leader, its failure adds an election to the failover time.
 
-use model::{NodeId, NodeRole, Tick};
+use super::Manager;
+use crate::clock;
+use crate::eligibility::Fault;
+use crate::peer::request;
+use model::{Epoch, Group, GroupId, NodeId, NodeRole, Tick};
 use raft_store::{RaftStatus, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tracing::{info, warn};
 
-/// Delay before the same transfer is retried.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Delay before the second transfer. It doubles with each further one, up to [`DELAY_MAX`].
+const DELAY_MIN: Duration = Duration::from_millis(500);
+const DELAY_MAX: Duration = Duration::from_secs(30);
+/// The delay starts again after this long without a transfer.
+const QUIET: Duration = Duration::from_secs(60);
 /// Maximum replication lag of a transfer target, in log entries.
 const LAG_MAX: u64 = 100;
 
-/// Returns all nodes that own a group.
-pub(super) fn owners(state: &State) -> BTreeSet<NodeId> {
-    state.groups().filter_map(|g| g.owner).collect()
+impl Manager {
+    /// Transfers leadership away from this node if it owns a group, is drained or has a disk fault.
+    pub(super) fn place_leader(&self, status: &RaftStatus, limiter: &mut TransferLimiter) {
+        let state = self.context.store.state();
+        let owners: BTreeSet<NodeId> = state.groups().filter_map(|g| g.owner).collect();
+        let unsuitable =
+            state.is_drained(self.context.me) || self.context.eligibility.has(Fault::Disk);
+        if !owners.contains(&self.context.me) && !unsuitable {
+            return;
+        }
+        // Let a running takeover, switchover or transfer finish first. The next check follows shortly.
+        if !self.moving().is_empty() || self.transferring.load(Ordering::Acquire) {
+            return;
+        }
+        let mut targets = targets(status, &state, &owners);
+        // Even an owner is a better leader than a node that is about to stop or that refuses writes.
+        targets.retain(|node| unsuitable || !owners.contains(node));
+        let epochs = state.groups().map(|g| (g.id, g.epoch)).collect();
+        if targets.is_empty() || !limiter.due((epochs, unsuitable), clock::now()) {
+            return;
+        }
+        let this = self.clone();
+        // A transfer can hang and must not block takeovers.
+        tokio::spawn(async move { this.transfer_leadership(targets).await });
+    }
+
+    /// Transfers leadership away before a planned switchover makes this node an owner.
+    pub(super) async fn transfer_before_owning(&self, state: &State, group: &Group) -> bool {
+        let owners = state.groups().filter(|g| g.id != group.id).filter_map(|g| g.owner).collect();
+        let status = self.context.store.status().borrow().clone();
+        let mut targets = targets(&status, state, &owners);
+        targets.retain(|node| !owners.contains(node));
+        self.transfer_leadership(targets).await
+    }
+
+    /// Transfers leadership to the first healthy node of `targets`. Returns whether that succeeded.
+    async fn transfer_leadership(&self, targets: Vec<NodeId>) -> bool {
+        if self.transferring.swap(true, Ordering::AcqRel) {
+            return false;
+        }
+        let mut is_moved = false;
+        if let Some(to) = self.first_healthy(targets).await {
+            let started = clock::now();
+            let moved = self.context.store.transfer_leader(to).await;
+            let took_ms = clock::now().since(started).as_millis();
+            match &moved {
+                Ok(()) => info!(%to, took_ms, "moved the Raft leadership off a group owner"),
+                Err(error) => warn!(%to, took_ms, %error, "leadership transfer failed"),
+            }
+            is_moved = moved.is_ok();
+        }
+        self.transferring.store(false, Ordering::Release);
+        is_moved
+    }
+
+    /// Returns the first node that responds and has a working store and disk. Any other would give leadership back, or
+    /// leave the cluster without a leader until the next election.
+    async fn first_healthy(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
+        for node in nodes {
+            let status = self.context.request(node, &request::Status, self.timing.lease).await;
+            if status.is_ok_and(|status| !status.disk_fault && status.store_failure.is_none()) {
+                return Some(node);
+            }
+        }
+        None
+    }
 }
 
-/// Picks the voter to transfer leadership to: not in `owners`, not drained and nearly caught up. Prefers a witness,
-/// because a data node may become the next owner.
-pub(super) fn target(
-    status: &RaftStatus,
-    state: &State,
-    owners: &BTreeSet<NodeId>,
-) -> Option<NodeId> {
+/// Returns the other voters that are not drained and nearly caught up, best first. A witness is best, because a data
+/// node may become the next owner, and `owners` come last.
+fn targets(status: &RaftStatus, state: &State, owners: &BTreeSet<NodeId>) -> Vec<NodeId> {
     let lag = |n: NodeId| {
         let matched = (*status.peers.get(&n)?)?;
         Some(status.last_log.saturating_sub(matched))
     };
-    status
-        .membership
-        .voters
-        .iter()
-        .flatten()
-        .copied()
-        .filter(|n| *n != status.node && !owners.contains(n) && !state.is_drained(*n))
+    let voters: BTreeSet<NodeId> = status.membership.voters.iter().flatten().copied().collect();
+    let mut targets: Vec<NodeId> = voters
+        .into_iter()
+        .filter(|n| *n != status.node && !state.is_drained(*n))
         .filter(|n| lag(*n).is_some_and(|l| l <= LAG_MAX))
-        .min_by_key(|n| state.node(*n).map(|r| r.role == NodeRole::Data))
+        .collect();
+    targets.sort_by_key(|n| (owners.contains(n), state.node(*n).map(|r| r.role == NodeRole::Data)));
+    targets
 }
 
-/// Rate limiter for transfers: allows a new attempt immediately and delays a repeated one.
+/// Exponential backoff for transfers. It ignores terms, because each transfer starts one.
 #[derive(Debug, Default)]
 pub(super) struct TransferLimiter {
-    tried: Option<(Attempt, Tick)>,
+    /// The cause and time of the last attempt, and the delay after it.
+    tried: Option<(Cause, Tick, Duration)>,
 }
 
-/// Identifies a transfer attempt by term, target and owners.
-pub(super) type Attempt = (u64, NodeId, BTreeSet<NodeId>);
+/// What a transfer reacts to: the groups' epochs, and whether this node is unsuitable as a leader. A transfer changes
+/// neither.
+type Cause = (BTreeMap<GroupId, Epoch>, bool);
 
 impl TransferLimiter {
-    /// Returns whether to try now, and records the attempt if so.
-    pub(super) fn due(&mut self, attempt: Attempt, now: Tick) -> bool {
-        let waits =
-            self.tried.as_ref().is_some_and(|(s, at)| *s == attempt && now < *at + RETRY_DELAY);
-        if !waits {
-            self.tried = Some((attempt, now));
-        }
-        !waits
+    /// Returns whether to try now, and records the attempt if so. A new cause is due at once.
+    fn due(&mut self, cause: Cause, now: Tick) -> bool {
+        let recent = self.tried.as_ref().filter(|(c, at, _)| *c == cause && now < *at + QUIET);
+        let delay = match recent {
+            Some(&(_, at, delay)) if now < at + delay => return false,
+            Some(&(_, _, delay)) => DELAY_MAX.min(delay * 2),
+            None => DELAY_MIN,
+        };
+        self.tried = Some((cause, now, delay));
+        true
     }
 }
 
@@ -94,15 +165,15 @@ mod tests {
     }
 
     #[test]
-    fn leadership_goes_to_the_witness_then_to_a_standby_never_to_an_owner_or_a_laggard() {
-        // owners, matched index of nodes 2 and 3, expected target
-        type Row<'a> = (&'a [u64], [Option<u64>; 2], Option<u64>);
+    fn leadership_goes_to_the_witness_then_to_a_standby_then_to_an_owner_never_to_a_laggard() {
+        // owners, matched index of nodes 2 and 3, expected targets
+        type Row<'a> = (&'a [u64], [Option<u64>; 2], &'a [u64]);
         let rows: &[Row<'_>] = &[
-            (&[1], [Some(1_000), Some(1_000)], Some(3)),
-            (&[1], [Some(1_000), Some(899)], Some(2)),
-            (&[1], [Some(1_000), None], Some(2)),
-            (&[1, 2], [Some(1_000), Some(950)], Some(3)),
-            (&[1, 2], [Some(1_000), Some(10)], None),
+            (&[1], [Some(1_000), Some(1_000)], &[3, 2]),
+            (&[1], [Some(1_000), Some(899)], &[2]),
+            (&[1], [Some(1_000), None], &[2]),
+            (&[1, 2], [Some(1_000), Some(950)], &[3, 2]),
+            (&[1, 2], [None, Some(10)], &[]),
         ];
         let state = state();
         for (owners, [second, third], want) in rows {
@@ -117,21 +188,23 @@ mod tests {
                 ..RaftStatus::default()
             };
             let owners: BTreeSet<NodeId> = owners.iter().copied().map(NodeId).collect();
-            let got = target(&status, &state, &owners);
-            assert_eq!(got, want.map(NodeId), "{owners:?} {second:?} {third:?}");
+            let got: Vec<u64> = targets(&status, &state, &owners).iter().map(|n| n.0).collect();
+            assert_eq!(got, *want, "{owners:?} {second:?} {third:?}");
         }
     }
 
     #[test]
-    fn new_attempt_is_immediate_and_retry_is_delayed() {
-        let attempt = |term, owner| (term, NodeId(3), BTreeSet::from([NodeId(owner)]));
+    fn transfers_back_off_until_the_cause_changes() {
+        let cause = |epoch| (BTreeMap::from([(GroupId(1), Epoch(epoch))]), false);
         let mut limiter = TransferLimiter::default();
         let at = Tick::from_ms;
-        assert!(limiter.due(attempt(1, 1), at(0)));
-        assert!(!limiter.due(attempt(1, 1), at(1_999)), "too soon to retry");
-        assert!(limiter.due(attempt(1, 1), at(2_000)), "once more");
-        assert!(limiter.due(attempt(2, 1), at(2_001)), "leader again, in a new term");
-        assert!(limiter.due(attempt(2, 2), at(2_002)), "another owner");
-        assert!(!limiter.due(attempt(2, 2), at(2_003)));
+        // Leadership comes straight back each time.
+        let due: Vec<u64> =
+            (0..100_000).step_by(50).filter(|ms| limiter.due(cause(1), at(*ms))).collect();
+        assert_eq!(due, [0, 500, 1_500, 3_500, 7_500, 15_500, 31_500, 61_500, 91_500]);
+        assert!(limiter.due(cause(1), at(151_500)));
+        assert!(limiter.due(cause(1), at(152_000)), "the delay started again after a quiet minute");
+        assert!(!limiter.due(cause(1), at(152_001)));
+        assert!(limiter.due(cause(2), at(152_002)), "a group has moved");
     }
 }

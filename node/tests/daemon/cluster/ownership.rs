@@ -21,7 +21,7 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
 
     let epoch = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
-    trio.set(second, Fault::Disk, Some("its disk is slow, too"));
+    trio.set(second, Fault::Kernel, Some("its kernel refuses a session"));
     eventually("released and active again, as a last resort", || {
         let now = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
         trio.serving().filter(|_| now > epoch)
@@ -31,6 +31,7 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     let last_resort = trio.serving().unwrap_or(first);
     let eligible = if last_resort == first { second } else { first };
     trio.set(eligible, Fault::Disk, None);
+    trio.set(eligible, Fault::Kernel, None);
     trio.wait_for_active("the group moves to the node that is eligible again", |owner| {
         owner == eligible
     })
