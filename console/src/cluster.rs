@@ -135,6 +135,7 @@ fn member(node: &NodeStatus) -> Member {
     let is_leader = node.raft_state == RaftState::Leader;
     let (state, class) = match (node.reachable, is_leader, node.voter) {
         (false, _, _) => ("Unreachable", "bad"),
+        (true, _, _) if node.store_failure.is_some() => ("Store failed", "bad"),
         (true, true, _) => ("Leader", "good"),
         (true, false, true) => ("Follower", "good"),
         (true, false, false) => ("Learner (no vote yet)", "warn"),

@@ -221,7 +221,9 @@ pub fn members(member: &Member) -> Vec<types::Member> {
 /// Returns the cluster status, given the statuses of the nodes that responded.
 pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let state = member.context.store.state();
-    let raft = member.context.store.status().borrow().clone();
+    let mut raft = member.context.store.status().borrow().clone();
+    // Raft keeps the last leader when no successor can be elected.
+    raft.leader.take_if(|id| statuses.get(id).is_some_and(|s| s.store_failure.is_some()));
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let applied = state.applied().0;
     let nodes = state
@@ -229,12 +231,14 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
         .map(|n| {
             let status = statuses.get(&n.id);
             let voter = raft.membership.voters.iter().any(|set| set.contains(&n.id));
+            let store_failure = status.and_then(|s| s.store_failure.clone());
+            let in_raft = status.is_some() && store_failure.is_none();
             NodeStatus {
                 id: n.id,
                 name: n.name.clone(),
                 role: n.role,
                 api_addr: n.api_addr,
-                raft_state: raft_state(&raft, n.id, voter, status.is_some()),
+                raft_state: raft_state(&raft, n.id, voter, in_raft),
                 voter,
                 reachable: status.is_some(),
                 applied: status.map(|s| s.applied.0),
@@ -242,6 +246,7 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
                 drained: state.is_drained(n.id),
                 octets_in: status.and_then(|s| s.bytes).map(|(received, _)| received),
                 octets_out: status.and_then(|s| s.bytes).map(|(_, sent)| sent),
+                store_failure,
             }
         })
         .collect();
@@ -255,15 +260,10 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     }
 }
 
-fn raft_state(
-    raft: &raft_store::RaftStatus,
-    id: NodeId,
-    voter: bool,
-    reachable: bool,
-) -> RaftState {
+fn raft_state(raft: &raft_store::RaftStatus, id: NodeId, voter: bool, in_raft: bool) -> RaftState {
     if raft.leader == Some(id) {
         RaftState::Leader
-    } else if !reachable {
+    } else if !in_raft {
         RaftState::Unknown
     } else if id == raft.node && raft.role == Role::Candidate {
         RaftState::Candidate

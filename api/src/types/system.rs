@@ -37,7 +37,7 @@ pub struct Health {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "starting: 1200 of 3269 entries applied")]
     pub step: Option<String>,
-    /// Problems that do not affect subscriber service.
+    /// Problems that do not interrupt established sessions, such as a failed store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

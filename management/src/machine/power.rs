@@ -55,6 +55,10 @@ async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
     if let Some(unresponsive) = others.iter().find(|node| !responses.contains_key(&node.id)) {
         return Some(format!("node {} does not respond", unresponsive.name));
     }
+    let has_failed = |id| responses.get(&id).is_some_and(|status| status.store_failure.is_some());
+    if let Some(failed) = others.iter().find(|node| has_failed(node.id)) {
+        return Some(format!("the store of node {} has failed; repair it first", failed.name));
+    }
     // A single-node cluster needs no further checks.
     others.first()?;
     let voters = context.store.status().borrow().membership.voters.clone();

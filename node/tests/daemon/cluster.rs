@@ -3,6 +3,7 @@
 mod aaa;
 mod config;
 mod events;
+mod full_disk;
 mod history;
 mod maintenance;
 mod network;

@@ -18,6 +18,8 @@ use std::sync::Arc;
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// The older Prometheus text format.
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Warning of a node whose store has failed. It omits the reason, which may name files, as it needs no credential.
+const STORE_FAILED: &str = "this node's store has failed: check the free space on its disk; `bngctl cluster status` shows the cause";
 
 /// Show this node's health
 ///
@@ -50,6 +52,8 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
     let has_leader = member.context.store.has_leader();
     let is_eligible = member.context.eligibility.refusal().is_none();
     let healthy = has_leader && is_eligible && !process.phase.is_stopping();
+    let mut warnings: Vec<String> = process.aifw_fault.borrow().iter().cloned().collect();
+    warnings.extend(member.context.store.failure().map(|_| STORE_FAILED.to_owned()));
     let health = Health {
         status: if healthy { HealthStatus::Ok } else { HealthStatus::Degraded },
         node,
@@ -59,7 +63,7 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
         sessions: u64::try_from(state.sessions().len()).unwrap_or(u64::MAX),
         banner: running(&state).config.system.banner.clone(),
         step: process.phase.step(),
-        warnings: process.aifw_fault.borrow().iter().cloned().collect(),
+        warnings,
     };
     Enveloped(health, Meta::default())
 }
