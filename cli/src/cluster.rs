@@ -395,7 +395,11 @@ fn status(s: &ClusterStatus) -> String {
             n.api_addr.to_string(),
         ]);
     }
-    format!("{head}\n\n{}\n\n{}", output::rows(&table), group::group_table(&s.groups))
+    let failure = |n: &api::types::NodeStatus| {
+        Some(format!("\n\nThe store of {} has failed: {}", n.name, n.store_failure.as_ref()?))
+    };
+    let failures: String = s.nodes.iter().filter_map(failure).collect();
+    format!("{head}\n\n{}\n\n{}{failures}", output::rows(&table), group::group_table(&s.groups))
 }
 
 fn members(members: &[Member]) -> String {

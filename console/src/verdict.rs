@@ -89,6 +89,22 @@ fn missing_voters(nodes: &[NodeStatus]) -> Option<Vec<&str>> {
     (is_last && voters.len() > 1 && reachable < voters.len()).then(|| missing.collect())
 }
 
+/// Returns the verdict for failed stores, if there are any.
+fn failed_stores(nodes: &[NodeStatus]) -> Option<Verdict> {
+    let reason = nodes.iter().find_map(|node| node.store_failure.as_ref())?;
+    let failed = nodes.iter().filter(|node| node.store_failure.is_some());
+    let names = list(&failed.map(|node| node.name.as_str()).collect::<Vec<_>>());
+    let voters = || nodes.iter().filter(|node| node.voter);
+    let working = voters().filter(|node| node.reachable && node.store_failure.is_none()).count();
+    let (severity, effect) = if 2 * working > voters().count() {
+        (Severity::Warning, "All groups are in service")
+    } else {
+        (Severity::Critical, "Sessions are forwarded, but nobody can log in")
+    };
+    let summary = format!("{effect}: the store has failed on {names}.");
+    Some(Verdict { severity, summary, detail: format!("Cause: {reason}.") })
+}
+
 /// Evaluates the cluster status as this node sees it.
 pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
     let names = |groups: Vec<&GroupStatus>| {
@@ -109,6 +125,9 @@ pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
             summary: format!("Outage in {}: no node is forwarding.", names(down)),
             detail: detail.to_owned(),
         };
+    }
+    if let Some(verdict) = failed_stores(&status.nodes) {
+        return verdict;
     }
     if status.groups.is_empty() {
         return Verdict {
@@ -203,6 +222,14 @@ mod tests {
             no_witness.detail,
             "With n3 unreachable, one more node failure loses the quorum."
         );
+        let mut full = trio(true);
+        full[2]["store_failure"] = json!("no space");
+        let one = evaluate(Some("n2"), &full, &group("open", None));
+        assert_eq!((one.severity, &*one.detail), (Severity::Warning, "Cause: no space."));
+        full[1]["store_failure"] = json!("no space");
+        let two = evaluate(None, &full, &group("open", None));
+        assert_eq!(two.severity, Severity::Critical);
+        assert!(two.summary.ends_with("the store has failed on n2 and n3."), "{}", two.summary);
         let down = evaluate(None, &trio(true), &group("shut", None));
         assert_eq!(
             (down.severity, &*down.summary),

@@ -117,6 +117,23 @@ tests:
               summary: "group g has no eligible standby"
               description: "If the active node fails now, the group has an outage. `bngctl group show g` shows why each node is not eligible."
 
+  - name: a store that fails and recovers
+    interval: 5s
+    input_series:
+      - { series: 'tandem_unfit{site="s", instance="bng1", reason="disk"}', values: '1x120' }
+      - { series: 'tandem_unfit{site="s", instance="bng2", reason="store"}', values: '1x24 0x96' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: TandemStoreFailed
+        exp_alerts:
+          - exp_labels: { severity: critical, site: s, instance: bng2 }
+            exp_annotations:
+              summary: "the store of bng2 has failed"
+              description: "Established sessions stay online, but logins need a majority of working stores. Free space on its disk; `bngctl cluster status` shows the cause. See the runbook: `TandemStoreFailed`."
+      - eval_time: 5m
+        alertname: TandemStoreFailed
+        exp_alerts: []
+
   - name: two active nodes, 50 ms disk flushes, and a restarting daemon
     interval: 5s
     input_series:

@@ -12,6 +12,14 @@ groups:
           summary: "{{ $labels.instance }} is unreachable"
           description: "Its groups fail over if the cluster still has a quorum. Another failure may cause an outage. See the runbook: `TandemNodeDown`."
 
+      - alert: TandemStoreFailed
+        expr: max by (site, instance) (max_over_time(tandem_unfit{reason="store"}[1m])) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "the store of {{ $labels.instance }} has failed"
+          description: "Established sessions stay online, but logins need a majority of working stores. Free space on its disk; `bngctl cluster status` shows the cause. See the runbook: `TandemStoreFailed`."
+
       - alert: TandemOutOfService
         expr: tandem_out_of_service == 1
         for: 30s

@@ -187,6 +187,12 @@ pub struct Status {
     /// Bytes received and sent by its access ports since they were created.
     #[serde(default, rename = "octets")]
     pub bytes: Option<(u64, u64)>,
+    /// Why its store has failed; `None` if it works. Older builds exit instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_failure: Option<String>,
+    /// Whether its disk is slow, nearly full or read-only. Older builds omit this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_fault: bool,
 }
 
 #[cfg(test)]

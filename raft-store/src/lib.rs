@@ -27,6 +27,7 @@ pub use command::{
     LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
     PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
 };
+pub use fatal::{Failure, Remedy};
 pub use identity::{
     ClusterCa, Identity, IdentityError, JoinRequest, NodeCertificate, fingerprint, node_name,
     peer_node_id,

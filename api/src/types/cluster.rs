@@ -199,7 +199,7 @@ pub enum RaftState {
     Candidate,
     /// Replicates the Raft log but does not vote.
     Learner,
-    /// Unreachable from the responding node.
+    /// Unreachable from the responding node, or its store has failed.
     Unknown,
 }
 
@@ -267,6 +267,10 @@ pub struct NodeStatus {
     /// Bytes sent on its access ports since they were created, if known.
     #[serde(default)]
     pub octets_out: Option<u64>,
+    /// Why its store has failed, and what to do; absent if it works. Such a node takes no part in Raft, but still
+    /// votes on quorum leases and serves the groups that it is active for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_failure: Option<String>,
 }
 
 /// Session counts of a group, by type.

@@ -78,6 +78,7 @@ fn ownership_requests_are_frozen() {
         &[
             r#"{"applied":9,"programmed":8,"open":{"1":3},"unfit":"slow","octets":[10,20]}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null}"#,
+            r#"{"applied":9,"programmed":8,"open":{},"unfit":"full","octets":null,"store_failure":"full","disk_fault":true}"#,
         ],
     );
     check(&request::Resync, r#"{"kind":"recheck"}"#, &["null"]);

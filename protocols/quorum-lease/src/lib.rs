@@ -30,6 +30,11 @@
 //! - A [`Voter`] is given the index of the newest membership *in its Raft log*, committed or not, before this node's
 //!   acknowledgement of that entry can reach the leader.
 //! - The leader waits `L(1+d)` between two changes of the voters.
+//!
+//! None of this needs a working disk. A node whose store has failed acknowledges no further entry, so the index that
+//! its voter has still covers every membership that it acknowledged; it is like a node that Raft cannot reach. It keeps
+//! voting and renewing. When it reopens its log, the index drops only to that of the verified log. A node whose log
+//! fails verification may have lost a membership that it acknowledged, and must not vote.
 
 mod config;
 mod error;

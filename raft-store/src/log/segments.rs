@@ -300,7 +300,9 @@ impl SegmentEngine {
             segment.and_modify(|s| (s.end, s.reserved) = (end as u64, end as u64));
         }
         let engine = Self { dir: dir.to_owned(), state: Mutex::new(state), _lock: lock };
-        engine.roll_if_needed(&mut engine.lock())?;
+        let rolled = engine.roll_if_needed(&mut engine.lock());
+        // A node with a full disk must start, for its lease vote. The first write tries again.
+        rolled.or_else(|e| if e.kind() == io::ErrorKind::StorageFull { Ok(()) } else { Err(e) })?;
         Ok(engine)
     }
 

@@ -165,7 +165,7 @@ impl State {
             {
                 failed(format!(
                     "the Raft log cannot be written: {e}. Check the disk that holds the data directory \
-                     (free space, kernel log), then start bngd again; it verifies the store on startup"
+                     (free space, kernel log); the node recovers by itself once it accepts writes"
                 ));
             }
             for done in callbacks {

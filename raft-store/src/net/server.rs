@@ -218,7 +218,7 @@ impl RaftApi for Service {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteReply>, Status> {
         let request = self.vote_request(request)?;
-        let reply = self.inner.raft.vote(request).await.map_err(stopped)?;
+        let reply = self.inner.raft().vote(request).await.map_err(stopped)?;
         Ok(Response::new(reply.into()))
     }
 
@@ -227,7 +227,7 @@ impl RaftApi for Service {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteReply>, Status> {
         let request = self.vote_request(request)?;
-        let reply = self.inner.raft.pre_vote(request).await.map_err(stopped)?;
+        let reply = self.inner.raft().pre_vote(request).await.map_err(stopped)?;
         Ok(Response::new(reply.into()))
     }
 
@@ -241,7 +241,7 @@ impl RaftApi for Service {
         let request = append_request(request, from)?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|e| e.log_id).or(prev);
-        let reply = self.inner.raft.append_entries(request).await.map_err(stopped)?;
+        let reply = self.inner.raft().append_entries(request).await.map_err(stopped)?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.inner.record_leader_heartbeat();
             if time_ms > 0 {
@@ -266,7 +266,7 @@ impl RaftApi for Service {
             }
             std::future::ready(checked.ok())
         });
-        let replies = self.inner.raft.stream_append(input);
+        let replies = self.inner.raft().stream_append(input);
         let replies = replies.map(|r| r.map(append_reply).map_err(stopped));
         // On shutdown, do not wait for outstanding responses.
         let replies = replies.take_until(self.inner.stop.clone().cancelled_owned());
@@ -298,7 +298,7 @@ impl RaftApi for Service {
         let snapshot = Snapshot { meta: received.meta, snapshot: received.handle };
         let reply = self
             .inner
-            .raft
+            .raft()
             .install_full_snapshot(received.vote, snapshot)
             .await
             .map_err(stopped)?;
@@ -314,7 +314,7 @@ impl RaftApi for Service {
         let vote = need_vote(request.from_leader).map_err(invalid)?;
         check_vote_sender(&vote, from)?;
         let request = TransferLeaderRequest::new(vote, request.to, request.last.map(Into::into));
-        let reply = self.inner.raft.handle_transfer_leader(request).await.map_err(stopped)?;
+        let reply = self.inner.raft().handle_transfer_leader(request).await.map_err(stopped)?;
         let refused = reply.err().map_or_else(String::new, |e| e.to_string());
         Ok(Response::new(proto::TransferReply { refused }))
     }

@@ -162,6 +162,9 @@ impl Machine {
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let revision = Revision(self.last.map_or(0, |id| id.index));
+        if self.is_behind_readers() {
+            return;
+        }
         // The snapshot's age is unknown; the next heartbeat supplies the current time.
         published.clock.observe(self.state.time(), Instant::now(), false);
         published.set_state(&self.state);
@@ -169,6 +172,11 @@ impl Machine {
         published.applied.send_replace(revision);
         published.backlog.cover(published.backlog.applied());
         add(&published.counters.snapshots_installed, 1);
+    }
+
+    /// Returns whether readers have seen a later state. That is the case while a reopened log is replayed.
+    fn is_behind_readers(&self) -> bool {
+        self.last.map_or(0, |id| id.index) < self.published.applied.borrow().0
     }
 
     fn apply_one(
@@ -225,9 +233,13 @@ impl Machine {
             return;
         }
         add(&self.published.counters.entries_applied, u64::try_from(done.entries).unwrap_or(0));
-        self.published.set_state(&self.state);
-        self.published.feed.push(std::mem::take(&mut done.batches));
-        self.published.applied.send_replace(Revision(self.last.map_or(0, |id| id.index)));
+        let seen = *self.published.applied.borrow();
+        done.batches.retain(|batch| batch.revision > seen);
+        if !self.is_behind_readers() {
+            self.published.set_state(&self.state);
+            self.published.feed.push(std::mem::take(&mut done.batches));
+            self.published.applied.send_replace(Revision(self.last.map_or(0, |id| id.index)));
+        }
         for (responder, applied) in done.replies.drain(..) {
             responder.send(applied);
         }

@@ -60,7 +60,7 @@ impl Inner {
         };
         if purged.is_none_or(|purged| purged < previous) {
             // Fails only when Raft has stopped.
-            let _ = self.raft.trigger().purge_log(previous).await;
+            let _ = self.raft().trigger().purge_log(previous).await;
         }
         purged.is_none_or(|purged| purged <= previous)
     }
@@ -93,7 +93,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             has_fallback,
         };
         // Raft ignores the trigger while a snapshot is being written.
-        if since.is_due() && inner.raft.trigger().snapshot().await.is_err() {
+        if since.is_due() && inner.raft().trigger().snapshot().await.is_err() {
             return;
         }
     }

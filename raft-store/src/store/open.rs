@@ -1,9 +1,10 @@
 //! Store startup: verifies the files on disk, then starts Raft and the background tasks.
 
 use super::{
-    Engine, Inner, OpenError, OpenProgress, Store, StoreConfig, compaction, level, members,
-    propose, read, status,
+    Engine, Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read,
+    reopen, status,
 };
+use crate::fatal::Remedy;
 use crate::files::{create_dir, write_private};
 use crate::identity::node_name;
 use crate::log::{
@@ -18,7 +19,7 @@ use crate::raft::snapshot::SnapshotDir;
 use crate::raft::{self, Raft};
 use crate::vault::Vault;
 use crate::vault::key_file::{self, KeyFileError};
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use base2histogram::Histogram;
 use futures::{FutureExt as _, stream};
 use openraft::RaftLogReader as _;
@@ -46,7 +47,7 @@ pub(super) async fn open(
     cfg: StoreConfig,
     opening: watch::Sender<OpenProgress>,
 ) -> Result<Store, OpenError> {
-    let config = Arc::new(check_config(&cfg)?);
+    check_config(&cfg)?;
     // openraft's first histogram allocates 26 MiB of tables. Build them while the disk is being read.
     let _warm_up = tokio::task::spawn_blocking(|| drop(Histogram::<()>::new()));
     let blocking = cfg.clone();
@@ -62,7 +63,7 @@ pub(super) async fn open(
     let listen = |source| OpenError::Listen { address: cfg.listen, source };
     let listener = bind(cfg.listen).map_err(listen)?;
     let address = listener.local_addr().map_err(listen)?;
-    let store = start(cfg, config, log, snapshots, address, opening).await?;
+    let store = start(cfg, log, snapshots, address, opening).await?;
     store.inner.tasks.spawn(run_server(Arc::clone(&store.inner), listener));
     store.inner.tasks.close();
     Ok(store)
@@ -155,6 +156,15 @@ pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, 
     })
 }
 
+/// Opens and verifies the log of a running store. It never creates one: a node must not forget its votes.
+pub(super) fn open_existing_log(cfg: &StoreConfig) -> Result<Opened, OpenError> {
+    let dir = &cfg.data_dir;
+    if detect_engine(&log_dir(dir)).map_err(io_error(dir))?.is_none() {
+        return Err(OpenError::StoreMissing { dir: dir.clone() });
+    }
+    open_log(cfg, &open_vault(cfg)?)
+}
+
 fn is_corruption(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
@@ -232,79 +242,89 @@ async fn run_server(inner: Arc<Inner>, listener: TcpListener) {
 
 async fn start(
     cfg: StoreConfig,
-    config: Arc<openraft::Config>,
     log: Opened,
     snapshots: SnapshotDir,
     address: SocketAddr,
     opening: watch::Sender<OpenProgress>,
 ) -> Result<Store, OpenError> {
-    let dir: &Path = &cfg.data_dir;
     let counters = Arc::new(Counters::default());
     let published = Arc::new(Published::new(cfg.node, Arc::clone(&counters), opening));
     let snapshots = Arc::new(snapshots);
     let peers = Peers::new(cfg.identity.clone(), &cfg.timing).map_err(OpenError::Config)?;
     let peers = Arc::new(peers);
-    let fatal = published.fatal.clone();
-    let mut machine = Machine::new(
-        cfg.cluster_id.clone(),
-        Arc::clone(&published),
-        Arc::clone(&snapshots),
-        log.last.map_or(0, |p| p.index),
-    );
     let engine = Arc::downgrade(&log.engine);
-    log.memberships.iter().for_each(|index| published.membership.add(*index));
-    let parts = LogStore::parts(&log);
-    let failed = fatal.clone();
-    let failed = Box::new(move |reason| failed.report(reason));
-    let (writer, handle) = Writer::start(log, Arc::clone(&counters), failed)
-        .map_err(|source| OpenError::Io { dir: dir.to_owned(), source })?;
-    let factory = Factory {
-        peers: Arc::clone(&peers),
-        counters: Arc::clone(&counters),
-        published: Arc::clone(&published),
-        clock: Arc::clone(&cfg.clock),
-    };
-    let mut log = LogStore::new(parts, handle, published.membership.clone());
-    let failed = |e: String| OpenError::Raft(fatal.reason().unwrap_or(e));
-    replay(&mut log, &mut machine, &snapshots).await.map_err(|e| failed(e.to_string()))?;
-    let raft = Raft::new(cfg.node.0, config, factory, log, machine)
-        .await
-        .map_err(|e| failed(e.to_string()))?;
+    let (raft, writer) = start_raft(&cfg, log, &published, &snapshots, &peers).await?;
     let first = status::status(&raft.metrics().borrow_watched().clone());
     let (queues, ends) = propose::queues();
     let (reads, read_ends) = mpsc::channel(read::QUEUE_MAX);
     let inner = Arc::new(Inner {
         node: cfg.node,
-        cluster: cfg.cluster_id,
-        identity: cfg.identity,
-        raft,
+        cluster: cfg.cluster_id.clone(),
+        identity: cfg.identity.clone(),
+        raft: ArcSwap::from_pointee(raft),
         peers,
         snapshots,
         counters,
         stop: CancellationToken::new(),
         published,
         timing: cfg.timing,
-        clock: cfg.clock,
+        clock: Arc::clone(&cfg.clock),
         queues,
         reads,
         status: watch::Sender::new(first),
         last_heartbeat: Mutex::default(),
         admin_lock: tokio::sync::Mutex::new(()),
         handler: ArcSwapOption::empty(),
-        engine,
+        engine: Mutex::new(engine),
         writer: Mutex::new(Some(writer)),
         address,
         tasks: TaskTracker::new(),
     });
     let (local, forward) = ends.split();
-    spawn_critical(&inner, status::run(Arc::clone(&inner)));
+    spawn_critical(&inner, reopen::run(Arc::clone(&inner), cfg));
     spawn_critical(&inner, propose::run_local(Arc::clone(&inner), local));
     spawn_critical(&inner, propose::run_forward(Arc::clone(&inner), forward));
     spawn_critical(&inner, read::run(Arc::clone(&inner), read_ends));
     spawn_critical(&inner, members::run(Arc::clone(&inner)));
     spawn_critical(&inner, level::run(Arc::clone(&inner)));
-    spawn_critical(&inner, compaction::run(Arc::clone(&inner)));
     Ok(Store { inner })
+}
+
+/// Starts the log writer and a Raft instance on a verified log.
+pub(super) async fn start_raft(
+    cfg: &StoreConfig,
+    log: Opened,
+    published: &Arc<Published>,
+    snapshots: &Arc<SnapshotDir>,
+    peers: &Arc<Peers>,
+) -> Result<(Raft, Writer), OpenError> {
+    let config = Arc::new(check_config(cfg)?);
+    let fatal = published.fatal.clone();
+    let mut machine = Machine::new(
+        cfg.cluster_id.clone(),
+        Arc::clone(published),
+        Arc::clone(snapshots),
+        log.last.map_or(0, |p| p.index),
+    );
+    log.memberships.iter().for_each(|index| published.membership.add(*index));
+    let parts = LogStore::parts(&log);
+    let failed = fatal.clone();
+    let failed = Box::new(move |reason| failed.report_with(Remedy::Reopen, reason));
+    let (writer, handle) = Writer::start(log, Arc::clone(&published.counters), failed)
+        .map_err(io_error(&cfg.data_dir))?;
+    let factory = Factory {
+        peers: Arc::clone(peers),
+        counters: Arc::clone(&published.counters),
+        published: Arc::clone(published),
+        clock: Arc::clone(&cfg.clock),
+    };
+    let mut log = LogStore::new(parts, handle, published.membership.clone());
+    let failed = |e: String| OpenError::Raft(fatal.reason().unwrap_or(e));
+    replay(&mut log, &mut machine, snapshots).await.map_err(|e| failed(e.to_string()))?;
+    let raft = Raft::new(cfg.node.0, config, factory, log, machine)
+        .await
+        .map_err(|e| failed(e.to_string()))?;
+    Ok((raft, writer))
 }
 
 /// Replays the committed entries. Raft would do this too, but it publishes the state every 64 entries, which forces the

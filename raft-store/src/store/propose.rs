@@ -354,7 +354,7 @@ fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
     if command.level() <= inner.published.state.load().level() {
         return None;
     }
-    let metrics = inner.raft.metrics();
+    let metrics = inner.raft().metrics();
     let metrics = metrics.borrow_watched();
     // A new leader may not have applied the entry that raised the level yet.
     let settled = metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
@@ -393,7 +393,7 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
     if entries.is_empty() {
         return;
     }
-    match inner.raft.client_write_many(entries).await {
+    match inner.raft().client_write_many(entries).await {
         Ok(results) => {
             // The stream ends early if Raft stops, and must not be polled again for the remaining proposals.
             let mut results = results.fuse();

@@ -192,7 +192,8 @@ pub async fn move_leader(
             let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
             let owns = |id: NodeId| state.groups().any(|g| g.owner == Some(id));
             let is_candidate = |n: &&Node| {
-                Some(n.id) != raft.leader && votes(n.id) && responses.contains_key(&n.id)
+                let works = responses.get(&n.id).is_some_and(|s| s.store_failure.is_none());
+                Some(n.id) != raft.leader && votes(n.id) && works
             };
             // Rank candidates as the leader does, except that it also considers replication lag.
             let rank =

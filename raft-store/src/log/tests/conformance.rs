@@ -431,7 +431,7 @@ async fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
             assert!(rx.await.unwrap().is_err(), "{want}: entry {index} was acknowledged");
         }
         let reason = failed.await.unwrap();
-        assert!(reason.contains(want) && reason.contains("start bngd again"), "{reason}");
+        assert!(reason.contains(want) && reason.contains("recovers by itself"), "{reason}");
         drop(handle);
         tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
         assert_eq!(open_at(dir.path()).unwrap().last, None, "{want}");
