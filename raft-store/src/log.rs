@@ -32,12 +32,14 @@ pub(crate) use crate::files::sync_parent;
 pub use disk::DiskHealth;
 pub(crate) use disk::DiskWatch;
 pub(crate) use frame::decode;
-pub(crate) use migrate::migrate_from_sled;
+pub(crate) use migrate::LogDir;
 pub(crate) use sealed::SealedEngine;
 pub(crate) use segments::SegmentEngine;
 pub(crate) use sled_engine::SledEngine;
 use verify::KEY_OWNER;
-pub(crate) use verify::{LogError, MARK_FILE, Opened, open};
+#[cfg(test)]
+pub(crate) use verify::open;
+pub(crate) use verify::{LogError, MARK_FILE, Opened};
 pub(crate) use writer::{Done, Op, Writer, WriterHandle};
 
 /// The term and index of a log entry.
