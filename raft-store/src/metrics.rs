@@ -1,6 +1,7 @@
 //! Store metrics: counters and latency histograms.
 
 use crate::log::DiskWatch;
+use crate::raft::snapshot::SnapshotDir;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -123,10 +124,19 @@ pub struct StoreMetrics {
     pub peers_refused: u64,
     /// Size of the log on disk.
     pub log_bytes: u64,
+    /// Snapshots that could not be written or received.
+    pub snapshots_failed: u64,
+    /// Size of the newest snapshot.
+    pub snapshot_bytes: u64,
+    /// Free space on the disk that holds the store.
+    pub disk_free_bytes: u64,
+    /// Free space that the log and the next snapshot need.
+    pub disk_reserve_bytes: u64,
 }
 
 impl Counters {
-    pub(crate) fn read(&self, log_bytes: u64) -> StoreMetrics {
+    pub(crate) fn read(&self, log_bytes: u64, snapshots: &SnapshotDir) -> StoreMetrics {
+        let disk = snapshots.disk();
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StoreMetrics {
             append: self.append.summary(),
@@ -145,6 +155,10 @@ impl Counters {
             snapshot_bytes_sent: get(&self.snapshot_bytes_sent),
             peers_refused: get(&self.peers_refused),
             log_bytes,
+            snapshots_failed: snapshots.failures(),
+            snapshot_bytes: snapshots.current().map_or(0, |current| current.handle.length),
+            disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
+            disk_reserve_bytes: disk.map_or(0, |disk| disk.reserve_bytes),
         }
     }
 }

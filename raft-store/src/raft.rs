@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod clock;
+pub(crate) mod entry;
 pub(crate) mod feed;
 pub(crate) mod log_store;
 pub(crate) mod logged_membership;

@@ -37,6 +37,22 @@ pub(super) fn write(text: &mut Text, store: &StoreMetrics) {
     );
     text.counter("tandem_snapshots_built_total", "Snapshots written.", one(store.snapshots_built));
     text.counter(
+        "tandem_snapshots_failed_total",
+        "Snapshots that could not be written or received.",
+        one(store.snapshots_failed),
+    );
+    text.gauge("tandem_snapshot_bytes", "Size of the newest snapshot.", one(store.snapshot_bytes));
+    text.gauge(
+        "tandem_disk_free_bytes",
+        "Free space on the disk that holds the store.",
+        one(store.disk_free_bytes),
+    );
+    text.gauge(
+        "tandem_disk_reserve_bytes",
+        "Free space that the Raft log and the next snapshot need.",
+        one(store.disk_reserve_bytes),
+    );
+    text.counter(
         "tandem_snapshots_installed_total",
         "Snapshots received, or read at start.",
         one(store.snapshots_installed),

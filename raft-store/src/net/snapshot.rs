@@ -2,7 +2,9 @@
 
 use super::peers::{Client, within};
 use crate::metrics::{Counters, add};
-use crate::raft::snapshot::{PREFIX_BYTES, SnapshotDir, SnapshotHandle, read};
+use crate::raft::snapshot::{
+    Operation, PREFIX_BYTES, SnapshotDir, SnapshotHandle, load, sync_and_evict,
+};
 use crate::raft::wire::{need_vote, proto};
 use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::vault::FileKey;
@@ -93,23 +95,28 @@ async fn read_frame(handle: SnapshotHandle, offset: u64) -> io::Result<Vec<u8>> 
     tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
 }
 
-/// Returns how many bytes of `file` were received by earlier attempts.
+/// Reports that this node cannot store a snapshot, and removes the partial file: it is invalid, or takes space that the
+/// log needs.
+fn failed(dir: &SnapshotDir, error: &io::Error) -> Status {
+    dir.record_failure(Operation::Receive, error);
+    let _best_effort = dir.remove_partials(None);
+    io_status(error)
+}
+
+/// Returns how many bytes of `file` were received by earlier attempts. Fails if the rest cannot be accepted now.
 pub(super) fn probe(dir: &SnapshotDir, file: &proto::SnapshotProbe) -> Result<u64, Status> {
     if file.length > FILE_BYTES_MAX {
         return Err(Status::invalid_argument(format!("a snapshot of {} bytes", file.length)));
     }
-    let path = dir.partial(file).map_err(|e| io_status(&e))?;
-    match std::fs::metadata(&path) {
-        Ok(m) => match m.len().checked_sub(PREFIX_BYTES) {
-            Some(have) if have <= file.length => Ok(have),
-            Some(_) | None => {
-                std::fs::remove_file(&path).map_err(|e| io_status(&e))?;
-                Ok(0)
-            }
-        },
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
-        Err(e) => Err(io_status(&e)),
+    if dir.is_delayed() {
+        return Err(Status::unavailable("the last snapshot failed; see this node's log"));
     }
+    let path = dir.partial(file).map_err(|e| io_status(&e))?;
+    // Without a usable partial file, the transfer starts again.
+    let have = std::fs::metadata(path).map_or(0, |m| m.len().saturating_sub(PREFIX_BYTES));
+    let have = if have <= file.length { have } else { 0 };
+    dir.ensure_room(file.length - have).map_err(|e| failed(dir, &e))?;
+    Ok(have)
 }
 
 /// A completely received and verified snapshot.
@@ -138,25 +145,27 @@ pub(super) async fn receive(
     let key = key.map_err(|_| Status::invalid_argument("no key"))?;
     let mut have = probe(dir, &file)?;
     let path = dir.partial(&file).map_err(|e| io_status(&e))?;
+    dir.remove_partials(Some(&path)).map_err(|e| failed(dir, &e))?;
     if have == 0 {
-        dir.begin(&path, &key).map_err(|e| io_status(&e))?;
+        dir.begin(&path, &key).map_err(|e| failed(dir, &e))?;
     }
     let mut frame = Some(frame);
     while let Some(f) = frame {
-        have = store_frame(&path, f, have, file.length).await?;
+        have = store_frame(dir, &path, f, have, file.length).await?;
         frame = next(&mut frames).await?;
     }
     if have != file.length {
         return Err(Status::aborted(format!("{have} of {} bytes arrived", file.length)));
     }
-    let dir = Arc::clone(dir);
-    let check = move || check(&dir, &path, &file);
-    let (meta, handle) =
-        tokio::task::spawn_blocking(check).await.map_err(|e| Status::internal(e.to_string()))??;
+    let shared = Arc::clone(dir);
+    let checked = tokio::task::spawn_blocking(move || check(&shared, &path, &file)).await;
+    let checked = checked.unwrap_or_else(|panic| Err(io::Error::other(panic)));
+    let (meta, handle) = checked.map_err(|e| failed(dir, &e))?;
     Ok(Received { vote, meta, handle })
 }
 
 async fn store_frame(
+    dir: &SnapshotDir,
     path: &Path,
     frame: proto::SnapshotFrame,
     have: u64,
@@ -171,33 +180,27 @@ async fn store_frame(
     }
     let path = path.to_owned();
     let append = move || -> io::Result<()> {
-        OpenOptions::new().create(true).append(true).open(path)?.write_all(&frame.data)
+        OpenOptions::new().append(true).open(path)?.write_all(&frame.data)
     };
     tokio::task::spawn_blocking(append)
         .await
         .map_err(|e| Status::internal(e.to_string()))?
-        .map_err(|e| io_status(&e))?;
+        .map_err(|e| failed(dir, &e))?;
     Ok(end)
 }
 
+/// Loads a received file before Raft sees it, because a failed installation stops the store.
 fn check(
     dir: &SnapshotDir,
     path: &Path,
     file: &proto::SnapshotProbe,
-) -> Result<(SnapshotMeta, SnapshotHandle), Status> {
-    let read = dir.handle(path).and_then(|handle| {
-        handle.file.sync_all()?;
-        Ok((read(&handle, dir.cluster())?, handle))
-    });
-    match read {
-        Ok((contents, handle)) if contents.meta.last_log_id == file.last.map(Into::into) => {
-            Ok((contents.meta, handle))
-        }
-        Ok(_) => Err(Status::invalid_argument("the snapshot's log position does not match")),
-        Err(e) => {
-            // Delete the corrupt file so that the next attempt does not resume from it.
-            std::fs::remove_file(path).map_err(|e| io_status(&e))?;
-            Err(Status::data_loss(e.to_string()))
-        }
+) -> io::Result<(SnapshotMeta, SnapshotHandle)> {
+    let handle = dir.handle(path)?;
+    sync_and_evict(handle.file()?)?;
+    let meta = load(&handle, dir.cluster())?.meta;
+    if meta.last_log_id != file.last.map(Into::into) {
+        let text = "the snapshot's log position does not match";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
+    Ok((meta, handle))
 }

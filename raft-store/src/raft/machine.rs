@@ -2,9 +2,10 @@
 
 use super::backlog::Backlog;
 use super::clock::ReplicatedClock;
+use super::entry::{catch_panic, recovery_advice};
 use super::feed::Feed;
 use super::logged_membership::LoggedMembership;
-use super::snapshot::{SnapshotDir, SnapshotHandle, read};
+use super::snapshot::{Operation, SnapshotDir, SnapshotHandle, load};
 use super::{Applied, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::change::ChangeBatch;
 use crate::command::{Entry, LEVEL_SUPPORTED, Reply};
@@ -19,7 +20,7 @@ use model::{ClusterId, NodeId, Revision};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -37,6 +38,8 @@ pub(crate) struct Published {
     pub(crate) membership: LoggedMembership,
     pub(crate) fatal: Fatal,
     pub(crate) backlog: Backlog,
+    /// The newest term whose leader sent an entry that cannot be decoded.
+    pub(super) refused_term: Mutex<Option<u64>>,
     /// Reports startup progress.
     pub(crate) opening: watch::Sender<OpenProgress>,
 }
@@ -57,6 +60,7 @@ impl Published {
             membership: LoggedMembership::default(),
             fatal: Fatal::default(),
             backlog: Backlog::default(),
+            refused_term: Mutex::default(),
             opening,
         }
     }
@@ -82,22 +86,34 @@ impl Published {
     }
 
     /// Reports a fatal error because this build cannot apply what newer builds have written.
-    fn too_old(&self, what: &str) -> io::Error {
-        let reason = format!("{what}: upgrade this node");
+    pub(super) fn too_old(&self, what: &str) -> io::Error {
+        self.too_old_with(format!("{what}: upgrade this node"))
+    }
+
+    /// Like [`Published::too_old`], for an entry in this node's log.
+    fn too_old_for(&self, revision: Revision, what: &str) -> io::Error {
+        self.too_old_with(format!("{what}: upgrade this node. {}", recovery_advice(revision)))
+    }
+
+    fn too_old_with(&self, reason: String) -> io::Error {
         tracing::error!(event = "TANDEM-NODE-TOO-OLD", supported = LEVEL_SUPPORTED, %reason, "upgrade this node");
+        self.fail(reason)
+    }
+
+    /// Reports a fatal error.
+    fn fail(&self, reason: String) -> io::Error {
         self.fatal.report(reason.clone());
         io::Error::new(io::ErrorKind::InvalidData, reason)
     }
+}
 
-    /// Fails if the state's level is above what this build supports.
-    fn check_level(&self, state: &State) -> io::Result<()> {
-        let level = state.level();
-        if level <= LEVEL_SUPPORTED {
-            return Ok(());
-        }
-        Err(self.too_old(&format!(
-            "the cluster is at level {level}, this build supports {LEVEL_SUPPORTED}"
-        )))
+/// Fails if the entry at `revision` has raised the level above what this build supports.
+pub(crate) fn check_level(state: &State, revision: Revision) -> Result<(), String> {
+    match state.level() {
+        level if level <= LEVEL_SUPPORTED => Ok(()),
+        level => Err(format!(
+            "the cluster is at level {level} since entry {revision}, this build supports {LEVEL_SUPPORTED}"
+        )),
     }
 }
 
@@ -131,9 +147,8 @@ impl Machine {
         snapshots: Arc<SnapshotDir>,
         replay_end: u64,
     ) -> Self {
-        // Skip a snapshot of a newer level. Raft will try to install it and get the error.
-        let loaded =
-            snapshots.take_loaded().filter(|loaded| loaded.state.level() <= LEVEL_SUPPORTED);
+        // A snapshot of a newer level is not loaded. Raft will try to install it and get the error.
+        let loaded = snapshots.take_loaded();
         let mut this = Self {
             cluster,
             state: State::new(),
@@ -203,18 +218,21 @@ impl Machine {
         bytes: &[u8],
         batches: &mut Vec<ChangeBatch>,
     ) -> io::Result<Reply> {
+        let revision = Revision(id.index);
         let entry = Entry::decode(bytes).map_err(|e| {
             let what = format!("entry {} cannot be decoded by this build: {e}", id.index);
-            self.published.too_old(&what)
+            self.published.too_old_for(revision, &what)
         })?;
-        let revision = Revision(id.index);
         let live = id.index > self.replay_end;
         // Do not trace entries again when they are replayed after a restart.
         let trace = entry.trace.as_deref().filter(|_| live);
         let node = self.published.node.0;
         let span = span_under!(trace, "raft.apply", node, revision = id.index);
-        let (reply, changes) = span.in_scope(|| self.state.apply(revision, &entry));
-        self.published.check_level(&self.state)?;
+        let applied =
+            span.in_scope(|| catch_panic(revision, || self.state.apply(revision, &entry)));
+        let (reply, changes) = applied.map_err(|reason| self.published.fail(reason))?;
+        check_level(&self.state, revision)
+            .map_err(|what| self.published.too_old_for(revision, &what))?;
         self.published.clock.observe(entry.at, Instant::now(), live);
         batches.push(ChangeBatch { revision, at: self.state.time(), trace: entry.trace, changes });
         Ok(reply)
@@ -290,21 +308,22 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let cluster = self.cluster.clone();
         let snapshots = Arc::clone(&self.snapshots);
         let wanted = meta.clone();
-        let load = move || -> io::Result<State> {
-            let contents = read(&snapshot, &cluster)?;
+        let install = move || -> io::Result<Result<State, String>> {
+            let contents = load(&snapshot, &cluster)?;
             if contents.meta != wanted {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     "the snapshot file does not match the announced log position",
                 ));
             }
-            let state = State::from_sections(contents.sections)
-                .map_err(|e| super::snapshot::SnapshotError::Contents(e.to_string()))?;
-            snapshots.install(&snapshot, &wanted)?;
-            Ok(state)
+            // A snapshot of a newer build cannot be verified, so it must not displace the stored ones.
+            if contents.state.is_ok() {
+                snapshots.install(&snapshot, &wanted)?;
+            }
+            Ok(contents.state)
         };
-        let state = tokio::task::spawn_blocking(load).await.map_err(io::Error::other)??;
-        self.published.check_level(&state)?;
+        let state = tokio::task::spawn_blocking(install).await.map_err(io::Error::other)??;
+        let state = state.map_err(|what| self.published.too_old(&what))?;
         self.replace(state, meta);
         Ok(())
     }
@@ -330,10 +349,20 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (state, meta) = (self.state.clone(), self.meta.clone());
         let snapshots = Arc::clone(&self.snapshots);
-        let save = move || snapshots.save(&meta, state.sections());
-        let snapshot = tokio::task::spawn_blocking(save).await.map_err(io::Error::other)??;
-        self.published.backlog.cover(self.covers);
-        add(&self.published.counters.snapshots_built, 1);
-        Ok(Snapshot { meta: self.meta.clone(), snapshot })
+        let saved = tokio::task::spawn_blocking(move || snapshots.save(&meta, &state)).await;
+        match saved.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
+            Ok(snapshot) => {
+                self.published.backlog.cover(self.covers);
+                add(&self.published.counters.snapshots_built, 1);
+                Ok(Snapshot { meta: self.meta.clone(), snapshot })
+            }
+            Err(error) => {
+                self.snapshots.record_failure(Operation::Build, &error);
+                // An error would stop Raft, whereas it ignores a snapshot that covers no entry.
+                let last_membership = StoredMembership::default();
+                let meta = SnapshotMeta { last_log_id: None, last_membership };
+                Ok(Snapshot { meta, snapshot: SnapshotHandle::empty() })
+            }
+        }
     }
 }

@@ -8,32 +8,37 @@
 //! ```
 //! The first block is a `SnapshotHeader` (protobuf). Each other block is a part of one section: kind (4), number of
 //! records (4), then each record's length (4) and bytes. Integers are little-endian. A file gets its final name only
-//! once it is complete and durable. Two snapshots and the log after the older one are kept, so one corrupt file loses
-//! no data.
+//! once it is durable and its state has been loaded from it. Two snapshots and the log after the older one are kept, so
+//! one corrupt file loses no data.
 //!
 //! Each file has its own key, stored in the prefix and encrypted with the node's key. The body is sent to peers
 //! unchanged, along with the file key, and the receiver writes its own prefix. So nothing is re-encrypted, an
 //! interrupted transfer can resume, and a partial file is encrypted too.
 
 mod reader;
+mod retry;
+mod space;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 use super::wire::proto;
 use super::{LogId, SnapshotMeta, StoredMembership};
-use crate::state::{Section, State};
+use crate::state::State;
 use crate::vault::{FileKey, KEY_BYTES, Purpose, SEAL_BYTES, Unreadable, Vault};
 use model::ClusterId;
-use std::borrow::Borrow;
+use retry::Retry;
+use space::Space;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub(crate) use reader::read;
-pub(crate) use writer::write;
+pub(crate) use reader::load;
+pub(crate) use retry::Operation;
+pub(crate) use space::Disk;
+pub(crate) use writer::{sync_and_evict, write};
 
 const MAGIC: &[u8; 8] = b"TNDMSNAP";
 const VERSION: u32 = 2;
@@ -52,8 +57,6 @@ const SUFFIX: &str = ".tandem";
 /// Suffix added to a corrupt file, which is kept for diagnosis.
 const DAMAGED_SUFFIX: &str = ".damaged";
 const PARTIAL_PREFIX: &str = "partial-";
-/// Number of partial transfers kept for resuming.
-const PARTIALS_KEPT: usize = 2;
 
 /// Error reading a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -96,7 +99,8 @@ impl From<SnapshotError> for io::Error {
 /// An open snapshot file. It stays readable even if the file is deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotHandle {
-    pub(crate) file: Arc<File>,
+    /// `None` in [`SnapshotHandle::empty`].
+    file: Option<Arc<File>>,
     pub(crate) path: PathBuf,
     /// Length of the body, the part that is sent to peers.
     pub(crate) length: u64,
@@ -116,12 +120,39 @@ impl SnapshotHandle {
         let mut digest = [0; DIGEST_BYTES];
         let at = length.checked_sub(digest.len() as u64).ok_or_else(short)?;
         file.read_exact_at(&mut digest, PREFIX_BYTES + at)?;
-        Ok(Self { file: Arc::new(file), path: path.to_owned(), length, digest, key })
+        Ok(Self { file: Some(Arc::new(file)), path: path.to_owned(), length, digest, key })
+    }
+
+    /// Returns the handle of a snapshot that covers no entry and has no file.
+    pub(crate) fn empty() -> Self {
+        let (digest, key) = ([0; DIGEST_BYTES], FileKey([0; KEY_BYTES]));
+        Self { file: None, path: PathBuf::new(), length: 0, digest, key }
+    }
+
+    pub(crate) fn file(&self) -> io::Result<&File> {
+        self.file.as_deref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Reads from the body at `offset`.
     pub(crate) fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_exact_at(bytes, PREFIX_BYTES + offset)
+        self.file()?.read_exact_at(bytes, PREFIX_BYTES + offset)
+    }
+
+    /// Returns the file, positioned at its body.
+    fn body(&self) -> io::Result<File> {
+        // Open a new descriptor, because all clones of the handle share one file position.
+        let mut file = File::open(&self.path).or_else(|_| self.file()?.try_clone())?;
+        file.seek(SeekFrom::Start(PREFIX_BYTES))?;
+        Ok(file)
+    }
+}
+
+/// Removes an unfinished file when dropped. A finished one has been renamed by then.
+struct Unfinished(PathBuf);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let _best_effort = std::fs::remove_file(&self.0);
     }
 }
 
@@ -168,6 +199,8 @@ pub(crate) struct SnapshotDir {
     vault: Arc<Vault>,
     current: Mutex<Option<Current>>,
     loaded: Mutex<Option<Loaded>>,
+    space: Space,
+    retry: Mutex<Retry>,
 }
 
 impl SnapshotDir {
@@ -185,19 +218,20 @@ impl SnapshotDir {
             }
         }
         let (current, loaded) = (Mutex::default(), Mutex::default());
-        let this = Self { dir, cluster, vault, current, loaded };
+        let (space, retry) = (Space::default(), Mutex::default());
+        let this = Self { dir, cluster, vault, current, loaded, space, retry };
         for path in this.list(PREFIX)?.into_iter().rev() {
             let checked =
-                this.handle(&path).and_then(|handle| Ok((read(&handle, &this.cluster)?, handle)));
+                this.handle(&path).and_then(|handle| Ok((load(&handle, &this.cluster)?, handle)));
             match checked {
                 Ok((contents, handle)) => {
                     let meta = contents.meta;
-                    // A snapshot that this build cannot decode is not corrupt. Installing it reports the error.
-                    if let Ok(state) = State::from_sections(contents.sections) {
+                    // A snapshot of a newer build is not corrupt. Installing it reports the error.
+                    if let Ok(state) = contents.state {
                         let loaded = Loaded { meta: meta.clone(), state };
                         *this.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(loaded);
                     }
-                    this.set_current(Some(Current { meta, handle }));
+                    this.set_current(&meta, &handle);
                     break;
                 }
                 Err(SnapshotError::Version(v)) => {
@@ -215,10 +249,6 @@ impl SnapshotDir {
             }
         }
         Ok(this)
-    }
-
-    pub(crate) fn dir(&self) -> &Path {
-        &self.dir
     }
 
     pub(crate) fn cluster(&self) -> &ClusterId {
@@ -246,8 +276,13 @@ impl SnapshotDir {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn set_current(&self, current: Option<Current>) {
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = current;
+    /// Makes a snapshot the current one, unless a newer one was installed while it was written.
+    fn set_current(&self, meta: &SnapshotMeta, handle: &SnapshotHandle) {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.as_ref().is_none_or(|current| current.meta.last_log_id <= meta.last_log_id) {
+            self.space.expect(handle.length);
+            *current = Some(Current { meta: meta.clone(), handle: handle.clone() });
+        }
     }
 
     fn name(&self, last: Option<LogId>) -> PathBuf {
@@ -255,33 +290,48 @@ impl SnapshotDir {
         self.dir.join(format!("{PREFIX}{index:020}-{term:020}{SUFFIX}"))
     }
 
-    /// Writes a snapshot and makes it the current one.
-    pub(crate) fn save(
-        &self,
-        meta: &SnapshotMeta,
-        sections: impl IntoIterator<Item: Borrow<Section>>,
-    ) -> io::Result<SnapshotHandle> {
-        let path = self.name(meta.last_log_id);
-        let tmp = path.with_extension("tmp");
-        write(&tmp, &self.vault, &self.cluster, meta, sections)?;
-        self.adopt(&tmp, meta)
+    /// Writes a snapshot, loads it again, and only then makes it the current one.
+    ///
+    /// # Errors
+    /// Any I/O error, too little free space, or a file that does not load. The older snapshots are then unchanged.
+    pub(crate) fn save(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotHandle> {
+        let bytes = state.sections().map(|section| space::size(&section)).sum();
+        self.space.expect(bytes);
+        self.ensure_room(bytes)?;
+        let progress = self.space.progress();
+        let sections = state.sections().inspect(|section| progress.add(space::size(section)));
+        let tmp = Unfinished(self.name(meta.last_log_id).with_extension("tmp"));
+        write(&tmp.0, &self.vault, &self.cluster, meta, sections)?;
+        self.verify_and_adopt(tmp, meta)
     }
 
-    /// Renames a complete file to its final name and deletes older snapshots.
+    #[expect(clippy::needless_pass_by_value, reason = "dropping it removes a rejected file")]
+    fn verify_and_adopt(&self, tmp: Unfinished, meta: &SnapshotMeta) -> io::Result<SnapshotHandle> {
+        load(&self.handle(&tmp.0)?, &self.cluster)?.state.map_err(SnapshotError::Contents)?;
+        self.adopt(&tmp.0, meta)
+    }
+
+    /// Renames a verified file to its final name and deletes the files that it makes obsolete.
     fn adopt(&self, tmp: &Path, meta: &SnapshotMeta) -> io::Result<SnapshotHandle> {
         let path = self.name(meta.last_log_id);
         std::fs::rename(tmp, &path)?;
         crate::log::sync_parent(&path)?;
         let handle = self.handle(&path)?;
-        self.set_current(Some(Current { meta: meta.clone(), handle: handle.clone() }));
-        let files = self.list(PREFIX)?;
-        for old in files.iter().rev().skip(KEEP) {
-            std::fs::remove_file(old)?;
-        }
-        for old in self.list_damaged()?.iter().rev().skip(1) {
-            std::fs::remove_file(old)?;
+        self.set_current(meta, &handle);
+        self.record_success();
+        if let Err(error) = self.remove_obsolete(meta.last_log_id.map_or(0, |id| id.index)) {
+            tracing::warn!(%error, "cannot remove an old snapshot; the next snapshot tries again");
         }
         Ok(handle)
+    }
+
+    /// Removes old snapshots, and partial transfers of snapshots that end at or before `index`.
+    fn remove_obsolete(&self, index: u64) -> io::Result<()> {
+        let newer = format!("{PARTIAL_PREFIX}{:020}", index + 1);
+        let partials = self.select(|name| name.starts_with(PARTIAL_PREFIX) && name < &*newer)?;
+        let old = self.list(PREFIX)?.into_iter().rev().skip(KEEP);
+        let damaged = self.list_damaged()?.into_iter().rev().skip(1);
+        old.chain(damaged).chain(partials).try_for_each(std::fs::remove_file)
     }
 
     /// Makes a complete file the current snapshot. The file is either at a [`SnapshotDir::partial`] path or in another
@@ -293,20 +343,18 @@ impl SnapshotDir {
     ) -> io::Result<SnapshotHandle> {
         let target = self.name(meta.last_log_id);
         if handle.path == target {
-            self.set_current(Some(Current { meta: meta.clone(), handle: handle.clone() }));
+            self.set_current(meta, handle);
             return Ok(handle.clone());
         }
         if handle.path.parent() == Some(&self.dir) {
             return self.adopt(&handle.path, meta);
         }
-        let tmp = target.with_extension("tmp");
-        let mut from = File::open(&handle.path).or_else(|_| handle.file.try_clone())?;
-        from.seek(SeekFrom::Start(PREFIX_BYTES))?;
-        self.begin(&tmp, &handle.key)?;
-        let mut to = File::options().append(true).open(&tmp)?;
-        io::copy(&mut from.take(handle.length), &mut to)?;
-        to.sync_all()?;
-        self.adopt(&tmp, meta)
+        let tmp = Unfinished(target.with_extension("tmp"));
+        self.begin(&tmp.0, &handle.key)?;
+        let mut to = File::options().append(true).open(&tmp.0)?;
+        io::copy(&mut handle.body()?.take(handle.length), &mut to)?;
+        sync_and_evict(&to)?;
+        self.verify_and_adopt(tmp, meta)
     }
 
     /// Returns the path for an incoming transfer. It includes the digest, so that a transfer resumes only the same
@@ -318,10 +366,16 @@ impl SnapshotDir {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "digest has a wrong length"));
         }
         let name = format!("{PARTIAL_PREFIX}{:020}-{:020}-{digest}", last.index, last.term);
-        for old in self.list(PARTIAL_PREFIX)?.iter().rev().skip(PARTIALS_KEPT) {
-            std::fs::remove_file(old)?;
-        }
         Ok(self.dir.join(name))
+    }
+
+    /// Removes all partial transfers except `kept`.
+    pub(crate) fn remove_partials(&self, kept: Option<&Path>) -> io::Result<()> {
+        let partials = self.list(PARTIAL_PREFIX)?;
+        partials
+            .iter()
+            .filter(|path| Some(path.as_path()) != kept)
+            .try_for_each(std::fs::remove_file)
     }
 
     /// Creates a file with this node's prefix. The caller appends the body.

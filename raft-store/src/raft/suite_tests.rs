@@ -91,7 +91,7 @@ fn machine_at(dir: &std::path::Path) -> (Machine, Arc<Published>, Arc<SnapshotDi
 }
 
 /// Returns a snapshot of a cluster at `level` with its membership at index 7.
-fn snapshot(level: u32) -> (super::SnapshotMeta, Vec<crate::Section>) {
+fn snapshot(level: u32) -> (super::SnapshotMeta, crate::State) {
     let mut state = crate::State::new();
     let address: std::net::SocketAddr = ([127, 0, 0, 1], 1).into();
     let node = model::Node {
@@ -126,7 +126,7 @@ fn snapshot(level: u32) -> (super::SnapshotMeta, Vec<crate::Section>) {
         last_log_id: Some(log_id(1, 9)),
         last_membership: super::StoredMembership::new(Some(log_id(1, 7)), membership),
     };
-    (meta, state.write_sections())
+    (meta, state)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,8 +134,8 @@ async fn a_membership_inside_a_snapshot_counts_before_the_snapshot_is_acknowledg
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, published, snapshots) = machine_at(dir.path());
     let newest = published.membership.newest();
-    let (meta, sections) = snapshot(crate::LEVEL_SUPPORTED);
-    let handle = snapshots.save(&meta, &sections).unwrap();
+    let (meta, state) = snapshot(crate::LEVEL_SUPPORTED);
+    let handle = snapshots.save(&meta, &state).unwrap();
     machine.install_snapshot(&meta, handle).await.unwrap();
     assert_eq!(newest.load(std::sync::atomic::Ordering::Acquire), 7);
     assert_eq!(*published.applied.borrow(), model::Revision(9));
@@ -149,8 +149,10 @@ async fn a_membership_inside_a_snapshot_counts_before_the_snapshot_is_acknowledg
 async fn a_snapshot_of_a_newer_level_stops_the_node_and_is_not_published() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, published, snapshots) = machine_at(dir.path());
-    let (meta, sections) = snapshot(crate::LEVEL_SUPPORTED + 1);
-    let handle = snapshots.save(&meta, &sections).unwrap();
+    let (meta, state) = snapshot(crate::LEVEL_SUPPORTED + 1);
+    let (path, vault) = (dir.path().join("partial-1"), Vault::new(&[7; 32]));
+    super::snapshot::write(&path, &vault, snapshots.cluster(), &meta, state.sections()).unwrap();
+    let handle = snapshots.handle(&path).unwrap();
     let stopped = machine.install_snapshot(&meta, handle).await.unwrap_err();
     assert!(stopped.to_string().contains("upgrade this node"), "{stopped}");
     assert_eq!(published.fatal.reason(), Some(stopped.to_string()));

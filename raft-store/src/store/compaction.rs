@@ -1,8 +1,8 @@
 //! Log compaction: decides when to write a snapshot and how much of the log to purge.
 //!
 //! A restart loads the newest snapshot and replays the log after it, so a snapshot is due when the replay would cost
-//! more than the load. The log after the older of the two snapshots is kept, so that it can replace a corrupt newest
-//! one.
+//! more than the load, or more than about a second. The log after the older of the two snapshots is kept, so that it
+//! can replace a corrupt newest one.
 
 use super::Inner;
 use std::sync::Arc;
@@ -11,17 +11,21 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 /// Interval between checks for a due snapshot.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Entries that trigger a snapshot. Replaying them takes about 100 ms, like loading a snapshot of 10,000 sessions.
-const ENTRIES_MAX: u64 = 10_000;
-/// A large snapshot raises that threshold to one entry per this many bytes of its size.
+/// Lower and upper bound of the number of entries that triggers a snapshot. Replaying 10,000 takes about 100 ms, like
+/// loading a snapshot of 10,000 sessions.
+const ENTRIES_MIN: u64 = 10_000;
+const ENTRIES_MAX: u64 = 100_000;
+/// Between those bounds, the threshold is one entry per this many bytes of the last snapshot.
 const BYTES_PER_ENTRY: u64 = 1 << 10;
 /// Lower and upper bound of the log size that triggers a snapshot; between them it is the size of the last snapshot.
 /// The log on disk is at most twice that, plus what arrives while a snapshot is written.
 const BYTES_MIN: u64 = 16 << 20;
-const BYTES_MAX: u64 = 256 << 20;
+const BYTES_MAX: u64 = 64 << 20;
 /// After this long without a snapshot, the thresholds are divided by [`AGED_DIVISOR`].
 const AGED_AFTER: Duration = Duration::from_secs(10 * 60);
 const AGED_DIVISOR: u64 = 16;
+/// A large snapshot lengthens that time, so that these early snapshots write at most this much: 1 GiB a day.
+const AGED_BYTES_PER_S: u64 = (1 << 30) / 86_400;
 /// Maximum time without a fallback snapshot, as is the case after installing one from a peer.
 const NO_FALLBACK_MAX: Duration = Duration::from_secs(60);
 
@@ -39,12 +43,14 @@ struct SinceSnapshot {
 
 impl SinceSnapshot {
     fn is_due(&self) -> bool {
-        let entries_max = ENTRIES_MAX.max(self.snapshot_bytes / BYTES_PER_ENTRY);
+        let entries_max = (self.snapshot_bytes / BYTES_PER_ENTRY).clamp(ENTRIES_MIN, ENTRIES_MAX);
         let bytes_max = self.snapshot_bytes.clamp(BYTES_MIN, BYTES_MAX);
+        let aged_after =
+            AGED_AFTER.max(Duration::from_secs(self.snapshot_bytes / AGED_BYTES_PER_S));
         let exceeds =
             |divisor| self.entries >= entries_max / divisor || self.bytes >= bytes_max / divisor;
         exceeds(1)
-            || (self.time >= AGED_AFTER && exceeds(AGED_DIVISOR))
+            || (self.time >= aged_after && exceeds(AGED_DIVISOR))
             || (self.time >= NO_FALLBACK_MAX && !self.has_fallback && self.entries > 0)
     }
 }
@@ -92,6 +98,9 @@ pub(super) async fn run(inner: Arc<Inner>) {
             snapshot_bytes: inner.snapshots.current().map_or(0, |c| c.handle.length),
             has_fallback,
         };
+        if inner.snapshots.is_delayed() {
+            continue;
+        }
         // Raft ignores the trigger while a snapshot is being written.
         if since.is_due() && inner.raft.trigger().snapshot().await.is_err() {
             return;
@@ -114,10 +123,12 @@ mod tests {
             (10_000, MIB, NOW, 5 * MIB, true, true, "many entries"),
             (40_000, MIB, NOW, 50 * MIB, true, false, "too few for a large state"),
             (52_000, MIB, NOW, 50 * MIB, true, true, "enough for a large state"),
+            (100_000, MIB, NOW, 900 * MIB, true, true, "a second of replay"),
+            (20_000, MIB, AGED_AFTER, 150 * MIB, true, false, "too early for a large state"),
             (10, 17 * MIB, NOW, 5 * MIB, true, true, "large entries"),
             (10, 17 * MIB, NOW, 50 * MIB, true, false, "a third of a large state"),
             (10, 50 * MIB, NOW, 50 * MIB, true, true, "as much as a large state"),
-            (10, 256 * MIB, NOW, 900 * MIB, true, true, "the absolute limit"),
+            (10, 64 * MIB, NOW, 900 * MIB, true, true, "the absolute limit"),
             (1_200, MIB / 2, NOW, 5 * MIB, true, false, "a few"),
             (1_300, MIB / 2, AGED_AFTER, 5 * MIB, true, true, "a few in a long time"),
             (100, MIB / 2, AGED_AFTER * 9, 5 * MIB, true, false, "almost none in a long time"),
@@ -127,6 +138,30 @@ mod tests {
         for (entries, bytes, time, snapshot_bytes, has_fallback, want, what) in rows {
             let since = SinceSnapshot { entries, bytes, time, snapshot_bytes, has_fallback };
             assert_eq!(since.is_due(), want, "{what}: {since:?}");
+        }
+    }
+
+    #[test]
+    fn a_state_of_150_mb_writes_less_than_4_gb_of_snapshots_a_day() {
+        const SNAPSHOT_BYTES: u64 = 150_000_000;
+        // 50,000 leases of an hour are renewed 28 times a second.
+        for (entries_per_s, bytes_max) in [(28, 3_750_000_000), (2, 1 << 30), (0, 0)] {
+            let (mut age_s, mut written) = (0, 0);
+            for _ in 0..86_400 {
+                age_s += 1;
+                let since = SinceSnapshot {
+                    entries: age_s * entries_per_s,
+                    bytes: age_s * entries_per_s * 50,
+                    time: Duration::from_secs(age_s),
+                    snapshot_bytes: SNAPSHOT_BYTES,
+                    has_fallback: true,
+                };
+                assert!(since.entries <= ENTRIES_MAX + entries_per_s, "{since:?}");
+                if since.is_due() {
+                    (age_s, written) = (0, written + SNAPSHOT_BYTES);
+                }
+            }
+            assert!(written <= bytes_max, "{entries_per_s} entries a second: {written} bytes");
         }
     }
 }

@@ -5,17 +5,13 @@
 
 use super::Store;
 use crate::command::Command;
-use crate::raft::snapshot::SnapshotDir;
-use nix::sys::statvfs::{FsFlags, statvfs};
+use crate::raft::snapshot::{Disk, SnapshotDir};
 use std::fmt;
-
-/// Free space reserved for essential commands.
-const RESERVE_BYTES: u64 = 32 << 20;
 
 /// A problem with the disk that holds the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskProblem {
-    /// Only the reserve for essential commands is left.
+    /// Only the reserve for essential commands and the next snapshot is left.
     LowSpace,
     /// The file system is read-only.
     ReadOnly,
@@ -24,18 +20,20 @@ pub enum DiskProblem {
 impl fmt::Display for DiskProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::LowSpace => write!(f, "its disk has less than {} MiB left", RESERVE_BYTES >> 20),
+            Self::LowSpace => f.write_str(
+                "its disk has too little free space for the Raft log and the next snapshot",
+            ),
             Self::ReadOnly => f.write_str("its disk is read-only"),
         }
     }
 }
 
 impl DiskProblem {
-    fn of(is_read_only: bool, free_bytes: u64) -> Option<Self> {
-        if is_read_only {
+    fn of(disk: Disk) -> Option<Self> {
+        if disk.is_read_only {
             return Some(Self::ReadOnly);
         }
-        (free_bytes < RESERVE_BYTES).then_some(Self::LowSpace)
+        (disk.free_bytes < disk.reserve_bytes).then_some(Self::LowSpace)
     }
 
     /// Returns whether `command` is refused until the problem is fixed.
@@ -55,9 +53,7 @@ impl DiskProblem {
 impl SnapshotDir {
     /// Returns the disk's problem, or `None` if it has none or `statvfs` fails.
     pub(super) fn disk_problem(&self) -> Option<DiskProblem> {
-        let disk = statvfs(self.dir()).ok()?;
-        let free_bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
-        DiskProblem::of(disk.flags().contains(FsFlags::ST_RDONLY), free_bytes)
+        self.disk().and_then(DiskProblem::of)
     }
 }
 
@@ -74,6 +70,8 @@ mod tests {
     use super::*;
     use model::{Epoch, GroupId, NodeId};
 
+    const RESERVE_BYTES: u64 = 92 << 20;
+
     #[test]
     fn the_reserve_is_only_used_for_essential_commands() {
         let essential = Command::Acquire { group: GroupId(1), node: NodeId(1), epoch: Epoch(2) };
@@ -87,7 +85,11 @@ mod tests {
             (true, 1 << 40, true, true),
         ];
         for row @ (is_read_only, left, essential_blocked, ordinary_blocked) in rows {
-            let problem = DiskProblem::of(is_read_only, left);
+            let problem = DiskProblem::of(Disk {
+                is_read_only,
+                free_bytes: left,
+                reserve_bytes: RESERVE_BYTES,
+            });
             assert_eq!(
                 problem.is_some_and(|problem| problem.blocks(&essential)),
                 essential_blocked,

@@ -1,13 +1,18 @@
 //! Disaster recovery: backup and restore, forced recovery after permanent quorum loss, and peer requests from a node
 //! without a usable store. The local store must not be running during recovery or restore.
 
+#[cfg(test)]
+mod tests;
+
 use super::open::{open_log, open_snapshots, open_vault};
 use super::{CallError, OpenError, RaftTiming, StoreConfig, call_result};
 use crate::command::Entry;
 use crate::identity::Identity;
 use crate::log::{Position, RecordKind, StoredVote, decode, sync_parent};
 use crate::net::{Lane, Peers, within};
-use crate::raft::snapshot::{read, write};
+use crate::raft::entry::{catch_panic, recovery_advice};
+use crate::raft::machine::check_level;
+use crate::raft::snapshot::{load, write};
 use crate::raft::wire::{log_id, proto};
 use crate::raft::{Membership, SnapshotMeta, StoredMembership};
 use crate::state::State;
@@ -60,7 +65,8 @@ fn backup_vault(key: &str) -> Result<Vault, BackupError> {
     Ok(Vault::new(&bytes))
 }
 
-/// Writes a backup to `path`: a snapshot encrypted with the backup key instead of a node's storage key.
+/// Writes a backup to `path`, and reads it back. It is a snapshot encrypted with the backup key instead of a node's
+/// storage key.
 ///
 /// # Errors
 /// [`BackupError`].
@@ -71,7 +77,8 @@ pub fn write_backup(state: &State, key: &str, path: &Path) -> Result<(), BackupE
         last_log_id: Some(log_id(0, state.applied().0)),
         last_membership: StoredMembership::default(),
     };
-    write(path, &vault, cluster, &meta, state.write_sections()).map_err(BackupError::Io)
+    write(path, &vault, cluster, &meta, state.sections()).map_err(BackupError::Io)?;
+    read_backup(path, key, cluster).map(drop)
 }
 
 /// Reads a backup of `cluster` written by [`write_backup`].
@@ -83,15 +90,7 @@ pub fn read_backup(path: &Path, key: &str, cluster: &ClusterId) -> Result<State,
     let unreadable = |e: &dyn std::fmt::Display| BackupError::Unreadable(e.to_string());
     let handle =
         crate::raft::snapshot::SnapshotHandle::open(path, &vault).map_err(|e| unreadable(&e))?;
-    let contents = read(&handle, cluster).map_err(|e| unreadable(&e))?;
-    let state = State::from_sections(contents.sections).map_err(|e| unreadable(&e))?;
-    if state.level() > crate::LEVEL_SUPPORTED {
-        let (level, supported) = (state.level(), crate::LEVEL_SUPPORTED);
-        return Err(BackupError::Unreadable(format!(
-            "it is at level {level}, this build supports {supported}"
-        )));
-    }
-    Ok(state)
+    load(&handle, cluster).map_err(|e| unreadable(&e))?.state.map_err(BackupError::Unreadable)
 }
 
 fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
@@ -99,47 +98,79 @@ fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
     move |source| OpenError::Io { dir: dir.clone(), source }
 }
 
-/// Rebuilds the state from the snapshot and the whole log, and returns it with the highest term. Uncommitted entries
-/// are included, so that no acknowledged write that reached this node is lost.
-fn replay(cfg: &StoreConfig) -> Result<(State, u64), OpenError> {
-    let dir = &cfg.data_dir;
-    let corrupt = |what: String| OpenError::Corrupt { dir: dir.clone(), what };
+/// The contents of a stopped store.
+#[derive(Debug)]
+pub struct Replayed {
+    /// The state after the last entry that was applied.
+    pub state: State,
+    /// The last revision in the log.
+    last: Revision,
+    /// The highest term.
+    term: u64,
+}
+
+/// Checks that a store can be rebuilt as of `up_to`, given the revisions of its newest snapshot and last entry.
+///
+/// # Errors
+/// The valid range, as a message.
+pub fn check_up_to(up_to: Revision, snapshot: Revision, last: Revision) -> Result<(), String> {
+    if (snapshot..=last).contains(&up_to) {
+        return Ok(());
+    }
+    Err(format!(
+        "this node can recover to a revision from {snapshot} (its newest snapshot) to {last} (its last entry), but not \
+         to {up_to}. Use another node, or restore a backup"
+    ))
+}
+
+fn apply_frame(state: &mut State, revision: Revision, frame: &[u8]) -> Result<(), String> {
+    let advise = |what: String| format!("{what}. {}", recovery_advice(revision));
+    let undecodable =
+        |e: &dyn std::fmt::Display| advise(format!("entry {revision} cannot be decoded: {e}"));
+    let record = decode(revision.0, frame).map_err(|e| undecodable(&e))?;
+    match record.kind {
+        RecordKind::Blank | RecordKind::Membership => state.advance(revision),
+        RecordKind::Normal => {
+            let entry = Entry::decode(&record.payload).map_err(|e| undecodable(&e))?;
+            catch_panic(revision, || drop(state.apply(revision, &entry)))?;
+        }
+    }
+    check_level(state, revision).map_err(advise)
+}
+
+/// Rebuilds the state of a stopped store from its snapshot and its log, up to and including the revision `up_to` if
+/// given. Uncommitted entries are included, so that no acknowledged write that reached this node is lost.
+///
+/// # Errors
+/// [`OpenError::Recovery`] if an entry cannot be applied or `up_to` is out of range, or any error of opening the store.
+pub fn replay(cfg: &StoreConfig, up_to: Option<Revision>) -> Result<Replayed, OpenError> {
     let vault = open_vault(cfg)?;
     let log = open_log(cfg, &vault)?;
     let snapshots = open_snapshots(cfg, &log, vault)?;
-    let mut state = match snapshots.current() {
-        None => State::new(),
-        Some(current) => {
-            let contents =
-                read(&current.handle, &cfg.cluster_id).map_err(|e| corrupt(e.to_string()))?;
-            State::from_sections(contents.sections).map_err(|e| corrupt(e.to_string()))?
+    let (mut state, from) = match (snapshots.take_loaded(), snapshots.current()) {
+        (Some(loaded), _) => (loaded.state, loaded.meta.last_log_id.map_or(0, |id| id.index + 1)),
+        (None, None) => (State::new(), 0),
+        (None, Some(_)) => {
+            let what = "a newer build wrote the snapshot: upgrade this node";
+            return Err(OpenError::Recovery(what.to_owned()));
         }
     };
-    let from = if state.cluster_id().is_some() { state.applied().0 + 1 } else { 0 };
-    let mut fault = None;
+    let last = state.applied().max(Revision(log.last.map_or(0, |p| p.index)));
+    let up_to = up_to.unwrap_or(last);
+    check_up_to(up_to, state.applied(), last).map_err(OpenError::Recovery)?;
+    let mut applied = Ok(());
     let each = &mut |index: u64, frame: &[u8]| {
-        let applied = decode(index, frame).map_err(|e| e.to_string()).and_then(|record| {
-            let revision = Revision(index);
-            match record.kind {
-                RecordKind::Blank | RecordKind::Membership => state.advance(revision),
-                RecordKind::Normal => {
-                    let entry = Entry::decode(&record.payload).map_err(|e| e.to_string())?;
-                    drop(state.apply(revision, &entry));
-                }
-            }
-            Ok(())
-        });
-        match applied {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(e) => {
-                fault = Some(format!("entry {index}: {e}"));
-                ControlFlow::Break(())
-            }
-        }
+        applied = apply_frame(&mut state, Revision(index), frame);
+        if applied.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
-    log.engine.range(from, u64::MAX, each).map_err(io_error(dir))?;
+    log.engine.range(from, up_to.0 + 1, each).map_err(io_error(&cfg.data_dir))?;
+    applied.map_err(OpenError::Recovery)?;
+    if state.cluster_id().is_none() {
+        let what = format!("the cluster did not exist yet at revision {up_to}");
+        return Err(OpenError::Recovery(what));
+    }
     let term = log.vote.map_or(0, |v| v.term).max(log.last.map_or(0, |p| p.term));
-    fault.map_or(Ok((state, term)), |what| Err(corrupt(what)))
+    Ok(Replayed { state, last, term })
 }
 
 /// Creates the store of a single-node cluster from `state` (see [`State::into_recovered`]).
@@ -168,7 +199,7 @@ pub fn create_from_state(
         last_log_id: Some(id),
         last_membership: StoredMembership::new(Some(id), members),
     };
-    open_snapshots(cfg, &log, vault)?.save(&meta, state.write_sections()).map_err(io_error(dir))?;
+    open_snapshots(cfg, &log, vault)?.save(&meta, state).map_err(io_error(dir))?;
     let vote = StoredVote { term, node: node.id.0, committed: true };
     log.begin_after(last, vote).map_err(io_error(dir))
 }
@@ -179,14 +210,18 @@ fn with_suffix(dir: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-/// Forces recovery: rebuilds a stopped store as a single-node cluster with all its data. The old store is kept, and its
-/// new path is returned.
+/// Forces recovery: rebuilds a stopped store as a single-node cluster with all its data, or without the entries after
+/// `up_to`. The old store is kept, and its new path is returned.
 ///
 /// It is safe to run again after an interruption at any point.
 ///
 /// # Errors
 /// [`OpenError`]. The old store's data is then unchanged.
-pub fn recover(cfg: &StoreConfig, node: &Node) -> Result<Option<PathBuf>, OpenError> {
+pub fn recover(
+    cfg: &StoreConfig,
+    node: &Node,
+    up_to: Option<Revision>,
+) -> Result<Option<PathBuf>, OpenError> {
     let dir = &cfg.data_dir;
     let (new, failed) = (with_suffix(dir, ".new"), io_error(dir));
     let mut old_dir = None;
@@ -194,8 +229,10 @@ pub fn recover(cfg: &StoreConfig, node: &Node) -> Result<Option<PathBuf>, OpenEr
         if new.exists() {
             std::fs::remove_dir_all(&new).map_err(&failed)?;
         }
-        let (state, term) = replay(cfg)?;
+        let Replayed { mut state, last, term } = replay(cfg, up_to)?;
         let old = with_suffix(dir, &format!(".before-{}", state.applied()));
+        // The revisions of the discarded entries must not be reused either.
+        state.advance(last);
         let state = state.into_recovered(cfg.cluster_id.clone(), node);
         create_from_state(
             &StoreConfig { data_dir: new.clone(), ..cfg.clone() },

@@ -197,6 +197,12 @@ pub enum OpenError {
     /// The TLS credentials are invalid or name another node.
     #[error("node identity")]
     Identity(#[from] IdentityError),
+    /// The store is intact, but this build cannot apply one of its committed entries.
+    #[error("{0}")]
+    Entry(String),
+    /// A forced recovery is not possible as requested. The store is unchanged.
+    #[error("cannot recover: {0}")]
+    Recovery(String),
     /// The settings are inconsistent.
     #[error("configuration: {0}")]
     Config(String),
@@ -238,6 +244,8 @@ impl OpenError {
             Self::Format { .. } => "format",
             Self::Owner { .. } => "owner",
             Self::Identity(_) => "identity",
+            Self::Entry(_) => "entry",
+            Self::Recovery(_) => "recovery",
             Self::Config(_) => "config",
             Self::Listen { .. } => "listen",
             Self::Io { .. } => "io",
@@ -258,6 +266,8 @@ impl OpenError {
             | Self::Format { .. }
             | Self::Owner { .. }
             | Self::Identity(_)
+            | Self::Entry(_)
+            | Self::Recovery(_)
             | Self::Config(_)
             | Self::Listen { .. }
             | Self::Io { .. }

@@ -39,7 +39,7 @@ async fn a_recovered_node_keeps_its_data_and_rejects_the_old_members() {
     }
 
     let cfg = cluster.config(NodeId(1));
-    let former = recover(&cfg, &record(&cluster, 1)).unwrap().expect("there was a store");
+    let former = recover(&cfg, &record(&cluster, 1), None).unwrap().expect("there was a store");
     assert!(former.exists());
     cluster.start(NodeId(1)).await;
     until(cluster.store(1), "it leads alone", |s| s.leads_within(TIMEOUT)).await;

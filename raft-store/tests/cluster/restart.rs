@@ -1,6 +1,6 @@
 //! Restarting a node from its own disk.
 
-use crate::support::{Cluster, has, put, until};
+use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::NodeId;
 use raft_store::{OpenProgress, Store, StoreConfig};
 use std::path::PathBuf;
@@ -58,6 +58,47 @@ async fn a_corrupt_newest_snapshot_loses_no_data() {
     let again = fill(&cluster, 30..31).await;
     assert_eq!(snapshots(&cluster).len(), 2);
     assert!(again > newest);
+}
+
+/// Waits until a snapshot has failed on `store`.
+async fn snapshot_fails(store: &Store) {
+    let failed = async {
+        while store.metrics().snapshots_failed == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, failed).await.expect("a snapshot fails");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_snapshot_that_cannot_be_built_or_received_leaves_the_store_running() {
+    let mut cluster = Cluster::started(1).await;
+    let address = cluster.add_address(NodeId(2));
+    cluster.start(NodeId(2)).await;
+    let dirs = [1, 2].map(|node| cluster.data_dir(NodeId(node)).join("snapshots"));
+    dirs.iter().for_each(|dir| std::fs::remove_dir(dir).unwrap());
+    let (leader, learner) = (cluster.store(1), cluster.store(2));
+
+    leader.snapshot().await.unwrap();
+    snapshot_fails(leader).await;
+    let last = leader.propose(put("meanwhile")).await.unwrap().revision.0;
+    let status = until(leader, "it is applied", |s| s.applied >= last).await;
+    assert_eq!((status.snapshot, status.purged), (None, None));
+    std::fs::create_dir(&dirs[0]).unwrap();
+    leader.snapshot_and_purge().await.unwrap();
+    until(leader, "the log is purged", |s| s.purged >= Some(last)).await;
+
+    let repair = async {
+        snapshot_fails(learner).await;
+        std::fs::create_dir(&dirs[1]).unwrap();
+    };
+    let (added, ()) = tokio::join!(leader.add_learner(NodeId(2), address), repair);
+    added.unwrap();
+    until(learner, "the transfer is repeated", |s| s.applied >= last).await;
+    assert!(has(learner, "meanwhile"));
+    assert!(leader.fatal().borrow().is_none() && learner.fatal().borrow().is_none());
+    let metrics = leader.metrics();
+    assert!(metrics.disk_free_bytes > 0 && metrics.disk_reserve_bytes > 32 << 20, "{metrics:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

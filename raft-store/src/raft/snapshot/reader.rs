@@ -1,23 +1,23 @@
 //! Reads, decrypts and verifies snapshot files.
 
 use super::{
-    BLOCK_BYTES, BLOCK_BYTES_MAX, DIGEST_BYTES, PREFIX_BYTES, SnapshotError, SnapshotHandle,
-    SnapshotMeta, meta,
+    BLOCK_BYTES, BLOCK_BYTES_MAX, DIGEST_BYTES, SnapshotError, SnapshotHandle, SnapshotMeta, meta,
 };
+use crate::command::LEVEL_SUPPORTED;
 use crate::raft::wire::proto;
-use crate::state::Section;
+use crate::state::{Section, State};
 use crate::vault::{BlockPosition, Blocks, TAG_BYTES};
 use model::ClusterId;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
-use std::fs::File;
-use std::io::{self, BufReader, Read, Seek as _, SeekFrom};
+use std::io::{self, BufReader, Read};
 
-/// The decoded contents of a snapshot.
+/// The decoded contents of an intact snapshot file.
 #[derive(Debug)]
 pub(crate) struct Contents {
     pub(crate) meta: SnapshotMeta,
-    pub(crate) sections: Vec<Section>,
+    /// The state, or the reason why this build cannot use what a newer one wrote.
+    pub(crate) state: Result<State, String>,
 }
 
 /// Decrypts the blocks of a body while computing its digest.
@@ -56,6 +56,14 @@ impl<R: Read> Body<R> {
         self.blocks.open(BlockPosition::Middle, &mut content)?;
         Ok(Some(content))
     }
+
+    /// Reads the records of the next block, or returns `None` at the end marker.
+    fn section(&mut self) -> Result<Option<Section>, SnapshotError> {
+        let Some(block) = self.block()? else { return Ok(None) };
+        let (kind, records) = parse_block(&block)
+            .ok_or_else(|| SnapshotError::Damaged("malformed records in a block".to_owned()))?;
+        Ok(Some(Section { kind, records }))
+    }
 }
 
 fn read_error(e: io::Error) -> SnapshotError {
@@ -66,14 +74,37 @@ fn read_error(e: io::Error) -> SnapshotError {
     }
 }
 
-/// Reads and verifies a complete snapshot.
-pub(crate) fn read(
+/// Reads and verifies a complete snapshot, and restores its state.
+pub(crate) fn load(
     handle: &SnapshotHandle,
     cluster: &ClusterId,
 ) -> Result<Contents, SnapshotError> {
-    // Open a new descriptor, because all clones of the handle share one file position.
-    let mut file = File::open(&handle.path).or_else(|_| handle.file.try_clone())?;
-    file.seek(SeekFrom::Start(PREFIX_BYTES))?;
+    let (meta, (level, state)) = read(handle, cluster, |sections| {
+        let mut sections = sections.peekable();
+        (sections.peek().and_then(level), State::from_sections(sections))
+    })?;
+    let state = match level {
+        Some(level) if level > LEVEL_SUPPORTED => {
+            Err(format!("the cluster is at level {level}, this build supports {LEVEL_SUPPORTED}"))
+        }
+        Some(_) | None => Ok(state.map_err(|e| SnapshotError::Contents(e.to_string()))?),
+    };
+    Ok(Contents { meta, state })
+}
+
+/// Returns the cluster level from the first section, which holds the meta record.
+fn level(first: &Section) -> Option<u32> {
+    let meta = crate::command::proto::SnapshotMeta::decode(first.records.first()?.as_slice());
+    Some(meta.ok()?.level)
+}
+
+/// Passes the blocks of a snapshot to `consume` one at a time, and verifies the whole file.
+pub(super) fn read<T>(
+    handle: &SnapshotHandle,
+    cluster: &ClusterId,
+    consume: impl FnOnce(&mut dyn Iterator<Item = Section>) -> T,
+) -> Result<(SnapshotMeta, T), SnapshotError> {
+    let file = handle.body()?;
     let inner = BufReader::with_capacity(BLOCK_BYTES, file);
     let mut from = Body { inner, digest: Sha256::new(), blocks: Blocks::new(&handle.key) };
     let header = from.block()?.ok_or_else(|| SnapshotError::Damaged("no header".to_owned()))?;
@@ -83,15 +114,17 @@ pub(crate) fn read(
         let expected = cluster.0.clone();
         return Err(SnapshotError::Cluster { found: header.cluster, expected });
     }
-    let mut sections: Vec<Section> = Vec::new();
-    while let Some(block) = from.block()? {
-        let (kind, mut records) = parse_block(&block)
-            .ok_or_else(|| SnapshotError::Damaged("malformed records in a block".to_owned()))?;
-        match sections.last_mut() {
-            Some(last) if last.kind == kind => last.records.append(&mut records),
-            Some(_) | None => sections.push(Section { kind, records }),
-        }
-    }
+    let mut fault = None;
+    let next = || {
+        from.section().unwrap_or_else(|e| {
+            fault = Some(e);
+            None
+        })
+    };
+    let mut sections = std::iter::from_fn(next).fuse();
+    let consumed = consume(&mut sections);
+    sections.for_each(drop);
+    fault.map_or(Ok(()), Err)?;
     let Body { mut inner, digest, .. } = from;
     let mut stored = [0; DIGEST_BYTES];
     inner.read_exact(&mut stored).map_err(read_error)?;
@@ -101,7 +134,7 @@ pub(crate) fn read(
     if inner.read(&mut [0])? != 0 {
         return Err(SnapshotError::Damaged("trailing data".to_owned()));
     }
-    Ok(Contents { meta: meta(header)?, sections })
+    Ok((meta(header)?, consumed))
 }
 
 fn parse_block(block: &[u8]) -> Option<(u32, Vec<Vec<u8>>)> {

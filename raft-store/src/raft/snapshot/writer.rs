@@ -4,6 +4,7 @@ use super::{BLOCK_BYTES, SnapshotMeta, header, prefix};
 use crate::state::Section;
 use crate::vault::{BlockPosition, Blocks, Vault};
 use model::ClusterId;
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use std::borrow::Borrow;
@@ -97,7 +98,14 @@ pub(crate) fn write(
     out.end()?;
     let Body { mut inner, digest, .. } = out;
     inner.write_all(&digest.finalize())?;
-    inner.into_inner().map_err(io::IntoInnerError::into_error)?.file.sync_all()
+    sync_and_evict(&inner.into_inner().map_err(io::IntoInnerError::into_error)?.file)
+}
+
+/// Syncs a file and drops it from the page cache, so that the next read shows what the disk holds.
+pub(crate) fn sync_and_evict(file: &File) -> io::Result<()> {
+    file.sync_all()?;
+    let _best_effort = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    Ok(())
 }
 
 fn write_part<W: Write>(out: &mut Body<W>, kind: u32, records: &[Vec<u8>]) -> io::Result<usize> {
