@@ -1,12 +1,14 @@
 //! `bench restart`: time from starting a data node's process until it completes a planned takeover.
 
-use super::api::{Writer, client, keep_data_in};
+mod aged;
+
+use super::api::{Writer, keep_data_in};
 use super::etcd::Scratch;
 use super::load::Caller as _;
-use crate::lab::cluster::{DATA_NODES, GROUP, NodeName, Settings, pause};
+use crate::lab::cluster::{Cluster, DATA_NODES, GROUP, NodeName, Settings, eventually, pause};
 use crate::lab::subscribers::Plan;
 use crate::scenario::{Lab, spinner};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::ReadLevel;
 use api::types::{FailoverRequest, SubscriberQuery};
 use serde_json::{Map, Value, json};
@@ -33,6 +35,12 @@ pub struct RestartArgs {
     /// Raft log entries to write after the sessions are up; ascending, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000")]
     pub entries: Vec<u64>,
+    /// Subscribers of the last row, whose state has the history of a year; 0 omits it.
+    #[arg(long, default_value_t = 50_000)]
+    pub aged: u16,
+    /// Raft log entries after that state's snapshot. The default is just below the number that triggers the next one.
+    #[arg(long, default_value_t = 95_000)]
+    pub aged_entries: u64,
     /// Restarts per log size.
     #[arg(long, default_value_t = 3)]
     pub runs: usize,
@@ -75,39 +83,76 @@ pub async fn run(args: RestartArgs) -> Result<()> {
     keep_data_in(&scratch)?;
     let half = args.sessions / 2;
     let plan = Plan::new(args.sessions - half, half);
-    let mut lab =
-        Lab::start_connected(plan, Settings::plain(plan.pppoe, 3600, "policer")?, args.json)
-            .await?;
+    let lab = Lab::start_connected(plan, Settings::plain(plan.pppoe, 3600, "policer")?, args.json)
+        .await?;
     // Probes would distort the measurement. LCP echoes and renewals keep the sessions up.
     lab.subscribers.probe(false);
     let began_at = lab.cluster.status().await?.revision.0;
+    let Lab { watcher, subscribers, mut cluster } = lab;
+    drop(watcher);
     let mut ready_ms = Map::new();
     for &entries in &args.entries {
-        write_up_to(&lab, began_at + entries, args.json).await?;
-        let mut ready = Vec::new();
-        for run in 1..=args.runs {
-            let start = restart(&mut lab).await?;
-            ready.push(start.ready);
-            if !args.json {
-                println!("{entries} entries, {run}/{}: {start}", args.runs);
-            }
-        }
-        ready.sort_unstable();
-        let median = ready.get(ready.len() / 2).copied().unwrap_or_default();
-        ready_ms.insert(entries.to_string(), u64::try_from(median.as_millis())?.into());
+        write_up_to(&cluster, began_at + entries, args.json).await?;
+        let median = median_ms(&mut cluster, &args, &format!("{entries} entries")).await?;
+        ready_ms.insert(entries.to_string(), median.into());
     }
-    println!("{}", json!({ "ready_ms": Value::Object(ready_ms) }));
+    drop(subscribers);
+    let mut result = json!({ "ready_ms": Value::Object(ready_ms) });
+    if args.aged > 0 {
+        result["aged"] = aged_row(&mut cluster, &args, &scratch).await?;
+    }
+    println!("{result}");
     Ok(())
 }
 
+/// Measures a state with a year of history and a long log after its snapshot.
+async fn aged_row(cluster: &mut Cluster, args: &RestartArgs, scratch: &Scratch) -> Result<Value> {
+    let what = format!("{} subscribers after a year", args.aged);
+    let step = spinner(args.json, &format!("creating the state of {what}"));
+    aged::restore(cluster, args.aged, scratch.path()).await?;
+    // A node with a single snapshot writes another after a minute, which would shorten the log.
+    write_up_to(cluster, cluster.status().await?.revision.0 + 1, true).await?;
+    let snapshot_bytes = eventually("each data node has two snapshots", WRITTEN_WITHIN, || async {
+        let sizes = (0..DATA_NODES).map(|node| aged::snapshot_bytes(cluster, NodeName(node)));
+        sizes.sum::<Result<u64>>().map(|sum| sum / DATA_NODES as u64)
+    });
+    let snapshot_bytes = snapshot_bytes.await?;
+    step.finish_with_message(format!("its snapshot has {} MB", snapshot_bytes / 1_000_000));
+    write_up_to(cluster, cluster.status().await?.revision.0 + args.aged_entries, args.json).await?;
+    let ready_ms = median_ms(cluster, args, &what).await?;
+    Ok(json!({
+        "subscribers": args.aged,
+        "entries": args.aged_entries,
+        "snapshot_bytes": snapshot_bytes,
+        "witness_peak_memory_bytes": cluster.memory_bytes(NodeName(DATA_NODES), "VmHWM")?,
+        "ready_ms": ready_ms,
+    }))
+}
+
+/// Restarts the standby several times, and returns the median time until it has taken the group.
+async fn median_ms(cluster: &mut Cluster, args: &RestartArgs, what: &str) -> Result<u64> {
+    let mut ready = Vec::new();
+    for run in 1..=args.runs {
+        let start = restart(cluster).await?;
+        ready.push(start.ready);
+        if !args.json {
+            println!("{what}, {run}/{}: {start}", args.runs);
+        }
+    }
+    ready.sort_unstable();
+    let median = ready.get(ready.len() / 2).copied().unwrap_or_default();
+    Ok(u64::try_from(median.as_millis())?)
+}
+
 /// Writes session rates until the Raft log reaches `index`.
-async fn write_up_to(lab: &Lab, index: u64, quiet: bool) -> Result<()> {
+async fn write_up_to(cluster: &Cluster, index: u64, quiet: bool) -> Result<()> {
     let step = spinner(quiet, &format!("writing up to entry {index}"));
-    let client = client(lab, super::api::Target::Leader).await?;
+    let leader = cluster.status().await?.leader.context("there is no leader")?;
+    let client = cluster.client(cluster.by_name(&leader)?);
     let query = SubscriberQuery { limit: Some(u32::try_from(WRITERS)?), ..Default::default() };
     let page = client.subscribers(&query, ReadLevel::Linearizable).await?.data;
     ensure!(page.count > 0, "no session is up");
-    let missing = index.saturating_sub(lab.cluster.status().await?.revision.0);
+    let missing = index.saturating_sub(cluster.status().await?.revision.0);
     let each = usize::try_from(missing)?.div_ceil(page.count);
     let mut writing = JoinSet::new();
     for session in page.sessions {
@@ -134,16 +179,16 @@ async fn write_up_to(lab: &Lab, index: u64, quiet: bool) -> Result<()> {
 }
 
 /// Kills the standby, restarts it, and fails the group over to it.
-async fn restart(lab: &mut Lab) -> Result<Start> {
-    lab.wait_ready(BACK_WITHIN).await?;
-    let owner = lab.cluster.owner().await?;
+async fn restart(cluster: &mut Cluster) -> Result<Start> {
+    cluster.wait("the cluster is healthy", BACK_WITHIN, |s| cluster.is_ready(s)).await?;
+    let owner = cluster.owner().await?;
     let Some(node) = (0..DATA_NODES).map(NodeName).find(|node| *node != owner) else {
         bail!("there is no second data node");
     };
-    lab.cluster.kill(node)?;
+    cluster.kill(node)?;
     let began = Instant::now();
-    lab.cluster.spawn(node)?;
-    let own = lab.cluster.client(node).clone();
+    cluster.spawn(node)?;
+    let own = cluster.client(node).clone();
     let answers = until(began, async || own.health().await.is_ok()).await?;
     let mut error_code = None;
     let member = until(began, async || match own.members().await {
@@ -167,9 +212,9 @@ async fn restart(lab: &mut Lab) -> Result<Start> {
     let eligible = eligible.await?;
     let request = FailoverRequest { to: Some(name.clone()) };
     let ready =
-        until(began, async || lab.cluster.client(owner).failover(GROUP, &request).await.is_ok());
+        until(began, async || cluster.client(owner).failover(GROUP, &request).await.is_ok());
     let ready = ready.await?;
-    ensure!(lab.cluster.owner().await? == node, "{name} did not keep the group");
+    ensure!(cluster.owner().await? == node, "{name} did not keep the group");
     Ok(Start { answers, member, eligible, ready })
 }
 

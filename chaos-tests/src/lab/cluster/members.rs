@@ -17,7 +17,31 @@ impl Cluster {
         self.wait_for_api(NodeName(0)).await?;
         let slow = client_of(0, JOIN_TIMEOUT)?;
         slow.cluster_init(&self.init_request(), &self.bootstrap(NodeName(0))?).await?;
-        self.log_in(&slow).await?;
+        self.join_others(&slow).await
+    }
+
+    /// Replaces the cluster with one that is restored from a backup file.
+    ///
+    /// # Errors
+    /// Fails if the backup is refused, or the cluster does not form in time.
+    pub async fn restore(&mut self, backup: &std::path::Path, key: &Secret) -> Result<()> {
+        let nodes = (0..self.nodes()).map(NodeName);
+        nodes.clone().try_for_each(|node| self.wipe(node))?;
+        nodes.clone().try_for_each(|node| self.spawn(node))?;
+        self.wait_for_api(NodeName(0)).await?;
+        let slow = client_of(0, JOIN_TIMEOUT)?;
+        slow.restore(std::fs::File::open(backup)?, key, false, &self.bootstrap(NodeName(0))?)
+            .await?;
+        eventually("the restored node leads", JOIN_TIMEOUT, || async {
+            slow.health().await?.data.has_leader.then_some(()).context("there is no leader")
+        })
+        .await?;
+        self.join_others(&slow).await
+    }
+
+    /// Logs in through the first node, and joins the others to it.
+    async fn join_others(&mut self, first: &api::Client) -> Result<()> {
+        self.log_in(first).await?;
         for i in 1..self.nodes() {
             self.join(NodeName(i)).await?;
         }
@@ -73,6 +97,13 @@ impl Cluster {
         if removed.is_err() {
             gone?;
         }
+        self.wipe(node)?;
+        self.spawn(node)?;
+        Ok(id)
+    }
+
+    /// Kills a node's daemon and deletes its data.
+    fn wipe(&mut self, node: NodeName) -> Result<()> {
         if self.is_running(node) {
             self.kill(node)?;
         }
@@ -84,8 +115,7 @@ impl Cluster {
                 std::fs::remove_file(&path)?
             }
         }
-        self.spawn(node)?;
-        Ok(id)
+        Ok(())
     }
 
     fn bootstrap(&self, node: NodeName) -> Result<Secret> {
