@@ -65,7 +65,6 @@ pub trait Membership: Send + Sync {
     /// Continues as a single-node cluster after a permanent loss of quorum.
     fn recover<'a>(
         &'a self,
-        member: &'a Arc<Member>,
         request: &'a RecoverRequest,
     ) -> BoxFuture<'a, Result<Recovering, ApiError>>;
     /// Rejoins under a new node ID, with a fresh copy of the replicated state.

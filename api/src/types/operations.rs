@@ -159,6 +159,11 @@ pub struct RecoverRequest {
     /// The cluster ID, as confirmation that the other members are permanently lost.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
+    /// The last revision to keep, for a cluster that stops at the entry after it. All later changes are discarded,
+    /// including acknowledged ones. Default: keep everything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub up_to: Option<Revision>,
 }
 
 /// Recovery has been accepted; the node restarts to complete it.
@@ -166,7 +171,7 @@ pub struct RecoverRequest {
 pub struct Recovering {
     /// Node name.
     pub node: String,
-    /// Latest revision on the node.
+    /// Latest revision on the node, or `up_to`.
     #[schema(value_type = u64)]
     pub revision: Revision,
     /// Members that are declared lost.

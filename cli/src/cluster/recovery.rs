@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::format::time;
 use crate::global::Global;
 use crate::output;
-use api::model::{ClusterId, Secret};
+use api::model::{ClusterId, Revision, Secret};
 use api::types::operations::{BackupRequest, RecoverRequest};
 use clap::Args;
 use std::fs::{File, OpenOptions};
@@ -45,6 +45,9 @@ pub(crate) struct RecoverArgs {
     /// Skip the confirmation prompt for the cluster ID.
     #[arg(long)]
     yes_i_know: bool,
+    /// Discard all changes after this revision, when every node stops at the next entry. TANDEM-STORE-FAILED names it.
+    #[arg(long, value_name = "REVISION")]
+    up_to: Option<u64>,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
@@ -130,7 +133,7 @@ fn prompt_cluster_id() -> Result<ClusterId, CliError> {
     output::notice(
         "This node will become the only member of its cluster. Changes that only the other members have are\n\
          lost, and those members must never run again with their old data. Shut them down first.\n\
-         Type the cluster ID (`bngctl cluster status --url https://127.0.0.1:8443`) to continue:",
+         Type the cluster ID (see /var/lib/bngd/identity/identity: node-N.ID.tandem) to continue:",
     );
     let mut line = String::new();
     let read = std::io::BufRead::read_line(&mut std::io::BufReader::new(&mut input), &mut line);
@@ -141,6 +144,10 @@ fn prompt_cluster_id() -> Result<ClusterId, CliError> {
 pub(super) async fn recover(global: &Global, args: &RecoverArgs) -> Result<(), CliError> {
     let client = global.bootstrap_client()?;
     let token = args.bootstrap.token()?;
+    let up_to = args.up_to.map(Revision);
+    if let Some(revision) = up_to {
+        output::notice(format!("All changes after revision {revision} will be discarded."));
+    }
     let cluster_id = if args.yes_i_know {
         let identity = args.bootstrap.data_dir.join("identity/identity");
         // `node-<id>.<cluster>.tandem`
@@ -152,7 +159,7 @@ pub(super) async fn recover(global: &Global, args: &RecoverArgs) -> Result<(), C
     } else {
         prompt_cluster_id()?
     };
-    let answer = client.recover(&RecoverRequest { cluster_id }, &token).await?;
+    let answer = client.recover(&RecoverRequest { cluster_id, up_to }, &token).await?;
     output::notice(format!("{} is restarting ...", answer.data.node));
     let limit = Duration::from_secs(global.timeout);
     let wait = async {

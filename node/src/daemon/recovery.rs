@@ -7,36 +7,39 @@ use gateway::config::Config;
 use gateway::context::NodeContext;
 use gateway::member::{raft_timing, store_config};
 use gateway::peer::{PeerRequest as _, request};
-use model::{ClusterId, Node, NodeId};
+use model::{ClusterId, Node, NodeId, Revision};
 use raft_store::files::{sync_parent, write_private};
 use raft_store::{Identity, OpenError, request_member};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 /// Directory of the Raft log and snapshots.
 const STORE: &str = "raft";
 /// Addresses of the members, for a node that cannot read its Raft log.
 const MEMBERS_FILE: &str = "members.json";
-/// Marker that requests single-node recovery at the next start. It contains the cluster id.
+/// Marker that requests single-node recovery at the next start. It contains the cluster id, optionally followed by
+/// the last revision to keep.
 const RECOVER_FILE: &str = "recover";
 /// Marker that this node was removed from its cluster.
 const REMOVED_FILE: &str = "taken-out";
 /// Timeout of a rejoin token request to one member.
 const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the error means that the store's data is lost, so that the node must rejoin under a new id.
+/// Whether another start would fail the same way, so that the node must stay up for a rejoin or a recovery.
 pub(super) fn is_lost(error: &OpenError) -> bool {
     match error {
         OpenError::Corrupt { .. }
         | OpenError::KeyMissing { .. }
         | OpenError::StoreMissing { .. }
         | OpenError::WrongKey { .. }
+        | OpenError::Entry(_)
         | OpenError::Format { .. } => true,
         OpenError::KeyFile { .. }
         | OpenError::Owner { .. }
         | OpenError::Identity(_)
+        | OpenError::Recovery(_)
         | OpenError::Config(_)
         | OpenError::Listen { .. }
         | OpenError::Io { .. }
@@ -66,24 +69,38 @@ pub(super) fn removal_reason(config: &Config) -> Option<String> {
 }
 
 /// Requests single-node recovery at the next start.
-pub(super) fn request_recovery(config: &Config, cluster: &ClusterId) -> Result<(), DaemonError> {
-    write(&config.data_dir.join(RECOVER_FILE), &cluster.0)
+pub(super) fn request_recovery(
+    config: &Config,
+    cluster: &ClusterId,
+    up_to: Option<Revision>,
+) -> Result<(), DaemonError> {
+    let text = up_to.map_or_else(|| cluster.0.clone(), |up_to| format!("{cluster}\n{up_to}"));
+    write(&config.data_dir.join(RECOVER_FILE), &text)
 }
 
-/// Carries out the recovery if [`request_recovery`] requested one, and returns whether it did.
+/// Carries out the recovery if [`request_recovery`] requested one, and returns whether it did. A request that the store
+/// cannot satisfy is dropped, or the daemon would exit at each start.
 pub(super) fn recover(
     config: &Config,
     identity: &Identity,
     node: &Node,
 ) -> Result<bool, DaemonError> {
     let marker = config.data_dir.join(RECOVER_FILE);
-    match std::fs::read_to_string(&marker) {
-        Ok(cluster) if cluster.trim() == identity.cluster_id.0 => {}
-        Ok(_) => return remove(&marker).map(|()| false),
-        Err(_) => return Ok(false),
-    }
-    let former = raft_store::recover(&store_config(config, identity), node)
-        .map_err(|e| DaemonError::Member(e.into()))?;
+    let Ok(text) = std::fs::read_to_string(&marker) else { return Ok(false) };
+    let mut lines = text.trim().lines();
+    let is_own = lines.next() == Some(identity.cluster_id.0.as_str());
+    let up_to = match lines.next().map(|line| line.parse().map(Revision)).transpose() {
+        Ok(up_to) if is_own => up_to,
+        Ok(_) | Err(_) => return remove(&marker).map(|()| false),
+    };
+    let former = match raft_store::recover(&store_config(config, identity), node, up_to) {
+        Ok(former) => former,
+        Err(OpenError::Recovery(reason)) => {
+            error!(event = "TANDEM-RECOVERY-FAILED", reason, "the store is unchanged");
+            return remove(&marker).map(|()| false);
+        }
+        Err(e) => return Err(DaemonError::Member(e.into())),
+    };
     remove(&marker)?;
     warn!(
         event = "TANDEM-CLUSTER-RECOVERED",

@@ -12,7 +12,7 @@ use gateway::cluster::ownership;
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
 use management::audit::{Actor, AuditEvent, Journal};
 use management::errors::internal;
-use model::{ClusterId, NodeId, Secret};
+use model::{ClusterId, NodeId, Revision, Secret};
 use raft_store::{ClusterCa, Identity, State};
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -109,8 +109,8 @@ impl Daemon {
         })
     }
 
-    /// Fails if a member of the old cluster still responds, since both clusters would serve the same subscribers.
-    async fn ensure_old_cluster_is_down(&self, state: &State) -> Result<(), ApiError> {
+    /// Returns the names and addresses of the other members whose daemon responds.
+    async fn running_members(&self, state: &State) -> Vec<String> {
         let others = state.nodes().filter(|node| node.api_addr != self.config.api_addr);
         let probes = others.map(|node| async move {
             let client = api::Client::new(api::ClientConfig {
@@ -123,7 +123,12 @@ impl Daemon {
             let health = client.ok()?.health().await.ok()?.data;
             health.initialised.then(|| format!("{} ({})", node.name, node.api_addr))
         });
-        let alive: Vec<_> = futures::future::join_all(probes).await.into_iter().flatten().collect();
+        futures::future::join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Fails if a member of the old cluster still responds, since both clusters would serve the same subscribers.
+    async fn ensure_old_cluster_is_down(&self, state: &State) -> Result<(), ApiError> {
+        let alive = self.running_members(state).await;
         if alive.is_empty() {
             return Ok(());
         }
@@ -137,43 +142,51 @@ impl Daemon {
     /// Schedules recovery as the cluster's only member, and restarts the process to carry it out.
     ///
     /// # Errors
-    /// [`ApiError::Conflict`] if the cluster has a quorum or can still form one.
+    /// [`ApiError::Conflict`] if the cluster has a quorum or can still form one, if other members could go on
+    /// forwarding, or if the store cannot be recovered as requested.
     pub(super) async fn recover_alone(
         &self,
-        member: &Member,
         request: &RecoverRequest,
     ) -> Result<Recovering, ApiError> {
-        let cluster = &member.identity.cluster_id;
+        let member = self.member.get();
+        let is_unavailable =
+            self.phase.step().is_some() || recovery::removal_reason(&self.config).is_some();
+        if member.is_none() && is_unavailable {
+            return Err(self.phase.refusal());
+        }
+        let identity = load_identity(&self.config).map_err(internal)?;
+        let identity = identity.ok_or(ApiError::NotInitialised)?;
+        let (cluster, up_to) = (&identity.cluster_id, request.up_to);
         if request.cluster_id != *cluster {
             return Err(ApiError::invalid("cluster_id", format!("this is cluster {cluster}")));
         }
-        let store = &member.context.store;
-        if store.read_index().await.is_ok() {
-            return Err(ApiError::conflict(
-                "the cluster has a quorum: remove dead members with `bngctl cluster remove` instead",
-            ));
-        }
-        let state = store.state();
-        let raft = store.status().borrow().clone();
-        let members = raft.membership.addresses.keys().copied().collect();
-        let responding = ownership::statuses(&member.context, members, STATUS_TIMEOUT).await;
-        let majority = |set: &std::collections::BTreeSet<NodeId>| {
-            2 * set.iter().filter(|id| responding.contains_key(id)).count() > set.len()
+        let state = match member {
+            Some(member) => check_open_store(member, up_to).await?,
+            None => {
+                let cfg = store_config(&self.config, &identity);
+                let replayed = tokio::task::spawn_blocking(move || raft_store::replay(&cfg, up_to));
+                let replayed = replayed.await.map_err(internal)?;
+                Arc::new(replayed.map_err(|e| ApiError::conflict(e.to_string()))?.state)
+            }
         };
-        let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
-        if raft.membership.voters.iter().all(majority) {
-            let names: Vec<_> = responding.keys().map(name).collect();
+        // Members whose stores have failed still vote on leases, and cannot learn that they were removed. Before a bad
+        // entry, this node's list of members may also be outdated, so no other one may run at all.
+        let running = self.running_members(&state).await;
+        let running_max =
+            if up_to.is_some() || member.is_none() { 0 } else { state.nodes().count() / 2 };
+        if running.len() > running_max {
             return Err(ApiError::conflict(format!(
-                "{} can reach each other and are a majority, so they will elect a leader. If they do not, check their logs",
-                names.join(", ")
+                "other members are still running and could serve the same subscribers: {}. Stop bngd there first",
+                running.join(", ")
             )));
         }
-        recovery::request_recovery(&self.config, cluster).map_err(internal)?;
-        let me = member.context.me;
-        let lost = raft.membership.addresses.keys().filter(|id| **id != me).map(name).collect();
-        warn!(event = "TANDEM-RECOVERY-REQUESTED", %cluster, revision = %state.applied(), ?lost, "restarting as the only member");
+        recovery::request_recovery(&self.config, cluster, up_to).map_err(internal)?;
+        let others = state.nodes().filter(|node| node.id != identity.node);
+        let lost: Vec<_> = others.map(|node| node.name.clone()).collect();
+        let revision = up_to.unwrap_or(state.applied());
+        warn!(event = "TANDEM-RECOVERY-REQUESTED", %cluster, %revision, ?lost, "restarting as the only member");
         self.restart.notify_one();
-        Ok(Recovering { node: self.config.name.clone(), revision: state.applied(), lost })
+        Ok(Recovering { node: self.config.name.clone(), revision, lost })
     }
 
     /// Rejoins the cluster under a new node id, after the store has become unusable.
@@ -222,6 +235,43 @@ impl Daemon {
             clock::until(Some(clock::now() + RETRY)).await;
         }
     }
+}
+
+/// Checks that a member with an open store needs a recovery and can do it, and returns its state.
+async fn check_open_store(
+    member: &Member,
+    up_to: Option<Revision>,
+) -> Result<Arc<State>, ApiError> {
+    let store = &member.context.store;
+    if store.read_index().await.is_ok() {
+        return Err(ApiError::conflict(
+            "the cluster has a quorum: remove dead members with `bngctl cluster remove` instead",
+        ));
+    }
+    let state = store.state();
+    let raft = store.status().borrow().clone();
+    if let Some(up_to) = up_to {
+        // The status of a failed store may lack its last entries, which the recovery itself checks.
+        let has_failed = store.fatal().borrow().is_some();
+        let last = Revision(if has_failed { raft.last_log.max(up_to.0) } else { raft.last_log });
+        let snapshot = Revision(raft.snapshot.unwrap_or(0));
+        raft_store::check_up_to(up_to, snapshot, last).map_err(ApiError::conflict)?;
+        return Ok(state);
+    }
+    let members = raft.membership.addresses.keys().copied().collect();
+    let responding = ownership::statuses(&member.context, members, STATUS_TIMEOUT).await;
+    let majority = |set: &std::collections::BTreeSet<NodeId>| {
+        2 * set.iter().filter(|id| responding.contains_key(id)).count() > set.len()
+    };
+    let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    if raft.membership.voters.iter().all(majority) {
+        let names: Vec<_> = responding.keys().map(name).collect();
+        return Err(ApiError::conflict(format!(
+            "{} can reach each other and are a majority, so they will elect a leader. If they do not, check their logs",
+            names.join(", ")
+        )));
+    }
+    Ok(state)
 }
 
 /// Writes an uploaded backup to `path` without its header line, and returns the parsed header.

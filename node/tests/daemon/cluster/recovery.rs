@@ -5,9 +5,9 @@ use crate::support::trio::{Machine, Trio, client, config, eventually, join};
 use api::types::LoginRequest;
 use api::types::operations::{RecoverRequest, RejoinRequest};
 use gateway::member::Member;
-use model::{Epoch, NodeRole, Secret, SessionId};
+use model::{Epoch, NodeRole, Revision, Secret, SessionId};
 use node::daemon::DaemonError;
-use raft_store::State;
+use raft_store::{Command, LEVEL_SUPPORTED, State};
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let old_epoch = trio.any().context.store.state().group(group).unwrap().epoch;
     let cluster_id = trio.any().identity.cluster_id.clone();
     let context = trio.daemons[0].bootstrap.clone();
-    let recover = RecoverRequest { cluster_id };
+    let recover = RecoverRequest { cluster_id, up_to: None };
     let refused = trio.client(0).recover(&recover, &context).await.unwrap_err();
     assert!(refused.to_string().contains("has a quorum"), "{refused}");
 
@@ -96,7 +96,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
         .await;
     let other = trio.crash(1).await;
     trio.crash(1).await;
-    let wrong = RecoverRequest { cluster_id: model::ClusterId("another".into()) };
+    let wrong = RecoverRequest { cluster_id: model::ClusterId("another".into()), up_to: None };
     assert_eq!(trio.client(0).recover(&wrong, &context).await.unwrap_err().code(), Some("invalid"));
     let wrong_token = Secret::new("guess");
     let refused = trio.client(0).recover(&recover, &wrong_token).await.unwrap_err();
@@ -132,6 +132,48 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     })
     .await;
     assert_eq!(sessions(fresh.daemon.member.get().unwrap()), ids);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_stops_at_an_entry_at_each_start_is_recovered_up_to_the_one_before() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let ids = connect_pppoe(&trio, 1..5).await;
+    let cluster_id = trio.any().identity.cluster_id.clone();
+    // No node can apply this entry.
+    let store = trio.any().context.store.clone();
+    tokio::spawn(
+        async move { store.propose(Command::RaiseLevel { level: LEVEL_SUPPORTED + 1 }).await },
+    );
+    let failed = eventually("a store fails", || {
+        trio.daemons.iter().position(|daemon| {
+            daemon.member.get().is_some_and(|m| m.context.store.fatal().borrow().is_some())
+        })
+    })
+    .await;
+    let survivor = trio.crash(failed).await;
+    trio.restart(survivor).await;
+    let reason = eventually("it is out of service", || trio.daemons[2].out_of_service()).await;
+    let advised = reason.split_once("--up-to ").and_then(|(_, rest)| rest.split_once('`'));
+    let good = Revision(advised.expect(&reason).0.parse().unwrap());
+
+    let token = trio.daemons[2].bootstrap.clone();
+    let request = |up_to| RecoverRequest { cluster_id: cluster_id.clone(), up_to };
+    for (up_to, part) in [(None, "--up-to"), (Some(good), "still running")] {
+        let refused = trio.client(2).recover(&request(up_to), &token).await.unwrap_err();
+        assert!(refused.to_string().contains(part), "{up_to:?}: {refused}");
+    }
+    trio.crash(0).await;
+    trio.crash(0).await;
+    let done = trio.client(0).recover(&request(Some(good)), &token).await.unwrap().data;
+    assert_eq!((done.revision, done.lost.len()), (good, 2));
+    let ended = trio.machine(0).ended().await;
+    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
+    let survivor = trio.crash(0).await;
+    trio.restart(survivor).await;
+    let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;
+    assert_eq!(sessions(&member), ids);
+    eventually("it leads", || member.context.store.has_leader().then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
