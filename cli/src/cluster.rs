@@ -191,7 +191,7 @@ pub(crate) enum ClusterCommand {
     ///
     /// Run it on the survivor with the highest revision. It keeps its data, restarts and becomes the only member.
     /// Changes that only the other nodes had are lost. Shut those nodes down first: they must never run again with
-    /// their old data.
+    /// their old data. If every node stops at the same log entry, add --up-to.
     ///
     /// Example: bngctl cluster recover
     Recover(recovery::RecoverArgs),

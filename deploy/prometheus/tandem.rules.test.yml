@@ -42,6 +42,45 @@ tests:
       - { eval_time: 5m, alertname: TandemAccountingWaits }
       - { eval_time: 5m, alertname: TandemAccountingLost }
 
+  - name: a disk that fills up is reported days before
+    interval: 1m
+    input_series:
+      # bng1 loses 2.9 GB a day, bng2 a tenth of that, and the witness is full.
+      - { series: 'tandem_disk_free_bytes{site="s", instance="bng1"}', values: '10000000000-2000000x70' }
+      - { series: 'tandem_disk_free_bytes{site="s", instance="bng2"}', values: '10000000000-200000x70' }
+      - { series: 'tandem_disk_free_bytes{site="s", instance="wit"}', values: '48000000x70' }
+      - { series: 'tandem_disk_reserve_bytes{site="s", instance="bng1"}', values: '96000000x70' }
+      - { series: 'tandem_disk_reserve_bytes{site="s", instance="bng2"}', values: '96000000x70' }
+      - { series: 'tandem_disk_reserve_bytes{site="s", instance="wit"}', values: '96000000x70' }
+      - { series: 'tandem_snapshots_failed_total{site="s", instance="bng1"}', values: '3x70' }
+      - { series: 'tandem_snapshots_failed_total{site="s", instance="wit"}', values: '0+2x70' }
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: TandemDiskFillingUp
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1 }
+            exp_annotations:
+              summary: "the disk of bng1 is nearly full, or will be within four days"
+              description: "Free up space or enlarge the disk of the data directory. Check the other nodes too: they store the same data."
+          - exp_labels: { severity: warning, site: s, instance: wit }
+            exp_annotations:
+              summary: "the disk of wit is nearly full, or will be within four days"
+              description: "Free up space or enlarge the disk of the data directory. Check the other nodes too: they store the same data."
+      - eval_time: 65m
+        alertname: TandemDiskFull
+        exp_alerts:
+          - exp_labels: { severity: critical, site: s, instance: wit }
+            exp_annotations:
+              summary: "the disk of wit has no room for the Raft log and the next snapshot"
+              description: "The node hands over its groups, and as leader refuses API writes. Free up space now, but never delete files under raft/."
+      - eval_time: 65m
+        alertname: TandemSnapshotFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: wit }
+            exp_annotations:
+              summary: "wit cannot store a snapshot"
+              description: "Nothing is lost, but its Raft log grows or it stays behind the leader. TANDEM-SNAPSHOT-FAILED in its log gives the cause."
+
   - name: a site without a leader or an active node
     interval: 5s
     input_series:

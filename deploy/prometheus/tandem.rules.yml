@@ -129,6 +129,34 @@ groups:
           summary: "a disk flush on {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
           description: "Every new session waits for a flush on a majority of nodes. Flushes longer than the election timeout cause leader changes."
 
+      - alert: TandemDiskFillingUp
+        expr: |
+          (predict_linear(tandem_disk_free_bytes[1d], 4 * 86400) < tandem_disk_reserve_bytes)
+          or (tandem_disk_free_bytes < tandem_disk_reserve_bytes + 512 * 1024 * 1024)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "the disk of {{ $labels.instance }} is nearly full, or will be within four days"
+          description: "Free up space or enlarge the disk of the data directory. Check the other nodes too: they store the same data."
+
+      - alert: TandemDiskFull
+        expr: tandem_disk_free_bytes < tandem_disk_reserve_bytes
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the disk of {{ $labels.instance }} has no room for the Raft log and the next snapshot"
+          description: "The node hands over its groups, and as leader refuses API writes. Free up space now, but never delete files under raft/."
+
+      - alert: TandemSnapshotFailing
+        expr: increase(tandem_snapshots_failed_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot store a snapshot"
+          description: "Nothing is lost, but its Raft log grows or it stays behind the leader. TANDEM-SNAPSHOT-FAILED in its log gives the cause."
+
       - alert: TandemOverloaded
         expr: rate(tandem_proposals_refused_total[1m]) > 0
         for: 1m

@@ -140,10 +140,9 @@ impl Membership for Daemon {
 
     fn recover<'a>(
         &'a self,
-        member: &'a Arc<Member>,
         request: &'a RecoverRequest,
     ) -> BoxFuture<'a, Result<Recovering, ApiError>> {
-        Box::pin(self.recover_alone(member, request))
+        Box::pin(self.recover_alone(request))
     }
 
     fn rejoin<'a>(

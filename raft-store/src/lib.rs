@@ -47,3 +47,4 @@ pub use store::{
     Role, Store, StoreConfig, TransferError, create_from_state, read_backup, recover,
     request_member, write_backup,
 };
+pub use store::{Replayed, check_up_to, replay};

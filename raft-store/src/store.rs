@@ -43,7 +43,8 @@ use tokio_util::task::TaskTracker;
 
 pub use disk_space::DiskProblem;
 pub use recovery::{
-    BackupError, create_from_state, read_backup, recover, request_member, write_backup,
+    BackupError, Replayed, check_up_to, create_from_state, read_backup, recover, replay,
+    request_member, write_backup,
 };
 pub use types::{
     CallError, Clock, Committed, Engine, InitializeError, MemberError, Membership, OpenError,
@@ -406,7 +407,7 @@ impl Store {
     #[must_use]
     pub fn metrics(&self) -> StoreMetrics {
         let bytes = self.inner.engine().and_then(|e| e.size_bytes().ok()).unwrap_or(0);
-        self.inner.counters.read(bytes)
+        self.inner.counters.read(bytes, &self.inner.snapshots)
     }
 
     /// Triggers a snapshot without waiting for it.

@@ -165,9 +165,11 @@ fn check_vote_sender(vote: &Vote, from: NodeId) -> Result<(), Status> {
 fn append_request(
     request: proto::AppendRequest,
     from: NodeId,
+    inner: &Inner,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let request = AppendEntriesRequest::try_from(request).map_err(invalid)?;
     check_vote_sender(&request.vote, from)?;
+    inner.published.admit(&request).map_err(Status::failed_precondition)?;
     Ok(request)
 }
 
@@ -238,7 +240,7 @@ impl RaftApi for Service {
         let from = self.peer(&request)?;
         let request = request.into_inner();
         let time_ms = request.time_ms;
-        let request = append_request(request, from)?;
+        let request = append_request(request, from, &self.inner)?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|e| e.log_id).or(prev);
         let reply = self.inner.raft().append_entries(request).await.map_err(stopped)?;
@@ -259,8 +261,8 @@ impl RaftApi for Service {
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.peer(&request)?;
-        let input = request.into_inner().scan((), move |(), item| {
-            let checked = item.and_then(|r| append_request(r, from));
+        let input = request.into_inner().scan(Arc::clone(&self.inner), move |inner, item| {
+            let checked = item.and_then(|r| append_request(r, from, inner));
             if let Err(status) = &checked {
                 tracing::debug!(peer = %from, reason = status.message(), "append stream ends");
             }

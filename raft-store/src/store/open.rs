@@ -1,16 +1,13 @@
 //! Store startup: verifies the files on disk, then starts Raft and the background tasks.
 
 use super::{
-    Engine, Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read,
-    reopen, status,
+    Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read, reopen,
+    status,
 };
 use crate::fatal::Remedy;
 use crate::files::{create_dir, write_private};
 use crate::identity::node_name;
-use crate::log::{
-    LogEngine, LogError, MARK_FILE, Opened, SealedEngine, SegmentEngine, SledEngine, Writer,
-    migrate_from_sled,
-};
+use crate::log::{LogDir, LogError, MARK_FILE, Opened, SegmentEngine, SledEngine, Writer};
 use crate::metrics::Counters;
 use crate::net::{Factory, Peers, serve};
 use crate::raft::log_store::LogStore;
@@ -80,10 +77,15 @@ fn owner_file(cfg: &StoreConfig) -> (PathBuf, String) {
     (cfg.data_dir.with_extension("owner"), node_name(&cfg.cluster_id, cfg.node))
 }
 
+fn has_log(cfg: &StoreConfig) -> Result<bool, OpenError> {
+    let log = log_dir(&cfg.data_dir);
+    Ok(SledEngine::is_in(&log) || SegmentEngine::is_in(&log).map_err(io_error(&log))?)
+}
+
 fn check_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
     let (file, owner) = owner_file(cfg);
     let had = std::fs::read_to_string(&file).is_ok_and(|text| text == owner);
-    let has = detect_engine(&log_dir(&cfg.data_dir)).map_err(io_error(&cfg.data_dir))?.is_some();
+    let has = has_log(cfg)?;
     if had && !has { Err(OpenError::StoreMissing { dir: cfg.data_dir.clone() }) } else { Ok(()) }
 }
 
@@ -98,15 +100,6 @@ fn write_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
 fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
     let dir = dir.to_owned();
     move |source| OpenError::Io { dir: dir.clone(), source }
-}
-
-/// Returns the engine whose files are in the log directory.
-fn detect_engine(log: &Path) -> io::Result<Option<Engine>> {
-    // During a migration both exist, and only the sled log is complete.
-    if SledEngine::is_in(log) {
-        return Ok(Some(Engine::Sled));
-    }
-    Ok(SegmentEngine::is_in(log)?.then_some(Engine::Segments))
 }
 
 /// Loads the storage key, or generates it before any other file so that no store exists without its key.
@@ -125,19 +118,9 @@ pub(super) fn open_vault(cfg: &StoreConfig) -> Result<Arc<Vault>, OpenError> {
 
 pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, OpenError> {
     let dir = &cfg.data_dir;
-    let opened = || {
-        let (log, vault) = (log_dir(dir), Arc::clone(vault));
-        if cfg.engine == Engine::Segments {
-            migrate_from_sled(&log)?;
-        }
-        let engine = match detect_engine(&log)?.unwrap_or(cfg.engine) {
-            Engine::Segments => SealedEngine::open(SegmentEngine::open(&log)?, vault),
-            Engine::Sled => SealedEngine::open(SledEngine::open(&log)?, vault),
-        };
-        let engine: Arc<dyn LogEngine> = Arc::new(engine?);
-        crate::log::open(engine, dir, &cfg.cluster_id, cfg.node)
-    };
-    opened().map_err(|e| match e {
+    let (cluster, node) = (&cfg.cluster_id, cfg.node);
+    let opened = LogDir { store: dir, log: &log_dir(dir), vault, cluster, node }.open(cfg.engine);
+    opened.map_err(|e| match e {
         LogError::Corrupt(what) => OpenError::Corrupt { dir: dir.clone(), what },
         LogError::Owner { found, expected } => {
             OpenError::Owner { dir: dir.clone(), found, expected }
@@ -159,7 +142,7 @@ pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, 
 /// Opens and verifies the log of a running store. It never creates one: a node must not forget its votes.
 pub(super) fn open_existing_log(cfg: &StoreConfig) -> Result<Opened, OpenError> {
     let dir = &cfg.data_dir;
-    if detect_engine(&log_dir(dir)).map_err(io_error(dir))?.is_none() {
+    if !has_log(cfg)? {
         return Err(OpenError::StoreMissing { dir: dir.clone() });
     }
     open_log(cfg, &open_vault(cfg)?)
@@ -320,7 +303,7 @@ pub(super) async fn start_raft(
     };
     let mut log = LogStore::new(parts, handle, published.membership.clone());
     let failed = |e: String| OpenError::Raft(fatal.reason().unwrap_or(e));
-    replay(&mut log, &mut machine, snapshots).await.map_err(|e| failed(e.to_string()))?;
+    replay(&mut log, &mut machine, snapshots).await.map_err(|e| replay_error(&fatal, &e))?;
     let raft = Raft::new(cfg.node.0, config, factory, log, machine)
         .await
         .map_err(|e| failed(e.to_string()))?;
@@ -349,6 +332,11 @@ async fn replay(
         machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
     }
     Ok(())
+}
+
+/// Tells an entry that cannot be applied, which the state machine has reported, from an error of reading the log.
+fn replay_error(fatal: &crate::fatal::Fatal, error: &io::Error) -> OpenError {
+    fatal.reason().map_or_else(|| OpenError::Raft(error.to_string()), OpenError::Entry)
 }
 
 /// Spawns a background task. A panic in it is fatal, because proposals or reads would otherwise hang.

@@ -387,6 +387,10 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
             drop(responder.send(Outcome::Invalid(why)));
             continue;
         }
+        if let Err(e) = Entry::decode(&entry) {
+            drop(responder.send(Outcome::Invalid(e.to_string())));
+            continue;
+        }
         entries.push(Payload(entry.into()));
         responders.push((responder, span));
     }

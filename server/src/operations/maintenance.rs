@@ -292,11 +292,14 @@ pub async fn restore_cluster(
 ///
 /// For use when a majority of members is permanently lost. The responding node keeps its data and restarts as the only
 /// member. Fails while the cluster has a leader or could elect one.
+///
+/// With `up_to`, the changes after that revision are discarded. This also works on a node whose store has failed, and
+/// needs `bngd` to be stopped on all other members.
 #[utoipa::path(
     post, path = "/api/v1/cluster/recover", tag = "cluster", request_body = RecoverRequest,
     responses(
         (status = 200, description = "The node restarts as the only member", body = Envelope<Recovering>),
-        (status = 409, description = "The cluster has a quorum, or could form one", body = ErrorBody),
+        (status = 409, description = "The cluster has a quorum or could form one, other members are running, or the store cannot be recovered as requested", body = ErrorBody),
         (status = 422, description = "The cluster ID does not match", body = ErrorBody),
     ),
     security(("local" = [])),
@@ -306,7 +309,7 @@ pub async fn recover_cluster(
     State(api): State<Arc<Api>>,
     Body(request): Body<RecoverRequest>,
 ) -> ApiResult<Recovering> {
-    let recovering = api.membership.recover(api.member()?, &request).await?;
+    let recovering = api.membership.recover(&request).await?;
     Ok(Enveloped(recovering, Meta::default()))
 }
 
