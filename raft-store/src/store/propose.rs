@@ -1,5 +1,6 @@
 //! Proposal pipeline: the leader batches proposals into Raft, and other nodes forward theirs to the leader.
 
+use super::level::{decode_exactly, level_too_low};
 use super::{Committed, Inner, ProposeError, Role};
 use crate::command::{Command, Entry, Refusal, Reply, RequestId};
 use crate::metrics::add;
@@ -118,6 +119,10 @@ impl Inner {
         let span = span_under!(trace.as_deref(), "raft.propose", node, command = command.label());
         let trace = crate::trace::parent_of(&span).or(trace);
         let _slot = self.slot(deadline).await?;
+        // An older leader would drop the fields that it does not know, and report success.
+        if !self.has_level(command.level(), deadline).await? {
+            return Ok(level_too_low());
+        }
         let mut give_up = deadline.min(start + self.leader_wait());
         // Once an attempt may have been applied, later failures must be reported as a timeout.
         let mut is_unknown = false;
@@ -224,8 +229,12 @@ impl Inner {
             Instant::now() + Duration::from_millis(request.deadline_ms).min(DEADLINE_MAX);
         let mut waiting = Vec::with_capacity(request.proposals.len());
         for proposal in request.proposals {
-            let command = match Command::decode(&proposal.command) {
-                Ok(command) => command,
+            let command = match decode_exactly(&proposal.command) {
+                Ok(Some(command)) => command,
+                Ok(None) => {
+                    waiting.push(Err(Outcome::Committed(level_too_low()).into()));
+                    continue;
+                }
                 Err(e) => {
                     waiting.push(Err(Out::Invalid(e.to_string())));
                     continue;
@@ -361,8 +370,7 @@ fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
     if !settled {
         return Some(Outcome::NotLeader);
     }
-    let reply = Reply::Refused(Refusal::LevelTooLow);
-    Some(Outcome::Committed(Committed { revision: Revision(0), reply }))
+    Some(Outcome::Committed(level_too_low()))
 }
 
 async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePermit) {

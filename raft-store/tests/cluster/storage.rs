@@ -211,9 +211,16 @@ async fn the_level_is_raised_once_every_member_confirms_support() {
     let refused = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
     assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
     assert_eq!(refused.revision, Revision(0), "no entry written");
-    let forwarded = cluster.followers().await[0];
-    let refused = cluster.stores[&forwarded].propose(setting("dns", "1", Expect::Any)).await;
-    assert_eq!(refused.unwrap().reply, Reply::Refused(Refusal::LevelTooLow));
+    // A follower does not rely on the leader, which may be an older build that drops what it does not know.
+    let follower = &cluster.stores[&cluster.followers().await[0]];
+    let forwarded = follower.metrics().forwarded;
+    let suspended =
+        Subscriber { username: "alice".into(), is_suspended: true, ..Subscriber::default() };
+    for command in [setting("dns", "1", Expect::Any), Command::PutSubscriber(suspended)] {
+        let refused = follower.propose(command).await.unwrap();
+        assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
+    }
+    assert_eq!(follower.metrics().forwarded, forwarded, "nothing is sent to the leader");
 
     cluster.start(NodeId(3)).await;
     for n in 1..=3 {
