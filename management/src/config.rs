@@ -15,6 +15,7 @@ mod delta;
 mod direct;
 mod firewall;
 mod interfaces;
+mod levels;
 mod pending;
 mod running;
 mod secrets;

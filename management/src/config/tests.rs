@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 mod affected;
 mod archive;
 mod delta;
+mod levels;
 
 fn node(id: u64) -> Node {
     let addr = format!("10.255.0.{id}:1").parse().unwrap();

@@ -1,0 +1,89 @@
+//! Configuration keys that wait for a cluster level.
+//!
+//! An older node cannot read a key that it does not know, and any node may be rolled back until the level is raised.
+
+use super::stored::{self, CONFIRM, Confirm};
+use super::tree::Tree;
+use api::types::FieldError;
+use api::types::config::path;
+use model::Collection;
+use raft_store::State;
+use serde_json::Value;
+
+/// The level that introduced each key, with everything below it. Keys of level 7 and earlier have no row.
+///
+/// `*` stands for any name or list item, and a last segment `=word` for a new choice of an existing key. A new key must
+/// not be serialized while it has its default, or it would be part of every commit.
+pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
+    ("api.aifw", 8),
+    ("bgp", 8),
+    ("ddns", 8),
+    ("dhcp.first_lease_s", 8),
+    ("dhcp.stopped", 8),
+    ("dns", 8),
+    ("firewall.countries_file", 8),
+    ("firewall.max_states", 8),
+    ("groups.*.hold_down_s", 8),
+    ("groups.*.preempt", 8),
+    ("radius.authentication.unsigned_answers", 8),
+    ("system.timezone", 8),
+    ("time", 8),
+    ("updates", 8),
+    ("uplinks", 8),
+    ("vpn", 8),
+];
+
+/// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as
+/// it is, so a key counts even if it has its default value.
+///
+/// Builds without this check may have committed such keys. Those in the `running` tree, or in the one that an
+/// unconfirmed commit returns to, are accepted: they would otherwise block every commit and the automatic rollback.
+pub(super) fn level_errors(tree: &Tree, running: &Tree, state: &State) -> Vec<FieldError> {
+    let current = state.level();
+    let mut errors = Vec::new();
+    for &(pattern, level) in KEY_LEVELS.iter().filter(|(_, level)| *level > current) {
+        let mut added = find(tree, pattern);
+        if added.is_empty() {
+            continue;
+        }
+        let mut committed = find(running, pattern);
+        if let Ok(Some((pending, _))) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)
+        {
+            committed.extend(find(&pending.previous, pattern));
+        }
+        added.retain(|place| !committed.contains(place));
+        let message = format!(
+            "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
+        );
+        errors.extend(added.into_iter().map(|place| FieldError::new(place, message.clone())));
+    }
+    errors
+}
+
+/// Returns the paths in `tree` that match a pattern of [`KEY_LEVELS`].
+pub(super) fn find(tree: &Tree, pattern: &str) -> Vec<String> {
+    let pattern: Vec<&str> = pattern.split('.').collect();
+    let mut found = Vec::new();
+    walk(tree, &pattern, &[], &mut found);
+    found
+}
+
+fn walk(tree: &Tree, pattern: &[&str], keys: &[&str], found: &mut Vec<String>) {
+    let Some((&segment, rest)) = pattern.split_first() else { return found.push(path(keys)) };
+    match tree {
+        Tree::Section(_) => {
+            let members = tree.members().into_iter().flatten();
+            for (key, member) in members.filter(|(key, _)| segment == "*" || segment == &***key) {
+                walk(member, rest, &[keys, &[&**key]].concat(), found);
+            }
+        }
+        // Errors name a list as a whole.
+        Tree::Value(Value::Array(items)) if segment == "*" => {
+            items.iter().for_each(|item| walk(&item.clone().into(), rest, keys, found));
+        }
+        Tree::Value(Value::String(word)) if segment.strip_prefix('=') == Some(word) => {
+            found.push(path(keys));
+        }
+        Tree::Value(_) => {}
+    }
+}

@@ -1,0 +1,151 @@
+//! Tests of the keys that wait for a cluster level.
+
+use super::*;
+use crate::config::levels::{KEY_LEVELS, find};
+use crate::config::stored::CONFIRM;
+use crate::config::tree::set;
+use std::collections::BTreeSet;
+
+/// One `level key` line for each key and choice of the released versions. Add a level's keys when it is released.
+const RELEASED: &str = include_str!("released_keys.txt");
+/// The level of the first release.
+const FIRST_LEVEL: u32 = 7;
+
+/// Collects the keys and choices below `schema`, in the notation of [`KEY_LEVELS`].
+fn collect_keys(schema: &Value, at: &str, keys: &mut BTreeSet<String>) {
+    if let Some(pointer) = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#')) {
+        collect_keys(Configuration::schema().pointer(pointer).unwrap(), at, keys);
+    }
+    let list = |name: &str| schema[name].as_array().into_iter().flatten();
+    for alternative in ["oneOf", "anyOf", "allOf"].into_iter().flat_map(list) {
+        collect_keys(alternative, at, keys);
+    }
+    keys.extend(list("enum").filter_map(Value::as_str).map(|choice| format!("{at}.={choice}")));
+    let named = schema["properties"].as_object().into_iter().flatten();
+    let named = named.map(|(name, inner)| (name.as_str(), inner));
+    let unnamed = ["additionalProperties", "items"].map(|name| ("*", &schema[name]));
+    for (name, inner) in named.chain(unnamed).filter(|(_, inner)| inner.is_object()) {
+        let key = if at.is_empty() { name.to_owned() } else { format!("{at}.{name}") };
+        collect_keys(inner, &key, keys);
+        keys.insert(key);
+    }
+}
+
+fn level_of(key: &str) -> u32 {
+    let covers = |row: &str| key == row || key.starts_with(&format!("{row}."));
+    let rows = KEY_LEVELS.iter().filter(|(row, _)| covers(row));
+    rows.map(|(_, level)| *level).max().unwrap_or(FIRST_LEVEL)
+}
+
+fn with(mut tree: Tree, path: &str, value: Value) -> Tree {
+    set(&mut tree, &path.split('.').collect::<Vec<_>>(), value.into()).unwrap();
+    tree
+}
+
+#[test]
+fn every_key_has_the_level_that_introduced_it() {
+    let mut keys = BTreeSet::new();
+    collect_keys(Configuration::schema(), "", &mut keys);
+    for (row, level) in KEY_LEVELS {
+        assert!(keys.contains(*row), "{row} in KEY_LEVELS is not a key");
+        assert!(*level <= raft_store::LEVEL_SUPPORTED, "{row} could never be set");
+    }
+    let mut last_released = FIRST_LEVEL;
+    for (level, key) in RELEASED.lines().map(|line| line.split_once(' ').unwrap()) {
+        let level: u32 = level.parse().unwrap();
+        assert!(keys.remove(key), "{key} is released and must stay");
+        assert_eq!(level_of(key), level, "{key}");
+        last_released = last_released.max(level);
+    }
+    keys.retain(|key| level_of(key) <= last_released);
+    assert!(
+        keys.is_empty(),
+        "add {keys:?} to KEY_LEVELS in config/levels.rs, with a level above {last_released}"
+    );
+}
+
+#[test]
+fn a_new_key_is_refused_until_the_cluster_has_its_level() {
+    let rows = [
+        ("system.timezone", json!("Europe/Berlin")),
+        ("groups.south.preempt", json!(true)),
+        ("firewall.max_states", json!(10_000)),
+        ("radius.authentication.unsigned_answers", json!(true)),
+        // An older build does not know these keys, whatever their value.
+        ("dhcp.stopped", json!(false)),
+        ("time", json!({})),
+    ];
+    for (path, value) in rows {
+        let tree = with(tree().into(), path, value);
+        let errors = commit::dry_run(&tree, &cluster_at(7)).unwrap_err();
+        let want = "needs cluster level 8, and the cluster is at level 7: finish the upgrade of all nodes first";
+        assert_eq!(errors, [FieldError::new(path, want)]);
+        assert_eq!(commit::dry_run(&tree, &cluster_at(8)), Ok(()), "{path}");
+    }
+}
+
+#[test]
+fn editing_old_settings_adds_no_new_keys() {
+    // Each section of the first release has a value, so that it is serialized with all keys that are not skipped.
+    let settings = json!({
+        "system": {"name": "south"},
+        "pppoe": {
+            "lcp_echo_interval": 10, "calls": {"per_host": 3}, "sessions": {"per_host": 2},
+        },
+        "dhcp": {"descriptions": {"x": "y"}},
+        "radius": {"authentication": {"servers": {
+            "a": {"address": "192.0.2.1", "secret": "a-long-enough-secret"},
+        }}},
+        "api": {"freeradius": {"authorize_reject": true}},
+        "webhooks": {"attempts": 3},
+        "archive": {"versions": 5},
+        "firewall": {"rules": {"r": {"action": "block"}}},
+        "routes": {"198.51.100.0/24": {"gateway": "192.0.2.9"}},
+        "nodes": {"bng1": {"interfaces": {"eth3": {"addresses": ["192.0.2.5/24"]}}}},
+    });
+    let mut state = cluster_at(FIRST_LEVEL);
+    commit(&mut state, &tree());
+    write(&mut state, &settings);
+    // Every edit starts from this tree.
+    let running = running_tree(&state).unwrap();
+    for (row, _) in KEY_LEVELS {
+        assert_eq!(find(&running, row), [""; 0], "skip {row} while it has its default");
+    }
+}
+
+#[test]
+fn a_key_that_an_older_build_committed_too_early_blocks_no_commit_and_no_rollback() {
+    let mut state = cluster_at(7);
+    let early = json!({"system": {"timezone": "Europe/Berlin"}});
+    write(&mut state, &early);
+    let renamed = with(early.clone().into(), "system.name", json!("south"));
+    assert_eq!(commit::dry_run(&renamed, &state), Ok(()));
+
+    write(&mut state, &json!({}));
+    assert_eq!(dry_run(&early, &state).unwrap_err()[0].path, "system.timezone");
+    let pending =
+        json!({"deadline_ms": 0, "previous": early, "previous_version": 1, "author": "a"});
+    let op = gateway::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
+    run(&mut state, Command::Documents(vec![op].into()));
+    assert_eq!(dry_run(&early, &state), Ok(()));
+}
+
+#[test]
+fn patterns_match_names_list_items_and_choices() {
+    let tree = Tree::from(json!({
+        "pools": {"a.b": {"mode": "new"}, "c": {"mode": "old"}, "d": {}},
+        "auth": ["pap", "eap"],
+        "delays": [{"ms": 1}, {"ms": 2, "jitter": 3}],
+    }));
+    let rows: [(&str, &[&str]); 6] = [
+        ("pools.*.mode", &["pools.\"a.b\".mode", "pools.c.mode"]),
+        ("pools.*.mode.=new", &["pools.\"a.b\".mode"]),
+        ("auth.*.=eap", &["auth"]),
+        ("auth.*.=chap", &[]),
+        ("delays.*.jitter", &["delays.jitter"]),
+        ("pools.mode", &[]),
+    ];
+    for (pattern, want) in rows {
+        assert_eq!(find(&tree, pattern), want, "{pattern}");
+    }
+}
