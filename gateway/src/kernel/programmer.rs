@@ -152,7 +152,7 @@ pub struct Programmer<P = Dataplane> {
     pub programmed: watch::Sender<Revision>,
     /// Number of differences between kernel and state found since startup.
     pub drift: watch::Sender<u64>,
-    /// Gets a fault after repeated kernel errors, which clears after a successful resync.
+    /// Gets a fault after repeated kernel errors, and while the firewall rules are unreadable.
     pub eligibility: Eligibility,
     /// Resync requests.
     pub resync: Resync,
@@ -313,7 +313,15 @@ impl<P: Plane> Programmer<P> {
         let mut firewall = match wanted_firewall(state) {
             Ok(firewall) => firewall,
             Err(error) => {
-                error!(event = "TANDEM-FIREWALL-UNREADABLE", %error, "cannot parse the firewall rules; keeping the installed ones");
+                // The kernel's rules are outdated, or absent after a reboot.
+                let why = "this build cannot read the firewall rules: upgrade this node";
+                if self.eligibility.set(Fault::Firewall, Some(why.to_owned())) {
+                    error!(
+                        event = "TANDEM-FIREWALL-UNREADABLE",
+                        ?error,
+                        "cannot parse the firewall rules; this node forwards for no group until it is upgraded"
+                    );
+                }
                 return Ok(InstalledFirewall::default());
             }
         };
@@ -323,6 +331,7 @@ impl<P: Plane> Programmer<P> {
         let (now, timezone) = (self.store.now(), &config.system.timezone);
         let local_time = zone::local(timezone, now);
         self.dataplane.set_firewall(&firewall, &cluster_access(state), local_time).await?;
+        self.eligibility.set(Fault::Firewall, None);
         let schedules = firewall.rules.iter().filter_map(|rule| rule.schedule.as_ref());
         let next = schedules.filter_map(|schedule| schedule.next_change(local_time)).min();
         let wait_ms = next.map(|at| at.0.saturating_sub(local_time.0));

@@ -1,10 +1,12 @@
 //! Derives the firewall rules from the running configuration.
 
-use super::running::{running, unreadable};
+use super::running::{RUNNING, running, unreadable};
 use api::ApiError;
-use model::Ipv6Net;
+use api::types::firewall::FirewallConfig;
 use model::firewall::{ClusterAccess, Firewall, IpNet, NamedSet};
+use model::{Collection, Ipv6Net};
 use raft_store::State;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -14,18 +16,36 @@ const SSH_PORT: u16 = 22;
 /// Returns the running firewall rules in the data plane's format.
 ///
 /// # Errors
-/// [`ApiError::Internal`] if this build cannot parse them. The kernel then keeps its current rules.
+/// [`ApiError::Internal`] if this build cannot parse all of them. Unknown settings in other sections do not matter.
 pub fn wanted_firewall(state: &State) -> Result<Firewall, ApiError> {
     let running = running(state);
-    if let Some(message) = running.unsupported() {
-        return Err(unreadable(message));
-    }
-    let planned = running.config.firewall.plan();
+    let planned = match running.unsupported() {
+        None => running.config.firewall.plan(),
+        Some(_) => stored_section(state).map_err(unreadable)?.plan(),
+    };
     let mut firewall = planned.map_err(|errors| unreadable(ApiError::Invalid { errors }))?;
     if !firewall.sets.is_empty() {
         add_subscribers(&mut firewall.sets, state);
     }
     Ok(firewall)
+}
+
+/// Parses the `firewall` section of the stored configuration without skipping anything: a rule without one of its keys
+/// matches other traffic.
+fn stored_section(state: &State) -> serde_json::Result<FirewallConfig> {
+    #[derive(Deserialize)]
+    struct Stored {
+        config: Sections,
+    }
+    #[derive(Deserialize)]
+    struct Sections {
+        #[serde(default)]
+        firewall: FirewallConfig,
+    }
+    let Some(document) = state.document(Collection::Config, RUNNING) else {
+        return Ok(FirewallConfig::default());
+    };
+    Ok(serde_json::from_slice::<Stored>(&document.value)?.config.firewall)
 }
 
 /// Adds each subscriber to the aliases named by its Filter-Id attributes. RFC 2865 §5.11.

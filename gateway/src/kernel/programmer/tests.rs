@@ -164,6 +164,49 @@ async fn firewall_is_reinstalled_when_a_schedule_starts() {
     store.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_forwards_only_with_all_of_its_firewall_rules() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path(), UnixMs(1_000)).await;
+    store.initialize(BTreeMap::from([(NodeId(1), "127.0.0.1:1".parse().unwrap())])).await.unwrap();
+    store.status().wait_for(|s| s.role == Role::Leader).await.unwrap();
+    store.propose(Command::Bootstrap(Box::new(bootstrap()))).await.unwrap().accepted().unwrap();
+    let write = async |config: &str| {
+        let running = DocumentOp::Put {
+            collection: Collection::Config,
+            key: DocKey::Named(RUNNING.to_owned()),
+            value: format!(r#"{{"config":{config}}}"#).into_bytes(),
+            expect: Expect::Any,
+        };
+        let written = store.propose(Command::Documents(vec![running].into())).await;
+        written.unwrap().accepted().unwrap().revision
+    };
+    let unknown_in_rule = r#"{"firewall":{"rules":{"r":{"action":"block","mood":1}}}}"#;
+    let unknown_elsewhere = r#"{"firewall":{"rules":{"r":{"action":"block"}}},"teleport":1}"#;
+    write(unknown_in_rule).await;
+    let (kernel, eligibility) = (Arc::new(MockPlane::default()), Eligibility::default());
+    let programmer = programmer(&store, &kernel, &eligibility);
+    let mut programmed = programmer.programmed.subscribe();
+    let running = tokio::spawn(programmer.run());
+    // configuration, whether the node gets its rules and may forward
+    let rows = [
+        (unknown_in_rule, false),
+        (unknown_elsewhere, true),
+        ("[[", false),
+        (unknown_elsewhere, true),
+    ];
+    for (config, has_rules) in rows {
+        kernel.firewall_time.send_replace(UnixMs(0));
+        let revision = write(config).await;
+        let reached = programmed.wait_for(|at| *at >= revision);
+        tokio::time::timeout(TIMEOUT, reached).await.expect("programmed").unwrap();
+        assert_eq!(*kernel.firewall_time.borrow() > UnixMs(0), has_rules, "{config}");
+        assert_eq!(eligibility.last_resort(), has_rules, "{config}");
+    }
+    running.abort();
+    store.shutdown().await;
+}
+
 fn bootstrap() -> Bootstrap {
     Bootstrap {
         level: raft_store::LEVEL_SUPPORTED,
