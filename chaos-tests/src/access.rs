@@ -40,7 +40,7 @@ use tap::Tap;
 /// Numbers of simulated subscribers; the last PPPoE ones are behind CGNAT.
 const PPPOE: usize = 18;
 const DHCP: usize = 12;
-const PRIVATE: usize = 6;
+pub(crate) const PRIVATE: usize = 6;
 /// Probe interval; coarse, because this test does not measure outages.
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// Short enough to be renewed after the failover, long enough to outlast it.
@@ -180,7 +180,7 @@ impl Site {
 }
 
 /// Adds a CGNAT pool for the last users, IPv6 for all pools, and a rate for the first shaped user.
-fn adjust(request: &mut InitRequest) {
+pub(crate) fn adjust(request: &mut InitRequest) {
     let net = PRIVATE_NET.iter().map(u8::to_string).collect::<Vec<_>>().join(".");
     request.pools.push(PoolInit {
         name: PRIVATE_POOL.into(),
@@ -264,12 +264,12 @@ fn kept(measured: &Measured, from: NodeName, to: NodeName) -> Result<String> {
 }
 
 /// A logged-in `bngctl`.
-struct Bngctl {
+pub(crate) struct Bngctl {
     program: PathBuf,
 }
 
 impl Bngctl {
-    fn login(lab: &Lab) -> Result<Self> {
+    pub(crate) fn login(lab: &Lab) -> Result<Self> {
         let this = Self { program: sibling("bngctl")? };
         let urls = mgmt_urls(lab.cluster.nodes()).join(",");
         this.run(&["--insecure", "--url", &urls, "login", "--username", ADMIN.0])?;
@@ -277,7 +277,7 @@ impl Bngctl {
     }
 
     /// Runs `bngctl` and returns its output.
-    fn run(&self, args: &[&str]) -> Result<String> {
+    pub(crate) fn run(&self, args: &[&str]) -> Result<String> {
         let out = Command::new(&self.program)
             .args(args)
             .env("XDG_CONFIG_HOME", WORK_DIR)

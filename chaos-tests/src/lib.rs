@@ -17,5 +17,6 @@ pub mod scenario;
 pub mod sim;
 pub mod storm;
 pub mod uml;
+pub mod upgrade;
 pub mod vm;
 pub mod vrrp_sim;

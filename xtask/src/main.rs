@@ -14,6 +14,7 @@ mod openapi;
 mod package;
 mod test;
 mod tidy;
+mod upgrade;
 mod vm;
 
 use anyhow::Result;
@@ -44,6 +45,8 @@ enum Task {
     Bench(lab::Bench),
     /// Inject seeded random faults and check all invariants. Needs root.
     Chaos(lab::Chaos),
+    /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes. Needs root.
+    Upgrade(upgrade::Upgrade),
     /// Test real PPPoE clients in a virtual machine across a failover. Needs root.
     Vm(vm::Vm),
     /// Cut the power of nodes during writes and check that acknowledged data survives. Needs root.
@@ -83,6 +86,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Lab(task) => task.run(),
         Task::Bench(bench) => bench.run(),
         Task::Chaos(chaos) => chaos.run(),
+        Task::Upgrade(upgrade) => upgrade.run(),
         Task::Vm(vm) => vm.run(),
         Task::Powercut(powercut) => powercut.run(),
         Task::Kernel(kernel) => kernel.run(),
