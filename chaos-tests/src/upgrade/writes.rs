@@ -18,7 +18,8 @@ use tokio::task::JoinSet;
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
 /// A key of each level after the first release, with a valid value.
-const NEW_SETTINGS: &[(u32, &str, &str)] = &[(8, "system.timezone", "Europe/Berlin")];
+const NEW_SETTINGS: &[(u32, &str, &str)] =
+    &[(8, "system.timezone", "Europe/Berlin"), (9, "policing.per_host", "25")];
 
 /// The users whose creation a node has acknowledged, as they must read back.
 type Acknowledged = Arc<Mutex<Vec<LocalUser>>>;

@@ -31,6 +31,8 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("updates", 8),
     ("uplinks", 8),
     ("vpn", 8),
+    ("dhcp.leases", 9),
+    ("policing", 9),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

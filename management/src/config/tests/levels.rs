@@ -67,20 +67,24 @@ fn every_key_has_the_level_that_introduced_it() {
 #[test]
 fn a_new_key_is_refused_until_the_cluster_has_its_level() {
     let rows = [
-        ("system.timezone", json!("Europe/Berlin")),
-        ("groups.south.preempt", json!(true)),
-        ("firewall.max_states", json!(10_000)),
-        ("radius.authentication.unsigned_answers", json!(true)),
+        (8, "system.timezone", json!("Europe/Berlin")),
+        (8, "groups.south.preempt", json!(true)),
+        (8, "firewall.max_states", json!(10_000)),
+        (8, "radius.authentication.unsigned_answers", json!(true)),
+        (9, "policing", json!({"per_host": 25})),
+        (9, "dhcp.leases", json!({"per_vlan": 4})),
         // An older build does not know these keys, whatever their value.
-        ("dhcp.stopped", json!(false)),
-        ("time", json!({})),
+        (8, "dhcp.stopped", json!(false)),
+        (8, "time", json!({})),
     ];
-    for (path, value) in rows {
-        let tree = with(tree().into(), path, value);
-        let errors = commit::dry_run(&tree, &cluster_at(7)).unwrap_err();
-        let want = "needs cluster level 8, and the cluster is at level 7: finish the upgrade of all nodes first";
+    for (level, path, value) in rows {
+        let (tree, before) = (with(tree().into(), path, value), level - 1);
+        let errors = commit::dry_run(&tree, &cluster_at(before)).unwrap_err();
+        let want = format!(
+            "needs cluster level {level}, and the cluster is at level {before}: finish the upgrade of all nodes first"
+        );
         assert_eq!(errors, [FieldError::new(path, want)]);
-        assert_eq!(commit::dry_run(&tree, &cluster_at(8)), Ok(()), "{path}");
+        assert_eq!(commit::dry_run(&tree, &cluster_at(level)), Ok(()), "{path}");
     }
 }
 
