@@ -93,8 +93,12 @@ impl NodeContext {
         if !state.group(group).is_some_and(|g| self.served.contains(&g.name)) {
             return refuse(at, "no access port of the group on this node");
         }
-        if let Some(why) = self.eligibility.refusal() {
-            return Candidate { last_resort: self.eligibility.last_resort(), ..refuse(at, &why) };
+        let ineligible = || {
+            let why = self.eligibility.refusal()?;
+            Some(Candidate { last_resort: self.eligibility.last_resort(), ..refuse(at, &why) })
+        };
+        if let Some(refusal) = ineligible() {
+            return refusal;
         }
         if self.is_drained() {
             return Candidate { last_resort: true, ..refuse(at, DRAINED) };
@@ -104,7 +108,12 @@ impl NodeContext {
             lease.wait_for(|l| l.settled).await.ok()?;
             programmed.wait_for(|p| *p >= revision).await.ok().map(|p| *p)
         };
-        match tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await {
+        let ready = tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await;
+        // Programming the kernel may have raised a fault.
+        if let Some(refusal) = ineligible() {
+            return refusal;
+        }
+        match ready {
             Ok(Some(programmed)) => Candidate {
                 programmed,
                 refusal: None,

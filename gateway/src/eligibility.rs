@@ -21,17 +21,20 @@ pub enum Fault {
     Kernel,
     /// This build does not understand all of the running configuration.
     Configuration,
+    /// This build cannot read the firewall rules, so the node would forward traffic that they block.
+    Firewall,
 }
 
 impl Fault {
     /// All faults, in metric order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Carrier,
         Self::Interface,
         Self::Disk,
         Self::Store,
         Self::Kernel,
         Self::Configuration,
+        Self::Firewall,
     ];
 
     /// Returns the stable name used in metrics and logs.
@@ -44,6 +47,7 @@ impl Fault {
             Self::Store => "store",
             Self::Kernel => "kernel",
             Self::Configuration => "configuration",
+            Self::Firewall => "firewall",
         }
     }
 
@@ -55,7 +59,7 @@ impl Fault {
     #[must_use]
     pub fn prevents_forwarding(self) -> bool {
         match self {
-            Self::Carrier | Self::Interface => true,
+            Self::Carrier | Self::Interface | Self::Firewall => true,
             Self::Disk | Self::Store | Self::Kernel | Self::Configuration => false,
         }
     }
@@ -67,7 +71,7 @@ impl Fault {
     pub fn keeps_groups(self) -> bool {
         match self {
             Self::Disk | Self::Store => true,
-            Self::Carrier | Self::Interface | Self::Kernel | Self::Configuration => false,
+            Self::Carrier | Self::Interface | Self::Kernel | Self::Configuration | Self::Firewall => false,
         }
     }
 }

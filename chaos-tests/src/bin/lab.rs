@@ -4,7 +4,8 @@ use anyhow::{Result, anyhow};
 use chaos_tests::lab::{machine, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
-    aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, storm, vm,
+    aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, storm, upgrade,
+    vm,
 };
 use clap::{Parser, Subcommand};
 use nix::sys::signal::{SigSet, Signal};
@@ -66,6 +67,8 @@ enum Task {
     Vm(vm::VmArgs),
     /// Connect thousands of subscribers at once, twice.
     Storm(storm::StormArgs),
+    /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes.
+    Upgrade(upgrade::UpgradeArgs),
     /// Interrupt the demo at several stages and check that it cleans up.
     Interrupted(interrupted::InterruptedArgs),
     /// Remove what a lab left behind.
@@ -132,6 +135,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Policy(_)
         | Task::Console(_)
         | Task::Storm(_)
+        | Task::Upgrade(_)
         | Task::Vm(_) => {}
     }
     rustls::crypto::ring::default_provider()
@@ -209,6 +213,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Vm(args) => vm::run(args).await,
         Task::Radius(args) => radius::run(args).await,
         Task::Storm(args) => storm::run(args).await,
+        Task::Upgrade(args) => upgrade::run(args).await,
         Task::Aaa(args) => aaa::run(args).await,
         Task::Clean
         | Task::Interrupted(_)

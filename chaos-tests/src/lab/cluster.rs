@@ -264,6 +264,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Selects the daemon that nodes run from their next start.
+    pub fn set_bngd(&mut self, bngd: PathBuf) {
+        self.settings.bngd = bngd;
+    }
+
     /// Starts the daemon of a node.
     ///
     /// # Errors

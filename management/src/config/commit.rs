@@ -6,6 +6,7 @@ use super::compile;
 use super::delta::Delta;
 use super::firewall::firewall_errors;
 use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
+use super::levels::level_errors;
 use super::services::{missing_daemons, service_errors};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
@@ -116,7 +117,8 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let running = running_tree(state).unwrap_or_default();
     let delta = Delta::new(tree, &running, state);
     let mut config = Configuration::check(&Value::from(&delta.tree))?;
-    let mut errors = unknown_nodes(&config, state);
+    let mut errors = level_errors(&delta.tree, &running, state);
+    errors.extend(unknown_nodes(&config, state));
     errors.extend(address_conflicts(&config, state));
     if !errors.is_empty() {
         return Err(errors);

@@ -125,7 +125,7 @@ pub enum Refusal {
     #[error("the node is not a data node")]
     NotADataNode,
     /// Not all members can decode the command yet.
-    #[error("the cluster's level is too low")]
+    #[error("the cluster's level is too low: finish the upgrade of all nodes, then try again")]
     LevelTooLow,
     /// Something depends on the object.
     #[error("in use: {0}")]
