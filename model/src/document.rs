@@ -24,7 +24,7 @@ pub enum Collection {
     WebhookCursor,
     /// Failed webhook deliveries.
     WebhookDeadLetter,
-    /// Audit log.
+    /// Audit records of all kinds, written before the cluster supported a collection for each kind.
     Audit,
     /// System settings, one document each.
     Setting,
@@ -40,6 +40,16 @@ pub enum Collection {
     Schedule,
     /// Short-lived one-time tickets.
     Ticket,
+    /// Audit records of changes to the configuration, users and cluster.
+    AuditChange,
+    /// Audit records of changes to sessions and customers.
+    AuditSubscriber,
+    /// Audit records of CGNAT lookups.
+    AuditLookup,
+    /// Audit records of logins.
+    AuditLogin,
+    /// Audit records of refused writes.
+    AuditRefused,
 }
 
 /// Overflow policy of a collection.
@@ -49,6 +59,13 @@ pub enum WhenFull {
     Refuse,
     /// Store the new document and evict the least recently written ones.
     DropOldest,
+    /// Store the new document and evict the oldest ones of the source that uses the most space, so that one source
+    /// cannot displace the others. Documents have the same source if their first [`Collection::SOURCE_BYTES`] are
+    /// equal.
+    DropFromLargest {
+        /// Age after which later writes remove a document, whether or not the collection is full.
+        retention_days: u16,
+    },
 }
 
 /// The size limits of a collection.
@@ -68,8 +85,11 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl Collection {
+    /// Length of the prefix of a value that identifies its source, for [`WhenFull::DropFromLargest`].
+    pub const SOURCE_BYTES: usize = 32;
+
     /// All collections, ordered by number.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 21] = [
         Self::Config,
         Self::ConfigArchive,
         Self::ApiKey,
@@ -86,6 +106,11 @@ impl Collection {
         Self::RadiusBatch,
         Self::Schedule,
         Self::Ticket,
+        Self::AuditChange,
+        Self::AuditSubscriber,
+        Self::AuditLookup,
+        Self::AuditLogin,
+        Self::AuditRefused,
     ];
 
     /// Returns the number used in the Raft log and in snapshots.
@@ -108,6 +133,11 @@ impl Collection {
             Self::RadiusBatch => 14,
             Self::Schedule => 15,
             Self::Ticket => 16,
+            Self::AuditChange => 260,
+            Self::AuditSubscriber => 261,
+            Self::AuditLookup => 262,
+            Self::AuditLogin => 263,
+            Self::AuditRefused => 264,
         }
     }
 
@@ -137,6 +167,11 @@ impl Collection {
             Self::RadiusBatch => "radius_batch",
             Self::Schedule => "schedule",
             Self::Ticket => "ticket",
+            Self::AuditChange => "audit_change",
+            Self::AuditSubscriber => "audit_subscriber",
+            Self::AuditLookup => "audit_lookup",
+            Self::AuditLogin => "audit_login",
+            Self::AuditRefused => "audit_refused",
         }
     }
 
@@ -144,7 +179,7 @@ impl Collection {
     /// writes, or that any login can fill, evict the oldest.
     #[must_use]
     pub const fn limits(self) -> CollectionLimits {
-        use WhenFull::{DropOldest, Refuse};
+        use WhenFull::{DropFromLargest, DropOldest, Refuse};
         let (documents_max, value_octets_max, total_mib, when_full) = match self {
             Self::Config => (4_096, 4 * MIB, 64, Refuse),
             Self::ConfigArchive => (50, 4 * MIB, 64, DropOldest),
@@ -162,6 +197,13 @@ impl Collection {
             Self::RadiusBatch => (1_000, MIB, 64, Refuse),
             Self::Schedule => (1_024, 16 * KIB, 8, Refuse),
             Self::Ticket => (4_096, 4 * KIB, 8, DropOldest),
+            Self::AuditChange => (10_000, 16 * KIB, 64, DropFromLargest { retention_days: 1096 }),
+            Self::AuditSubscriber => {
+                (20_000, 16 * KIB, 16, DropFromLargest { retention_days: 366 })
+            }
+            Self::AuditLookup => (10_000, 16 * KIB, 8, DropFromLargest { retention_days: 731 }),
+            Self::AuditLogin => (5_000, 16 * KIB, 4, DropFromLargest { retention_days: 366 }),
+            Self::AuditRefused => (2_000, 16 * KIB, 4, DropFromLargest { retention_days: 90 }),
         };
         let total_octets_max = total_mib << 20;
         CollectionLimits { documents_max, value_octets_max, total_octets_max, when_full }
@@ -182,8 +224,9 @@ mod tests {
     fn numbers_and_names_are_frozen_and_distinct() {
         let names = "config config_archive api_key role refresh_token webhook webhook_cursor \
                      webhook_dead_letter audit setting radius_user radius_accounting \
-                     radius_post_auth radius_batch schedule ticket";
-        for (number, name) in (1..).zip(names.split_ascii_whitespace()) {
+                     radius_post_auth radius_batch schedule ticket audit_change audit_subscriber \
+                     audit_lookup audit_login audit_refused";
+        for (number, name) in (1..=16).chain(260..).zip(names.split_ascii_whitespace()) {
             let collection = Collection::from_number(number).expect(name);
             assert_eq!((collection.number(), collection.label()), (number, name));
         }

@@ -2,7 +2,7 @@
 
 use super::field::{Field, required};
 use super::proto::{self, document_op, expect};
-use super::{Command, CommandError, LEVEL_DOCUMENTS, LEVEL_PARTS, Part};
+use super::{Command, CommandError, LEVEL_AUDIT_KINDS, LEVEL_DOCUMENTS, LEVEL_PARTS, Part};
 use model::{Collection, Revision};
 use std::fmt;
 
@@ -29,9 +29,18 @@ impl DocumentBatch {
 impl DocumentBatch {
     /// Returns the minimum cluster level for the operations.
     pub(super) fn level(&self) -> u32 {
-        let is_patch = |op: &DocumentOp| matches!(op, DocumentOp::Patch { .. });
-        if self.ops.iter().any(is_patch) { LEVEL_PARTS } else { LEVEL_DOCUMENTS }
+        let level = |op: &DocumentOp| {
+            let target = collection_level(op.collection());
+            let DocumentOp::Patch { base, .. } = op else { return target };
+            target.max(LEVEL_PARTS).max(collection_level(base.collection))
+        };
+        self.ops.iter().map(level).fold(LEVEL_DOCUMENTS, u32::max)
     }
+}
+
+/// Returns the level that adds a collection. A node of a lower level cannot decode its number.
+fn collection_level(collection: Collection) -> u32 {
+    if collection <= Collection::Ticket { LEVEL_DOCUMENTS } else { LEVEL_AUDIT_KINDS }
 }
 
 impl From<Vec<DocumentOp>> for DocumentBatch {

@@ -1,5 +1,7 @@
 //! Document store: opaque values in size-limited collections, with conditional writes and eviction by age.
 
+mod shares;
+
 use super::State;
 use super::apply::Effects;
 use super::config::check_name;
@@ -10,8 +12,14 @@ use crate::command::{
 };
 use imbl::{OrdMap, OrdSet};
 use model::{Collection, Revision, UnixMs, WhenFull};
+use shares::Shares;
 use std::ops::Bound;
 use std::sync::Arc;
+
+/// Maximum number of expired documents that one write removes. It bounds the work of a write, and the loss if the
+/// cluster time is far ahead.
+const EXPIRED_PER_WRITE_MAX: usize = 2;
+const DAY_S: u64 = 86_400;
 
 /// A stored document.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,10 +50,20 @@ impl std::fmt::Debug for Document {
 #[derive(Clone, Debug, Default)]
 struct Table {
     documents: OrdMap<Arc<str>, Document>,
-    /// Keys by last write. Only maintained for collections that evict their oldest documents.
+    /// Keys by last write. Only maintained for collections that evict.
     by_age: OrdSet<(Revision, Arc<str>)>,
+    /// Only maintained for collections that evict by source.
+    shares: Shares,
     /// Total size of the values.
     size: u64,
+}
+
+impl Table {
+    /// Returns the key of the least recently written document, unless it was written at `revision`.
+    fn oldest(&self, revision: Revision) -> Option<Arc<str>> {
+        let (modified, key) = self.by_age.get_min()?;
+        (*modified < revision).then(|| Arc::clone(key))
+    }
 }
 
 fn value_size(document: &Document) -> u64 {
@@ -94,8 +112,12 @@ impl Documents {
         self.remove(collection, &key);
         let table = self.tables.entry(collection).or_default();
         table.size += value_size(&document);
-        if collection.limits().when_full == WhenFull::DropOldest {
+        let when_full = collection.limits().when_full;
+        if when_full != WhenFull::Refuse {
             table.by_age.insert((document.modified, Arc::clone(&key)));
+        }
+        if matches!(when_full, WhenFull::DropFromLargest { .. }) {
+            table.shares.insert(collection, Arc::clone(&key), &document);
         }
         table.documents.insert(key, document);
     }
@@ -105,6 +127,7 @@ impl Documents {
         let (key, document) = table.documents.remove_with_key(key)?;
         table.size -= value_size(&document);
         table.by_age.remove(&(document.modified, Arc::clone(&key)));
+        table.shares.remove(collection, Arc::clone(&key), &document);
         Some(key)
     }
 
@@ -127,20 +150,39 @@ impl Documents {
         })
     }
 
-    /// Evicts the oldest documents until the collection is within its limits, and returns their keys. Documents written
-    /// at `revision` are never evicted.
+    /// Returns the key of the oldest document if it is older than the collection's retention period.
+    fn expired(&self, collection: Collection, revision: Revision, now: UnixMs) -> Option<Arc<str>> {
+        let WhenFull::DropFromLargest { retention_days } = collection.limits().when_full else {
+            return None;
+        };
+        let key = self.tables.get(&collection)?.oldest(revision)?;
+        let age_s = now.as_secs().saturating_sub(self.get(collection, &key)?.at.as_secs());
+        (age_s > u64::from(retention_days) * DAY_S).then_some(key)
+    }
+
+    /// Removes expired documents, then evicts until the collection is within its limits, and returns the keys.
+    /// Documents written at `revision` are never evicted.
     fn evict(
         &mut self,
         collection: Collection,
         revision: Revision,
+        now: UnixMs,
     ) -> Result<Vec<Arc<str>>, Refusal> {
         let mut dropped = Vec::new();
+        while dropped.len() < EXPIRED_PER_WRITE_MAX
+            && let Some(key) = self.expired(collection, revision, now)
+        {
+            self.remove(collection, &key);
+            dropped.push(key);
+        }
         while self.exceeds_limits(collection) {
-            let oldest = self.tables.get(&collection).and_then(|table| table.by_age.get_min());
-            let Some((_, key)) = oldest.filter(|(modified, _)| *modified < revision).cloned()
-            else {
-                return Err(Refusal::CollectionFull { collection });
+            let next = |table: &Table| match collection.limits().when_full {
+                WhenFull::Refuse => None,
+                WhenFull::DropOldest => table.oldest(revision),
+                WhenFull::DropFromLargest { .. } => table.shares.next_to_evict(revision),
             };
+            let key = self.tables.get(&collection).and_then(next);
+            let key = key.ok_or(Refusal::CollectionFull { collection })?;
             self.remove(collection, &key);
             dropped.push(key);
         }
@@ -172,7 +214,7 @@ impl Documents {
             return false;
         };
         let limits = collection.limits();
-        limits.when_full == WhenFull::DropOldest
+        limits.when_full != WhenFull::Refuse
             && value.len() <= limits.value_octets_max
             && self.get(*collection, &DocKey::at(revision, 0)).is_none()
     }
@@ -213,7 +255,7 @@ impl Documents {
             Document { value: Arc::from(value), created, modified: revision, at: target.at };
         self.insert(collection, Arc::clone(&shared), document);
         effects.push(Change::DocumentPut { collection, key: shared });
-        for key in self.evict(collection, revision)? {
+        for key in self.evict(collection, revision, target.at)? {
             effects.push(Change::DocumentDeleted { collection, key });
         }
         Ok(key)

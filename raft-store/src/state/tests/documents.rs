@@ -3,7 +3,8 @@
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply, RequestId,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_AUDIT_KINDS, Refusal, Reply,
+    RequestId,
 };
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
@@ -319,6 +320,98 @@ fn commands_in_a_batch_are_atomic_with_its_documents() {
         Command::Bootstrap(Box::new(bootstrap())),
     ] {
         cluster.refused(with(also, audit()));
+    }
+}
+
+/// The smallest collection that evicts by source.
+const SHARED: Collection = Collection::AuditRefused;
+
+/// Appends `count` documents of `size` bytes from a source, and returns their keys.
+fn append(cluster: &mut Cluster, source: u8, size: usize, count: usize) -> Vec<String> {
+    let ops = vec![log(SHARED, &vec![source; size]); count];
+    ops.chunks(200).flat_map(|ops| run(cluster, ops.to_vec())).collect()
+}
+
+fn count_of(state: &State, source: u8) -> usize {
+    state.documents(SHARED).filter(|(_, document)| document.value[0] == source).count()
+}
+
+fn cluster_with_audit_kinds() -> Cluster {
+    let mut cluster = cluster();
+    cluster.done(Command::RaiseLevel { level: LEVEL_AUDIT_KINDS });
+    cluster
+}
+
+#[test]
+fn collections_of_audit_kinds_are_refused_below_their_level() {
+    let mut cluster = cluster();
+    cluster.done(Command::RaiseLevel { level: LEVEL_AUDIT_KINDS - 1 });
+    for collection in Collection::ALL {
+        let command = batch(vec![log(collection, b"{}")]);
+        if collection.number() <= 16 {
+            assert!(matches!(cluster.run(command), Reply::Documents { .. }), "{collection}");
+        } else {
+            assert_eq!(cluster.refused(command), Refusal::LevelTooLow, "{collection}");
+        }
+    }
+}
+
+#[test]
+fn a_flood_from_one_source_evicts_only_its_own_oldest_documents() {
+    let limits = SHARED.limits();
+    // Size of the other source's documents; size and number of those in the flood.
+    for (other, size, count) in [(2_000, 40, 2_400), (40, limits.value_octets_max, 400)] {
+        let mut cluster = cluster_with_audit_kinds();
+        append(&mut cluster, b'a', other, 400);
+        let flood = append(&mut cluster, b'b', size, count);
+        assert_eq!(count_of(&cluster.state, b'a'), 400, "a flood of {size} bytes each");
+        let left = count_of(&cluster.state, b'b');
+        assert!(left < count, "the flood fills the collection");
+        assert_eq!(keys(&cluster.state, SHARED)[400..], flood[count - left..]);
+    }
+}
+
+#[test]
+fn busy_sources_get_equal_shares_also_after_a_snapshot() {
+    let mut cluster = cluster_with_audit_kinds();
+    let max = SHARED.limits().documents_max;
+    append(&mut cluster, b'a', 40, max);
+    let mut restored = cluster.clone();
+    restored.state = State::from_sections(cluster.state.write_sections()).unwrap();
+    for cluster in [&mut cluster, &mut restored] {
+        append(cluster, b'b', 40, max);
+        assert_eq!([b'a', b'b'].map(|source| count_of(&cluster.state, source)), [max / 2; 2]);
+    }
+    assert_eq!(cluster.state.digest(), restored.state.digest());
+}
+
+#[test]
+fn a_write_to_a_full_collection_succeeds_when_it_is_the_largest_source() {
+    let mut cluster = cluster_with_audit_kinds();
+    let limits = SHARED.limits();
+    let ops: Vec<_> = (0..limits.documents_max).map(|n| log(SHARED, &n.to_be_bytes())).collect();
+    for ops in ops.chunks(200) {
+        run(&mut cluster, ops.to_vec());
+    }
+    append(&mut cluster, b'a', limits.value_octets_max, 1);
+    assert_eq!(count_of(&cluster.state, b'a'), 1);
+    assert_eq!(cluster.state.document_count(SHARED), limits.documents_max);
+}
+
+#[test]
+fn later_writes_remove_documents_after_their_retention_period() {
+    let mut cluster = cluster_with_audit_kinds();
+    run(&mut cluster, vec![log(Collection::Audit, b"a"), log(Collection::AuditChange, b"a")]);
+    append(&mut cluster, b'a', 40, 3);
+    // Seconds that pass before a write, and the documents that remain after it.
+    for (passed_s, want) in [(90 * 86_400, 3), (1, 1), (0, 0)] {
+        cluster.now_s += passed_s;
+        append(&mut cluster, b'b', 40, 1);
+        assert_eq!(count_of(&cluster.state, b'a'), want, "after {passed_s} s more");
+    }
+    for collection in [Collection::Audit, Collection::AuditChange] {
+        run(&mut cluster, vec![log(collection, b"b")]);
+        assert_eq!(cluster.state.document_count(collection), 2, "{collection}");
     }
 }
 
