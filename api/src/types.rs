@@ -41,12 +41,12 @@ pub mod webhook;
 pub mod zone;
 
 pub use auth::{
-    ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, AuditEntry, AuditList, AuditQuery,
-    AuthSettings, AuthSettingsUpdate, ChallengeAnswer, CodeRequest, CredentialKind, Deleted,
-    LoginAnswer, LoginRequest, LogoutRequest, Me, MessageAnswer, PermissionInfo, PermissionList,
-    RefreshRequest, RegisterRequest, RoleCreate, RoleInfo, RoleList, RoleUpdate, StreamTicket,
-    TokenAnswer, TokenPair, TotpLoginRequest, TotpSetup, UserCreate, UserInfo, UserList,
-    UserUpdate,
+    ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, AuditEntry, AuditKind, AuditList,
+    AuditQuery, AuthSettings, AuthSettingsUpdate, ChallengeAnswer, CodeRequest, CredentialKind,
+    Deleted, LoginAnswer, LoginRequest, LogoutRequest, Me, MessageAnswer, PermissionInfo,
+    PermissionList, RefreshRequest, RegisterRequest, RoleCreate, RoleInfo, RoleList, RoleUpdate,
+    StreamTicket, TokenAnswer, TokenPair, TotpLoginRequest, TotpSetup, UserCreate, UserInfo,
+    UserList, UserUpdate,
 };
 pub use cluster::{
     AdmitRequest, AdmitResponse, ClusterStatus, FailoverRequest, FailoverResponse, GroupList,

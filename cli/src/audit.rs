@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::format::{or_dash, time};
 use crate::global::Global;
 use crate::output;
-use api::types::{AuditEntry, AuditQuery};
+use api::types::{AuditEntry, AuditKind, AuditQuery};
 use clap::Args;
 
 /// Show the audit log, newest first.
@@ -13,6 +13,7 @@ use clap::Args;
 ///
 /// Examples:
 ///   bngctl audit --limit 20
+///   bngctl audit --kind change
 ///   bngctl audit --json | jq '.data.audit[] | select(.object == "user/oli")'
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
@@ -24,10 +25,14 @@ pub(crate) struct AuditArgs {
     /// Show only records older than this one.
     #[arg(long, value_name = "ID")]
     before: Option<String>,
+    /// Show only these kinds of records, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = AuditKind::ALL.map(AuditKind::label))]
+    kind: Vec<String>,
 }
 
 pub(crate) async fn run(global: &Global, args: AuditArgs) -> Result<(), CliError> {
-    let query = AuditQuery { limit: Some(args.limit), before: args.before };
+    let kind = (!args.kind.is_empty()).then(|| args.kind.join(","));
+    let query = AuditQuery { limit: Some(args.limit), before: args.before, kind };
     let answer = global.client()?.audit(&query).await?;
     output::answer(global.json, &answer, |list| table(&list.audit))?;
     if let Some(next) = answer.data.next.filter(|_| !global.json) {

@@ -262,7 +262,7 @@ async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, Requ
         Err(refused) => Err(refused.clone()),
     };
     // Read the audit log after the lookup, so that it includes this one.
-    let audit = user.get::<AuditList>("/api/v1/auth/audit?limit=1000").await.ok();
+    let audit = user.get::<AuditList>("/api/v1/auth/audit?kind=lookup&limit=1000").await.ok();
     let about = requested.ok().flatten().map(|lookup| lookup.address);
     let history = audit.map(|list| past_lookups(&list.audit, about, &layout.clock));
     let mut zones = vec![layout.clock.zone().to_owned(), "UTC".to_owned()];

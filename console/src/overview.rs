@@ -89,7 +89,9 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
         user.get::<PoolList>("/api/v1/pools?consistency=local"),
         growth(user),
         user.get::<Pending>("/api/v1/pending?consistency=local"),
-        user.get::<AuditList>("/api/v1/auth/audit?consistency=local&limit=100"),
+        user.get::<AuditList>(
+            "/api/v1/auth/audit?consistency=local&kind=change,subscriber&limit=100"
+        ),
         user.get::<DisturbanceList>("/api/v1/subscribers/disturbances?consistency=local"),
         user.clock(),
     );

@@ -1,19 +1,24 @@
 //! Audited writes. A change and its audit record share one Raft log entry, so neither exists without the other.
 
+mod record;
+
+pub(crate) use record::counts;
+pub use record::page;
+
 use super::version::Subject;
 use crate::caller::{Caller, IfMatch, Origin};
 use crate::errors::{propose_error, refused};
-use api::ApiError;
-use api::types::{AuditEntry, AuditQuery, CredentialKind};
+use api::types::CredentialKind;
+use api::{ApiError, PermissionSet};
 use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{
-    Command, Committed, DocKey, Document, DocumentBatch, DocumentOp, Expect, LEVEL_DOCUMENTS,
-    Refusal, Reply, RequestId, State, Store,
+    Command, Committed, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_DOCUMENTS, Refusal, Reply,
+    RequestId, State, Store,
 };
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use record::AuditDoc;
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -32,19 +37,12 @@ pub(crate) fn new_client() -> RequestId {
     RequestId::new(NEXT_CLIENT.fetch_add(1, Ordering::Relaxed), 1)
 }
 
-/// Maximum size of each of a record's `before` and `after` snapshots.
-const SNAPSHOT_BYTES_MAX: usize = 4 * 1024;
-/// Maximum length of any other text in a record.
-const TEXT_CHARS_MAX: usize = 200;
-/// Field names whose values are redacted at any depth.
-const SECRET_FIELDS: &[&str] =
-    &["password", "secret", "hash", "token", "digest", "key", "code", "challenge", "cookie"];
-
 /// The originator of a write, with its idempotency key and `If-Match` condition.
 #[derive(Clone, Debug)]
 pub struct Actor {
     username: String,
     role: String,
+    permissions: PermissionSet,
     credential: &'static str,
     address: Option<IpAddr>,
     request_id: String,
@@ -58,6 +56,7 @@ impl Actor {
         Self {
             username: "system".to_owned(),
             role: String::new(),
+            permissions: PermissionSet::all(),
             credential: "none",
             address: None,
             request_id: String::new(),
@@ -69,6 +68,16 @@ impl Actor {
     /// Login name.
     pub(super) fn username(&self) -> &str {
         &self.username
+    }
+
+    /// Name of the user's role.
+    pub(super) fn role(&self) -> &str {
+        &self.role
+    }
+
+    /// Permissions of the credential.
+    pub(super) fn permissions(&self) -> PermissionSet {
+        self.permissions
     }
 
     /// Returns the `If-Match` condition.
@@ -86,6 +95,7 @@ impl Actor {
         Self {
             username: username.to_owned(),
             role: role.to_owned(),
+            permissions: PermissionSet::NONE,
             credential: "password",
             address: origin.address,
             request_id: origin.request_id.clone(),
@@ -95,7 +105,8 @@ impl Actor {
 
     /// Returns the actor for a node's own request. Retries with the same key are applied once.
     pub fn node(name: &str, idempotency_key: Option<String>) -> Self {
-        Self { username: format!("node {name}"), idempotency_key, ..Self::system() }
+        let (username, permissions) = (format!("node {name}"), PermissionSet::NONE);
+        Self { username, permissions, idempotency_key, ..Self::system() }
     }
 
     /// Scopes the `Idempotency-Key` to `operation`, for different operations that write the same document.
@@ -148,6 +159,7 @@ impl From<&Caller> for Actor {
         Self {
             username: caller.username.clone(),
             role: caller.role.to_string(),
+            permissions: caller.permissions,
             credential: match caller.credential {
                 CredentialKind::Token => "token",
                 CredentialKind::ApiKey => "api_key",
@@ -264,97 +276,6 @@ impl From<WriteError> for ApiError {
     }
 }
 
-/// A stored audit record. Its key is derived from the revision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct AuditDoc {
-    actor: String,
-    role: String,
-    credential: String,
-    address: Option<IpAddr>,
-    request_id: String,
-    node: String,
-    action: String,
-    object: String,
-    before: Value,
-    after: Value,
-    outcome: String,
-}
-
-/// Replaces the secrets in `value` with `***`.
-fn redact(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            for (name, value) in fields {
-                let name = name.to_ascii_lowercase();
-                let is_secret =
-                    SECRET_FIELDS.iter().any(|s| name == *s || name.ends_with(&format!("_{s}")))
-                        || name.contains("password");
-                if is_secret && (value.is_string() || value.is_array()) {
-                    *value = Value::String("***".to_owned());
-                } else {
-                    redact(value);
-                }
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(redact),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-fn snapshot(mut value: Value) -> Value {
-    redact(&mut value);
-    let bytes = value.to_string().len();
-    if bytes > SNAPSHOT_BYTES_MAX { json!({ "too_long_octets": bytes }) } else { value }
-}
-
-fn truncate(text: &str) -> String {
-    text.chars().take(TEXT_CHARS_MAX).collect()
-}
-
-impl AuditDoc {
-    fn new(actor: &Actor, node: &str, audit: AuditEvent, outcome: &str) -> Self {
-        Self {
-            actor: truncate(&actor.username),
-            role: truncate(&actor.role),
-            credential: actor.credential.to_owned(),
-            address: actor.address,
-            request_id: actor.request_id.clone(),
-            node: node.to_owned(),
-            action: audit.action.to_owned(),
-            object: truncate(&audit.object),
-            before: snapshot(audit.before),
-            after: snapshot(audit.after),
-            outcome: truncate(outcome),
-        }
-    }
-
-    fn op(&self, key: DocKey, expect: Expect) -> DocumentOp {
-        document::put_at(Collection::Audit, key, self, expect)
-    }
-
-    fn entry(self, id: &str, document: &Document) -> AuditEntry {
-        let details = format!("{} {}: {}", self.action, self.object, self.outcome);
-        AuditEntry {
-            id: id.to_owned(),
-            revision: document.created,
-            created_at: document.at.as_secs(),
-            actor_id: self.actor.clone(),
-            user_id: self.actor,
-            role: self.role,
-            credential: self.credential,
-            action: self.action,
-            object: self.object,
-            outcome: self.outcome,
-            details,
-            before: self.before,
-            after: self.after,
-            ip_addr: self.address.map(|address| address.to_string()),
-            request_id: self.request_id,
-            node: self.node,
-        }
-    }
-}
-
 /// Writes API changes and their audit records to the Raft log.
 #[derive(Clone)]
 pub struct Journal {
@@ -372,6 +293,11 @@ impl Journal {
     fn node(&self) -> String {
         let state = self.store.state();
         state.node(self.me).map_or_else(|| self.me.to_string(), |node| node.name.clone())
+    }
+
+    /// Returns the operation that appends an audit record.
+    fn append(&self, actor: &Actor, audit: AuditEvent, outcome: &str) -> DocumentOp {
+        AuditDoc::new(actor, &self.node(), audit, outcome).append(self.store.state().level())
     }
 
     /// Writes documents for a background task, without an audit record.
@@ -430,8 +356,7 @@ impl Journal {
                 return self.propose(command, client).await;
             }
         }
-        let record = AuditDoc::new(actor, &self.node(), audit.clone(), "done");
-        ops.push(record.op(DocKey::FromRevision, Expect::Any));
+        ops.push(self.append(actor, audit.clone(), "done"));
         let result = self.propose(Command::Documents(DocumentBatch { ops, also }), client).await;
         if let Err(WriteError::Refused(refusal)) = &result
             && let Some(error) = actor.outdated(&subject, refusal, &audit.object)
@@ -444,31 +369,30 @@ impl Journal {
         {
             let outcome = format!("refused: {refusal}");
             let audit = AuditEvent { after: Value::Null, ..audit };
-            let record = AuditDoc::new(actor, &self.node(), audit, &outcome);
-            self.record(record.op(DocKey::FromRevision, Expect::Any)).await;
+            self.record(self.append(actor, audit, &outcome)).await;
         }
         result.map(with_original_revision)
     }
 
     /// Records the start of an action that is not itself a Raft log entry.
     pub async fn begin(&self, actor: &Actor, audit: AuditEvent) -> PendingRecord {
-        let record = AuditDoc::new(actor, &self.node(), audit.clone(), "requested");
-        let committed = self.record(record.op(DocKey::FromRevision, Expect::Any)).await;
+        let op = self.append(actor, audit.clone(), "requested");
+        let collection = op.collection();
+        let committed = self.record(op).await;
         let key = committed.and_then(|c| written_keys(&c.reply).last().cloned());
-        PendingRecord { actor: actor.clone(), audit, key }
+        PendingRecord { actor: actor.clone(), audit, collection, key }
     }
 
     /// Records a completed action that is not a Raft log entry; returns whether the record was stored.
     pub async fn record_done(&self, actor: &Actor, audit: AuditEvent) -> bool {
-        let record = AuditDoc::new(actor, &self.node(), audit, "done");
-        self.record(record.op(DocKey::FromRevision, Expect::Any)).await.is_some()
+        self.record(self.append(actor, audit, "done")).await.is_some()
     }
 
     /// Adds the outcome to the record that [`Journal::begin`] wrote.
     pub async fn end(&self, pending: PendingRecord, outcome: &str, after: Value) {
-        let PendingRecord { actor, audit, key: Some(key) } = pending else { return };
+        let PendingRecord { actor, audit, collection, key: Some(key) } = pending else { return };
         let record = AuditDoc::new(&actor, &self.node(), AuditEvent { after, ..audit }, outcome);
-        self.record(record.op(DocKey::Named(key), Expect::Present)).await;
+        self.record(record.put(collection, DocKey::Named(key), Expect::Present)).await;
     }
 
     async fn record(&self, op: DocumentOp) -> Option<Committed> {
@@ -504,39 +428,13 @@ fn original_revision(reply: &Reply) -> Option<Revision> {
 pub struct PendingRecord {
     actor: Actor,
     audit: AuditEvent,
+    collection: Collection,
     key: Option<String>,
-}
-
-/// Returns a page of audit records, newest first.
-pub fn page(state: &State, query: &AuditQuery) -> Vec<AuditEntry> {
-    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
-    state
-        .documents_rev(Collection::Audit, query.before.as_deref(), limit)
-        .filter_map(|(id, document)| {
-            Some(document::read::<AuditDoc>(document)?.entry(id, document))
-        })
-        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn snapshots_are_redacted_and_bounded() {
-        let value = json!({
-            "username": "ann", "password": "hunter2", "password_hash": "$argon2id$x",
-            "keys": [{ "key": "tdm_1", "id": "1" }], "totp": { "secret": "ABC", "recovery_code": ["x"] },
-            "monkey": "stays", "refresh_token": "r", "token_count": 3,
-        });
-        let text = snapshot(value).to_string();
-        for secret in ["hunter2", "argon2id", "tdm_1", "ABC", "\"x\"", "\"r\""] {
-            assert!(!text.contains(secret), "{secret} in {text}");
-        }
-        assert!(text.contains("stays") && text.contains("ann") && text.contains('3'), "{text}");
-        let long = snapshot(json!({ "x": "y".repeat(10_000) })).to_string();
-        assert!(long.len() < 100, "{long}");
-    }
 
     #[test]
     fn idempotency_key_is_scoped_to_user_and_operation() {
@@ -558,29 +456,5 @@ mod tests {
             let actor = Actor::node("n1", Some("k".to_owned())).scoped_to(comment);
             assert_eq!(actor.idempotency_key, Some(format!("k\0{scope}")));
         }
-    }
-
-    #[test]
-    fn the_largest_record_fits_its_collection() {
-        let text = "\u{1}".repeat(2000); // longest JSON escape
-        let half = json!({ "x": "y".repeat(SNAPSHOT_BYTES_MAX - 20) });
-        let actor = Actor {
-            username: text.clone(),
-            role: text.clone(),
-            credential: "password",
-            address: None,
-            request_id: "r".repeat(64),
-            ..Actor::system()
-        };
-        let audit = AuditEvent {
-            action: "user.update",
-            object: text.clone(),
-            before: half.clone(),
-            after: half,
-        };
-        let record = AuditDoc::new(&actor, &"n".repeat(32), audit, &text);
-        let bytes = serde_json::to_vec(&record).unwrap().len();
-        // An oversized record would make its write fail.
-        assert!(bytes <= Collection::Audit.limits().value_octets_max, "{bytes}");
     }
 }

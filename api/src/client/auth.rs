@@ -68,6 +68,9 @@ impl Client {
         if let Some(before) = &query.before {
             url.query_pairs_mut().append_pair("before", before);
         }
+        if let Some(kind) = &query.kind {
+            url.query_pairs_mut().append_pair("kind", kind);
+        }
         let mut call = Call::new(Method::GET, &["api", "v1", "auth", "audit"]);
         call.query = url.query().map(str::to_owned);
         self.enveloped(call).await

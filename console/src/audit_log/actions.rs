@@ -1,6 +1,6 @@
 //! Descriptions of audit actions.
 
-use api::types::AuditEntry;
+use api::types::{AuditEntry, AuditKind};
 use serde_json::Value;
 
 const COMMIT: &str = "config.commit";
@@ -65,9 +65,9 @@ fn describe_edit(entry: &AuditEntry) -> String {
     }
 }
 
-/// Whether the action is a login, a logout or the reuse of a token.
+/// Whether the action is a login, a logout or a related step.
 pub(super) fn is_login(action: &str) -> bool {
-    ["login", "logout", "token.reused"].contains(&action)
+    AuditKind::of(action) == AuditKind::Login
 }
 
 fn without_object(action: &str) -> Option<&'static str> {
@@ -76,7 +76,7 @@ fn without_object(action: &str) -> Option<&'static str> {
 
 /// Whether the action requests a change.
 pub(super) fn is_change(action: &str) -> bool {
-    !is_login(action) && action != "address.ask"
+    matches!(AuditKind::of(action), AuditKind::Change | AuditKind::Subscriber)
 }
 
 /// Whether the action belongs under "Recent activity": it takes effect, unlike an edit of the candidate.

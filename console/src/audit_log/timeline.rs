@@ -201,7 +201,12 @@ pub(super) async fn read(
         let before = cursor.audit.as_deref().map(crate::text::url_encode);
         let before = before.map(|id| format!("&before={id}")).unwrap_or_default();
         let records = filter.records;
-        let path = format!("/api/v1/auth/audit?consistency=local&limit={records}{before}");
+        let kind = match filter.show {
+            Category::Changes => "&kind=change,subscriber,refused",
+            Category::Logins => "&kind=login,refused",
+            Category::All | Category::Node | Category::Warnings => "",
+        };
+        let path = format!("/api/v1/auth/audit?consistency=local&limit={records}{kind}{before}");
         audit = user.get(&path).await?;
     }
     if user.permissions().contains(Permission::LogsView) {

@@ -1,9 +1,56 @@
 //! Audit log records.
 
+use crate::ApiError;
 use model::Revision;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
+
+/// The kind of an audit record. Each kind has its own size limit and retention period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditKind {
+    /// A change to the configuration, users, keys, webhooks, hosts or cluster.
+    Change,
+    /// A change to sessions, customers or access policies.
+    Subscriber,
+    /// A CGNAT lookup.
+    Lookup,
+    /// A login or logout, or a step that precedes one: registration and the start of 2FA setup.
+    Login,
+    /// A write that the replicated state rejected.
+    Refused,
+}
+
+impl AuditKind {
+    /// All kinds.
+    pub const ALL: [Self; 5] =
+        [Self::Change, Self::Subscriber, Self::Lookup, Self::Login, Self::Refused];
+
+    /// Returns the name used in queries and metrics.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Change => "change",
+            Self::Subscriber => "subscriber",
+            Self::Lookup => "lookup",
+            Self::Login => "login",
+            Self::Refused => "refused",
+        }
+    }
+
+    /// Returns the kind of an action that was not refused.
+    #[must_use]
+    pub fn of(action: &str) -> Self {
+        match action.split_once('.').unwrap_or((action, "")) {
+            ("login" | "logout" | "token", _) | ("user", "register") | ("totp", "setup") => {
+                Self::Login
+            }
+            ("session" | "local_user" | "radius" | "policy", _) => Self::Subscriber,
+            ("address", _) => Self::Lookup,
+            _ => Self::Change,
+        }
+    }
+}
 
 /// Audit log query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, IntoParams)]
@@ -14,6 +61,8 @@ pub struct AuditQuery {
     pub limit: Option<u32>,
     /// Return only records before this ID; use `next` of the previous page.
     pub before: Option<String>,
+    /// Return only these kinds, separated by commas: `change`, `subscriber`, `lookup`, `login` or `refused`.
+    pub kind: Option<String>,
 }
 
 impl AuditQuery {
@@ -25,6 +74,19 @@ impl AuditQuery {
     #[must_use]
     pub fn limit(&self) -> u32 {
         self.limit.unwrap_or(Self::LIMIT_DEFAULT)
+    }
+
+    /// Returns the requested kinds; all by default.
+    ///
+    /// # Errors
+    /// [`ApiError::BadRequest`] for an unknown kind.
+    pub fn kinds(&self) -> Result<Vec<AuditKind>, ApiError> {
+        let Some(names) = &self.kind else { return Ok(AuditKind::ALL.to_vec()) };
+        let find = |name: &str| AuditKind::ALL.into_iter().find(|kind| kind.label() == name);
+        names.split(',').map(find).collect::<Option<Vec<_>>>().ok_or_else(|| {
+            let all = AuditKind::ALL.map(AuditKind::label).join(", ");
+            ApiError::BadRequest { message: format!("kind must be one or more of {all}") }
+        })
     }
 }
 

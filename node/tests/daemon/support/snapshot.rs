@@ -10,8 +10,14 @@ const VOLATILE_SECTIONS: [u32; 6] = [1, 12, 50, 150, 151, 152];
 /// The section of documents, which are compared by collection instead.
 const DOCUMENTS_SECTION: u32 = 13;
 /// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
-const VOLATILE_COLLECTIONS: [Collection; 3] =
-    [Collection::Audit, Collection::WebhookCursor, Collection::WebhookDeadLetter];
+const VOLATILE_COLLECTIONS: [Collection; 6] = [
+    Collection::AuditChange,
+    Collection::AuditSubscriber,
+    Collection::AuditLookup,
+    Collection::AuditRefused,
+    Collection::WebhookCursor,
+    Collection::WebhookDeadLetter,
+];
 /// The document in which the leader records the members' clocks.
 const CLOCK: (Collection, &str) = (Collection::Setting, "clock");
 

@@ -134,7 +134,7 @@ impl From<AuditEntry> for Entry {
 }
 
 async fn audit_log(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Entry>>> {
-    let query = AuditQuery { limit: Some(AUDIT_MAX), before: None };
+    let query = AuditQuery { limit: Some(AUDIT_MAX), ..AuditQuery::default() };
     let Enveloped(page, _) = audit::list_audit(api, read(query)).await?;
     Ok(Data(page.audit.into_iter().map(Into::into).collect()))
 }

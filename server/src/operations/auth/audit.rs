@@ -4,6 +4,7 @@ use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::{AuditList, AuditQuery, Envelope};
 use axum::extract::State;
+use gateway::settings::scan;
 use management::audit;
 use management::caller::Meta;
 use management::service::Api;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 /// List audit records
 ///
-/// Newest first. The last 10,000 records are kept.
+/// Newest first. Each kind of record has its own size limit and retention period.
 #[utoipa::path(
     get, path = "/api/v1/auth/audit", tag = "auth", params(AuditQuery),
     responses((status = 200, description = "A page of records", body = Envelope<AuditList>)),
@@ -22,11 +23,15 @@ pub async fn list_audit(
     Read { level, query }: Read<AuditQuery>,
 ) -> ApiResult<AuditList> {
     check_limit(query.limit, AuditQuery::LIMIT_MAX)?;
+    let kinds = query.kinds()?;
+    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     let state = api.read(level).await?;
-    let audit = audit::page(&state, &query);
-    let full = u32::try_from(audit.len()).is_ok_and(|n| n >= query.limit());
-    let next = audit.last().filter(|_| full).map(|entry| entry.id.clone());
-    Ok(Enveloped(AuditList { count: audit.len(), audit, next }, Meta::at(state.applied())))
+    let (meta, is_filtered) = (Meta::at(state.applied()), query.kind.is_some());
+    let page = move || audit::page(&state, &kinds, query.before.as_deref(), limit);
+    // A filter may have to parse all records that are not stored by kind.
+    let audit = if is_filtered { scan(page).await? } else { page() };
+    let next = audit.last().filter(|_| audit.len() == limit).map(|entry| entry.id.clone());
+    Ok(Enveloped(AuditList { count: audit.len(), audit, next }, meta))
 }
 
 pub(crate) fn routes() -> Routes {
