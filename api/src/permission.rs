@@ -88,7 +88,8 @@ permissions! {
     UpdatesInstall = "updates:install",
     /// The configuration, its archive, backups.
     BackupRead = "backup:read",
-    /// Change and commit the configuration, make and restore backups.
+    /// Change and commit the configuration, make and restore backups. The sections `api` and `updates` need further
+    /// permissions.
     BackupWrite = "backup:write",
     /// Restart a node.
     SystemReboot = "system:reboot",
@@ -262,6 +263,9 @@ pub struct BuiltinRole {
     pub description: &'static str,
     /// Permissions that the role grants.
     pub permissions: PermissionSet,
+    /// Whether `subscribers:write` is limited to disconnecting sessions and changing rates. This is not a permission of
+    /// its own, because released clients reject a list of roles that names a permission that they do not know.
+    pub customers_locked: bool,
 }
 
 /// Returns the built-in roles. `operator` is read-only, as in the product whose dialect defines it.
@@ -281,21 +285,25 @@ pub fn builtin_roles() -> [BuiltinRole; 4] {
             name: ApiRole::ADMIN,
             description: "Everything",
             permissions: PermissionSet::all(),
+            customers_locked: false,
         },
         BuiltinRole {
             name: ApiRole::OPERATOR,
             description: "Reads everything, changes nothing",
             permissions: set(&P::is_read),
+            customers_locked: false,
         },
         BuiltinRole {
             name: ApiRole::VIEWER,
             description: "Reads everything except users, settings and the configuration",
             permissions: set(&|p| p.is_read() && !private(p)),
+            customers_locked: false,
         },
         BuiltinRole {
             name: ApiRole::ENGINEER,
-            description: "Reads and changes everything except users, authentication settings, updates and cluster membership",
+            description: "Reads and changes everything except users, keys, login and host settings, updates, reboots and cluster membership",
             permissions: set(&|p| !administrative(p)),
+            customers_locked: false,
         },
     ]
 }
@@ -311,6 +319,7 @@ pub fn support_role() -> BuiltinRole {
         name: "support",
         description: "Finds subscribers, disconnects them and changes their rates",
         permissions: granted.into_iter().collect(),
+        customers_locked: true,
     }
 }
 

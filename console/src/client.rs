@@ -210,4 +210,11 @@ impl User {
         let text = || format!("Your role lacks the permission {needed}");
         (!self.permissions().contains(needed)).then(text)
     }
+
+    /// Returns the tooltip for a disabled button if the user may not change customers, other than their rates.
+    pub(crate) fn missing_customer_permission(&self) -> Option<String> {
+        let text = || "Your role may only disconnect sessions and change rates".to_owned();
+        let locked = self.me.customers_locked.then(text);
+        self.missing_permission(Permission::SubscribersWrite).or(locked)
+    }
 }

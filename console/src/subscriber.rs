@@ -73,8 +73,10 @@ struct Page {
     ticket: String,
     rate: FormData,
     forms: Forms,
-    /// Set if the role may not change sessions and customers.
+    /// Set if the role may not disconnect sessions and change rates.
     denied: Option<String>,
+    /// Set if the role may not suspend and reactivate customers.
+    state_denied: Option<String>,
     /// Set if the role may not block or ban addresses.
     policy_denied: Option<String>,
 }
@@ -108,7 +110,7 @@ async fn page(
     let (curves, days, audit) = tokio::join!(
         charts::load(user, snapshot.account(), TimeSpan::ending_at(now_s, history::DAY_S)),
         days(user, snapshot.account()),
-        user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
+        user.get::<AuditList>("/api/v1/auth/audit?kind=subscriber&limit=1000"),
     );
     let live = render_live(&snapshot, None, true, layout.clock.clone())?;
     let ticket = ticket(&snapshot, &live.verdict, &layout.clock);
@@ -119,6 +121,7 @@ async fn page(
         customer_details: snapshot.customer.as_ref().map(customer_details).unwrap_or_default(),
         changes: audit.ok().map(|list| changes(list.audit, &snapshot)),
         denied: user.missing_permission(Permission::SubscribersWrite),
+        state_denied: user.missing_customer_permission(),
         policy_denied: user.missing_permission(Permission::PolicyWrite),
         timeline: timeline(&snapshot, layout.clock.now),
         layout,

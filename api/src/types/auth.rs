@@ -8,7 +8,7 @@ pub use admin::{
     ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, Deleted, PermissionInfo, PermissionList,
     RoleCreate, RoleInfo, RoleList, RoleUpdate, UserCreate, UserInfo, UserList, UserUpdate,
 };
-pub use audit::{AuditEntry, AuditList, AuditQuery};
+pub use audit::{AuditEntry, AuditKind, AuditList, AuditQuery};
 pub use settings::{AuthSettings, AuthSettingsUpdate};
 
 use crate::permission::PermissionSet;
@@ -221,6 +221,9 @@ pub struct Me {
     /// Permissions of this credential.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
+    /// Whether the role limits `subscribers:write` to disconnecting sessions and changing rates.
+    #[serde(default)]
+    pub customers_locked: bool,
     /// Whether 2FA is enabled.
     pub totp_enabled: bool,
     /// Always `local`.

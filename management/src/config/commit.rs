@@ -6,6 +6,7 @@ use super::compile;
 use super::delta::Delta;
 use super::firewall::firewall_errors;
 use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
+use super::permissions;
 use super::services::{missing_daemons, service_errors};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
@@ -229,7 +230,7 @@ impl ConfigStore {
     ///
     /// # Errors
     /// [`ApiError::Invalid`] with the validation errors of all nodes; [`ApiError::Conflict`] if there is nothing to
-    /// commit or a concurrent commit won.
+    /// commit or a concurrent commit won; [`ApiError::Denied`] if the actor may not change one of the sections.
     pub async fn commit(
         &self,
         request: &CommitRequest,
@@ -243,7 +244,7 @@ impl ConfigStore {
         let Some(candidate) = candidate(&state).filter(|candidate| candidate.tree != running)
         else {
             return match (pending, request.confirm_s) {
-                (Some((_, revision)), None) => self.confirm(&state, revision, subject, actor).await,
+                (Some((w, at)), None) => self.confirm(&state, &w, at, subject, actor).await,
                 (Some(_), Some(_)) | (None, _) => {
                     Err(ApiError::conflict("the candidate has no changes: nothing to commit"))
                 }
@@ -256,16 +257,16 @@ impl ConfigStore {
             Some(s) => {
                 let at = self.context.store.now().plus_secs(u64::from(s)).0;
                 // A rollback restores the last confirmed version, however many unconfirmed commits followed it.
-                let author = actor.username().to_owned();
                 let confirm = match pending {
-                    Some((w, _)) => Confirm { deadline_ms: at, author, ..Confirm::clone(&w) },
+                    Some((w, _)) => postponed(&state, &w, at, actor)?,
                     None => Confirm {
                         deadline_ms: at,
                         previous: running,
                         previous_version: stored::version(&state),
-                        author,
+                        author: actor.username().to_owned(),
                         description: request.comment.clone(),
                         window: false,
+                        kept: permissions::kept_sections(actor, &state),
                     },
                 };
                 let key = DocKey::Named(CONFIRM.to_owned());
@@ -282,7 +283,8 @@ impl ConfigStore {
             }
             None => match pending {
                 Some((w, _)) if w.window => Some(w.deadline_ms),
-                Some(_) => {
+                Some((w, _)) => {
+                    permissions::check_confirm(actor, &running, &w)?;
                     ops.push(delete_confirm(pending_at));
                     None
                 }
@@ -299,10 +301,12 @@ impl ConfigStore {
     pub(super) async fn confirm(
         &self,
         state: &State,
+        pending: &Confirm,
         revision: Revision,
         subject: Subject,
         actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
+        permissions::check_confirm(actor, &running_tree(state)?, pending)?;
         let op = delete_confirm(Expect::Revision(revision));
         let audit = AuditEvent::new("config.confirm", format!("config/{}", stored::version(state)));
         let at = self.commit_as(actor, Write::from(vec![op]).about(subject), audit).await?;
@@ -326,6 +330,8 @@ impl ConfigStore {
         plan: Plan<'_>,
         back_to: Option<u64>,
     ) -> Result<(CommitResponse, Meta), ApiError> {
+        let before = running_tree(state)?;
+        permissions::check_commit(plan.actor, &before, &plan.tree)?;
         let compiled =
             compiled(&plan.tree, state).map_err(|errors| ApiError::Invalid { errors })?;
         let is_rollback = back_to.is_some();
@@ -336,7 +342,6 @@ impl ConfigStore {
         // A missing daemon must not block a rollback.
         let warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
         let Compiled { config, commands, .. } = compiled;
-        let before = running_tree(state)?;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);
         let mut ops = plan.ops;
@@ -419,6 +424,22 @@ impl ConfigStore {
         let request = request::DryRun { tree: tree.into(), revision };
         self.context.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
     }
+}
+
+/// Returns a pending confirmation with a new deadline. Its rollback also covers the sections that `actor` may change.
+fn postponed(
+    state: &State,
+    pending: &Confirm,
+    deadline_ms: u64,
+    actor: &Actor,
+) -> Result<Confirm, ApiError> {
+    let running = running_tree(state)?;
+    permissions::check_confirm(actor, &running, pending)?;
+    let previous = permissions::rollback_tree(pending, &running);
+    let mut kept = permissions::kept_sections(actor, state);
+    kept.retain(|section| pending.kept.contains(section));
+    let author = actor.username().to_owned();
+    Ok(Confirm { deadline_ms, previous, author, kept, ..pending.clone() })
 }
 
 /// Returns the operation that writes the running configuration.

@@ -2,8 +2,9 @@
 
 use super::commit::{Plan, delete_confirm};
 use super::interfaces::owner;
+use super::permissions::rollback_tree;
 use super::store::ConfigStore;
-use super::stored::{self, CANDIDATE, CONFIRM, Confirm};
+use super::stored::{self, CANDIDATE, CONFIRM, Confirm, running_tree};
 use super::tree::Tree;
 use crate::audit::{Actor, AuditEvent};
 use crate::version::Subject;
@@ -102,7 +103,8 @@ impl ConfigStore {
         }
         let comment = format!("rollback: changes by {} not confirmed in time", pending.author);
         let back_to = Some(pending.previous_version);
-        let (tree, subject) = (for_current_members(&pending.previous, &state)?, Subject::New);
+        let previous = rollback_tree(&pending, &running_tree(&state)?);
+        let (tree, subject) = (for_current_members(&previous, &state)?, Subject::New);
         let plan = Plan { tree, actor: &actor, comment: &comment, ops, attempt: 0, subject };
         let (response, _) = self.execute_with_rollback(&state, plan, back_to).await?;
         Ok(Some(response.version))

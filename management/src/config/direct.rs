@@ -6,7 +6,7 @@ use super::commit::{Plan, comment_error, dry_run, empty_response, reject, timeou
 use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
-use super::{Amendment, secrets, tree};
+use super::{Amendment, permissions, secrets, tree};
 use crate::audit::{Actor, AuditEvent, Write};
 use crate::caller::Meta;
 use api::ApiError;
@@ -226,6 +226,7 @@ impl ConfigStore {
             author: actor.username().to_owned(),
             description,
             window: true,
+            kept: permissions::kept_sections(actor, &state),
         });
         let key = DocKey::Named(CONFIRM.to_owned());
 
@@ -253,8 +254,10 @@ impl ConfigStore {
         let state = self.fresh().await?;
         let subject = check_version(&state, RUNNING, actor)?;
         let unconfirmed = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?;
-        let Some((_, revision)) = unconfirmed else { return Ok((None, Meta::at(state.applied()))) };
-        let (confirmed, meta) = self.confirm(&state, revision, subject, actor).await?;
+        let Some((pending, revision)) = unconfirmed else {
+            return Ok((None, Meta::at(state.applied())));
+        };
+        let (confirmed, meta) = self.confirm(&state, &pending, revision, subject, actor).await?;
         Ok((Some(confirmed.version), meta))
     }
 }

@@ -7,7 +7,7 @@ use super::stored::{
     version,
 };
 use super::tree::Tree;
-use super::{archive, secrets, stored, tree};
+use super::{archive, permissions, secrets, stored, tree};
 use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::caller::Meta;
 use crate::errors::propose_error;
@@ -264,6 +264,7 @@ impl ConfigStore {
             let mut tree = old.clone();
             change(&mut tree, &old)?;
             tree::check_depth(&old, &tree)?;
+            permissions::check_edit(actor, &running, &old, &tree)?;
             let changes = masked_changes(&running, &tree);
             let errors = dry_run(&tree, &state).err().unwrap_or_default();
             let audit = AuditEvent::new(action, "config/candidate")

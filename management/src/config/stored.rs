@@ -42,6 +42,9 @@ pub(super) struct Confirm {
     /// Whether this is a confirmation window, which a later commit does not confirm.
     #[serde(default)]
     pub(super) window: bool,
+    /// Sections that the rollback leaves unchanged, because the user who scheduled it may not change them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) kept: Vec<String>,
 }
 
 impl Candidate {

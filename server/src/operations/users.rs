@@ -8,6 +8,7 @@ pub use usage::{refused_logins, subscriber_usage};
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
+use crate::operations::auth::roles::check_customer_change;
 use api::types::local_user::{
     LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest, StateChanged, StateRequest,
     UserState, customer_name,
@@ -40,6 +41,14 @@ fn record(state: &raft_store::State, username: &str) -> Value {
 /// Returns the page size for `limit`.
 fn page_size(limit: Option<u32>) -> usize {
     usize::try_from(limit.unwrap_or(LocalUserQuery::LIMIT_DEFAULT)).unwrap_or(usize::MAX)
+}
+
+/// Returns whether a request that results in `new` changes nothing but the rates of an existing customer.
+fn changes_only_rates(request: &LocalUserRequest, old: &Subscriber, new: &Subscriber) -> bool {
+    // A batch user's password and state are not in its record, so the request must not contain them.
+    request.password.is_none()
+        && request.state.is_none()
+        && *new == Subscriber { rate: new.rate, ..old.clone() }
 }
 
 /// Disconnects sessions, ignoring those that have already ended.
@@ -175,6 +184,9 @@ pub async fn put_local_user(
     let existing = customers::record(&state, &username);
     let planned = request.plan(&username, existing.as_ref(), state.pools());
     let mut user = planned.map_err(|errors| ApiError::Invalid { errors })?;
+    if !existing.as_ref().is_some_and(|old| changes_only_rates(&request, old, &user)) {
+        check_customer_change(&api, &caller)?;
+    }
     let has_password = request.password.is_some();
     let mut ops = Vec::new();
     if is_batch_user {
@@ -226,6 +238,7 @@ pub async fn remove_local_user(
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
 ) -> ApiResult<Deleted> {
+    check_customer_change(&api, &caller)?;
     let username = customer_name(&username);
     let state = api.read(ReadLevel::Linearizable).await?;
     let has_record = state.subscriber(&username).is_some();
@@ -266,6 +279,7 @@ pub async fn set_user_state(
     PathArg(username): PathArg<String>,
     Body(StateRequest { state }): Body<StateRequest>,
 ) -> ApiResult<StateChanged> {
+    check_customer_change(&api, &caller)?;
     let username = customer_name(&username);
     let actor = Actor::from(&caller);
     for attempt in 0..ATTEMPTS_MAX {

@@ -103,6 +103,9 @@ pub struct RoleInfo {
     /// Permissions that the role grants.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
+    /// Whether the role limits `subscribers:write` to disconnecting sessions and changing rates.
+    #[serde(default)]
+    pub customers_locked: bool,
     /// Whether the role is built in and so read-only.
     pub builtin: bool,
     /// Version for `If-Match`; 0 for a built-in role.

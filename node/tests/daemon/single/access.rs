@@ -2,6 +2,8 @@
 
 mod cluster;
 mod hostile;
+mod permissions;
+mod retention;
 mod tls;
 mod tokens;
 mod users;
@@ -14,7 +16,7 @@ use management::service::Api;
 use model::Collection;
 use node::daemon::Daemon;
 use node::dev::{self, DevArgs};
-use raft_store::Document;
+use raft_store::{Command, DocKey, Document, DocumentOp, Expect};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -165,6 +167,14 @@ impl Node {
     async fn add_role(&self, name: &str, permissions: &[&str]) {
         let body = json!({ "name": name, "permissions": permissions });
         self.call("POST", "auth/roles", &self.admin().await, body).await.is(201);
+    }
+
+    /// Writes documents to the Raft log, bypassing the API.
+    async fn put_documents(&self, collection: Collection, key: DocKey, value: &[u8], count: usize) {
+        let op = DocumentOp::Put { collection, key, value: value.to_vec(), expect: Expect::Any };
+        for ops in vec![op; count].chunks(250) {
+            self.api.propose(Command::Documents(ops.to_vec().into()), None).await.unwrap();
+        }
     }
 
     /// Returns the newest audit records.

@@ -3,6 +3,7 @@
 use super::ATTEMPTS_MAX;
 use super::attempt::Attempt;
 use super::records::{self, TicketDoc, sha256};
+use super::roles::customers_locked;
 use super::totp;
 use super::users::{change_user, user_json};
 use crate::http::extract::{ApiResult, Body, Enveloped, Flat, LoginCaller, Message, NoQuery, Read};
@@ -58,6 +59,7 @@ pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -
     let state = api.member()?.context.store.state();
     let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
     let me = Me {
+        customers_locked: customers_locked(&state, &caller),
         id: caller.username.clone(),
         username: caller.username,
         role_id: caller.role.to_string(),

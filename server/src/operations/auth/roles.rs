@@ -37,6 +37,7 @@ fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
         name: name.to_owned(),
         description: role.description.clone(),
         permissions: role.permissions(),
+        customers_locked: false,
         builtin: false,
         revision,
     }
@@ -71,6 +72,23 @@ fn check(
         return Err(ApiError::denied("A role cannot have permissions that you lack"));
     }
     Ok(())
+}
+
+/// Returns whether the caller's role limits `subscribers:write` to disconnecting sessions and changing rates.
+pub(super) fn customers_locked(state: &raft_store::State, caller: &Caller) -> bool {
+    records::built_in(state, caller.role.as_str()).is_some_and(|role| role.customers_locked)
+}
+
+/// Refuses a change to customers, other than of their rates, if the caller's role does not allow it.
+pub(crate) fn check_customer_change(api: &Api, caller: &Caller) -> Result<(), ApiError> {
+    if !customers_locked(&api.member()?.context.store.state(), caller) {
+        return Ok(());
+    }
+    Err(ApiError::denied(format!(
+        "The role {} may only disconnect sessions and change rates. Other changes to customers need another role with {}",
+        caller.role,
+        Permission::SubscribersWrite
+    )))
 }
 
 fn role_json(role: &RoleDoc) -> Value {
@@ -110,6 +128,7 @@ pub async fn list_roles(
         name: role.name.to_owned(),
         description: role.description.to_owned(),
         permissions: role.permissions,
+        customers_locked: role.customers_locked,
         builtin: true,
         revision: Revision(0),
     });
@@ -142,6 +161,10 @@ pub async fn create_role(
     check_name("name", &request.name)?;
     built_in(&request.name)?;
     check(&caller, permissions, Some(&request.description))?;
+    if request.name == support_role().name {
+        // This replaces the permissions of the built-in role's users.
+        check(&caller, support_role().permissions, None)?;
+    }
     let name = request.name;
     let role = RoleDoc { description: request.description, permissions: permissions.names() };
     let op = records::put(Collection::Role, &name, &role, Expect::Absent);

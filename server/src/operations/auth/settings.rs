@@ -5,13 +5,13 @@ use super::records::{self, SETTINGS};
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::{AuthSettings, AuthSettingsUpdate, Envelope, ErrorBody};
-use api::{ApiError, ReadLevel};
+use api::{ApiError, ReadLevel, builtin_role};
 use axum::extract::State;
 use management::audit::{Actor, AuditEvent, Write};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::version::Subject;
-use model::{ApiUser, Collection, Revision};
+use model::{ApiRole, ApiUser, Collection, Revision};
 use raft_store::Expect;
 use serde_json::Value;
 use std::sync::Arc;
@@ -33,6 +33,17 @@ pub async fn auth_settings(
 
 fn settings_json(settings: &AuthSettings) -> Value {
     serde_json::to_value(settings).unwrap_or(Value::Null)
+}
+
+/// Open registration grants the role `viewer` to anyone, including the caller.
+fn check_may_open_registration(caller: &Caller) -> Result<(), ApiError> {
+    let viewer = builtin_role(ApiRole::VIEWER).map(|role| role.permissions).unwrap_or_default();
+    if viewer.is_subset(caller.permissions) {
+        return Ok(());
+    }
+    Err(ApiError::denied(
+        "allow_registration grants the role viewer, which has permissions that you lack: ask an administrator",
+    ))
 }
 
 /// Update the login settings
@@ -64,6 +75,9 @@ pub async fn update_auth_settings(
                 let message = "set up 2FA for your own account first";
                 return Err(ApiError::invalid("require_totp", message));
             }
+        }
+        if new.allow_registration && !old.allow_registration {
+            check_may_open_registration(&caller)?;
         }
         // Version 0 means that the settings were never changed.
         let condition = match version {

@@ -3,6 +3,7 @@
 use super::disconnect_all;
 use crate::http::extract::{ApiResult, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
+use crate::operations::auth::roles::check_customer_change;
 use api::types::customer_file::{CustomerFile, CustomerRow, ERRORS_MAX, line_error};
 use api::types::local_user::{ImportQuery, ImportReport, customer_name};
 use api::types::{Envelope, ErrorBody};
@@ -101,6 +102,7 @@ pub async fn import_users(
     Read { query, .. }: Read<ImportQuery>,
     body: Bytes,
 ) -> ApiResult<ImportReport> {
+    check_customer_change(&api, &caller)?;
     // Parsing a large file is slow, so keep it off the async threads.
     let file = tokio::task::spawn_blocking(move || CustomerFile::read(&body)).await;
     let file = file.map_err(internal)??;

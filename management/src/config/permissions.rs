@@ -1,0 +1,176 @@
+//! Permissions that a change needs for each section of the configuration.
+//!
+//! Every operation has a permission of its own: `backup:write` for those on the whole tree, and one such as `dns:write`
+//! for those on one subject. That covers the network settings. A section that holds an API credential, or that starts
+//! an action with its own permission, needs more, or a commit would bypass that permission.
+
+use super::stored::Confirm;
+use super::tree::{self, Tree};
+use crate::audit::Actor;
+use api::types::Configuration;
+use api::{ApiError, Permission as P};
+use raft_store::{LEVEL_KEPT_SECTIONS, State};
+use serde_json::{Value, json};
+
+/// Every section, with the permissions that a change needs in addition to that of the operation.
+const SECTIONS: &[(&str, &[P])] = &[
+    // A listener that accepts logins, possibly without TLS.
+    ("api.aifw", &[P::SettingsWrite]),
+    // A dialect's key is an API key: it needs the permission to create keys, and those that the key exercises.
+    ("api.freeradius", &[P::UsersWrite, P::RadiusRead, P::RadiusWrite]),
+    ("api.purenas", &[P::UsersWrite, P::PolicyRead, P::PolicyWrite]),
+    ("archive", &[]),
+    ("bgp", &[]),
+    ("ddns", &[]),
+    ("dhcp", &[]),
+    ("dns", &[]),
+    ("firewall", &[]),
+    ("groups", &[]),
+    ("nodes", &[]),
+    ("pools", &[]),
+    ("pppoe", &[]),
+    ("radius", &[]),
+    ("routes", &[]),
+    ("system", &[]),
+    ("time", &[]),
+    ("updates", &[P::UpdatesInstall]),
+    ("uplinks", &[]),
+    ("vpn", &[]),
+    ("webhooks", &[]),
+];
+
+/// Returns the sections that the actor may not change, each with the permissions that it lacks.
+fn forbidden(actor: &Actor) -> impl Iterator<Item = (&'static str, Vec<P>)> {
+    let held = actor.permissions();
+    SECTIONS.iter().filter_map(move |(section, needs)| {
+        let missing: Vec<P> = needs.iter().copied().filter(|p| !held.contains(*p)).collect();
+        (!missing.is_empty()).then_some((*section, missing))
+    })
+}
+
+/// Returns whether a section differs between two trees. A default value equals an absent one, and a section that cannot
+/// be parsed differs from any other.
+fn differs(section: &str, before: &Tree, after: &Tree) -> bool {
+    let top = section.split('.').next().unwrap_or(section);
+    let normalised = |tree: &Tree| {
+        let part = tree.at(&[top]).map_or_else(|| json!({}), Value::from);
+        let config: Configuration = serde_json::from_value(json!({ top: part })).ok()?;
+        let config = serde_json::to_value(config).ok()?;
+        Some(section.split('.').fold(&config, |value, key| &value[key]).clone())
+    };
+    before.at(&[top]) != after.at(&[top])
+        && normalised(before).is_none_or(|old| Some(old) != normalised(after))
+}
+
+/// Refuses the request if it affects a section that the actor may not change. `advice` is the next step.
+fn deny(actor: &Actor, is_affected: impl Fn(&str) -> bool, advice: &str) -> Result<(), ApiError> {
+    let mut reasons = Vec::new();
+    for (section, missing) in forbidden(actor).filter(|(section, _)| is_affected(section)) {
+        let needs = missing.iter().map(|p| p.as_str()).collect::<Vec<_>>().join(", ");
+        tracing::info!(
+            event = "TANDEM-API-DENIED",
+            user = actor.username(),
+            role = actor.role(),
+            needs,
+            path = section,
+            "configuration change denied: permission missing"
+        );
+        reasons.push(format!("a change to the section {section} needs {needs}"));
+    }
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::denied(format!("Permission missing: {}. {advice}", reasons.join("; "))))
+}
+
+/// Checks that the actor may replace the running tree with `new`, whoever edited it.
+pub(super) fn check_commit(actor: &Actor, running: &Tree, new: &Tree) -> Result<(), ApiError> {
+    let advice = "Leave that change out, or have a user with the permission commit it";
+    deny(actor, |section| differs(section, running, new), advice)
+}
+
+/// Checks that the actor may edit the candidate from `old` to `new`. The candidate is shared, so another user could
+/// commit the edit unknowingly. Resetting a section to its running value needs no permission.
+pub(super) fn check_edit(
+    actor: &Actor,
+    running: &Tree,
+    old: &Tree,
+    new: &Tree,
+) -> Result<(), ApiError> {
+    let advice = "Leave that change out, or have a user with the permission make it";
+    deny(actor, |section| differs(section, old, new) && differs(section, running, new), advice)
+}
+
+/// Checks that the actor may cancel or postpone a pending rollback.
+pub(super) fn check_confirm(
+    actor: &Actor,
+    running: &Tree,
+    pending: &Confirm,
+) -> Result<(), ApiError> {
+    let advice = "That change awaits confirmation: have a user with the permission confirm it, or wait for the rollback";
+    let previous = rollback_tree(pending, running);
+    deny(actor, |section| differs(section, &previous, running), advice)
+}
+
+/// Returns the sections that a rollback scheduled by this actor must not change. It could otherwise undo the later
+/// change of another user, such as the replacement of a key.
+pub(super) fn kept_sections(actor: &Actor, state: &State) -> Vec<String> {
+    if state.level() < LEVEL_KEPT_SECTIONS {
+        return Vec::new();
+    }
+    forbidden(actor).map(|(section, _)| section.to_owned()).collect()
+}
+
+/// Returns the tree that a pending rollback restores.
+pub(super) fn rollback_tree(pending: &Confirm, running: &Tree) -> Tree {
+    let mut tree = pending.previous.clone();
+    for section in &pending.kept {
+        let keys: Vec<&str> = section.split('.').collect();
+        // The path leads through sections only, and deleting an absent key is harmless.
+        let _ = match running.at(&keys) {
+            Some(value) => tree::set(&mut tree, &keys, value.clone()),
+            None => tree::delete(&mut tree, &keys),
+        };
+    }
+    tree
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_section_of_the_schema_has_its_permissions() {
+        let keys = |name: &str| {
+            let schema = &Configuration::schema()["components"]["schemas"][name];
+            schema["properties"].as_object().unwrap().keys()
+        };
+        let dialects = keys("ApiConfig").map(|key| format!("api.{key}"));
+        let all = keys("Configuration").filter(|key| *key != "api").cloned().chain(dialects);
+        let listed: BTreeSet<_> =
+            SECTIONS.iter().map(|(section, _)| (*section).to_owned()).collect();
+        assert_eq!(listed, all.collect::<BTreeSet<_>>(), "add the new section to SECTIONS");
+    }
+
+    #[test]
+    fn sections_are_compared_by_their_meaning() {
+        let key = json!({ "api": { "purenas": { "key": "0123456789abcdef" } } });
+        let other = json!({ "api": { "purenas": { "key": "fedcba9876543210" } } });
+        let rows = [
+            ("updates", json!({}), json!({ "updates": { "enabled": false } }), false),
+            ("updates", json!({}), json!({ "updates": { "auto_reboot": true } }), true),
+            ("updates", json!({}), json!({ "updates": { "enabled": "yes" } }), true),
+            ("updates", json!({ "updates": 1 }), json!({ "updates": 2 }), true),
+            ("updates", json!({}), key.clone(), false),
+            ("api.aifw", json!({}), key.clone(), false),
+            ("api.purenas", key.clone(), other, true),
+            ("api.purenas", key, json!({}), true),
+            ("api.purenas", json!({}), json!({ "api": [{ "key": "0123456789abcdef" }] }), true),
+        ];
+        for (section, before, after, want) in rows {
+            let got = differs(section, &before.clone().into(), &after.clone().into());
+            assert_eq!(got, want, "{section}: {before} to {after}");
+        }
+    }
+}
