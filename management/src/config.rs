@@ -17,6 +17,7 @@ mod firewall;
 mod interfaces;
 mod levels;
 mod pending;
+mod permissions;
 mod running;
 mod secrets;
 mod services;

@@ -29,6 +29,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     );
     if let Some(member) = daemon.member.get() {
         raft(&mut text, member);
+        audit(&mut text, member);
         health(&mut text, member);
         groups(&mut text, member);
         radius(&mut text, member);
@@ -106,6 +107,13 @@ fn raft(text: &mut Text, member: &Member) {
         one(u64::from(Plan::of(&state).requested)),
     );
     store::write(text, &store.metrics());
+}
+
+fn audit(text: &mut Text, member: &Member) {
+    let rows = crate::audit::counts(&member.context.store.state()).map(|(kind, count)| {
+        (format!("{{kind=\"{}\"}}", kind.label()), u64::try_from(count).unwrap_or(u64::MAX))
+    });
+    text.gauge("tandem_audit_records", "Stored audit records, by kind.", rows.into());
 }
 
 fn health(text: &mut Text, member: &Member) {

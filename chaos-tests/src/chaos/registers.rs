@@ -158,7 +158,7 @@ async fn set(clients: Vec<api::Client>, key: Key, value: u64, history: Arc<Mutex
 /// Checks in the audit log that no rate write was applied twice; each write has a unique value.
 async fn check_exactly_once(lab: &Lab) -> Result<()> {
     let mut done = BTreeSet::new();
-    let mut query = AuditQuery { limit: Some(AuditQuery::LIMIT_MAX), before: None };
+    let mut query = AuditQuery { limit: Some(AuditQuery::LIMIT_MAX), ..AuditQuery::default() };
     loop {
         let page = lab
             .cluster

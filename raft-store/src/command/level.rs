@@ -68,5 +68,11 @@ pub const LEVEL_PREFERRED: u32 = 8;
 /// Level that adds the history of ended sessions and takeovers.
 pub(crate) const LEVEL_HISTORY: u32 = 8;
 
+/// Level that adds a collection for each kind of audit record.
+pub const LEVEL_AUDIT_KINDS: u32 = 9;
+
+/// Level at which a pending confirmation lists the configuration sections that its rollback leaves unchanged.
+pub const LEVEL_KEPT_SECTIONS: u32 = 9;
+
 /// Level that adds holds, which let an active node forward without a quorum.
 pub const LEVEL_HOLDS: u32 = 9;
