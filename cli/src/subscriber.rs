@@ -107,7 +107,7 @@ pub(crate) enum SubscriberCommand {
     Export,
     /// Show daily traffic per customer, across all sessions.
     ///
-    /// Days follow `system.timezone`. The last 63 days with traffic are kept per customer.
+    /// Days follow `system.timezone`. At least the last 63 days are kept.
     ///
     /// Examples:
     ///   bngctl subscriber usage alice@example.net

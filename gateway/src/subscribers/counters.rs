@@ -8,7 +8,10 @@
 //! returns a value only after a quorum has stored it, and merges what that quorum knows. Any two quorums share a node,
 //! and a new owner needs a quorum. The witness receives counters too, both for this and for a standby that restarts
 //! while the owner fails.
+//!
+//! If every node loses its memory, the next owner continues from the checkpoints in the Raft log ([`checkpoint`]).
 
+pub mod checkpoint;
 pub mod last;
 pub mod ledger;
 pub mod outbox;
@@ -19,6 +22,7 @@ use crate::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
 use crate::peer::{RequestError, request};
 use crate::subscribers::line_history::LineHistory;
 use api::ReadLevel;
+use checkpoint::{checkpoint_of, is_behind};
 use dataplane::{Counters, Dataplane};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -376,8 +380,10 @@ impl Traffic {
         let kernel = self.plane.totals();
         let state = self.context.store.state();
         self.ledger().flush_pending(&self.plane);
-        let values = |group: GroupId| {
+        let values = |group: GroupId, epoch: Epoch| {
             let sessions: Vec<SessionId> = state.sessions_of(group).map(|s| s.id).collect();
+            let behind = sessions.iter().filter(|id| is_behind(&state, **id, kernel.get(id)));
+            self.resume(&state, group, epoch, &behind.copied().collect::<Vec<_>>());
             // Lock the ledger per chunk, so that other tasks are not blocked.
             let parts =
                 sessions.chunks(LEDGER_CHUNK).map(|part| self.ledger().totals_of(part, &kernel));
@@ -387,7 +393,8 @@ impl Traffic {
                 .flatten()
                 .collect()
         };
-        let all = open.iter().map(|(group, epoch)| (*group, (*epoch, values(*group)))).collect();
+        let all =
+            open.iter().map(|(group, epoch)| (*group, (*epoch, values(*group, *epoch)))).collect();
         let revision = open.keys().map(|group| self.required_revision(&state, *group)).max();
         (all, revision.unwrap_or_default())
     }
@@ -459,10 +466,12 @@ impl Traffic {
         Ok(ack)
     }
 
-    /// Returns this node's own view of a session: counted on the owner, replicated elsewhere.
+    /// Returns this node's own view of a session: counted on the owner, replicated elsewhere, and at least its
+    /// checkpoint.
     #[must_use]
     pub fn known(&self, id: SessionId) -> Counters {
-        self.ledger().local_total(id, &self.plane)
+        let checkpoint = checkpoint_of(&self.context.store.state(), id);
+        self.ledger().local_total(id, &self.plane).max(checkpoint)
     }
 
     /// Returns a session's counters for an API reader.
@@ -473,7 +482,7 @@ impl Traffic {
         let deadline = clock::now() + READ_TIMEOUT;
         loop {
             if level == ReadLevel::Local || clock::now() >= deadline {
-                return self.ledger().local_total(session.id, &self.plane);
+                return self.known(session.id);
             }
             let owner = self.context.store.state().group(session.group).and_then(|g| g.owner);
             let answer = match owner {
@@ -507,6 +516,7 @@ impl Traffic {
             if !self.start_counting(session.group, epoch) {
                 return Err("the change of owner is not applied here yet".to_owned());
             }
+            self.resume(&state, session.group, epoch, &[id]);
             let total = {
                 let ledger = self.ledger();
                 let total = ledger.local_total(id, &self.plane);

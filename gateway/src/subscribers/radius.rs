@@ -2,13 +2,14 @@
 //!
 //! | Task | Runs on |
 //! |---|---|
-//! | Access-Request, Interim-Update, idle timeout | the owner of the session's group |
+//! | Access-Request, Interim-Update, checkpoints, idle timeout | the owner of the session's group |
 //! | Accounting Start and Stop | one node for the whole cluster, see `accounting.rs` |
 //! | Session-Timeout | the Raft state machine, as for leases |
 //! | CoA and Disconnect-Request | the data node that receives it |
 
 mod accounting;
 mod attributes;
+mod checkpoints;
 mod client;
 mod coa;
 mod daily_usage;

@@ -5,7 +5,7 @@ use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, SessionEnd};
 use model::{Authorisation, Ipv4Net, SessionId, Terms, Usage};
 
-/// Progress of queued accounting records.
+/// Progress of queued accounting records and of running sessions' counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountingUpdate {
     /// Records acknowledged by a RADIUS server. They are removed from the queue.
@@ -14,6 +14,8 @@ pub struct AccountingUpdate {
     pub counted: Vec<(AccountingKey, Usage)>,
     /// The local day on which those sessions ended, in days since 1970. `None` uses the UTC day.
     pub day: Option<u32>,
+    /// Counters of running sessions, from which they resume if every node loses its memory. Ignored for ended sessions.
+    pub checkpoints: Vec<(SessionId, Usage)>,
 }
 
 /// Counters of running sessions at the end of a day.
@@ -26,13 +28,13 @@ pub struct DayNote {
 }
 
 impl AccountingUpdate {
-    /// Maximum records per update, `delivered` and `counted` combined.
+    /// Maximum records per update, all lists combined.
     pub const KEYS_MAX: usize = 4096;
 
     /// Returns whether the update has no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.delivered.is_empty() && self.counted.is_empty()
+        self.delivered.is_empty() && self.counted.is_empty() && self.checkpoints.is_empty()
     }
 }
 
@@ -55,7 +57,7 @@ message!(Authorisation = Authorisation, "authorisation" {
 message!(Terms = Terms, "terms" { session_timeout_s, idle_timeout_s, interim_s, filters, class, });
 message!(Usage = Usage, "usage" { octets_up, packets_up, octets_down, packets_down, });
 message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, });
-message!(AccountingUpdate = AccountingUpdate, "accounting_update" { delivered, counted, day, });
+message!(AccountingUpdate = AccountingUpdate, "accounting_update" { delivered, counted, day, checkpoints, });
 message!(DayNote = DayNote, "day_note" { day, totals, });
 message!(ChangeTerms = ChangeTerms, "change_terms" { session, down_bps, up_bps, terms, });
 message!(AccountingRecord = SnapshotAccounting, "snapshot_accounting" { at = at_ms, session, end, });

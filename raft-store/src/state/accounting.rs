@@ -175,8 +175,8 @@ impl State {
     /// Applies an [`AccountingUpdate`]. Unknown keys are ignored: the record may have been dropped or acknowledged
     /// already.
     pub(super) fn account(&mut self, update: &AccountingUpdate) -> Result<(), Refusal> {
-        let AccountingUpdate { delivered, counted, day } = update;
-        if delivered.len() + counted.len() > AccountingUpdate::KEYS_MAX {
+        let AccountingUpdate { delivered, counted, day, checkpoints } = update;
+        if delivered.len() + counted.len() + checkpoints.len() > AccountingUpdate::KEYS_MAX {
             let max = AccountingUpdate::KEYS_MAX;
             return invalid(format!("an update has at most {max} records"));
         }
@@ -196,6 +196,8 @@ impl State {
         for key in delivered {
             self.accounting.remove(key);
         }
+        self.store_checkpoints(checkpoints);
+        self.age_usage();
         Ok(())
     }
 

@@ -1,12 +1,15 @@
-//! Daily usage per subscriber.
+//! Daily usage per subscriber, and checkpoints of running sessions' counters.
 //!
 //! A session's counters are reported when it ends, and at the end of each day while it runs. Each running session has a
 //! mark with the counters booked so far, and the next report adds the difference.
+//!
+//! Between reports, a checkpoint stores the counters without booking them. Nodes keep counters only in memory, so a
+//! session resumes from its checkpoint after all of them have lost power.
 
 use super::State;
 use super::accounting::AccountingRecord;
 use super::config::invalid;
-use crate::command::{AccountingUpdate, DayNote, Refusal};
+use crate::command::{AccountingUpdate, CommandError, DayNote, LEVEL_CHECKPOINTS, Refusal, proto};
 use imbl::{OrdMap, OrdSet};
 use model::{Session, SessionId, UnixMs, Usage};
 use std::ops::Bound;
@@ -14,6 +17,23 @@ use std::sync::Arc;
 
 /// Seconds per day.
 const DAY_S: u64 = 86_400;
+/// Maximum subscribers whose usage one entry removes for its age.
+pub(super) const AGED_MAX: usize = 1024;
+
+/// Returns the UTC day, in days since 1970.
+fn utc_day(at: UnixMs) -> u32 {
+    u32::try_from(at.as_secs() / DAY_S).unwrap_or(u32::MAX)
+}
+
+/// Returns the larger of each counter.
+fn highest(a: Usage, b: Usage) -> Usage {
+    Usage {
+        octets_up: a.octets_up.max(b.octets_up),
+        packets_up: a.packets_up.max(b.packets_up),
+        octets_down: a.octets_down.max(b.octets_down),
+        packets_down: a.packets_down.max(b.packets_down),
+    }
+}
 
 /// A subscriber's usage on one day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,7 +49,7 @@ pub struct DayUsage {
 }
 
 impl DayUsage {
-    /// Days kept per subscriber: two months plus one day.
+    /// Days kept per subscriber, and the age in days after which they are removed: two months plus one day.
     pub const KEPT: usize = 63;
     /// Subscribers kept; the longest inactive are evicted. Every node must evict the same records, so changing either
     /// limit needs a new cluster level.
@@ -73,6 +93,12 @@ pub(super) struct UsageLedger {
     users: OrdMap<Arc<str>, Arc<[DayUsage]>>,
     by_last_day: OrdSet<(u32, Arc<str>)>,
     pub(super) marks: OrdMap<SessionId, UsageMark>,
+    pub(super) checkpoints: OrdMap<SessionId, Usage>,
+}
+
+/// Converts a checkpoint to its snapshot record.
+pub(super) fn checkpoint_message((session, usage): (&SessionId, &Usage)) -> proto::SessionUsage {
+    proto::SessionUsage { session: session.0, usage: Some(usage.into()) }
 }
 
 /// Returns the shared key and a mutable copy of a subscriber's row, which is empty for a new subscriber.
@@ -87,15 +113,38 @@ pub(super) fn row_of<T: Clone>(
 }
 
 impl UsageLedger {
-    fn add(&mut self, username: &str, new: &DayUsage) {
+    /// Books usage, and removes the subscriber's days before `first_day`.
+    fn add(&mut self, username: &str, new: &DayUsage, first_day: u32) {
         let (name, mut days) = row_of(&self.users, username);
         let last = days.last().map(|last| last.day);
         match days.binary_search_by_key(&new.day, |day| day.day) {
             Ok(at) => days[at].add(new),
             Err(at) => days.insert(at, *new),
         }
-        days.drain(..days.len().saturating_sub(DayUsage::KEPT));
+        // A row is never empty. If its last day is too old, `age` removes it.
+        let aged = days.partition_point(|day| day.day < first_day).min(days.len() - 1);
+        days.drain(..aged.max(days.len().saturating_sub(DayUsage::KEPT)));
         self.put(name, last, days.into());
+    }
+
+    /// Removes at most [`AGED_MAX`] subscribers whose last day is before `first_day`.
+    fn age(&mut self, first_day: u32) {
+        for _ in 0..AGED_MAX {
+            let oldest = self.by_last_day.get_min().filter(|(day, _)| *day < first_day);
+            let Some(oldest) = oldest.cloned() else { return };
+            self.by_last_day.remove(&oldest);
+            self.users.remove(&oldest.1);
+        }
+    }
+
+    /// Restores a checkpoint from a snapshot.
+    pub(super) fn load_checkpoint(
+        &mut self,
+        record: proto::SessionUsage,
+    ) -> Result<(), CommandError> {
+        let usage = record.usage.ok_or(CommandError::Missing("session_usage.usage"))?;
+        self.checkpoints.insert(SessionId(record.session), usage.try_into()?);
+        Ok(())
     }
 
     /// Stores all days of a subscriber. `before` is its previous last day.
@@ -127,6 +176,39 @@ impl State {
         self.usage.marks.get(&session.id).copied().unwrap_or(begin)
     }
 
+    /// Returns the highest counters of a session that the log has stored, until its final counters are booked.
+    #[must_use]
+    pub fn checkpoint(&self, session: SessionId) -> Usage {
+        let UsageMark { octets_up, octets_down, .. } =
+            self.usage.marks.get(&session).copied().unwrap_or_default();
+        let stored = self.usage.checkpoints.get(&session).copied().unwrap_or_default();
+        highest(stored, Usage { octets_up, octets_down, ..Usage::default() })
+    }
+
+    /// Stores the counters of running sessions. No counter decreases, so late and repeated reports are harmless.
+    pub(super) fn store_checkpoints(&mut self, totals: &[(SessionId, Usage)]) {
+        for &(id, usage) in totals {
+            if self.session(id).is_some() {
+                let stored = self.usage.checkpoints.entry(id).or_default();
+                *stored = highest(*stored, usage);
+            }
+        }
+    }
+
+    /// Returns the oldest day that is kept. Local days differ from UTC by at most one, so [`DayUsage::KEPT`] days remain
+    /// in every time zone.
+    fn first_usage_day(&self) -> u32 {
+        if self.level < LEVEL_CHECKPOINTS {
+            return 0;
+        }
+        utc_day(self.time).saturating_sub(u32::try_from(DayUsage::KEPT).unwrap_or(u32::MAX))
+    }
+
+    /// Removes some of the subscribers whose usage is all too old. The rest wait for the next report.
+    pub(super) fn age_usage(&mut self) {
+        self.usage.age(self.first_usage_day());
+    }
+
     /// Books the final counters of a session.
     pub(super) fn count_ended(
         &mut self,
@@ -134,10 +216,12 @@ impl State {
         usage: Usage,
         day: Option<u32>,
     ) {
-        let utc = u32::try_from(record.at.as_secs() / DAY_S).unwrap_or(u32::MAX);
+        let day = day.unwrap_or(utc_day(record.at));
         let mark = self.usage_mark(&record.session);
         self.usage.marks.remove(&record.session.id);
-        self.usage.add(record.session.account(), &mark.since(usage, record.at, day.unwrap_or(utc)));
+        self.usage.checkpoints.remove(&record.session.id);
+        let first_day = self.first_usage_day();
+        self.usage.add(record.session.account(), &mark.since(usage, record.at, day), first_day);
     }
 
     /// Books the counters of running sessions at the end of a day. Ended sessions are booked by their Stop record.
@@ -145,7 +229,7 @@ impl State {
         if note.totals.len() > AccountingUpdate::KEYS_MAX {
             return invalid(format!("a note has at most {} sessions", AccountingUpdate::KEYS_MAX));
         }
-        let at = self.time;
+        let (at, first_day) = (self.time, self.first_usage_day());
         for (id, usage) in &note.totals {
             let Some(session) = self.session(*id).map(Arc::clone) else { continue };
             let mark = self.usage_mark(&session);
@@ -155,8 +239,9 @@ impl State {
                 at,
             };
             self.usage.marks.insert(*id, new);
-            self.usage.add(session.account(), &mark.since(*usage, at, note.day));
+            self.usage.add(session.account(), &mark.since(*usage, at, note.day), first_day);
         }
+        self.age_usage();
         Ok(())
     }
 

@@ -384,6 +384,26 @@ impl Ledger {
         self.on_before(Record::new(id, excess), index, plane);
     }
 
+    /// Merges a session's checkpoint on the owner. The checkpoint must not come from a later owner.
+    ///
+    /// A checkpoint above the total predates this node's own traffic, which is therefore kept on top of it. Any other may
+    /// be this node's own, and is ignored.
+    pub fn resume(
+        &mut self,
+        id: SessionId,
+        checkpoint: Counters,
+        index: &impl SessionIndex,
+        plane: &impl Plane,
+    ) {
+        if checkpoint.above(self.local_total(id, plane)) == Counters::default() {
+            return;
+        }
+        if let Some((total, in_kernel)) = self.totals.get_mut(&id).zip(plane.total(id)) {
+            total.repair(in_kernel);
+        }
+        self.on_above(Record::new(id, checkpoint), index, plane);
+    }
+
     /// Adds pending traffic to sessions that have since been programmed.
     pub fn flush_pending(&mut self, plane: &impl Plane) {
         let none = Counters::default();

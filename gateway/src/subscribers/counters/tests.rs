@@ -376,6 +376,41 @@ fn reprogrammed_session_regains_its_counters_at_takeover() {
 }
 
 #[test]
+fn counters_resume_from_the_checkpoint_once_after_all_nodes_lose_their_memory() {
+    // Packets that the owner counts before it reads the checkpoint.
+    for early in [0, 4] {
+        let alive = alive([S.0]);
+        let [mut a, mut b, _] = three_nodes(&alive);
+        a.kernel.count(S, early);
+        for _ in 0..2 {
+            a.ledger.resume(S, packets(100), &alive, &a.kernel);
+        }
+        a.kernel.count(S, 10);
+        assert_eq!(a.total(S), packets(110 + early));
+        a.ledger.resume(S, packets(105), &alive, &a.kernel);
+        assert_eq!(a.total(S), packets(110 + early), "its own checkpoint adds nothing");
+        b.receive(A, &a.frames(1, &alive), &alive);
+        b.own(B, 2, &alive);
+        b.open(2);
+        b.kernel.count(S, 1);
+        b.ledger.resume(S, packets(105), &alive, &b.kernel);
+        assert_eq!(b.total(S), packets(111 + early), "the report is newer than the checkpoint");
+    }
+}
+
+#[test]
+fn session_reprogrammed_on_the_owner_resumes_from_its_checkpoint() {
+    let alive = alive([S.0]);
+    let [mut a, ..] = three_nodes(&alive);
+    a.ledger.resume(S, packets(100), &alive, &a.kernel);
+    a.kernel.count(S, 50);
+    a.kernel.program(S);
+    a.ledger.resume(S, packets(140), &alive, &a.kernel);
+    a.kernel.count(S, 3);
+    assert_eq!(a.total(S), packets(143));
+}
+
+#[test]
 fn replayed_epoch_sends_no_final_report() {
     let alive = alive([S.0]);
     let [mut a, mut b, _] = three_nodes(&alive);

@@ -9,20 +9,23 @@
 
 use super::client::Outcome;
 use super::daily_usage::of_one_day;
-use super::sender::{AccountingSender, SCAN_MAX, overdue, own_uncounted};
-use super::{Radius, attributes};
+use super::sender::{AccountingSender, SCAN_MAX, final_count, overdue, own_uncounted};
+use super::{Radius, Setup};
 use crate::clock;
+use crate::lease::LeaseStatus;
 use crate::peer;
 use crate::peer::counters::{RECORDS_MAX, Record};
+use crate::subscribers::counters::last::LastCounts;
 use dataplane::Counters;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use futures::stream::FuturesUnordered;
-use model::{GroupId, NodeId, SessionId, Usage};
-use raft_store::{AccountingKey, AccountingRecord, AccountingUpdate, Command, State};
+use model::{GroupId, NodeId, Revision, SessionId, Usage};
+use raft_store::{AccountingKey, AccountingRecord, AccountingUpdate, Command, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tracing::{debug, error, warn};
 
 const _: () = assert!(SCAN_MAX + 2 * RECORDS_MAX <= AccountingUpdate::KEYS_MAX);
@@ -35,8 +38,12 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delivers accounting records for the life of the daemon.
 pub(super) async fn run(radius: Arc<Radius>) {
-    let mut applied = radius.context.store.applied();
-    let mut lease = radius.context.lease.status();
+    let mut inputs = Inputs {
+        applied: radius.context.store.applied(),
+        lease: radius.context.lease.status(),
+        setup: radius.setup.subscribe(),
+        last: radius.last.clone(),
+    };
     let mut driver = Driver {
         dropped: radius.context.store.state().accounting_dropped(),
         radius: radius.clone(),
@@ -44,22 +51,38 @@ pub(super) async fn run(radius: Arc<Radius>) {
         answers: FuturesUnordered::new(),
     };
     loop {
-        let polled_at = clock::now();
         driver.poll().await;
         clock::until(Some(clock::now() + POLL_DELAY)).await;
-        // Relative to the poll, so that a handover that ended during the delay still wakes this loop.
-        let wake = driver.sender.wake(&radius.context.store.state(), polled_at);
+        let wake = driver.sender.wake(&radius.context.store.state());
         tokio::select! {
-            changed = applied.changed() => if changed.is_err() { return },
-            changed = lease.changed() => if changed.is_err() { return },
+            is_running = inputs.changed() => if !is_running { return },
             Some((key, outcome)) = driver.answers.next(), if !driver.answers.is_empty() => {
                 driver.on_outcome(key, &outcome);
             }
-            () = radius.last.changed() => {}
             () = clock::until(wake) => {}
         }
         while let Some(Some((key, outcome))) = driver.answers.next().now_or_never() {
             driver.on_outcome(key, &outcome);
+        }
+    }
+}
+
+/// Everything that a poll reads, except for the time and the servers' responses.
+struct Inputs {
+    applied: watch::Receiver<Revision>,
+    lease: watch::Receiver<LeaseStatus>,
+    setup: watch::Receiver<Arc<Setup>>,
+    last: LastCounts,
+}
+
+impl Inputs {
+    /// Waits until one of them has changed since the last call. Returns false at shutdown.
+    async fn changed(&mut self) -> bool {
+        tokio::select! {
+            changed = self.applied.changed() => changed.is_ok(),
+            changed = self.lease.changed() => changed.is_ok(),
+            changed = self.setup.changed() => changed.is_ok(),
+            () = self.last.changed() => true,
         }
     }
 }
@@ -85,8 +108,10 @@ impl Driver {
             self.answers.clear();
         }
         let (counted, day) = of_one_day(&state, counted);
-        let update = AccountingUpdate { delivered: self.sender.delivered(), counted, day };
+        let delivered = self.sender.delivered();
+        let update = AccountingUpdate { delivered, counted, day, ..AccountingUpdate::default() };
         if !update.is_empty() {
+            // If this fails, the next poll repeats it.
             self.radius.commit(update).await;
         }
     }
@@ -122,7 +147,7 @@ impl Driver {
         last.retain(|id| open.contains(&id) || state.session(id).is_some());
         let count = |record: &Arc<AccountingRecord>| {
             let known = last.get(record.session.id).filter(|known| known.is_read)?;
-            Some((record.key(), attributes::usage(known.total)))
+            Some(final_count(state, record, known.total))
         };
         own_uncounted(state, self.radius.context.me).filter_map(count).take(RECORDS_MAX).collect()
     }
@@ -162,20 +187,24 @@ impl Radius {
             "sessions ended on a failed node; accounting uses the counters replicated to other nodes"
         );
         let total = |id| known.get(&id).copied().unwrap_or_default();
-        overdue.iter().map(|r| (r.key(), attributes::usage(total(r.session.id)))).collect()
+        overdue.iter().map(|r| final_count(state, r, total(r.session.id))).collect()
     }
 
-    /// Commits an accounting update. If that fails, the next poll repeats it.
-    async fn commit(&self, update: AccountingUpdate) {
+    /// Commits an accounting update. Returns whether it is applied on this node.
+    pub(super) async fn commit(&self, update: AccountingUpdate) -> bool {
         let store = &self.context.store;
         let name = self.client.next_request();
         match store.propose_as(Command::Account(update), name, None, COMMIT_TIMEOUT).await {
+            Ok(committed) if committed.reply != Reply::Done => false,
             Ok(committed) => {
                 let mut applied = store.applied();
                 let is_applied = applied.wait_for(|at| *at >= committed.revision);
-                let _ = tokio::time::timeout(COMMIT_TIMEOUT, is_applied).await;
+                tokio::time::timeout(COMMIT_TIMEOUT, is_applied).await.is_ok_and(|at| at.is_ok())
             }
-            Err(error) => debug!(%error, "cannot commit the accounting update; retrying"),
+            Err(error) => {
+                debug!(%error, "cannot commit the accounting update; retrying");
+                false
+            }
         }
     }
 
@@ -196,5 +225,34 @@ impl Radius {
             self.context.request(node, &request, PEER_TIMEOUT).await.unwrap_or_default()
         });
         join_all(answers).await.concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_of_any_input_wakes_the_sender_once() {
+        let (applied, lease, setup) =
+            (watch::Sender::default(), watch::Sender::default(), watch::Sender::default());
+        let last = LastCounts::default();
+        let mut inputs = Inputs {
+            applied: applied.subscribe(),
+            lease: lease.subscribe(),
+            setup: setup.subscribe(),
+            last: last.clone(),
+        };
+        let changes: [(&str, &dyn Fn()); 4] = [
+            ("log", &|| applied.send_modify(|_| {})),
+            ("lease", &|| lease.send_modify(|_| {})),
+            ("RADIUS settings", &|| setup.send_modify(|_| {})),
+            ("final counters", &|| last.record(SessionId(1), Counters::default(), true)),
+        ];
+        for (what, change) in changes {
+            change();
+            assert_eq!(inputs.changed().now_or_never(), Some(true), "{what}");
+            assert_eq!(inputs.changed().now_or_never(), None, "{what}");
+        }
     }
 }

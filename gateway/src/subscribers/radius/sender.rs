@@ -3,8 +3,10 @@
 
 use super::attributes;
 use super::client::Outcome;
+use crate::subscribers::counters::checkpoint::checkpoint_of;
 use ::radius::{Answer, GiveUp, Request};
-use model::{NodeId, Tick, UnixMs};
+use dataplane::Counters;
+use model::{NodeId, Tick, UnixMs, Usage};
 use raft_store::{AccountingKey, AccountingRecord, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,11 +38,15 @@ pub(super) struct AccountingSender {
     active_since: Option<Tick>,
     /// When it stopped being responsible.
     inactive_since: Option<Tick>,
+    /// The time of the last poll.
+    polled_at: Tick,
 }
 
 impl AccountingSender {
-    /// Returns when to poll again if no event arrives.
-    pub(super) fn wake(&self, state: &State, now: Tick) -> Option<Tick> {
+    /// Returns when to poll again if no event arrives. The time is in the past if something has become due since the last
+    /// poll.
+    pub(super) fn wake(&self, state: &State) -> Option<Tick> {
+        let now = self.polled_at;
         // At the in-flight limit, only a response can make progress.
         let has_room = self.in_flight.len() < IN_FLIGHT_MAX;
         let retry = self.retry_at.values().min().copied().filter(|_| has_room);
@@ -64,6 +70,7 @@ impl AccountingSender {
     /// Returns whether this node may send now. After it becomes responsible (`is_responsible`), it waits for the previous sender
     /// to finish.
     pub(super) fn may_send(&mut self, is_responsible: bool, now: Tick) -> bool {
+        self.polled_at = now;
         if !is_responsible {
             self.active_since = None;
             return false;
@@ -154,6 +161,16 @@ impl AccountingSender {
     pub(super) fn delivered(&self) -> Vec<AccountingKey> {
         self.done.iter().take(SCAN_MAX).copied().collect()
     }
+}
+
+/// Returns the counters to report for a Stop. They are at least the session's checkpoint, which is higher if the session
+/// ended before a node could resume from it.
+pub(super) fn final_count(
+    state: &State,
+    record: &AccountingRecord,
+    known: Counters,
+) -> (AccountingKey, Usage) {
+    (record.key(), attributes::usage(known.max(checkpoint_of(state, record.session.id))))
 }
 
 /// Returns the Stops without counters for sessions that this node forwarded.

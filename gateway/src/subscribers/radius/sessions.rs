@@ -1,15 +1,16 @@
-//! Periodic session checks on the active node: interim accounting updates and idle timeouts.
+//! Periodic session checks on the active node: checkpoints, interim accounting updates and idle timeouts.
 //!
 //! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
 //! restarts on the next owner.
 
+use super::checkpoints::Checkpointed;
 use super::daily_usage::Counted;
 use super::{Radius, attributes};
 use crate::clock;
 use ::radius::{Request, Status};
 use futures::StreamExt as _;
 use model::{DownReason, Epoch, GroupId, Session, SessionId, Tick, UnixMs};
-use raft_store::{AccountingKey, Command, SessionBatch, SessionOp, State};
+use raft_store::{AccountingKey, Command, LEVEL_CHECKPOINTS, SessionBatch, SessionOp, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +50,7 @@ pub(super) async fn run(radius: Arc<Radius>) {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut activity = BTreeMap::new();
     let mut before = radius.context.store.now();
-    let mut days = Counted::new();
+    let (mut days, mut checkpointed) = (Counted::new(), Checkpointed::new());
     while radius.context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
         let now = radius.context.store.now();
@@ -61,22 +62,26 @@ pub(super) async fn run(radius: Arc<Radius>) {
         let checked = tokio::task::spawn_blocking(move || {
             let state = store.state();
             let idle = this.idle(&state, &owned, &mut activity);
-            (this.due(&state, &owned, window), idle, activity)
+            (this.due(&state, &owned, window), idle, activity, owned)
         });
-        let Ok((due, idle, kept)) = checked.await else { return };
+        let Ok((due, idle, kept, owned)) = checked.await else { return };
         activity = kept;
         for batch in idle {
             radius.end_idle(batch).await;
         }
-        if !due.is_empty() {
-            tokio::spawn(radius.clone().update(due, slots.clone()));
+        let has_checkpoints = radius.context.store.state().level() >= LEVEL_CHECKPOINTS;
+        if has_checkpoints && !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
+            // The interim updates stay due until their counters are committed.
+            before = window.after;
+        } else if !due.is_empty() {
+            tokio::spawn(radius.clone().update(due, has_checkpoints, slots.clone()));
         }
     }
 }
 
 /// Returns whether a session started at `from` is due within `window`. A per-session offset spreads out sessions that
 /// started together, such as after a power cut.
-fn is_due(id: SessionId, from: UnixMs, interval_s: u32, window: Window) -> bool {
+pub(super) fn is_due(id: SessionId, from: UnixMs, interval_s: u32, window: Window) -> bool {
     let Window { after, until } = window;
     let interval_ms = u64::from(interval_s) * 1000;
     if interval_ms == 0 {
@@ -180,8 +185,14 @@ impl Radius {
         }
     }
 
-    /// Sends interim updates for the sessions in `due`.
-    async fn update(self: Arc<Self>, due: Vec<Arc<Session>>, slots: Arc<Semaphore>) {
+    /// Sends interim updates for the sessions in `due`. An update reports the session's checkpoint, so that no later
+    /// record reports less. Without checkpoints it reports what a quorum has in memory.
+    async fn update(
+        self: Arc<Self>,
+        due: Vec<Arc<Session>>,
+        has_checkpoints: bool,
+        slots: Arc<Semaphore>,
+    ) {
         let until = tokio::time::Instant::now() + SLOT_TIMEOUT;
         let each = futures::stream::iter(due);
         each.for_each_concurrent(CONFIRM_CONCURRENCY, |session| {
@@ -191,7 +202,10 @@ impl Radius {
                 let Ok(Ok(slot)) = slot else {
                     return this.counters.add("radius_accounting", "interim_left_out");
                 };
-                // Report only quorum-confirmed counters, so that a later owner never reports less.
+                if has_checkpoints {
+                    let usage = this.context.store.state().checkpoint(session.id);
+                    return this.send_interim(&session, usage, slot);
+                }
                 match this.traffic.confirmed(session.id).await {
                     Ok(total) => this.send_interim(&session, attributes::usage(total), slot),
                     Err(error) => debug!(error, session = %session.id, "no interim update"),

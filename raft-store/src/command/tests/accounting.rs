@@ -38,7 +38,7 @@ fn key(is_stop: bool) -> AccountingKey {
 
 pub(super) fn update() -> AccountingUpdate {
     let (delivered, counted) = (vec![key(false), key(true)], vec![(key(true), usage())]);
-    AccountingUpdate { delivered, counted, day: None }
+    AccountingUpdate { delivered, counted, ..AccountingUpdate::default() }
 }
 
 pub(super) fn note() -> DayNote {
@@ -111,6 +111,15 @@ fn nas_port_and_usage_day_need_their_level_and_are_frozen() {
     let samples = [("with_login.pppoe_up.nas_port", pppoe_up), ("account.day", day)];
     let samples = samples.map(|(name, command)| (name.to_owned(), command));
     assert_frozen(samples.into(), Command::encode, Command::decode);
+}
+
+#[test]
+fn checkpoints_need_their_level_and_are_frozen() {
+    let checkpoints = note().totals;
+    let command = Command::Account(AccountingUpdate { checkpoints, ..AccountingUpdate::default() });
+    assert_eq!(command.level(), crate::LEVEL_CHECKPOINTS);
+    let sample = vec![("account.checkpoints".to_owned(), command)];
+    assert_frozen(sample, Command::encode, Command::decode);
 }
 
 #[test]

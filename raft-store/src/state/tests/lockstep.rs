@@ -71,6 +71,10 @@ fn accounting(state: &State, n: u8, m: u8) -> AccountingUpdate {
         delivered: some(n).map(|record| record.key()).collect(),
         counted: some(m).map(|record| (record.key(), usage)).collect(),
         day: (state.level() >= LEVEL_CUSTOMERS).then(|| u32::from(n % 3)),
+        checkpoints: (state.sessions().take(usize::from(m % 4)))
+            .filter(|_| state.level() >= crate::LEVEL_CHECKPOINTS)
+            .map(|session| (session.id, usage))
+            .collect(),
     }
 }
 

@@ -1,10 +1,12 @@
 //! Daily usage: each byte is booked once, whichever node reports it.
 
+use super::super::usage::AGED_MAX;
 use super::super::{DayUsage, UsageMark};
 use super::fixture::{B, Cluster, EAST, check, ip, lease, pppoe, subscriber};
 use crate::State;
 use crate::command::{
-    AccountingUpdate, Command, DayNote, LEVEL_CUSTOMERS, OpReply, PppoeUp, Refusal, SessionOp,
+    AccountingUpdate, Command, DayNote, LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, OpReply, PppoeUp,
+    Refusal, SessionOp,
 };
 use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, UnixMs, Usage};
 
@@ -64,6 +66,75 @@ fn each_byte_is_booked_once_on_its_day() {
     // A daily report for an ended session is ignored.
     cluster.done(note(DAY, session, counters(9, 900)));
     assert_eq!(days(&cluster, "ann").len(), 2);
+}
+
+fn checkpoint(session: SessionId, usage: Usage) -> Command {
+    let checkpoints = vec![(session, usage)];
+    Command::Account(AccountingUpdate { checkpoints, ..Default::default() })
+}
+
+#[test]
+fn a_checkpoint_never_decreases_books_nothing_and_ends_with_its_session() {
+    let mut cluster = cluster();
+    let session = cluster.up(pppoe(1, 1, "ann")).id;
+    assert_eq!(cluster.refused(checkpoint(session, counters(1, 1))), Refusal::LevelTooLow);
+    cluster.done(note(DAY, session, counters(5, 500)));
+    assert_eq!(cluster.state.checkpoint(session), counters(5, 500), "the mark, at any level");
+
+    cluster.done(Command::RaiseLevel { level: LEVEL_CHECKPOINTS });
+    let highest = Usage { packets_up: 3, packets_down: 4, ..counters(8, 800) };
+    cluster.done(checkpoint(session, highest));
+    cluster.done(checkpoint(session, counters(7, 700)));
+    assert_eq!(cluster.state.checkpoint(session), highest);
+    assert_eq!(days(&cluster, "ann"), [[u64::from(DAY), 5, 500, 0]]);
+    let back = State::from_sections(cluster.state.write_sections()).unwrap();
+    assert_eq!((back.checkpoint(session), back.digest()), (highest, cluster.state.digest()));
+
+    cluster.down(session);
+    cluster.done(checkpoint(session, counters(99, 9900)));
+    assert_eq!(cluster.state.checkpoint(session), highest, "kept for the Stop record");
+    count(&mut cluster, counters(9, 900), Some(DAY));
+    assert_eq!(days(&cluster, "ann"), [[u64::from(DAY), 9, 900, 0]]);
+    assert!(cluster.state.usage.checkpoints.is_empty());
+}
+
+#[test]
+fn usage_ages_by_time_from_its_level_on() {
+    let kept = u32::try_from(DayUsage::KEPT).unwrap();
+    // level, days later, days left of the subscriber who is gone and of the one who returns
+    let rows = [
+        (LEVEL_CUSTOMERS, kept + 1, [1, 2]),
+        (LEVEL_CHECKPOINTS, kept, [1, 2]),
+        (LEVEL_CHECKPOINTS, kept + 1, [0, 1]),
+    ];
+    for row @ (level, later, want) in rows {
+        let mut cluster = cluster();
+        cluster.done(Command::RaiseLevel { level });
+        let [gone, returns] = [(1, "ann"), (2, "bob")].map(|(n, name)| {
+            let session = cluster.up(pppoe(n, n.into(), name)).id;
+            cluster.done(note(DAY, session, counters(1, 1)));
+            session
+        });
+        cluster.down(gone);
+        count(&mut cluster, counters(1, 1), Some(DAY));
+        cluster.now_s += u64::from(later) * 86_400;
+        cluster.done(note(DAY + later, returns, counters(2, 2)));
+        assert_eq!(["ann", "bob"].map(|name| days(&cluster, name).len()), want, "{row:?}");
+    }
+}
+
+#[test]
+fn one_entry_removes_a_bounded_number_of_aged_subscribers() {
+    let mut cluster = cluster();
+    cluster.done(Command::RaiseLevel { level: LEVEL_CHECKPOINTS });
+    for n in 0..AGED_MAX + 5 {
+        let old = [DayUsage { day: DAY - 365, ..DayUsage::default() }];
+        cluster.state.usage.put(format!("u{n}").into(), None, old.into());
+    }
+    for left in [5, 0] {
+        cluster.done(Command::Account(AccountingUpdate::default()));
+        assert_eq!(cluster.state.usage_after(None).count(), left);
+    }
 }
 
 #[test]

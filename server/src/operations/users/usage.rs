@@ -165,8 +165,8 @@ pub async fn refused_logins(
 
 /// Show daily customer usage
 ///
-/// Bytes and online time per customer and day, summed over all sessions and failovers, for the last 63 days with
-/// traffic.
+/// Bytes and online time per customer and day, summed over all sessions and failovers, for at least the last 63
+/// days.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/usage", tag = "subscribers", params(UsageQuery),
     responses((status = 200, description = "Sorted by name, then by day", body = Envelope<UsageList>)),

@@ -1,5 +1,5 @@
-//! Seeded random histories of three nodes: traffic, late, duplicate and lost reports, switchovers, crashes, restarts
-//! and ending sessions.
+//! Seeded random histories of three nodes: traffic, late, duplicate and lost reports, switchovers, crashes, restarts,
+//! ending sessions, late checkpoints, and all nodes losing their memory.
 
 use super::*;
 use rand::rngs::StdRng;
@@ -37,7 +37,14 @@ struct World {
     in_flight: Vec<Message>,
     /// The highest value that a reader has seen.
     seen: BTreeMap<SessionId, Counters>,
+    /// The traffic so far, without what was lost with the memory of all nodes.
     truth: BTreeMap<SessionId, Counters>,
+    /// The checkpoints in the Raft log.
+    checkpoints: BTreeMap<SessionId, Counters>,
+    /// Proposed checkpoints, which may commit after any number of faults.
+    proposed: Vec<(SessionId, Counters)>,
+    /// How often a session resumed from a checkpoint after all nodes lost their memory.
+    resumed: usize,
     incarnation: u64,
 }
 
@@ -59,6 +66,9 @@ impl World {
             in_flight: vec![],
             seen: BTreeMap::new(),
             truth: BTreeMap::new(),
+            checkpoints: BTreeMap::new(),
+            proposed: vec![],
+            resumed: 0,
             incarnation: 100,
         };
         world.acquire(0);
@@ -83,6 +93,7 @@ impl World {
     /// guaranteed only for one fault at a time.
     fn before_a_fault(&mut self) {
         let Some(owner) = self.open.filter(|_| !self.reported) else { return };
+        self.resume(owner);
         // Twice, because one peer's values reach the other through the owner.
         for _ in 0..2 {
             for to in (0..3).filter(|to| *to != owner) {
@@ -140,12 +151,71 @@ impl World {
         Some(is_received && self.nodes[from].merge_ack(&ack[0], &self.alive))
     }
 
+    /// Merges the checkpoints at the owner, as it does before each report, read and checkpoint.
+    fn resume(&mut self, owner: usize) {
+        let node = &mut self.nodes[owner];
+        for (id, checkpoint) in self.checkpoints.iter().filter(|(id, _)| self.alive.0.contains(id))
+        {
+            node.ledger.resume(*id, *checkpoint, &self.alive, &node.kernel);
+            let below = checkpoint.above(node.total(*id));
+            assert_eq!(below, Counters::default(), "{id} is below its checkpoint");
+        }
+    }
+
+    /// Proposes a checkpoint of every session, and commits some of those proposed so far.
+    fn checkpoint(&mut self) {
+        if let Some(owner) = self.open.filter(|o| self.up[*o]) {
+            self.resume(owner);
+            self.proposed.extend(self.alive.0.iter().map(|id| (*id, self.nodes[owner].total(*id))));
+        }
+        for (id, total) in self.proposed.extract_if(.., |_| self.rng.random_bool(0.6)) {
+            let stored = self.checkpoints.entry(id).or_default();
+            *stored = Counters::max(*stored, total);
+        }
+    }
+
+    /// Cuts the power of all nodes. Only the Raft log survives.
+    fn lose_all_memory(&mut self) {
+        self.open = None;
+        self.in_flight.clear();
+        for at in 0..3 {
+            self.restart(at, true);
+        }
+        self.seen.clone_from(&self.checkpoints);
+        self.truth.clone_from(&self.checkpoints);
+        for (id, total) in &self.proposed {
+            let truth = self.truth.entry(*id).or_default();
+            *truth = Counters::max(*truth, *total);
+        }
+        let owner = self.rng.random_range(0..2);
+        self.acquire(owner);
+        if self.rng.random_bool(0.5) {
+            return;
+        }
+        // Without another fault, every packet counts on top of the checkpoint.
+        self.resume(owner);
+        for id in self.alive.sessions_of(GROUP) {
+            self.count(id, 3);
+            let checkpoint = self.checkpoints.get(&id).copied().unwrap_or_default();
+            assert_eq!(self.nodes[owner].total(id), checkpoint.plus(packets(3)), "{id}");
+            self.resumed += usize::from(checkpoint != Counters::default());
+        }
+    }
+
+    fn count(&mut self, id: SessionId, n: u64) {
+        if self.open.is_some_and(|owner| self.nodes[owner].kernel.count(id, n)) {
+            let truth = self.truth.entry(id).or_default();
+            *truth = truth.plus(packets(n));
+        }
+    }
+
     /// Reads at the owner, as `Traffic::confirmed` does.
     fn read(&mut self) {
         let Some(owner) = self.open.filter(|o| self.up[*o]) else { return };
         let ids: Vec<SessionId> = self.alive.0.iter().copied().collect();
         let Some(&id) = ids.choose(&mut self.rng) else { return };
         let epoch = Epoch(self.epoch());
+        self.resume(owner);
         for _ in 0..3 {
             let node = &self.nodes[owner];
             let value = node.total(id);
@@ -177,12 +247,12 @@ impl World {
         self.acquire(to);
     }
 
-    fn restart(&mut self, at: usize) {
+    fn restart(&mut self, at: usize, is_reboot: bool) {
         self.incarnation += 1;
         self.up[at] = true;
         self.reported = false;
         let node = &mut self.nodes[at];
-        if self.rng.random_bool(0.3) && at < 2 {
+        if is_reboot && at < 2 {
             // A reboot also empties the kernel.
             node.kernel = Kernel::with(self.alive.sessions_of(GROUP));
         }
@@ -213,19 +283,17 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.rng.random_range(0..100) {
+        match self.rng.random_range(0..107) {
             0..40 => {
                 let ids: Vec<SessionId> = self.alive.0.iter().copied().collect();
                 let n = self.rng.random_range(1..20);
-                if let (Some(&id), Some(owner)) = (ids.choose(&mut self.rng), self.open)
-                    && self.nodes[owner].kernel.count(id, n)
-                {
-                    let truth = self.truth.entry(id).or_default();
-                    *truth = truth.plus(packets(n));
+                if let Some(&id) = ids.choose(&mut self.rng) {
+                    self.count(id, n);
                 }
             }
             40..50 => {
                 if let Some(owner) = self.open.filter(|o| self.up[*o]) {
+                    self.resume(owner);
                     let frames = self.nodes[owner].frames(self.epoch(), &self.alive);
                     self.post(owner, &frames);
                 }
@@ -253,14 +321,17 @@ impl World {
             }
             92..96 => {
                 if let Some(at) = self.up.iter().position(|up| !up) {
-                    self.restart(at);
+                    let is_reboot = self.rng.random_bool(0.3);
+                    self.restart(at, is_reboot);
                 }
             }
             96..98 => {
                 let at = self.rng.random_range(0..3);
                 self.follow(at, self.log.len());
             }
-            _ => self.end_session(),
+            98..100 => self.end_session(),
+            100..106 => self.checkpoint(),
+            _ => self.lose_all_memory(),
         }
         self.check();
     }
@@ -279,18 +350,23 @@ impl World {
 
 #[test]
 fn counters_never_decrease_or_count_twice() {
+    let mut resumed = 0;
     for seed in 0..SEEDS {
         let run = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);
             (0..STEPS).for_each(|_| world.step());
-            world.seen.len()
+            (world.seen.len(), world.resumed)
         });
         match run {
-            Ok(seen) => assert!(seen > 0, "seed {seed}: no reads happened"),
+            Ok((seen, more)) => {
+                assert!(seen > 0, "seed {seed}: no reads happened");
+                resumed += more;
+            }
             Err(panic) => {
                 eprintln!("seed {seed}");
                 std::panic::resume_unwind(panic);
             }
         }
     }
+    assert!(resumed > 100, "only {resumed} sessions resumed from a checkpoint");
 }

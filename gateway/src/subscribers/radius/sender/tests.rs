@@ -2,6 +2,7 @@
 //! client.
 
 use super::*;
+use crate::subscribers::radius::checkpoints;
 use crate::subscribers::radius::sessions::{INTERIM_TIMEOUT, Window, due, interim};
 use ::radius::server::Received;
 use ::radius::{Action, Attributes, Client, Code, Config, Event, Server, Token, Value, attr};
@@ -355,8 +356,8 @@ impl World {
                 owner.send(Subject::Logged(key), request, now, server);
             }
         }
-        owner.poll_at = owner.sender.wake(state, now);
-        AccountingUpdate { delivered: owner.sender.delivered(), counted, day: None }
+        owner.poll_at = owner.sender.wake(state);
+        AccountingUpdate { delivered: owner.sender.delivered(), counted, ..Default::default() }
     }
 
     fn pass(&mut self, ms: u64) {
@@ -446,4 +447,63 @@ fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
     assert_eq!(world.state.sessions().len(), on, "no session was dropped");
     let twice: usize = world.subscribers.iter().map(|s| world.check(s)).sum();
     assert!((1..1_000).contains(&twice), "{twice} records came twice");
+}
+
+#[test]
+fn a_handover_that_ends_between_a_poll_and_the_next_wait_still_wakes_the_sender() {
+    let mut world = World::new();
+    world.connect();
+    let (mut sender, ends) = (AccountingSender::default(), Tick::ZERO + HANDOVER);
+    assert!(!sender.may_send(true, Tick::ZERO));
+    assert!(!sender.may_send(true, ends - Duration::from_millis(1)));
+    // The driver sleeps past the end of the handover before it asks, and no further entry is applied.
+    assert_eq!(sender.wake(&world.state), Some(ends));
+    let later = ends + Duration::from_millis(99);
+    assert!(sender.may_send(true, later));
+    assert_eq!(sender.next_requests(&world.state, later, world.wall()).len(), 1, "the Start");
+    assert_eq!(sender.wake(&world.state), None, "a handover that is over causes no busy loop");
+}
+
+#[test]
+fn a_stop_never_reports_less_than_the_checkpoint() {
+    let mut world = World::new();
+    world.connect();
+    let reported = Usage { octets_up: 500, packets_up: 5, octets_down: 900, packets_down: 9 };
+    let checkpoints = vec![(world.subscribers[0].id, reported)];
+    world.commit(Command::Account(AccountingUpdate { checkpoints, ..Default::default() }));
+    world.disconnect(0);
+    let stop = world.state.uncounted().next().unwrap();
+    assert_eq!(final_count(&world.state, stop, Counters::default()).1, reported);
+    let more = Counters { bytes_up: 600, ..Counters::default() };
+    assert_eq!(final_count(&world.state, stop, more).1, Usage { octets_up: 600, ..reported });
+}
+
+#[test]
+fn checkpoints_are_spread_over_their_interval_and_cover_every_interim_update() {
+    const CHECKS: u64 = 60;
+    let mut world = World::new();
+    (0..200).for_each(|_| world.connect());
+    let (state, none) = (&world.state, BTreeSet::new());
+    let interval_ms = u64::from(checkpoints::INTERVAL_S) * 1000;
+    let at = |check: u64| UnixMs(WALL_MS + check * interval_ms / CHECKS);
+    let interims = |interim_s, window| -> BTreeSet<SessionId> {
+        due(state, GROUP, interim_s, window).map(|session| session.id).collect()
+    };
+    let mut all = Vec::new();
+    for check in 0..CHECKS {
+        let window = Window { after: at(check), until: at(check + 1) };
+        let periodic = checkpoints::due(state, GROUP, window, &none);
+        assert!(periodic.len() < 30, "{} sessions at once", periodic.len());
+        let with_default = checkpoints::due(state, GROUP, window, &interims(INTERIM_S, window));
+        assert_eq!(with_default, periodic, "the default interim interval adds nothing");
+        let frequent = interims(70, window);
+        let with_frequent = checkpoints::due(state, GROUP, window, &frequent);
+        assert!(frequent.iter().all(|id| with_frequent.contains(id)));
+        all.extend(periodic);
+    }
+    all.sort_unstable();
+    let sessions: Vec<SessionId> = world.subscribers.iter().map(|s| s.id).collect();
+    assert_eq!(all, sessions, "each session once per interval");
+    let first_of_epoch = Window { after: UnixMs::default(), until: at(CHECKS) };
+    assert_eq!(checkpoints::due(state, GROUP, first_of_epoch, &none), sessions);
 }

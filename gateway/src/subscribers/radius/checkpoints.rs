@@ -1,0 +1,68 @@
+//! Checkpoints: commits the counters of running sessions to the Raft log, which bounds what is lost when all nodes lose
+//! their memory.
+//!
+//! A session's checkpoint is due every [`INTERVAL_S`], and before each interim update. Both use the same schedule, so an
+//! interim interval that is a multiple of it adds nothing to the log.
+
+use super::sessions::{Window, is_due};
+use super::{Radius, attributes};
+use model::{Epoch, GroupId, Session, SessionId, UnixMs};
+use raft_store::{AccountingUpdate, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Seconds between a session's checkpoints.
+pub(super) const INTERVAL_S: u32 = 300;
+
+/// The time up to which the checkpoints of each group and epoch are committed.
+pub(super) type Checkpointed = BTreeMap<(GroupId, Epoch), UnixMs>;
+
+/// Returns a group's sessions whose checkpoint is due in `window`, or whose interim update is.
+pub(super) fn due(
+    state: &State,
+    group: GroupId,
+    window: Window,
+    interims: &BTreeSet<SessionId>,
+) -> Vec<SessionId> {
+    let needs_checkpoint = |s: &&Arc<Session>| {
+        is_due(s.id, s.started_at, INTERVAL_S, window) || interims.contains(&s.id)
+    };
+    state.sessions_of(group).filter(needs_checkpoint).map(|session| session.id).collect()
+}
+
+impl Radius {
+    /// Commits the checkpoints that are due at `until`, and those of `interims`. Returns whether all are applied on this
+    /// node.
+    ///
+    /// The first call in an epoch, and the first after a failure, catch up with everything that was missed.
+    pub(super) async fn checkpoint(
+        &self,
+        owned: &BTreeMap<GroupId, Epoch>,
+        interims: &[Arc<Session>],
+        until: UnixMs,
+        checkpointed: &mut Checkpointed,
+    ) -> bool {
+        checkpointed.retain(|(group, epoch), _| owned.get(group) == Some(epoch));
+        if !self.context.store.has_leader() {
+            return false;
+        }
+        for (&group, &epoch) in owned {
+            let after = checkpointed.get(&(group, epoch)).copied().unwrap_or_default();
+            let (state, traffic) = (self.context.store.state(), self.traffic.clone());
+            let interims = interims.iter().map(|session| session.id).collect();
+            let totals = tokio::task::spawn_blocking(move || {
+                let sessions = due(&state, group, Window { after, until }, &interims);
+                traffic.advanced(group, epoch, &sessions)
+            });
+            let Ok(Some(totals)) = totals.await else { return false };
+            for part in totals.chunks(AccountingUpdate::KEYS_MAX) {
+                let checkpoints = part.iter().map(|(id, t)| (*id, attributes::usage(*t))).collect();
+                if !self.commit(AccountingUpdate { checkpoints, ..Default::default() }).await {
+                    return false;
+                }
+            }
+            checkpointed.insert((group, epoch), until);
+        }
+        true
+    }
+}
