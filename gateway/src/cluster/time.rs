@@ -4,12 +4,17 @@
 //! A correction must not end a DHCP lease early, because the client relies on the lease time it was given. If cluster
 //! time is ahead, it is held back and leases last longer. If it is behind, it steps forward and existing leases are
 //! extended by the step. The same applies after a full cluster outage, whose length only the wall clocks can give.
+//!
+//! Leases also outlast a time in which their clients cannot renew; see [`pause`].
+
+mod pause;
 
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::document;
 use api::types::clock::ClockInfo;
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
+use pause::ExpiryPause;
 use raft_store::{Command, DocumentBatch, Expect, ProposeError, Role, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +85,7 @@ impl Plan {
 enum Expired {
     /// All of them.
     All,
-    /// Only these. The others hold leases that were extended by a forward step.
+    /// Only these. The others hold leases that were extended by a forward step, or whose expiry is paused.
     Only(Vec<ExpiredSession>),
 }
 
@@ -101,17 +106,19 @@ impl ExpiredSession {
     }
 }
 
-/// Separates expired sessions from leases that were extended by a forward step.
-fn expired(state: &State, now: UnixMs) -> Expired {
+/// Separates expired sessions from leases that were extended by a forward step, or whose expiry is paused.
+fn expired(state: &State, pause: &ExpiryPause, now: UnixMs) -> Expired {
     let (plan, since) = Plan::with_revision(state);
-    if plan.stepped_ms == 0 {
+    if plan.stepped_ms == 0 && !pause.holds_any(now) {
         return Expired::All;
     }
     let (mut expired, mut all) = (Vec::new(), true);
     for session in state.sessions() {
         let Some(end) = session.ends_at().filter(|end| *end <= now) else { continue };
         let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
-        if is_lease && session.modified <= since && end.0.saturating_add(plan.stepped_ms) > now.0 {
+        let is_extended =
+            session.modified <= since && end.0.saturating_add(plan.stepped_ms) > now.0;
+        if is_lease && (is_extended || pause.holds(session.group, now)) {
             all = false;
         } else {
             let reason = if is_lease { DownReason::Expired } else { DownReason::SessionTimeout };
@@ -157,10 +164,16 @@ pub async fn status(context: &NodeContext) -> ClockInfo {
 
 /// Maintains cluster time for the life of the node.
 pub async fn run(context: NodeContext) {
-    let mut timekeeper =
-        Timekeeper { context, wrong_clocks: BTreeSet::new(), is_wrong_logged: false };
+    let mut timekeeper = Timekeeper {
+        context,
+        wrong_clocks: BTreeSet::new(),
+        is_wrong_logged: false,
+        pause: ExpiryPause::default(),
+        is_pause_logged: false,
+    };
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
+        timekeeper.observe();
         if timekeeper.context.store.status().borrow().role != Role::Leader {
             timekeeper.context.store.hold_time(false);
             continue;
@@ -184,9 +197,23 @@ struct Timekeeper {
     wrong_clocks: BTreeSet<NodeId>,
     /// Whether cluster time has been logged as wrong.
     is_wrong_logged: bool,
+    pause: ExpiryPause,
+    /// Whether the current pause has been logged.
+    is_pause_logged: bool,
 }
 
 impl Timekeeper {
+    /// Records which groups' clients can renew now.
+    fn observe(&mut self) {
+        let store = &self.context.store;
+        let (can_commit, lease) =
+            (store.has_leader(), self.context.lease.status().borrow().clone());
+        let is_active = |id| lease.promises.contains_key(&id) || lease.open.contains_key(&id);
+        let state = store.state();
+        let groups = state.groups().map(|group| (group.id, can_commit && is_active(group.id)));
+        self.pause.observe(groups, clock::now(), store.now());
+    }
+
     /// Expires sessions by cluster time. A wall clock that was set back would delay expiry by its error.
     async fn expire(&mut self, full_scan: bool) -> Result<(), ProposeError> {
         let store = &self.context.store;
@@ -204,17 +231,30 @@ impl Timekeeper {
             self.context.store.clear_guessed_time();
         }
         let store = &self.context.store;
+        self.is_pause_logged &= self.pause.holds_any(store.now());
+        if store.state().next_expiry().is_none_or(|at| at > store.now()) || !store.has_leader() {
+            return Ok(());
+        }
+        // A leader that has just started may still be replaying its log.
+        store.read_index().await?;
         let (state, now) = (store.state(), store.now());
-        if state.next_expiry().is_none_or(|at| at > now) {
+        let Some(oldest) = state.next_expiry().filter(|at| *at <= now) else { return Ok(()) };
+        let stepped_ms = Plan::of(&state).stepped_ms;
+        self.pause.on_due(UnixMs(oldest.0.saturating_add(stepped_ms)), now);
+        // With extended or paused leases, expiry needs a scan of all sessions.
+        let is_paused = self.pause.holds_any(now);
+        if (stepped_ms > 0 || is_paused) && !full_scan {
             return Ok(());
         }
-        // With extended leases, expiry needs a scan of all sessions.
-        if Plan::of(&state).stepped_ms > 0 && !full_scan {
-            return Ok(());
-        }
-        match expired(&state, now) {
+        match expired(&state, &self.pause, now) {
             Expired::All => store.propose(Command::Expire).await.map(|_| ()),
             Expired::Only(expired) => {
+                if is_paused && !std::mem::replace(&mut self.is_pause_logged, true) {
+                    info!(
+                        event = "TANDEM-EXPIRY-PAUSED",
+                        "DHCP clients could not renew; their leases are kept until ten minutes after service has resumed"
+                    );
+                }
                 for ended in expired.into_iter().take(EXPIRE_BATCH_MAX) {
                     store.propose(ended.command()).await?;
                 }
@@ -360,6 +400,10 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
+    fn expired(state: &State, now: UnixMs) -> Expired {
+        super::expired(state, &ExpiryPause::default(), now)
+    }
+
     fn fixture() -> Fixture {
         let group = Group { services: vec![GroupService::Dhcp], ..group(1) };
         let pool = Pool {
@@ -431,6 +475,24 @@ mod tests {
             Reply::Documents { keys: vec![] }
         );
         assert_eq!(fixture.0.session(session), None);
+    }
+
+    #[test]
+    fn a_lease_that_could_not_be_renewed_gets_time_to_renew() {
+        let mut fixture = fixture();
+        fixture.session(lease(1));
+        let mut pause = ExpiryPause::default();
+        let mut expired_at = |s: u64, is_served| {
+            let now = model::Tick::from_ms(s * 1000);
+            pause.observe([(GROUP, is_served)].into_iter(), now, UnixMs(s * 1000));
+            super::expired(&fixture.0, &pause, UnixMs(s * 1000))
+        };
+        assert_eq!(expired_at(1, true), Expired::All);
+        assert_eq!(expired_at(899, false), Expired::Only(vec![]), "during the outage");
+        for s in 900..1_500 {
+            assert_eq!(expired_at(s, true), Expired::Only(vec![]), "at {s} s");
+        }
+        assert_eq!(expired_at(1_500, true), Expired::All);
     }
 
     #[test]

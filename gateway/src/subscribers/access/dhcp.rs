@@ -2,13 +2,14 @@
 
 mod forcerenew;
 mod ipv6_only;
+mod no_quorum;
 mod pool_choice;
 mod reconnect;
 
 pub(super) use forcerenew::ForceRenew;
 pub(super) use reconnect::Reconnects;
 
-use super::engine::{EventCounters, Ingress, Pending, Wire};
+use super::engine::{EventCounters, Ingress, NO_QUORUM, Pending, Wire};
 use super::exhausted::ExhaustedPools;
 use super::host_logins::{Admission, HostLogins, PendingLogin, Trigger, lease_of};
 use super::ipv6::probe_host;
@@ -179,6 +180,9 @@ impl DhcpAccess {
             return self.counters.add("dhcp_drop", "stopped");
         }
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
+        if wire.quorum.is_lost() && lease_of(state, wire.group, &host).is_none() {
+            return self.counters.add("dhcp_drop", NO_QUORUM);
+        }
         let from_host = HostLine { host: &host, agent: &AgentIds::default() };
         if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
             return self.counters.add("dhcp_drop", SUSPENDED);
@@ -245,9 +249,16 @@ impl DhcpAccess {
         let authorisation = grant.map(|grant| &grant.authorisation);
         let authorisation = authorisation.or_else(|| session?.authorisation.as_deref());
         let cfg = self.config(pool, authorisation, state);
+        let Some(cfg) = no_quorum::limit_lease(cfg, session, wire.quorum.time_while_lost(now))
+        else {
+            return self.counters.add("dhcp_drop", NO_QUORUM);
+        };
         self.renewals.on_message(host, udp.payload);
         let server = self.servers.entry(pool.name.clone()).or_default();
-        let actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
+        let mut actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
+        if wire.quorum.is_lost() {
+            actions = no_quorum::answer(server, actions, session, now, &cfg);
+        }
         self.act(wire, pool, s_tag, actions, state);
     }
 

@@ -1,5 +1,7 @@
 //! The sans-I/O access engine of one group: dispatches frames to PPPoE, DHCP, IPv6 and static access.
 
+mod no_quorum;
+
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
 use super::login::{LoginId, LoginOutcome, LoginRequest};
@@ -15,10 +17,14 @@ use model::{
     Attachment, Group, GroupId, GroupService, MacAddr, Pool, PortId, Session, SessionId,
     SessionKind, Tick, UnixMs, Vlans,
 };
+use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// The drop reason of a request that needs a commit while there is no quorum.
+pub(super) const NO_QUORUM: &str = "no_quorum";
 
 /// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +172,7 @@ pub(super) struct Wire {
     pub(super) group: GroupId,
     pub(super) vmac: MacAddr,
     pub(super) output: Vec<Output>,
+    pub(super) quorum: Quorum,
 }
 
 /// The origin of a received frame.
@@ -230,7 +237,12 @@ impl Engine {
             ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
         let Shared { counters, pending_hosts, .. } = shared;
         Self {
-            wire: Wire { group: group.id, vmac: group.virtual_mac(), output: Vec::new() },
+            wire: Wire {
+                group: group.id,
+                vmac: group.virtual_mac(),
+                output: Vec::new(),
+                quorum: Quorum::default(),
+            },
             pppoe,
             dhcp: serves(GroupService::Dhcp)
                 .then(|| DhcpAccess::new(group, state, counters.clone())),
@@ -272,6 +284,9 @@ impl Engine {
             return self.counters.add("access_drop", "to_another");
         }
         let from = Attachment { port, vlans: frame.vlans, mac: frame.src };
+        if self.wire.quorum.is_lost() && no_quorum::starts_pppoe_session(&frame) {
+            return self.counters.add("pppoe_drop", NO_QUORUM);
+        }
         if let Some(ipv6) = &mut self.ipv6
             && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
         {
@@ -301,6 +316,7 @@ impl Engine {
             }
             ethertype::IPV4 => self.on_ipv4(from, &frame, state, now),
             ethertype::IPV6 => match &mut self.dhcp {
+                Some(_) if self.wire.quorum.is_lost() => self.counters.add("ipv6_drop", NO_QUORUM),
                 Some(dhcp) => dhcp.on_ipv6(&mut self.wire, from, &frame, state, now),
                 None => self.counters.add("ipv6_drop", "no_session"),
             },
@@ -440,7 +456,7 @@ impl Engine {
         }
     }
 
-    /// Handles due timers. Early and repeated calls are harmless.
+    /// Handles due timers. Call it before [`Engine::take_output`]. Early and repeated calls are harmless.
     pub fn on_time(&mut self, state: &State, now: Tick) {
         if let Some(pppoe) = &mut self.pppoe {
             pppoe.on_time(&mut self.wire, state, now);
@@ -451,6 +467,7 @@ impl Engine {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_time(&mut self.wire, state, now);
         }
+        self.withhold_proposals(state, now);
     }
 
     /// Terminates links that are still in setup, because the next engine will not know them.

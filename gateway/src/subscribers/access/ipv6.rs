@@ -492,7 +492,7 @@ impl Ipv6Access {
                 nd::Action::Drop(reason) => self.counters.add("ipv6_drop", reason.label()),
             }
         }
-        let check = host.presence.as_ref().and_then(Presence::deadline);
+        let check = host.presence.as_ref().map(Presence::deadline);
         let next = host.advertiser.deadline().into_iter().chain(check).min();
         if next != host.timer {
             host.timer.map(|at| self.timers.remove(&(at, session.id)));

@@ -498,7 +498,8 @@ impl PppoeAccess {
                 break;
             }
             self.timers.pop_first();
-            if self.has_recent_traffic(sid, now) {
+            // Without a quorum a subscriber could not reconnect, so no echo times out.
+            if self.has_recent_traffic(sid, now) || wire.quorum.is_lost() {
                 self.step(wire, sid, Event::TrafficSeen, state, now);
             }
             self.step(wire, sid, Event::Deadline, state, now);

@@ -16,6 +16,7 @@ mod identity;
 mod ipv6;
 mod ipv6_only;
 mod logins;
+mod no_quorum;
 mod pools;
 mod reconfigure;
 mod relay;
@@ -187,6 +188,8 @@ impl Fixture {
     fn settle(&mut self) -> Vec<Vec<u8>> {
         let mut frames = Vec::new();
         loop {
+            // The driver's `on_time` does this after every event.
+            self.engine.withhold_proposals(&self.state, self.now);
             let outputs = self.engine.take_output();
             if outputs.is_empty() {
                 return frames;

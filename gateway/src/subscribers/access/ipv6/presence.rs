@@ -1,7 +1,7 @@
 //! Liveness tracking for IPv6-only hosts, which have no DHCPv4 lease to renew.
 //!
 //! After two thirds of the session time, a host that has sent traffic or answers a probe gets a full new period. Any
-//! other host is probed repeatedly until its session expires.
+//! other host is probed repeatedly until its session ends, which after an outage is later than its expiry time.
 
 use super::{Ipv6Access, interface_id, probe_host};
 use crate::subscribers::access::dhcp::lease_s;
@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// Minimum time between two checks of a host.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Time between checks of a host whose session has outlived its expiry time.
+const OVERDUE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Liveness state of one host.
 #[derive(Debug)]
@@ -29,13 +31,15 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    /// Returns the time of the next check, or `None` if the session ends first.
-    pub(super) fn deadline(&self) -> Option<Tick> {
-        Some(self.check_at).filter(|at| *at < self.ends_at)
+    /// Returns the time of the next check.
+    pub(super) fn deadline(&self) -> Tick {
+        self.check_at
     }
 
     fn schedule(&mut self, now: Tick) {
-        self.check_at = now + (self.ends_at.since(now) * 2 / 3).max(CHECK_INTERVAL_MIN);
+        let left = self.ends_at.since(now);
+        let wait = (left * 2 / 3).max(CHECK_INTERVAL_MIN);
+        self.check_at = now + if wait < left { wait } else { OVERDUE_INTERVAL };
     }
 
     /// Proposes a session renewal, and records the interface ID so that the next owner can probe the host.

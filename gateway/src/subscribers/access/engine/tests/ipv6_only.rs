@@ -21,7 +21,7 @@ fn frame_of(mac: MacAddr, message: Message, dst: std::net::Ipv6Addr) -> Vec<u8> 
     Frame { dst: vmac, src: mac, vlans, s_tag: false, ethertype, payload: &packet }.emit()
 }
 
-fn solicitation(mac: MacAddr) -> Vec<u8> {
+pub(super) fn solicitation(mac: MacAddr) -> Vec<u8> {
     frame_of(mac, Message::RouterSolicitation { mac: Some(mac) }, ALL_ROUTERS)
 }
 
@@ -41,7 +41,7 @@ fn probes(frames: &[Vec<u8>]) -> usize {
 
 impl Fixture {
     /// Sends the host's reply to a probe.
-    fn reply_to_probe(&mut self) -> Vec<Vec<u8>> {
+    pub(super) fn reply_to_probe(&mut self) -> Vec<Vec<u8>> {
         let (target, router, solicited, overrides) = (link_local(), false, true, true);
         let mac = Some(MAC);
         let message = Message::NeighborAdvertisement { target, router, solicited, overrides, mac };
@@ -49,7 +49,7 @@ impl Fixture {
     }
 
     /// Creates a host's session through a router solicitation.
-    fn host(&mut self) -> Arc<Session> {
+    pub(super) fn host(&mut self) -> Arc<Session> {
         let probed = self.frame(&solicitation(MAC));
         assert_eq!((probed.len(), probes(&probed)), (1, 1), "only a probe so far");
         assert_eq!(self.state.sessions().len(), 0);
@@ -61,7 +61,7 @@ impl Fixture {
     }
 
     /// Advances time while the host is silent. Returns the number of probes.
-    fn silent_until(&mut self, s: u64) -> usize {
+    pub(super) fn silent_until(&mut self, s: u64) -> usize {
         let from = self.now.as_ms() / 1000 + 1;
         let mut probed = 0;
         for s in from..=s {
@@ -72,7 +72,7 @@ impl Fixture {
         probed
     }
 
-    fn expires_s(&self, session: &Session) -> u64 {
+    pub(super) fn expires_s(&self, session: &Session) -> u64 {
         let session = self.state.session(session.id).expect("the session exists");
         session.ends_at().expect("an expiry").as_secs() - 1_700_000_000
     }
@@ -134,7 +134,7 @@ fn host_stays_only_while_it_sends_or_answers_probes() {
     assert_eq!(fixture.silent_until(90), 0, "traffic proves liveness");
     let end = fixture.expires_s(&session);
     assert!(end > 140, "{end}");
-    assert!((3..8).contains(&fixture.silent_until(end + 60)), "probed until it expires");
+    assert!((3..8).contains(&fixture.silent_until(end + 10)), "probed until it expires");
     assert_eq!(fixture.expires_s(&session), end);
 }
 

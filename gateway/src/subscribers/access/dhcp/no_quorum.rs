@@ -1,0 +1,48 @@
+//! DHCPv4 without a quorum: a client that has a lease is given the rest of it, and no client gets a NAK.
+//!
+//! Silence would do for a renewal, but a router that restarts needs an answer to get online again.
+
+use dhcp::wire::{Message, MessageType};
+use dhcp::{Action, Commit, Outcome, PoolConfig, Server};
+use model::{Session, Tick, UnixMs};
+use std::sync::Arc;
+
+/// The shortest rest of a lease that is acknowledged, in seconds. Clients renew after half of it.
+const REST_S_MIN: u32 = 60;
+
+/// Limits the lease time to the committed rest of the client's lease. `time` is the cluster time if the quorum is lost,
+/// and `None` changes nothing. Returns `None` if the client must get no answer.
+pub(super) fn limit_lease(
+    cfg: PoolConfig,
+    session: Option<&Arc<Session>>,
+    time: Option<UnixMs>,
+) -> Option<PoolConfig> {
+    let Some(time) = time else { return Some(cfg) };
+    let rest_s = session?.ends_at()?.0.saturating_sub(time.0) / 1000;
+    let rest_s = u32::try_from(rest_s).unwrap_or(u32::MAX);
+    (rest_s >= REST_S_MIN).then(|| PoolConfig { lease_s: cfg.lease_s.min(rest_s), ..cfg })
+}
+
+/// Completes the server's `actions` without a commit. `cfg` comes from [`limit_lease`] for `session`.
+pub(super) fn answer(
+    server: &mut Server,
+    actions: Vec<Action>,
+    session: Option<&Arc<Session>>,
+    now: Tick,
+    cfg: &PoolConfig,
+) -> Vec<Action> {
+    let is_nak =
+        |payload: &[u8]| Message::decode(payload).is_ok_and(|m| m.kind == MessageType::Nak);
+    let complete = |action: Action| match action {
+        Action::Commit { token, request: Commit::Renew { session: renewed, .. } }
+            if session.is_some_and(|session| session.id == renewed) =>
+        {
+            server.on_committed(token, Outcome::Renewed, now, cfg)
+        }
+        Action::Commit { token, .. } => server.on_committed(token, Outcome::Unknown, now, cfg),
+        // The client would give up its address and could not get another.
+        Action::Reply { payload, .. } if is_nak(&payload) => Vec::new(),
+        Action::Reply { .. } | Action::Drop(_) => vec![action],
+    };
+    actions.into_iter().flat_map(complete).collect()
+}
