@@ -471,6 +471,7 @@ impl Command {
             }
             Self::PutSubscriber(user) if convert::is_level_1_subscriber(user) => 0,
             Self::PutSubscriber(_) | Self::PutSubscribers(_) | Self::NoteDay(_) => LEVEL_CUSTOMERS,
+            Self::Account(update) if !update.checkpoints.is_empty() => LEVEL_CHECKPOINTS,
             Self::Account(update) if update.day.is_some() => LEVEL_CUSTOMERS,
             Self::Account(_) | Self::ChangeTerms(_) => LEVEL_ACCESS,
             Self::CheckSession { .. } => LEVEL_VERSIONS,

@@ -21,12 +21,7 @@ pub use change::{Change, ChangeBatch};
 pub use command::{
     AccountingUpdate, Bootstrap, ChangeTerms, Command, CommandError, DayNote, DocKey, DocumentBase,
     DocumentBatch, DocumentOp, Entry, Expect, GapNote, HostUp, LEVEL_ACCESS, LEVEL_API_USERS,
-    LEVEL_AUDIT_KINDS, LEVEL_CUSTOMERS, LEVEL_DNS_V6, LEVEL_DOCUMENTS, LEVEL_ENDS_LAST,
-    LEVEL_HOSTS, LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS,
-    LEVEL_OPERATIONS, LEVEL_PARTS, LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED,
-    LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6,
-    OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits,
-    SessionOp, StaticEdit,
+LEVEL_AUDIT_KINDS, LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, LEVEL_DNS_V6, LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOSTS, LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS, LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{

@@ -40,7 +40,7 @@ use engine::ClientState;
 use in_flight::{InFlight, Outcome};
 use intake::{AcceptedQueues, Fence, Intake, ReceivedFrame};
 use kernel_wait::KernelWait;
-use model::{Collection, Epoch, Group, GroupId, MacAddr, Pool, PortId, VlanSet};
+use model::{Collection, Epoch, Group, GroupId, MacAddr, Pool, PortId, Tick, VlanSet};
 use raft_store::{Change, ChangeBatch, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -337,7 +337,7 @@ impl Access {
             let (state, now) = (self.context.store.state(), clock::now());
             if now >= poll_at {
                 poll_at = now + UNKNOWN_POLL;
-                engine.on_unknown(&self.take_unknown(), &state, now, clock::wall());
+                self.poll(&mut engine, &state, now);
                 is_outdated |= self.mtu() != mtu;
             }
             restart_at = restart_at.or(is_outdated.then_some(now + SETTLE_TIMEOUT));
@@ -436,6 +436,13 @@ impl Access {
         for ReceivedFrame { port, frame, .. } in received.drain(..) {
             engine.on_frame(port, &frame, &state, now, wall);
         }
+    }
+
+    /// Passes the kernel's unknown sources to the engine, and whether its proposals can commit.
+    fn poll(&self, engine: &mut Engine, state: &State, now: Tick) {
+        let store = &self.context.store;
+        engine.on_quorum(store.has_leader(), now, store.now());
+        engine.on_unknown(&self.take_unknown(), state, now, clock::wall());
     }
 
     fn take_unknown(&self) -> Vec<UnknownSource> {

@@ -74,5 +74,8 @@ pub const LEVEL_AUDIT_KINDS: u32 = 9;
 /// Level at which a pending confirmation lists the configuration sections that its rollback leaves unchanged.
 pub const LEVEL_KEPT_SECTIONS: u32 = 9;
 
+/// Level that adds checkpoints of running sessions' counters, and at which daily usage ages by time.
+pub const LEVEL_CHECKPOINTS: u32 = 9;
+
 /// Level that adds holds, which let an active node forward without a quorum.
 pub const LEVEL_HOLDS: u32 = 9;

@@ -42,6 +42,7 @@ const NAT_RECORDS: u32 = 81;
 const LEASE_POLICIES: u32 = 130;
 const USAGE: u32 = 150;
 const USAGE_MARKS: u32 = 151;
+const CHECKPOINTS: u32 = 240;
 const PAST_SESSIONS: u32 = 152;
 const TAKEOVERS: u32 = 153;
 
@@ -151,6 +152,7 @@ impl State {
             (LEASE_POLICIES, records(self.lease_policies(), proto::SnapshotLeasePolicy::from)),
             (USAGE, records(self.usage.iter(), usage_message)),
             (USAGE_MARKS, records(self.usage.marks.iter(), mark_message)),
+            (CHECKPOINTS, records(self.usage.checkpoints.iter(), super::usage::checkpoint_message)),
             (PAST_SESSIONS, records(self.past_sessions.iter(), proto::SnapshotPast::from)),
             (TAKEOVERS, records(self.takeovers(), Into::<proto::SnapshotTakeover>::into)),
         ]
@@ -347,6 +349,11 @@ impl State {
         Ok(())
     }
 
+    fn load_checkpoint(&mut self, message: proto::SessionUsage) -> Result<(), SnapshotError> {
+        let loaded = self.usage.load_checkpoint(message);
+        loaded.map_err(|source| SnapshotError::Record { kind: CHECKPOINTS, source })
+    }
+
     fn load_window(&mut self, message: proto::ClientWindow) -> Result<(), SnapshotError> {
         let mut window = Window {
             used: Revision(message.used),
@@ -500,6 +507,7 @@ impl Loader {
                 let restored = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
                 state.usage.marks.insert(SessionId(mark.session), restored);
             }
+            CHECKPOINTS => state.load_checkpoint(read_message(kind, bytes)?)?,
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
             _ => return Err(SnapshotError::UnknownSection(kind)),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// State sections that change without an API write: internal counters, cached replies for retries, ended sessions until
 /// their final counters arrive, and session traffic.
-const VOLATILE_SECTIONS: [u32; 6] = [1, 12, 50, 150, 151, 152];
+const VOLATILE_SECTIONS: [u32; 7] = [1, 12, 50, 150, 151, 152, 240];
 /// The section of documents, which are compared by collection instead.
 const DOCUMENTS_SECTION: u32 = 13;
 /// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
