@@ -50,6 +50,7 @@ fn explain(reason: &str) -> (&str, &'static str) {
         ),
         "banned" => ("Banned address", "See the bans on this page."),
         "disallowed" => ("Blocked subscriber", "See the blocked subscribers on this page."),
+        "cluster_port" => ("Sent to a cluster port by a host that is not a member", "Normal."),
         "link_local" => ("Link-local IPv6 address", "Normal."),
         "no_mapping" => ("Inbound packet without a NAT mapping", "Normal."),
         "no_port" => (

@@ -4,6 +4,7 @@ use crate::config::{Drift, RemoteSubscribers, Services};
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
 use crate::nat::Forwards;
+use crate::netfilter::cluster::ClusterEndpoints;
 use crate::netfilter::conntrack_limits;
 use crate::netfilter::firewall::{FirewallText, Site, Table, TableChange, table, text};
 use crate::netfilter::nft::{Listed, RuleContext, Script};
@@ -21,6 +22,8 @@ pub(crate) struct FirewallState {
     written: Option<LoadedTable>,
     /// Listing of the built-in table, taken right after it was written.
     own: Option<String>,
+    /// The members' additional addresses, between which both tables accept cluster traffic.
+    pub(super) endpoints: ClusterEndpoints,
 }
 
 #[derive(Debug)]
@@ -46,7 +49,7 @@ impl Kernel {
     ) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
         let wanted = DesiredFirewall { firewall: firewall.clone(), cluster: cluster.clone(), at };
-        let new = self.table_of(&wanted);
+        let new = self.table_of(&wanted, self.endpoints());
         let written = {
             let mut loaded = lock(&self.firewall);
             let before = loaded.wanted.replace(wanted).and_then(|was| was.firewall.flows_max);
@@ -104,7 +107,7 @@ impl Kernel {
         firewall: &Firewall,
         cluster: &ClusterAccess,
     ) -> Result<(), DataplaneError> {
-        let table = table(firewall, &self.site(cluster), None);
+        let table = table(firewall, &self.site(cluster, self.endpoints()), None);
         self.nft.check(&table.full_script(&self.nft.firewall_table())).await
     }
 
@@ -114,7 +117,8 @@ impl Kernel {
         cluster: &ClusterAccess,
         at: UnixMs,
     ) -> FirewallText {
-        let mut all = text(firewall, &self.site(cluster), at);
+        let endpoints = self.endpoints();
+        let mut all = text(firewall, &self.site(cluster, endpoints.clone()), at);
         let (services, slot) = self.services_now();
         let rules = self.nft.rules(
             &self.cfg,
@@ -123,6 +127,7 @@ impl Kernel {
                 remote: &lock(&self.remote_subscribers),
                 services: &services,
                 vpn_slot: slot,
+                endpoints: &endpoints,
             },
             !firewall.is_empty(),
         );
@@ -141,12 +146,16 @@ impl Kernel {
         (services, slot)
     }
 
-    fn site(&self, cluster: &ClusterAccess) -> Site {
-        Site::of(&self.cfg, &lock(&self.groups), cluster)
+    fn endpoints(&self) -> ClusterEndpoints {
+        lock(&self.firewall).endpoints.clone()
     }
 
-    fn table_of(&self, DesiredFirewall { firewall, cluster, at }: &DesiredFirewall) -> Table {
-        table(firewall, &self.site(cluster), Some(*at))
+    fn site(&self, cluster: &ClusterAccess, endpoints: ClusterEndpoints) -> Site {
+        Site::of(&self.cfg, &lock(&self.groups), cluster, endpoints)
+    }
+
+    fn table_of(&self, wanted: &DesiredFirewall, endpoints: ClusterEndpoints) -> Table {
+        table(&wanted.firewall, &self.site(&wanted.cluster, endpoints), Some(wanted.at))
     }
 
     pub(crate) async fn set_remote_subscribers(
@@ -189,7 +198,9 @@ impl Kernel {
         let (groups, remote_subscribers) =
             (lock(&self.groups).clone(), lock(&self.remote_subscribers).clone());
         let (services, slot) = self.services_now();
-        let table = lock(&self.firewall).wanted.as_ref().map(|wanted| self.table_of(wanted));
+        let endpoints = self.endpoints();
+        let table_of = |wanted: &DesiredFirewall| self.table_of(wanted, endpoints.clone());
+        let table = lock(&self.firewall).wanted.as_ref().map(table_of);
         let script = table.as_ref().map(|table| Script {
             text: table.full_script(&self.nft.firewall_table()),
             has_rules: table.exists(),
@@ -202,8 +213,12 @@ impl Kernel {
         }
         self.put_forwards()?;
         (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
-        let context =
-            RuleContext { remote: &remote_subscribers, services: &services, vpn_slot: slot };
+        let context = RuleContext {
+            remote: &remote_subscribers,
+            services: &services,
+            vpn_slot: slot,
+            endpoints: &endpoints,
+        };
         self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);

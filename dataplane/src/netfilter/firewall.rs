@@ -12,6 +12,7 @@ pub(crate) use table::{Table, TableChange};
 use crate::config::{Config, GroupConfig};
 use crate::ebpf::abi::{MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
 use crate::ebpf::nat_networks;
+use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
 use ipnet::IpNet;
 use model::firewall::{
@@ -34,6 +35,7 @@ pub(crate) struct Site {
     /// Private networks that CGNAT translates.
     private: Vec<String>,
     cluster: ClusterAccess,
+    endpoints: ClusterEndpoints,
 }
 
 /// The rules as nftables text, for display.
@@ -55,6 +57,7 @@ pub fn firewall_text(firewall: &Firewall, cluster: &ClusterAccess, at: UnixMs) -
         core: Some("core".to_owned()),
         private: Vec::new(),
         cluster: cluster.clone(),
+        endpoints: ClusterEndpoints::new(),
     };
     text(firewall, &site, at)
 }
@@ -187,6 +190,7 @@ impl Site {
         cfg: &Config,
         groups: &BTreeMap<GroupId, GroupConfig>,
         cluster: &ClusterAccess,
+        endpoints: ClusterEndpoints,
     ) -> Self {
         let private = nat_networks::private(groups.values());
         Self {
@@ -194,6 +198,7 @@ impl Site {
             core: cfg.core.clone(),
             private: private.keys().map(|(len, network)| format!("{network}/{len}")).collect(),
             cluster: cluster.clone(),
+            endpoints,
         }
     }
 
@@ -209,6 +214,7 @@ impl Site {
         if with_replies {
             lines.push("ct state established,related accept".to_owned());
         }
+        lines.extend(accept_lines(&self.endpoints, self.core.as_deref()));
         let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();
         for (ip, family) in [("ip", Family::V4), ("ip6", Family::V6)] {
             let members = self.cluster.addresses.iter().filter(|a| Family::of(**a) == family);

@@ -4,6 +4,7 @@ use crate::config::{Config, GroupConfig, Ipv6Route, RemoteSubscribers, Services,
 use crate::ebpf::abi::{MARK_FRAGMENT, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::MARK;
+use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::sys::tool::NFT;
 use model::{GroupId, NatPool};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +70,7 @@ pub(crate) struct RuleContext<'a> {
     pub(crate) services: &'a Services,
     /// Slot of the VPN endpoint's group.
     pub(crate) vpn_slot: Option<u8>,
+    pub(crate) endpoints: &'a ClusterEndpoints,
 }
 
 /// The daemon's built-in nftables table: protects the node from subscribers and private addresses from the core, clamps
@@ -156,7 +158,7 @@ impl Nft {
         context: RuleContext<'_>,
         tracked: bool,
     ) -> String {
-        let RuleContext { remote, services, vpn_slot } = context;
+        let RuleContext { remote, services, vpn_slot, endpoints } = context;
         let t = &self.table;
         let mut s = format!(
             "add table inet {t}\n\
@@ -166,6 +168,9 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
+        for line in accept_lines(endpoints, cfg.core.as_deref()) {
+            let _ = writeln!(s, "add rule inet {t} input {line}");
+        }
         from_access(&mut s, t, cfg, &service_rules(groups, &services.ports));
         if !tracked {
             untrack_replies(&mut s, t, &services.ports);
@@ -416,7 +421,8 @@ mod tests {
     use model::{MacAddr, PortId};
 
     fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
-        RuleContext { remote, services, vpn_slot: None }
+        static NONE: ClusterEndpoints = ClusterEndpoints::new();
+        RuleContext { remote, services, vpn_slot: None, endpoints: &NONE }
     }
 
     fn nft() -> Nft {

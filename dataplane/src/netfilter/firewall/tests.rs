@@ -14,6 +14,7 @@ fn site() -> Site {
                 .into(),
             ports: [22, 8443].into(),
         },
+        endpoints: ClusterEndpoints::new(),
     }
 }
 
