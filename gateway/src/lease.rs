@@ -5,10 +5,12 @@
 mod actor;
 mod fence_gaps;
 mod net;
+mod paths;
 mod watchdog;
 
 pub use actor::{Handle, LeaseStatus, Settings, spawn};
 pub use net::Peers;
+pub use paths::Paths;
 pub use watchdog::watchdog;
 
 /// Converts a Raft membership to the quorum lease's type.

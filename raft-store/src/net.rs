@@ -5,14 +5,18 @@
 //! entries, snapshots and forwarded requests each use a separate connection, so that bulk transfers never delay a
 //! heartbeat.
 
+mod listener;
 mod network;
+mod paths;
 mod peers;
 mod server;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use listener::bind;
 pub(crate) use network::Factory;
+pub use paths::{AdditionalAddresses, NetworkPath};
 pub(crate) use peers::{Client, Lane, Peers, was_never_sent, within};
 pub(crate) use server::serve;
 

@@ -26,7 +26,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 134] = [
+const COMMANDS: [(&str, &str); 135] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -48,6 +48,7 @@ const COMMANDS: [(&str, &str); 134] = [
     ("cluster clock", ""),
     ("cluster status", ""),
     ("cluster members", ""),
+    ("cluster paths", ""),
     ("cluster token", ""),
     ("cluster promote", "bng2"),
     ("cluster transfer-leader", ""),

@@ -1,20 +1,25 @@
 //! Quorum lease transport: QUIC datagrams, authenticated with the node certificates.
 //!
-//! TCP is unsuitable because one retransmission takes longer than a lease. Every node connects to every other, and
-//! sends on the connection that last received, so one dead connection of a pair never delays a response.
+//! TCP is unsuitable because one retransmission takes longer than a lease. Every node connects to every other over each
+//! path, and sends each message over all paths. On a path it uses the connection that last received, so one dead
+//! connection of a pair never delays a response.
 
+use super::paths::{Paths, PeerPaths};
 use crate::clock;
 use crate::supervisor;
 use bytes::Bytes;
 use model::{ClusterId, NodeId};
 use quinn::congestion::{Controller, ControllerFactory};
-use raft_store::Identity;
+use quorum_lease::Timing;
+use raft_store::{AdditionalAddresses, Identity, NetworkPath};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::any::Any;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::AbortHandle;
 use tracing::{debug, info, warn};
 
 /// Capacity of the actor's inbox. Excess datagrams are dropped, as on a full socket.
@@ -24,28 +29,55 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+/// A probe of a path and its reply. Both are shorter than any lease message. Only members with an additional address
+/// are probed, so never an older release.
+const PROBE: &[u8] = &[0xfe];
+const PROBE_REPLY: &[u8] = &[0xff];
 
 /// The ID and lease address of every other voter.
 pub type Peers = BTreeMap<NodeId, SocketAddr>;
 
-/// This node's endpoint and its lease connections.
+/// This node's endpoints and their lease connections.
 pub(super) struct Transport {
-    endpoint: quinn::Endpoint,
+    listen: SocketAddr,
+    server: quinn::ServerConfig,
+    client: quinn::ClientConfig,
+    /// One endpoint for each of this node's addresses.
+    endpoints: BTreeMap<IpAddr, quinn::Endpoint>,
     links: Arc<Links>,
     inbox: mpsc::Receiver<(NodeId, Bytes)>,
-    connectors: BTreeMap<NodeId, (SocketAddr, tokio::task::JoinHandle<()>)>,
+    peers: Peers,
+    additional: watch::Receiver<AdditionalAddresses>,
+    connectors: BTreeMap<Target, AbortHandle>,
     me: NodeId,
 }
 
+/// The far end of an outgoing connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Target {
+    peer: NodeId,
+    path: NetworkPath,
+    port: u16,
+}
+
+type Latest = BTreeMap<(NodeId, NetworkPath), quinn::Connection>;
+
 struct Links {
     cluster: ClusterId,
-    latest: Mutex<BTreeMap<NodeId, quinn::Connection>>,
+    timing: Timing,
+    paths: Paths,
+    latest: Mutex<Latest>,
     inbox: mpsc::Sender<(NodeId, Bytes)>,
 }
 
 impl Transport {
     /// Binds `listen`; must run inside the runtime that will drive it.
-    pub(super) fn bind(listen: SocketAddr, identity: &Identity) -> std::io::Result<Self> {
+    pub(super) fn bind(
+        listen: SocketAddr,
+        identity: &Identity,
+        timing: Timing,
+        paths: Paths,
+    ) -> std::io::Result<Self> {
         let bad = |e: &dyn std::fmt::Display| std::io::Error::other(e.to_string());
         let tls = identity.rustls_server().map_err(|e| bad(&e))?;
         let server_tls = quinn::crypto::rustls::QuicServerConfig::try_from(with_alpn_server(&tls))
@@ -58,73 +90,193 @@ impl Transport {
         .map_err(|e| bad(&e))?;
         let mut client = quinn::ClientConfig::new(Arc::new(client_tls));
         client.transport_config(transport_config());
-        let mut endpoint = quinn::Endpoint::server(server, listen)?;
-        endpoint.set_default_client_config(client);
         let (tx, inbox) = mpsc::channel(INBOX_MAX);
-        let links = Arc::new(Links {
-            cluster: identity.cluster_id.clone(),
-            latest: Mutex::new(BTreeMap::new()),
-            inbox: tx,
-        });
-        supervisor::spawn_vital(accept(endpoint.clone(), links.clone()));
-        Ok(Self { endpoint, links, inbox, connectors: BTreeMap::new(), me: identity.node })
+        let additional = paths.addresses.subscribe();
+        let cluster = identity.cluster_id.clone();
+        let links = Links { cluster, timing, paths, latest: Mutex::default(), inbox: tx };
+        let mut this = Self {
+            listen,
+            server,
+            client,
+            endpoints: BTreeMap::new(),
+            links: Arc::new(links),
+            inbox,
+            peers: Peers::new(),
+            additional,
+            connectors: BTreeMap::new(),
+            me: identity.node,
+        };
+        this.open_endpoint(listen.ip())?;
+        Ok(this)
+    }
+
+    fn open_endpoint(&mut self, local: IpAddr) -> std::io::Result<()> {
+        let is_primary = local == self.listen.ip();
+        let address = SocketAddr::new(local, self.listen.port());
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+        // An interface without carrier may not have an additional address yet.
+        match local {
+            IpAddr::V4(_) => socket.set_freebind_v4(!is_primary)?,
+            IpAddr::V6(_) => socket.set_freebind_v6(!is_primary)?,
+        }
+        socket.bind(&address.into())?;
+        let (server, runtime) = (Some(self.server.clone()), Arc::new(quinn::TokioRuntime));
+        let mut endpoint =
+            quinn::Endpoint::new(quinn::EndpointConfig::default(), server, socket.into(), runtime)?;
+        endpoint.set_default_client_config(self.client.clone());
+        supervisor::spawn_vital(accept(endpoint.clone(), local, is_primary, self.links.clone()));
+        self.endpoints.insert(local, endpoint);
+        Ok(())
     }
 
     /// Connects to new peers and drops removed ones.
     pub(super) fn set_peers(&mut self, peers: &Peers) {
-        self.connectors.retain(|id, (addr, task)| {
-            let keep = peers.get(id) == Some(addr);
+        self.peers.clone_from(peers);
+        self.peers.remove(&self.me);
+        self.reconfigure();
+    }
+
+    /// Opens and closes endpoints and connections to match the peers and addresses. The others are not disturbed.
+    fn reconfigure(&mut self) {
+        let additional = self.additional.borrow_and_update().clone();
+        self.set_endpoints(&additional.own);
+        let mut targets = BTreeSet::new();
+        self.links.paths.peers.send_modify(|states| {
+            states.retain(|peer, _| self.peers.contains_key(peer));
+            for (&peer, addr) in &self.peers {
+                let primary = NetworkPath { local: self.listen.ip(), remote: addr.ip() };
+                let paths: Vec<_> =
+                    [primary].into_iter().chain(additional.paths_to(peer)).collect();
+                states.entry(peer).or_default().set(&paths);
+                targets.extend(paths.iter().map(|&path| Target { peer, path, port: addr.port() }));
+            }
+        });
+        self.connectors.retain(|target, task| {
+            let keep = targets.contains(target);
             if !keep {
                 task.abort();
             }
             keep
         });
-        for (&id, &addr) in peers.iter().filter(|(id, _)| **id != self.me) {
-            if !self.connectors.contains_key(&id) {
-                let task =
-                    tokio::spawn(connect_loop(self.endpoint.clone(), id, addr, self.links.clone()));
-                self.connectors.insert(id, (addr, task));
+        for target in targets {
+            if let Some(endpoint) = self.endpoints.get(&target.path.local) {
+                self.connectors.entry(target).or_insert_with(|| {
+                    let connector = connect_loop(endpoint.clone(), target, self.links.clone());
+                    tokio::spawn(connector).abort_handle()
+                });
             }
         }
     }
 
-    /// Sends a datagram if a connection is up. Loss is not an error.
-    pub(super) fn send(&self, to: NodeId, message: Vec<u8>) {
-        let link = self.links.latest().get(&to).cloned();
-        if let Some(link) = link
-            && let Err(error) = link.send_datagram(Bytes::from(message))
-        {
-            debug!(%to, %error, "lease datagram not sent");
+    fn set_endpoints(&mut self, additional: &[IpAddr]) {
+        self.endpoints.retain(|address, endpoint| {
+            let keep = *address == self.listen.ip() || additional.contains(address);
+            if !keep {
+                endpoint.close(0_u8.into(), b"");
+            }
+            keep
+        });
+        for &address in additional {
+            if !self.endpoints.contains_key(&address)
+                && let Err(error) = self.open_endpoint(address)
+            {
+                warn!(event = "TANDEM-PATH-UNAVAILABLE", %address, %error, "cannot listen for lease datagrams at an additional address; free the port and restart bngd");
+            }
         }
     }
 
+    /// Sends a datagram over every path that has a connection. Loss is not an error.
+    pub(super) fn send(&self, to: NodeId, message: Vec<u8>) {
+        let message = Bytes::from(message);
+        for (_, link) in self.links.latest().iter().filter(|((peer, _), _)| *peer == to) {
+            if let Err(error) = link.send_datagram(message.clone()) {
+                debug!(%to, %error, "lease datagram not sent");
+            }
+        }
+    }
+
+    /// Returns the next datagram; a message arrives once for each path. Meanwhile follows changes of addresses.
     pub(super) async fn recv(&mut self) -> Option<(NodeId, Bytes)> {
-        self.inbox.recv().await
+        loop {
+            tokio::select! {
+                datagram = self.inbox.recv() => return datagram,
+                Ok(()) = self.additional.changed() => self.reconfigure(),
+            }
+        }
+    }
+}
+
+/// A connection that is being read. Dropping this stops its use for sending.
+struct Served<'a> {
+    links: &'a Links,
+    key: (NodeId, NetworkPath),
+    link: &'a quinn::Connection,
+}
+
+impl Served<'_> {
+    fn is_latest(&self, latest: &Latest) -> bool {
+        latest.get(&self.key).is_some_and(|link| link.stable_id() == self.link.stable_id())
+    }
+
+    fn make_latest(&self) {
+        let mut latest = self.links.latest();
+        if !self.is_latest(&latest) {
+            latest.insert(self.key, self.link.clone());
+        }
+    }
+}
+
+impl Drop for Served<'_> {
+    fn drop(&mut self) {
+        let mut latest = self.links.latest();
+        if self.is_latest(&latest) {
+            latest.remove(&self.key);
+        }
     }
 }
 
 impl Links {
-    fn latest(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, quinn::Connection>> {
+    fn latest(&self) -> MutexGuard<'_, Latest> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Changes the state of the paths to `peer`. `change` returns whether the path for Raft changed.
+    fn update(&self, peer: NodeId, change: impl FnOnce(&mut PeerPaths) -> bool) {
+        self.paths.peers.send_if_modified(|peers| peers.get_mut(&peer).is_some_and(change));
+    }
+
+    fn set_up(&self, peer: NodeId, path: NetworkPath, is_up: bool) {
+        self.update(peer, |paths| {
+            paths.set_up(path, is_up);
+            false
+        });
+    }
+
     /// Reads one connection until it ends.
-    async fn serve(&self, peer: NodeId, link: &quinn::Connection) {
-        self.latest().insert(peer, link.clone());
+    async fn serve(&self, peer: NodeId, path: NetworkPath, link: &quinn::Connection) {
+        let served = Served { links: self, key: (peer, path), link };
+        served.make_latest();
         while let Ok(datagram) = link.read_datagram().await {
-            {
-                let mut latest = self.latest();
-                if latest.get(&peer).is_none_or(|l| l.stable_id() != link.stable_id()) {
-                    latest.insert(peer, link.clone());
-                }
-            }
-            if self.inbox.try_send((peer, datagram)).is_err() {
+            served.make_latest();
+            if datagram == PROBE {
+                // If this fails, the next read does too.
+                drop(link.send_datagram(Bytes::from_static(PROBE_REPLY)));
+            } else if datagram == PROBE_REPLY {
+                let silence = self.timing.lease / 2;
+                self.update(peer, |paths| paths.on_reply(path, clock::now(), silence));
+            } else if self.inbox.try_send((peer, datagram)).is_err() {
                 debug!(%peer, "lease inbox full, datagram dropped");
             }
         }
-        let mut latest = self.latest();
-        if latest.get(&peer).is_some_and(|l| l.stable_id() == link.stable_id()) {
-            latest.remove(&peer);
+    }
+
+    /// Probes a connection once per renewal interval, while there are several paths to choose from. Never returns.
+    async fn probe(&self, peer: NodeId, link: &quinn::Connection) {
+        loop {
+            if self.paths.peers.borrow().get(&peer).is_some_and(PeerPaths::has_choice) {
+                drop(link.send_datagram(Bytes::from_static(PROBE)));
+            }
+            clock::until(Some(clock::now() + self.timing.renew)).await;
         }
     }
 
@@ -139,13 +291,19 @@ impl Links {
     }
 }
 
-async fn accept(endpoint: quinn::Endpoint, links: Arc<Links>) {
+async fn accept(endpoint: quinn::Endpoint, local: IpAddr, is_primary: bool, links: Arc<Links>) {
     while let Some(incoming) = endpoint.accept().await {
+        let path = NetworkPath { local, remote: incoming.remote_address().ip() };
+        // An additional address may be public, and a handshake takes this thread's time.
+        if !is_primary && !links.paths.addresses.borrow().is_peer(path.remote) {
+            incoming.ignore();
+            continue;
+        }
         let links = links.clone();
         tokio::spawn(async move {
             let Ok(link) = incoming.await else { return };
             match links.peer_of(&link) {
-                Some(peer) => links.serve(peer, &link).await,
+                Some(peer) => links.serve(peer, path, &link).await,
                 None => {
                     warn!(from = %link.remote_address(), "lease connection from a node outside this cluster")
                 }
@@ -154,12 +312,9 @@ async fn accept(endpoint: quinn::Endpoint, links: Arc<Links>) {
     }
 }
 
-async fn connect_loop(
-    endpoint: quinn::Endpoint,
-    peer: NodeId,
-    addr: SocketAddr,
-    links: Arc<Links>,
-) {
+async fn connect_loop(endpoint: quinn::Endpoint, target: Target, links: Arc<Links>) {
+    let Target { peer, path, port } = target;
+    let addr = SocketAddr::new(path.remote, port);
     let name = raft_store::node_name(&links.cluster, peer);
     loop {
         let attempt = async {
@@ -171,7 +326,12 @@ async fn connect_loop(
         match tokio::time::timeout(CONNECT_TIMEOUT, attempt).await {
             Ok(Ok(link)) if links.peer_of(&link) == Some(peer) => {
                 info!(%peer, %addr, "lease connection up");
-                links.serve(peer, &link).await;
+                links.set_up(peer, path, true);
+                tokio::select! {
+                    () = links.serve(peer, path, &link) => {}
+                    () = links.probe(peer, &link) => {}
+                }
+                links.set_up(peer, path, false);
                 info!(%peer, %addr, "lease connection down");
             }
             Ok(Ok(_)) => warn!(%peer, %addr, "another node answers at the peer's lease address"),

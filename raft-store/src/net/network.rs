@@ -24,6 +24,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 /// Maximum append requests in flight to one peer.
@@ -85,6 +86,10 @@ fn unreachable(status: &Status) -> RpcError {
     RPCError::Unreachable(Unreachable::new(status))
 }
 
+fn path_changed() -> RpcError {
+    unreachable(&Status::unavailable("another path to the peer was selected"))
+}
+
 fn malformed(e: &WireError) -> RpcError {
     RPCError::Unreachable(Unreachable::new(e))
 }
@@ -143,6 +148,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
+            let superseded = self.peers.superseded(self.target, &self.addr);
+            let superseded = superseded.map_err(|s| unreachable(&s))?;
             let mut client = self.client(Lane::Append)?;
             let timeouts = self.peers.timeouts();
             let (requests, outgoing) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
@@ -150,15 +157,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             // Cannot fail: the channel is empty.
             drop(requests.try_send(first.into()));
             let call = client.append(ReceiverStream::new(outgoing));
-            let replies = within(timeouts.connect + timeouts.append_timeout, call)
-                .await
-                .map_err(|s| unreachable(&s))?;
+            let replies = tokio::select! {
+                replies = within(timeouts.connect + timeouts.append_timeout, call) => {
+                    replies.map_err(|s| unreachable(&s))?
+                }
+                () = superseded.cancelled() => return Err(path_changed()),
+            };
             let pipeline = Pipeline {
                 input: Some(input),
                 requests: Some(requests),
                 replies,
                 in_flight: VecDeque::from([sent]),
                 reply_timeout: timeouts.append_timeout,
+                superseded,
             };
             let stream = futures::stream::unfold(Some(pipeline), |pipeline| async move {
                 let mut pipeline = pipeline?;
@@ -245,6 +256,8 @@ struct Pipeline<S> {
     /// Send times of the requests that await a response.
     in_flight: VecDeque<Instant>,
     reply_timeout: Duration,
+    /// Ends the stream, which would otherwise stay on its path for as long as that works.
+    superseded: CancellationToken,
 }
 
 impl<S> Pipeline<S>
@@ -269,6 +282,7 @@ where
             };
             tokio::select! {
                 biased;
+                () = self.superseded.cancelled() => return Some(Err(path_changed())),
                 reply = self.replies.message() => {
                     self.in_flight.pop_front();
                     return self.map_reply(reply);

@@ -1,13 +1,18 @@
 //! Connection pool for peers. Connections are opened lazily, kept alive, and reopened after a failure.
 
+use super::paths::{AdditionalAddresses, NetworkPath};
 use super::{KEY_CLUSTER, KEY_FROM, KEY_VERSION, MESSAGE_BYTES_MAX, PROTOCOL_VERSION, Timeouts};
 use crate::RaftTiming;
 use crate::identity::Identity;
 use crate::raft::wire::proto::raft_client::RaftClient;
+use model::NodeId;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -60,6 +65,8 @@ impl Interceptor for SenderMetadata {
 #[derive(Debug)]
 struct Peer {
     addr: String,
+    /// Cancelled when another path to the node is selected.
+    superseded: CancellationToken,
     control: Channel,
     append: Channel,
     bulk: Channel,
@@ -73,6 +80,10 @@ pub(crate) struct Peers {
     sender_metadata: SenderMetadata,
     timeouts: Timeouts,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
+    /// The path to each node that is not reached at its cluster address. Lock `peers` first.
+    paths: Mutex<BTreeMap<NodeId, NetworkPath>>,
+    /// Where this node also listens, and for whom.
+    pub(crate) additional: watch::Sender<AdditionalAddresses>,
     silent: Mutex<BTreeMap<u64, Silence>>,
 }
 
@@ -99,6 +110,8 @@ impl Peers {
             sender_metadata,
             timeouts,
             peers: Mutex::default(),
+            paths: Mutex::default(),
+            additional: watch::Sender::default(),
             silent: Mutex::default(),
         })
     }
@@ -142,6 +155,25 @@ impl Peers {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
+    /// Returns a token that is cancelled once the current connections to `node` are on a path that is no longer used.
+    pub(super) fn superseded(&self, node: u64, addr: &str) -> Result<CancellationToken, Status> {
+        Ok(self.peer(node, addr)?.superseded.clone())
+    }
+
+    /// Selects the additional paths in use. New requests get new connections wherever the path changes.
+    pub(crate) fn set_paths(&self, new: BTreeMap<NodeId, NetworkPath>) {
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.retain(|node, peer| {
+            let is_same = paths.get(&NodeId(*node)) == new.get(&NodeId(*node));
+            if !is_same {
+                peer.superseded.cancel();
+            }
+            is_same
+        });
+        *paths = new;
+    }
+
     fn peer(&self, node: u64, addr: &str) -> Result<Arc<Peer>, Status> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = peers.get(&node)
@@ -154,6 +186,7 @@ impl Peers {
             .map_err(|e| Status::invalid_argument(format!("node {node} at {addr}: {e}")))?;
         let peer = Arc::new(Peer {
             addr: addr.to_owned(),
+            superseded: CancellationToken::new(),
             control: endpoint.connect_lazy(),
             append: endpoint.connect_lazy(),
             bulk: endpoint.connect_lazy(),
@@ -164,8 +197,17 @@ impl Peers {
     }
 
     fn endpoint(&self, node: u64, addr: &str) -> Result<Endpoint, tonic::transport::Error> {
+        let node = NodeId(node);
+        let path = self.paths.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied();
+        let (local, addr) = match (path, addr.parse::<SocketAddr>()) {
+            (Some(NetworkPath { local, remote }), Ok(addr)) => {
+                (Some(local), SocketAddr::new(remote, addr.port()).to_string())
+            }
+            (None, _) | (_, Err(_)) => (None, addr.to_owned()),
+        };
         Ok(Endpoint::from_shared(format!("https://{addr}"))?
-            .tls_config(self.identity.tonic_client(model::NodeId(node)))?
+            .local_address(local)
+            .tls_config(self.identity.tonic_client(node))?
             .tcp_nodelay(true)
             .connect_timeout(self.timeouts.connect)
             .http2_keep_alive_interval(self.timeouts.keepalive_interval)

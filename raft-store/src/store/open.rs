@@ -11,7 +11,7 @@ use crate::log::{
     migrate_from_sled,
 };
 use crate::metrics::Counters;
-use crate::net::{Factory, Peers, serve};
+use crate::net::{Factory, Peers, bind, serve};
 use crate::raft::log_store::LogStore;
 use crate::raft::machine::{Machine, Published};
 use crate::raft::snapshot::SnapshotDir;
@@ -201,17 +201,6 @@ fn check_config(cfg: &StoreConfig) -> Result<openraft::Config, OpenError> {
     cfg.identity.rustls_server()?;
     cfg.identity.rustls_client()?;
     raft::config(&cfg.cluster_id.0, &cfg.timing).map_err(|e| OpenError::Config(e.to_string()))
-}
-
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let domain = socket2::Domain::for_address(address);
-    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
-    // A restarted node must be able to bind while old connections are in TIME-WAIT.
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(128)?;
-    TcpListener::from_std(socket.into())
 }
 
 async fn run_server(inner: Arc<Inner>, listener: TcpListener) {

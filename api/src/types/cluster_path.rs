@@ -1,0 +1,44 @@
+//! Network paths between cluster members.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::net::IpAddr;
+use utoipa::ToSchema;
+
+/// The addresses that a path joins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PathKind {
+    /// The two members' cluster addresses, usually on the management network.
+    Primary,
+    /// Additional addresses, by default on the core network.
+    Additional,
+}
+
+impl fmt::Display for PathKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Primary => "primary",
+            Self::Additional => "additional",
+        })
+    }
+}
+
+/// State of one network path from a member to another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PathStatus {
+    /// Name of the other member.
+    pub to: String,
+    /// `primary` or `additional`.
+    pub kind: PathKind,
+    /// This member's address.
+    #[schema(value_type = String, example = "192.0.2.1")]
+    pub local_address: IpAddr,
+    /// The other member's address.
+    #[schema(value_type = String, example = "192.0.2.2")]
+    pub remote_address: IpAddr,
+    /// Whether the other member responds on this path. Quorum lease messages use all paths that are up.
+    pub up: bool,
+    /// Whether Raft, forwarded writes and requests to the other member use this path.
+    pub carries_raft: bool,
+}
