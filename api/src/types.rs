@@ -7,6 +7,7 @@ pub mod address;
 mod auth;
 pub mod clock;
 mod cluster;
+pub mod cluster_path;
 pub mod config;
 pub mod customer_file;
 pub mod ddns;

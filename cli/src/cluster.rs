@@ -1,6 +1,7 @@
 //! `bngctl cluster`: bootstrap, membership, status, backup and recovery.
 
 pub(crate) mod clock;
+mod paths;
 mod recovery;
 
 use crate::error::CliError;
@@ -130,6 +131,10 @@ pub(crate) enum ClusterCommand {
     ///
     /// Example: bngctl cluster members
     Members,
+    /// Show the network paths between members, and which one Raft uses.
+    ///
+    /// Example: bngctl cluster paths
+    Paths,
     /// Remove a member permanently. If it is running, drain it first.
     ///
     /// Example: bngctl cluster remove bng2
@@ -242,6 +247,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
         ClusterCommand::Status => {
             let answer = global.client()?.cluster().await?;
             output::answer(global.json, &answer, status)
+        }
+        ClusterCommand::Paths => {
+            output::answer(global.json, &global.client()?.cluster().await?, paths::text)
         }
         ClusterCommand::Members => {
             let answer = global.client()?.members().await?;
@@ -399,7 +407,8 @@ fn status(s: &ClusterStatus) -> String {
         Some(format!("\n\nThe store of {} has failed: {}", n.name, n.store_failure.as_ref()?))
     };
     let failures: String = s.nodes.iter().filter_map(failure).collect();
-    format!("{head}\n\n{}\n\n{}{failures}", output::rows(&table), group::group_table(&s.groups))
+    let paths = paths::warning(s);
+    format!("{head}\n\n{}\n\n{paths}{}{failures}", output::rows(&table), group::group_table(&s.groups))
 }
 
 fn members(members: &[Member]) -> String {

@@ -8,6 +8,7 @@ use crate::layout::{Layout, html, redirect, with_error_status};
 use crate::text;
 use crate::verdict::{Verdict, verdict};
 use api::Permission;
+use api::types::cluster_path::PathStatus;
 use api::types::operations::{DrainRequest, Drained, LeaderMoved};
 use api::types::past::Takeover;
 use api::types::{
@@ -57,6 +58,7 @@ struct Member {
     lag: String,
     drained: bool,
     is_leader: bool,
+    paths: Vec<PathStatus>,
 }
 
 #[derive(Template)]
@@ -67,6 +69,7 @@ struct Page {
     error: Option<String>,
     groups: Vec<Group>,
     members: Vec<Member>,
+    has_paths: bool,
     /// Summary of the last unplanned failover.
     last: Option<String>,
     takeovers: Vec<Takeover>,
@@ -153,6 +156,7 @@ fn member(node: &NodeStatus) -> Member {
         lag: lag(node.lag),
         drained: node.drained,
         is_leader,
+        paths: node.paths.clone(),
     }
 }
 
@@ -224,6 +228,7 @@ async fn page(user: &User, done: &Completed, error: Option<String>) -> Result<Pa
         error,
         groups: status.groups.iter().map(|one| group(one, denied.as_ref())).collect(),
         members: status.nodes.iter().map(member).collect(),
+        has_paths: status.nodes.iter().any(|node| !node.paths.is_empty()),
         last,
         takeovers,
         is_moving: leaving(&status).next().is_some(),

@@ -7,6 +7,7 @@
 #ifndef TANDEM_FAST_PATH_H
 #define TANDEM_FAST_PATH_H
 
+#include "cluster.h"
 #include "frame.h"
 #include "flow_cache.h"
 #include "nat.h"
@@ -248,7 +249,8 @@ static __always_inline void lookup_route(struct xdp_md *ctx, struct core *core, 
 	route->tick = tick;
 	route->device = ctx->ingress_ifindex;
 	route->mtu = 0;
-	if (!device)
+	/* access_ingress filters packets for members. */
+	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
 		return;
 	fib->ifindex = *device;
 	if (bpf_fib_lookup(ctx, fib, sizeof(*fib), 0) != BPF_FIB_LKUP_RET_SUCCESS ||

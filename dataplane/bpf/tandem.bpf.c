@@ -51,6 +51,8 @@ int access_ingress(struct __sk_buff *skb)
 	copy_mac((__u8 *)&accepted, eth->h_source);
 	if (accepted.sign[0] != ACCEPTED_SIGN_0 || accepted.sign[1] != ACCEPTED_SIGN_1)
 		return TC_ACT_SHOT;
+	if (cluster_traffic(skb, eth->h_proto) & (CLUSTER_PORT | CLUSTER_PORT_UNKNOWN))
+		return drop_tc(DROP_CLUSTER_PORT);
 	skb->mark = accepted.mark;
 	/* The frame was addressed to the virtual MAC, not to the device's. */
 	bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
@@ -170,13 +172,15 @@ int access_egress(struct __sk_buff *skb)
 
 /*
  * Admits frames for a virtual MAC while its fence is open. The daemon's socket has already seen ARP and neighbour
- * solicitations. Bans also apply to traffic for the node itself.
+ * solicitations. Bans also apply to traffic for the node itself, unless it comes from a member. Only members reach
+ * the cluster's ports.
  */
 SEC("classifier")
 int core_ingress(struct __sk_buff *skb)
 {
 	struct vmac_key key = {};
 	struct ethhdr eth;
+	__u32 cluster;
 	__u32 *slot;
 
 	/* Reinjected by hairpin(): packets from the wire have no mark. */
@@ -186,7 +190,10 @@ int core_ingress(struct __sk_buff *skb)
 	}
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
 		return TC_ACT_OK;
-	if (banned_skb(skb, &eth))
+	cluster = cluster_traffic(skb, eth.h_proto);
+	if (cluster == CLUSTER_PORT)
+		return drop_tc(DROP_CLUSTER_PORT);
+	if (!(cluster & CLUSTER_INTERNAL) && banned_skb(skb, &eth))
 		return drop_tc(DROP_BANNED);
 	copy_mac(key.mac, eth.h_dest);
 	slot = bpf_map_lookup_elem(&vmacs, &key);
@@ -246,7 +253,7 @@ int core_egress(struct __sk_buff *skb)
 		skb->priority = mark & MARK_CLASS ? CLASS_MAJOR | (mark & MARK_INDEX_MASK) : 0;
 		return TC_ACT_OK;
 	}
-	if (banned_skb(skb, &eth))
+	if (banned_skb(skb, &eth) && !(cluster_traffic(skb, eth.h_proto) & CLUSTER_INTERNAL))
 		return drop_tc(DROP_BANNED);
 	if (mark == MARK_FRAGMENT) {
 		int verdict = hairpin(skb);

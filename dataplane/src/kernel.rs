@@ -3,6 +3,7 @@
 
 mod access_ports;
 mod attach;
+mod cluster;
 pub(crate) mod fast_path;
 mod firewall;
 mod host_routes;
@@ -114,6 +115,7 @@ impl Kernel {
             remote: &RemoteSubscribers::default(),
             services: &Services::default(),
             vpn_slot: None,
+            endpoints: &BTreeMap::new(),
         };
         nft.open(&cfg, &BTreeMap::new(), empty, None).await?;
         let htb = open_shaper(&cfg).await?;

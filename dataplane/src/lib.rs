@@ -36,6 +36,7 @@ pub use kernel::hotplug::{LinkChange, LinkEvents};
 pub use kernel::policy::UnknownSource;
 pub use kernel::repair::Repaired;
 pub use nat::{Mapping, MappingCursor};
+pub use netfilter::cluster::{ClusterEndpoints, ClusterPorts};
 pub use netfilter::conntrack::Flow;
 pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
 pub use netfilter::conntrack_limits::tracked_flows;

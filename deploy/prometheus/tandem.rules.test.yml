@@ -138,6 +138,22 @@ tests:
               summary: "wit lags far behind the Raft log"
               description: "The node votes but cannot take over. Check its disk and the management network."
 
+  - name: one path to a member is down, and all paths to another
+    interval: 5s
+    input_series:
+      - { series: 'tandem_cluster_path_up{site="s", instance="bng1", to="bng2", kind="primary"}', values: '1x60' }
+      - { series: 'tandem_cluster_path_up{site="s", instance="bng1", to="bng2", kind="additional"}', values: '0x60' }
+      - { series: 'tandem_cluster_path_up{site="s", instance="bng1", to="wit", kind="primary"}', values: '0x60' }
+    alert_rule_test:
+      - { eval_time: 30s, alertname: TandemPathDown }
+      - eval_time: 2m
+        alertname: TandemPathDown
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, to: bng2, kind: additional }
+            exp_annotations:
+              summary: "the additional path from bng1 to bng2 is down"
+              description: "The cluster uses another path, and a failure of that one can cost the quorum. See the runbook: `TandemPathDown`."
+
   - name: a standby without carrier
     interval: 5s
     input_series:

@@ -47,6 +47,16 @@ groups:
           summary: "{{ $labels.instance }} sees no Raft leader"
           description: "The node cannot reach its peers. Check the management network."
 
+      - alert: TandemPathDown
+        # A member that is down on all paths raises TandemNodeDown.
+        expr: tandem_cluster_path_up == 0 and on (site, instance, to) tandem_cluster_path_up == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the {{ $labels.kind }} path from {{ $labels.instance }} to {{ $labels.to }} is down"
+          description: "The cluster uses another path, and a failure of that one can cost the quorum. See the runbook: `TandemPathDown`."
+
       - alert: TandemGroupNotServed
         expr: max by (site, group) (tandem_fence_open) == 0
         for: 5s

@@ -1,8 +1,9 @@
-//! Cluster coordination: group ownership, Raft membership, drain, step-down, disk health and cluster time.
+//! Cluster coordination: group ownership, Raft membership, paths, drain, step-down, disk health and cluster time.
 
 pub mod disk;
 pub mod drain;
 pub mod ownership;
+pub(crate) mod paths;
 pub mod raft_membership;
 pub(crate) mod step_down;
 pub mod time;

@@ -3,8 +3,10 @@
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
+pub(crate) mod paths;
 
 pub use access::AccessConfig;
+pub use paths::AdditionalAddressConfig;
 
 use access::{RawAccess, check_access};
 use dataplane::{Overhead, Shaper};
@@ -66,6 +68,8 @@ pub struct Config {
     pub raft_addr: SocketAddr,
     /// Advertised address for quorum lease datagrams.
     pub lease_addr: SocketAddr,
+    /// Further addresses for Raft and lease traffic, with the same ports.
+    pub additional_addresses: AdditionalAddressConfig,
     /// Timer profile.
     pub profile: Profile,
     /// Sustained Raft log write latency above which the node releases its groups.
@@ -167,6 +171,7 @@ fn default_data_dir() -> PathBuf {
 #[serde(deny_unknown_fields)]
 struct RawCluster {
     address: Spanned<IpAddr>,
+    additional_addresses: Option<Spanned<Vec<IpAddr>>>,
     #[serde(default = "default_raft_port")]
     raft_port: u16,
     #[serde(default = "default_lease_port")]
@@ -268,12 +273,8 @@ impl Config {
             problem,
         };
         check_name(&raw.node.name).map_err(|p| at(raw.node.name.span().start, "node.name", p))?;
-        let address = *raw.cluster.address.get_ref();
-        if address.is_unspecified() {
-            let problem =
-                format!("{address} is not reachable by peers; use this node's own address");
-            return Err(at(raw.cluster.address.span().start, "cluster.address", problem));
-        }
+        let (address, additional_addresses) =
+            paths::check_addresses(&raw.cluster).map_err(|(offset, key, p)| at(offset, key, p))?;
         let disk_slow = disk_slow(raw.node.disk_slow_ms.as_ref(), raw.cluster.profile)
             .map_err(|(offset, p)| at(offset, "node.disk_slow_ms", p))?;
         let api_listen = raw.api.listen.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 8443)));
@@ -315,6 +316,7 @@ impl Config {
             storage_engine,
             raft_addr: SocketAddr::new(address, raw.cluster.raft_port),
             lease_addr: SocketAddr::new(address, raw.cluster.lease_port),
+            additional_addresses,
             profile: raw.cluster.profile,
             disk_slow,
             api_listen,

@@ -139,6 +139,8 @@ impl NodeContext {
             applied: self.store.state().applied(),
             programmed: self.programmed.as_ref().map(|p| *p.borrow()),
             open: lease.open,
+            additional_addresses: self.lease.paths().own_addresses(),
+            paths: self.lease.paths().statuses(&self.store.state()),
             ineligible: (self.eligibility.refusal())
                 .or_else(|| self.is_drained().then(|| DRAINED.to_owned()))
                 .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned())),

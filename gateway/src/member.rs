@@ -352,6 +352,7 @@ fn spawn_auxiliary(member: &Member) {
 /// Starts the tasks common to data nodes and witnesses.
 fn spawn_common(context: &NodeContext, manager: Manager) {
     let store = &context.store;
+    crate::cluster::paths::start(context);
     supervisor::spawn_vital(ownership::feed_lease(context.clone()));
     supervisor::spawn_vital(manager.run());
     supervisor::spawn_vital(disk::watch(

@@ -193,6 +193,12 @@ pub struct Status {
     /// Whether its disk is slow, nearly full or read-only. Older builds omit this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_fault: bool,
+    /// Where it accepts cluster traffic besides its cluster address. Older builds omit this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub additional_addresses: Vec<std::net::IpAddr>,
+    /// Its paths to the other members. Older builds omit this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<api::types::cluster_path::PathStatus>,
 }
 
 #[cfg(test)]

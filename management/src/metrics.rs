@@ -30,6 +30,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     if let Some(member) = daemon.member.get() {
         raft(&mut text, member);
         audit(&mut text, member);
+        paths(&mut text, member);
         health(&mut text, member);
         groups(&mut text, member);
         radius(&mut text, member);
@@ -114,6 +115,19 @@ fn audit(text: &mut Text, member: &Member) {
         (format!("{{kind=\"{}\"}}", kind.label()), u64::try_from(count).unwrap_or(u64::MAX))
     });
     text.gauge("tandem_audit_records", "Stored audit records, by kind.", rows.into());
+}
+
+fn paths(text: &mut Text, member: &Member) {
+    let paths = member.context.lease.paths().statuses(&member.context.store.state());
+    let rows = paths.iter().map(|path| {
+        let (to, kind, address) = (&path.to, path.kind, path.remote_address);
+        (format!("{{to=\"{to}\",kind=\"{kind}\",address=\"{address}\"}}"), u64::from(path.up))
+    });
+    text.gauge(
+        "tandem_cluster_path_up",
+        "1 while another member responds on a network path.",
+        rows.collect(),
+    );
 }
 
 fn health(text: &mut Text, member: &Member) {

@@ -247,6 +247,7 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
                 octets_in: status.and_then(|s| s.bytes).map(|(received, _)| received),
                 octets_out: status.and_then(|s| s.bytes).map(|(_, sent)| sent),
                 store_failure,
+                paths: status.map(|s| s.paths.clone()).unwrap_or_default(),
             }
         })
         .collect();

@@ -118,6 +118,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         api_addr: args.listen,
         api_tls: None,
         auto_rejoin: false,
+        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
         dataplane: Some(DataplaneConfig {
             simulated: true,
             access: vec![gateway::config::AccessConfig {

@@ -30,7 +30,7 @@ pub use identity::{
 };
 pub use log::DiskHealth;
 pub use metrics::{LatencySummary, StoreMetrics};
-pub use net::REMOVED_FROM_CLUSTER;
+pub use net::{AdditionalAddresses, NetworkPath, REMOVED_FROM_CLUSTER};
 pub use raft::feed::{ChangeFeed, Lagged};
 pub use state::{
     AccountingKey, AccountingRecord, DayUsage, Document, InvariantViolation, Ipv6Usage, JoinToken,

@@ -5,6 +5,7 @@ mod disk_space;
 mod level;
 mod members;
 mod open;
+mod paths;
 mod propose;
 mod read;
 mod recovery;

@@ -271,6 +271,9 @@ pub struct NodeStatus {
     /// votes on quorum leases and serves the groups that it is active for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_failure: Option<String>,
+    /// Its network paths to the other members; empty if it is unreachable or runs a release without them.
+    #[serde(default)]
+    pub paths: Vec<super::cluster_path::PathStatus>,
 }
 
 /// Session counts of a group, by type.

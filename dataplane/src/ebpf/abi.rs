@@ -46,7 +46,7 @@ pub(crate) const M_MOVED: u8 = 0x01;
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
-pub(crate) const DROP_REASONS: [&str; 18] = [
+pub(crate) const DROP_REASONS: [&str; 19] = [
     "no_session",
     "spoofed_source",
     "fence_shut",
@@ -65,6 +65,7 @@ pub(crate) const DROP_REASONS: [&str; 18] = [
     "link_local",
     "no_mapping",
     "no_port",
+    "cluster_port",
 ];
 
 macro_rules! layout {

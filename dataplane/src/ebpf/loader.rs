@@ -71,6 +71,8 @@ pub(crate) struct Maps {
     pub(crate) nat_public: LpmTrie<MapData, [u8; 4], u32>,
     /// Networks behind IPsec tunnels. The value is unused.
     pub(crate) protected: LpmTrie<MapData, [u8; 4], u32>,
+    /// The members' additional addresses, with their Raft and lease ports in network order.
+    pub(crate) cluster_ports: HashMap<MapData, [u8; 16], [u16; 2]>,
     /// Public addresses and ports reserved by the operator's NAT rules.
     pub(crate) forwards: HashMap<MapData, EndpointKey, u32>,
     pub(crate) has_nat_rules: Array<MapData, u32>,
@@ -156,6 +158,7 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
         protected: take(&mut ebpf, "protected")?,
+        cluster_ports: take(&mut ebpf, "cluster_ports")?,
         forwards: take(&mut ebpf, "forwards")?,
         has_nat_rules: take(&mut ebpf, "has_nat_rules")?,
         bans: take(&mut ebpf, "bans")?,

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
 
 mod bonds;
+mod cluster_ports;
 mod conntrack_cleanup;
 mod drift_repair;
 mod fencing;

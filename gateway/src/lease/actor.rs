@@ -2,6 +2,7 @@
 
 use super::fence_gaps::FenceGaps;
 use super::net::{Peers, Transport};
+use super::paths::Paths;
 use crate::clock;
 use crate::supervisor;
 use model::{Epoch, FenceGap, GroupId, NodeId, Tick};
@@ -77,6 +78,7 @@ pub struct Handle {
     commands: mpsc::UnboundedSender<Command>,
     status: watch::Receiver<LeaseStatus>,
     runtime: runtime::Handle,
+    paths: Paths,
 }
 
 impl Handle {
@@ -93,6 +95,12 @@ impl Handle {
     #[must_use]
     pub fn status(&self) -> watch::Receiver<LeaseStatus> {
         self.status.clone()
+    }
+
+    /// Returns the network paths to the other members.
+    #[must_use]
+    pub fn paths(&self) -> &Paths {
+        &self.paths
     }
 
     /// Sets the peers and their addresses.
@@ -165,11 +173,13 @@ pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
         watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
+    let paths = Paths::default();
+    let shared = paths.clone();
     let (ready, bound) = std::sync::mpsc::channel();
     std::thread::Builder::new().name("lease".into()).spawn(move || {
         dataplane::raise_thread_priority();
         runtime.block_on(async move {
-            match Transport::bind(settings.listen, &settings.identity) {
+            match Transport::bind(settings.listen, &settings.identity, settings.timing, shared) {
                 Ok(transport) => {
                     let _ = ready.send(Ok(()));
                     supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)).await;
@@ -183,7 +193,7 @@ pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
     bound
         .recv()
         .unwrap_or_else(|_| Err(std::io::Error::other("the lease thread died at start")))?;
-    Ok(Handle { commands, status, runtime: handle })
+    Ok(Handle { commands, status, runtime: handle, paths })
 }
 
 struct Seal {

@@ -8,6 +8,7 @@ mod history;
 mod maintenance;
 mod network;
 mod ownership;
+mod paths;
 mod pending_hosts;
 mod radius;
 mod recovery;

@@ -25,7 +25,6 @@ use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Capacity of the cache of parsed certificate names. No cluster has more nodes.
@@ -114,11 +113,11 @@ pub(crate) async fn serve(inner: Arc<Inner>, listener: TcpListener) -> Result<()
     };
     let timeouts = inner.peers.timeouts();
     let stop = inner.stop.clone();
+    let incoming = super::listener::incoming(listener, inner.peers.additional.subscribe());
     let tls = inner.identity.tonic_server().timeout(HANDSHAKE_TIMEOUT);
     let service = RaftServer::new(Service { inner, receiving: tokio::sync::Mutex::new(()) })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     Server::builder()
         .tls_config(tls)
         .map_err(|e| e.to_string())?

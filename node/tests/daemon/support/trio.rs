@@ -64,6 +64,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
         api_addr: api,
         api_tls: None,
         auto_rejoin: false,
+        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
         dataplane: (role == NodeRole::Data).then_some(dataplane),
     }
 }

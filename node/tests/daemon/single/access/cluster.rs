@@ -33,6 +33,7 @@ async fn join(first: &Node, name: &str) -> Node {
         api_addr: api,
         api_tls: None,
         auto_rejoin: false,
+        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
         dataplane: None,
     };
     let daemon = Daemon::prepare(config).await.unwrap();
