@@ -93,12 +93,6 @@ static __always_inline int parse_tags(void *data, void *end, struct parsed *p)
 	return 0;
 }
 
-/* Passes a control frame to the daemon's packet socket if the group's fence is open. */
-static __always_inline int control(__u32 slot)
-{
-	return fence_open(slot) ? XDP_PASS : drop_xdp(DROP_FENCE_SHUT);
-}
-
 static __always_inline bool is_dhcp_request(struct iphdr *ip, void *end)
 {
 	struct udphdr *udp;
@@ -152,12 +146,22 @@ struct packet {
 	__be32 source; /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
 	__u8 verdict; /* XDP action if no session is returned */
 	bool is_cached; /* flow cache hit */
+	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
 };
 
 static __always_inline struct up_value *set_verdict(struct packet *packet, int verdict)
 {
 	packet->verdict = verdict;
 	return NULL;
+}
+
+/* Marks a control frame for the daemon's packet socket if the group's fence is open. */
+static __always_inline int control(struct packet *packet, const struct port *port)
+{
+	if (!fence_open(port->slot))
+		return drop_xdp(DROP_FENCE_SHUT);
+	packet->control_port = port->port;
+	return XDP_PASS;
 }
 
 /* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
@@ -322,7 +326,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	if (!group)
 		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
 	if (p->type == ETHERTYPE_PPPOE_DISCOVERY || p->type == ETH_P_ARP)
-		return set_verdict(packet, control(port.slot));
+		return set_verdict(packet, control(packet, &port));
 
 	packet->type = p->type;
 	packet->strip = offset - sizeof(*eth);
@@ -333,7 +337,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		    pppoe->code != 0)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (bpf_ntohs(pppoe->protocol) >= PPP_CONTROL_MIN)
-			return set_verdict(packet, control(port.slot));
+			return set_verdict(packet, control(packet, &port));
 		if (pppoe->protocol == bpf_htons(PPP_IPV4))
 			packet->type = ETH_P_IP;
 		else if (pppoe->protocol == bpf_htons(PPP_IPV6))
@@ -353,7 +357,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		if ((void *)(ip + 1) > end)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (!key.sid && is_dhcp_request(ip, end))
-			return set_verdict(packet, control(port.slot));
+			return set_verdict(packet, control(packet, &port));
 		packet->bytes = bpf_ntohs(ip->tot_len);
 		if (ip->version != 4 || ip->ihl < 5 || packet->bytes < sizeof(*ip))
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
@@ -365,7 +369,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		if ((void *)(ip6 + 1) > end || ip6->version != 6)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (stays_on_link(&ip6->daddr))
-			return set_verdict(packet, is_control6(ip6, end) ? control(port.slot) :
+			return set_verdict(packet, is_control6(ip6, end) ? control(packet, &port) :
 								       drop_xdp(DROP_LINK_LOCAL));
 		if (stays_on_link(&ip6->saddr))
 			return set_verdict(packet, drop_xdp(DROP_LINK_LOCAL));

@@ -6,12 +6,14 @@
  *
  * The two XDP programs forward eligible packets directly to the other port (fast_path.h).
  *
- * The programs check a group's fence before passing its traffic, and drop banned packets.
+ * The programs check a group's fence before passing its traffic, and drop banned packets. access_xdp polices
+ * the control frames that go to the daemon (policing.h).
  */
 #include "access.h"
 #include "common.h"
 #include "core.h"
 #include "fast_path.h"
+#include "policing.h"
 
 SEC("xdp")
 int access_xdp(struct xdp_md *ctx)
@@ -33,7 +35,9 @@ int access_xdp(struct xdp_md *ctx)
 		return drop_xdp(DROP_MALFORMED);
 	cached = cache_entry_up(ctx, &p, &packet);
 	session = cached && packet.is_cached ? &cached->session : identify(ctx, &p, &packet);
-	return session ? accept_packet(ctx, session, &packet, cached) : packet.verdict;
+	if (session)
+		return accept_packet(ctx, session, &packet, cached);
+	return packet.control_port ? police(ctx, &p, packet.control_port) : packet.verdict;
 }
 
 /*

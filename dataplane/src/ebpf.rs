@@ -8,4 +8,5 @@ pub(crate) mod fence_view;
 pub(crate) mod loader;
 pub(crate) mod map;
 pub(crate) mod nat_networks;
+pub(crate) mod policing;
 pub(crate) mod prefixes;

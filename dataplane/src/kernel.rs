@@ -24,6 +24,7 @@ use crate::ebpf::loader::detach_from_non_ports;
 use crate::ebpf::loader::{self, Fences, Maps, Programs};
 use crate::ebpf::map::{ignore_missing, map_error};
 use crate::ebpf::nat_networks;
+use crate::ebpf::policing::PolicedLine;
 use crate::ebpf::prefixes;
 use crate::error::DataplaneError;
 use crate::fast_path::ports::FastPathPorts;
@@ -119,6 +120,7 @@ impl Kernel {
         let htb = open_shaper(&cfg).await?;
 
         let table = restore_table(&maps, &slots)?;
+        table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         let sessions = table.len();
         let table = Arc::new(Mutex::new(table));
         let nat = Nat::open(nat, Arc::clone(&table));
@@ -351,6 +353,7 @@ impl Kernel {
         let mut steps = self.update_table(&mut lock(&self.table), &changes)?;
         // Skip changes that do not affect forwarding, such as lease renewals.
         steps.retain(|step| step.before != step.after);
+        lock(&self.maps).policer.follow(&steps);
         self.remove_entries(&steps)?;
         let shaped = match self.htb {
             Some(htb) => {
@@ -482,6 +485,11 @@ impl Kernel {
 
     pub(crate) fn drops(&self) -> Vec<(&'static str, u64)> {
         lock(&self.maps).drops()
+    }
+
+    pub(crate) fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
+        let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
+        lock(&self.maps).policer.take_policed(&ports)
     }
 
     pub(crate) fn access_mtu(&self) -> Option<u16> {

@@ -26,6 +26,7 @@ pub use config::{
     RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, XdpMode,
 };
 pub use ebpf::fence_view::FenceView;
+pub use ebpf::policing::{ControlKind, ControlLimits, PolicedLine};
 pub use error::DataplaneError;
 pub use interfaces::devices::check_interfaces;
 pub use interfaces::rps::spread_first_queue;
@@ -292,6 +293,28 @@ impl Dataplane {
     pub fn take_unknown(&self, group: GroupId) -> Result<Vec<UnknownSource>, DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.take_unknown(group),
+            Inner::Simulated(_) => Ok(Vec::new()),
+        }
+    }
+
+    /// Sets the limits of control-plane policing on all access ports. There are none after [`open`](Self::open).
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`]; repeating the call completes what was left undone.
+    pub fn set_control_limits(&self, limits: ControlLimits) -> Result<(), DataplaneError> {
+        match &self.inner {
+            Inner::Kernel(k) => lock(&k.maps).policer.set_limits(limits),
+            Inner::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Drains the lines of a group on which control-plane policing has dropped frames. Their number is bounded.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`] if the map entries cannot be deleted.
+    pub fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
+        match &self.inner {
+            Inner::Kernel(k) => k.take_policed(group),
             Inner::Simulated(_) => Ok(Vec::new()),
         }
     }

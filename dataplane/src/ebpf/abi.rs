@@ -138,6 +138,24 @@ layout!(
     /// `struct mapping_event`.
     MappingEvent, 32, { outside: EndpointKey, mapping: MappingValue }
 );
+layout!(
+    /// `struct control_limit`.
+    ControlLimit, 32, {
+        host_interval_ns: u64, host_burst_ns: u64, line_interval_ns: u64, line_burst_ns: u64,
+    }
+);
+layout!(
+    /// `struct line_key`.
+    LineKey, 8, { port: u16, outer: u16, inner: u16, kind: u16 }
+);
+layout!(
+    /// `struct line_buckets`.
+    LineBuckets, 64, { tat_ns: [u64; 8] }
+);
+layout!(
+    /// `struct policed_line`.
+    PolicedValue, 16, { frames: u64, mac: [u8; 6], pad: u16 }
+);
 
 /// The upstream and downstream map entries of one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use crate::ebpf::abi::{
 };
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::map::map_error;
+use crate::ebpf::policing::{ControlLimits, ControlPolicer};
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
 use crate::interfaces::devices::{Devices, IngressDevice};
@@ -80,6 +81,7 @@ pub(crate) struct Maps {
     changes: Array<MapData, u32>,
     /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
+    pub(crate) policer: ControlPolicer,
 }
 
 /// Group slot to quorum lease expiry, in ns of `CLOCK_BOOTTIME`.
@@ -162,6 +164,14 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         has_bans: take(&mut ebpf, "has_bans")?,
         changes: take(&mut ebpf, "changes")?,
         unknown: take(&mut ebpf, "unknown_sources")?,
+        policer: ControlPolicer {
+            limits: ControlLimits::default(),
+            rates: take(&mut ebpf, "control_limits")?,
+            lines: take(&mut ebpf, "control_lines")?,
+            ipv6_hosts: take(&mut ebpf, "ipv6_hosts")?,
+            drops: take(&mut ebpf, "control_drops")?,
+            policed: take(&mut ebpf, "policed_lines")?,
+        },
     };
     let fences = take(&mut ebpf, "fences")?;
     let counts = CounterMap::open(take_map(&mut ebpf, "session_flows")?)?;
@@ -476,6 +486,7 @@ impl Maps {
                 let sum = self.drops.get(&i, 0).map(|per_cpu| per_cpu.iter().sum()).unwrap_or(0);
                 (name, sum)
             })
+            .chain(self.policer.drops())
             .collect()
     }
 }

@@ -47,6 +47,7 @@ pub(crate) async fn run(
         let plan = Changes::diff_to(&table, desired);
         kernel.update_table(&mut table, &plan.changes)?
     };
+    lock(&kernel.maps).policer.follow(&steps);
     let placed: Vec<IndexedSession> = lock(&kernel.table).iter().copied().collect();
 
     let (wanted, actual) = (wanted_entries(kernel, &placed)?, actual_entries(kernel)?);

@@ -298,7 +298,12 @@ const CORE_FILTER: [CbpfInsn; 9] = [
 
 /// Passes the control frames of an access port. X holds the length of the tags still in the frame: the kernel strips
 /// the outer one before it runs the filter.
-const ACCESS_FILTER: [CbpfInsn; 41] = [
+const ACCESS_FILTER: [CbpfInsn; 44] = [
+    // A group bit in the source address marks session traffic that `access_xdp` accepted. It may look like DHCP once it
+    // is decapsulated, but has not passed control-plane policing.
+    (LDB_ABS, 0, 0, 6),
+    (JSET, 0, 1, 0x01),
+    (RET, 0, 0, 0),
     (LDX_IMM, 0, 0, 0),
     (LDH_ABS, 0, 0, 12),
     (JEQ, 2, 0, 0x8100),
@@ -311,13 +316,13 @@ const ACCESS_FILTER: [CbpfInsn; 41] = [
     (JA, 0, 0, 2),
     (LDX_IMM, 0, 0, 8),
     (LDH_IND, 0, 0, 12),
-    // 12: A is the EtherType below the tags.
+    // 15: A is the EtherType below the tags.
     (JEQ, 27, 0, 0x8863),
     (JEQ, 26, 0, 0x8864),
     (JEQ, 25, 0, 0x0806),
     (JEQ, 1, 0, 0x86dd),
     (JEQ, 11, 22, 0x0800),
-    // 17: IPv6 to a link-local or multicast address: an echo request, neighbour discovery, or UDP to port 547.
+    // 20: IPv6 to a link-local or multicast address: an echo request, neighbour discovery, or UDP to port 547.
     (LDH_IND, 0, 0, 38),
     (JGE, 0, 20, 0xfe80),
     (LDB_IND, 0, 0, 20),
@@ -329,7 +334,7 @@ const ACCESS_FILTER: [CbpfInsn; 41] = [
     (JGE, 14, 13, 133),
     (LDH_IND, 0, 0, 56),
     (JEQ, 12, 11, 547),
-    // 28: first fragment of UDP to port 67.
+    // 31: first fragment of UDP to port 67.
     (LDB_IND, 0, 0, 23),
     (JEQ, 0, 9, 17),
     (LDH_IND, 0, 0, 20),
@@ -341,7 +346,7 @@ const ACCESS_FILTER: [CbpfInsn; 41] = [
     (TAX, 0, 0, 0),
     (LDH_IND, 0, 0, 16),
     (JEQ, 1, 0, 67),
-    // 39: refuse; 40: accept.
+    // 42: refuse; 43: accept.
     (RET, 0, 0, 0),
     (RET, 0, 0, WHOLE),
 ];

@@ -140,8 +140,8 @@ fn control_frames_reach_the_daemon_only_while_the_fence_is_open() {
     });
 }
 
-/// Pins this thread to one CPU, since the report budget is per CPU.
-fn pin_to_one_cpu() {
+/// Pins this thread to one CPU, since the report budget and the order of frames are per CPU.
+pub(crate) fn pin_to_one_cpu() {
     let this = Pid::from_raw(0);
     let allowed = sched_getaffinity(this).unwrap();
     let first = (0..CpuSet::count()).find(|n| allowed.is_set(*n).unwrap()).unwrap();

@@ -18,6 +18,7 @@ mod lab;
 mod loaded_latency;
 mod nat;
 mod networkd;
+mod policing;
 mod policy;
 mod programming;
 mod queues;
