@@ -12,6 +12,7 @@ mod node;
 mod ntp;
 mod options;
 mod path;
+mod policing;
 mod pppoe;
 mod radius;
 mod relay;
@@ -41,6 +42,7 @@ pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
+pub use policing::{LeaseLimits, PolicingConfig};
 pub use pppoe::{
     Beyond, CallLimits, HostLists, PadoDelay, PppAuth, PppoeConfig, SessionBounds, mac_prefix,
 };
@@ -98,6 +100,9 @@ pub struct Configuration {
     /// DHCPv4 server settings and options.
     #[serde(skip_serializing_if = "is_default")]
     pub dhcp: DhcpConfig,
+    /// Control-plane policing on the access ports.
+    #[serde(skip_serializing_if = "is_default")]
+    pub policing: PolicingConfig,
     /// RADIUS authentication, accounting and CoA for subscribers.
     #[serde(skip_serializing_if = "is_default")]
     pub radius: RadiusConfig,

@@ -4,12 +4,14 @@
 mod dhcp;
 mod engine;
 mod exhausted;
+mod fair_queue;
 mod host_logins;
 mod in_flight;
 mod intake;
 mod ipv6;
 mod kernel_wait;
 mod login;
+mod policing;
 mod pppoe;
 mod pppoe_discovery;
 mod pppoe_session;
@@ -22,6 +24,7 @@ mod tags;
 pub use engine::{Engine, EventCounters, Output, Pending, Shared};
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};
 pub use login::{Grant, LoginId, LoginOutcome, LoginRequest};
+pub use policing::LimitedLines;
 pub use refused::{Refused, RefusedList};
 pub use tags::LearnedTpids;
 pub(crate) use tags::follow as follow_tags;
@@ -177,6 +180,7 @@ pub struct Access {
     intake: Intake,
     core_intake: Intake,
     announcing: AbortHandle,
+    policing: AbortHandle,
     /// The epoch and virtual MAC last announced in the VLANs.
     announced: Option<(Epoch, MacAddr)>,
     announcing_tagged: JoinSet<()>,
@@ -192,6 +196,7 @@ impl Drop for Access {
     fn drop(&mut self) {
         // The group's ID may be reused.
         self.announcing.abort();
+        self.policing.abort();
     }
 }
 
@@ -222,6 +227,8 @@ impl Access {
         let proposer = Proposer::start(context.store.clone(), context.me, group);
         let announcing =
             context.lease.spawn(announce_on_takeover(context.clone(), group, ports.clone()));
+        let policing =
+            tokio::spawn(policing::run(context.clone(), group, counters.clone())).abort_handle();
         Self {
             kernel_wait: KernelWait::new(&context, counters.clone()),
             context,
@@ -234,6 +241,7 @@ impl Access {
             intake,
             core_intake,
             announcing,
+            policing,
             announced: None,
             announcing_tagged: JoinSet::new(),
             served: None,

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::command::{PppoeUp, Refusal, SessionLimits};
-use model::{Attachment, Authorisation, GroupId, MacAddr, Session, SessionId, SessionKind};
+use model::{Attachment, Authorisation, GroupId, Line, MacAddr, Session, SessionId, SessionKind};
 use std::sync::Arc;
 
 fn is_pppoe(session: &Arc<Session>) -> bool {
@@ -16,15 +16,16 @@ impl State {
         self.by_user.range(at(0)..=at(u64::MAX)).filter_map(|(_, id)| self.sessions.get(id))
     }
 
-    /// Returns the PPPoE sessions on the same port and VLANs as `host`.
-    fn on_line(
+    /// Returns a group's sessions on a port and VLANs.
+    pub fn sessions_on_line(
         &self,
         group: GroupId,
-        host: &Attachment,
+        Line { port, vlans }: Line,
     ) -> impl Iterator<Item = &Arc<Session>> + '_ {
-        let at = |mac, id| (group, Attachment { mac: MacAddr([mac; 6]), ..*host }, SessionId(id));
+        let at =
+            |mac, id| (group, Attachment { port, vlans, mac: MacAddr([mac; 6]) }, SessionId(id));
         let all = self.by_attachment.range(at(0, 0)..=at(u8::MAX, u64::MAX));
-        all.filter_map(|(_, _, id)| self.sessions.get(id)).filter(|session| is_pppoe(session))
+        all.filter_map(|(_, _, id)| self.sessions.get(id))
     }
 
     /// Returns the sessions that a new one replaces. The cost depends only on the limits, since they bound the number
@@ -46,7 +47,8 @@ impl State {
         };
         let first = |session: &Arc<Session>| limits.deny && own(session);
         if limits.per_line > 0 {
-            let more = over_limit(limits.per_line, self.on_line(group, host), &replaced, &first);
+            let on_line = self.sessions_on_line(group, host.line()).filter(|s| is_pppoe(s));
+            let more = over_limit(limits.per_line, on_line, &replaced, &first);
             replaced.extend(check_deny(more, limits, &own)?);
         }
         if limits.per_user > 0 {

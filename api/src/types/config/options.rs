@@ -1,6 +1,6 @@
 //! DHCPv4 options: configuration, validation and encoding.
 
-use super::path;
+use super::{LeaseLimits, path};
 use crate::types::FieldError;
 use model::{GroupService, Pool, lease_timers};
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,9 @@ pub struct DhcpConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 60, example = 300)]
     pub first_lease_s: Option<u32>,
+    /// Limits on the leases of one access line.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub leases: LeaseLimits,
     /// Options for all pools, by option name or code.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,

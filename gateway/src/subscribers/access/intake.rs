@@ -3,10 +3,13 @@
 //! Discovery frames (the first frame of a new subscriber) have their own queues, one for PPPoE and one for DHCP. In a
 //! connection storm, setups in progress finish first, and new subscribers get their PADO or OFFER slightly later.
 //!
+//! Each queue serves the access lines in turn, so the backlog of one line does not delay the others.
+//!
 //! A frame is valid only in the epoch in which it was read. Otherwise a node that stalled could end a session that the
 //! subscriber has since opened with another owner.
 
 use super::engine::EventCounters;
+use super::fair_queue::FairQueue;
 use super::tags::LearnedTpids;
 use crate::clock;
 use crate::lease::LeaseStatus;
@@ -15,17 +18,20 @@ use dataplane::{PacketSocket, Received};
 use dhcp::nd::wire::is_solicitation;
 use dhcp::v6::wire::{MessageType, SERVER_PORT};
 use ether::{Frame, Udp4, Udp6, ethertype};
-use model::{Epoch, GroupId, PortId, VlanSet};
+use model::{Epoch, GroupId, Line, PortId, Tick, VlanSet, Vlans};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, watch};
 use tracing::debug;
 
 /// Capacity of a group's queue for ordinary control frames.
 const FRAMES_MAX: usize = 8192;
 /// Capacity of each of a group's discovery queues.
 const DISCOVERY_MAX: usize = 16_384;
+/// Age at which a queued frame is dropped, because its sender has retransmitted or given up. A shorter time would idle
+/// the engine in a connection storm, between the retransmissions of clients that back off.
+const AGE_MAX: Duration = Duration::from_secs(10);
 /// Frames read from a port, or handled by the engine, per batch.
 const BATCH: usize = 64;
 /// Buffer size for the largest control frame: PPPoE over QinQ with a 1500-byte MTU, plus headroom.
@@ -56,12 +62,30 @@ impl Fence {
     }
 }
 
-/// The engine's end of the receive queues.
-pub(super) struct Intake {
-    frames: mpsc::Receiver<ReceivedFrame>,
-    pppoe: mpsc::Receiver<ReceivedFrame>,
-    dhcp: mpsc::Receiver<ReceivedFrame>,
+/// A frame in a receive queue.
+struct Queued {
+    frame: ReceivedFrame,
+    at: Tick,
+    /// The name of its drop counter.
+    counter: &'static str,
 }
+
+/// The receive queues of a group.
+struct Queues {
+    frames: FairQueue<Queued>,
+    pppoe: FairQueue<Queued>,
+    dhcp: FairQueue<Queued>,
+}
+
+/// The state that the port readers share with the engine.
+struct Shared {
+    queues: Mutex<Queues>,
+    arrived: Notify,
+    counters: Arc<EventCounters>,
+}
+
+/// The engine's end of the receive queues.
+pub(super) struct Intake(Arc<Shared>);
 
 /// The discovery queues to read now.
 #[derive(Clone, Copy, Default)]
@@ -72,13 +96,10 @@ pub(super) struct AcceptedQueues {
 
 /// The port readers' end of the receive queues.
 #[derive(Clone)]
-struct Queues {
-    frames: mpsc::Sender<ReceivedFrame>,
-    pppoe: mpsc::Sender<ReceivedFrame>,
-    dhcp: mpsc::Sender<ReceivedFrame>,
+struct Sender {
+    shared: Weak<Shared>,
     fence: Fence,
     tags: LearnedTpids,
-    counters: Arc<EventCounters>,
 }
 
 impl Intake {
@@ -90,68 +111,95 @@ impl Intake {
         tags: &LearnedTpids,
         counters: Arc<EventCounters>,
     ) -> Self {
-        let (frames_tx, frames) = mpsc::channel(FRAMES_MAX);
-        let (pppoe_tx, pppoe) = mpsc::channel(DISCOVERY_MAX);
-        let (dhcp_tx, dhcp) = mpsc::channel(DISCOVERY_MAX);
-        let tags = tags.clone();
-        let queues =
-            Queues { frames: frames_tx, pppoe: pppoe_tx, dhcp: dhcp_tx, fence, tags, counters };
+        let intake = Self::new(counters);
+        let sender = Sender { shared: Arc::downgrade(&intake.0), fence, tags: tags.clone() };
         for (port, socket) in ports {
             let vlans = vlans.get(port).cloned();
-            supervisor::spawn_vital(read(*port, vlans, socket.clone(), queues.clone()));
+            supervisor::spawn_vital(read(*port, vlans, socket.clone(), sender.clone()));
         }
-        Self { frames, pppoe, dhcp }
+        intake
+    }
+
+    fn new(counters: Arc<EventCounters>) -> Self {
+        let queues = Mutex::new(Queues::new());
+        Self(Arc::new(Shared { queues, arrived: Notify::new(), counters }))
     }
 
     /// Discards all queued frames, after the fence has closed.
     pub(super) fn clear(&mut self) {
-        while self.frames.try_recv().is_ok() {}
-        while self.pppoe.try_recv().is_ok() {}
-        while self.dhcp.try_recv().is_ok() {}
+        *self.0.queues() = Queues::new();
     }
 
-    /// Waits for frames and appends those of `epoch` to `to`. Accepted discovery frames have lower priority, but one
-    /// per queue joins each full batch so that they cannot starve. Cancel-safe.
+    /// Waits for frames and appends those of `epoch` to `to`. Cancel-safe.
     pub(super) async fn next(
         &mut self,
         accepted: AcceptedQueues,
         epoch: Epoch,
         to: &mut Vec<ReceivedFrame>,
     ) {
-        tokio::select! {
-            biased;
-            1.. = self.frames.recv_many(to, BATCH) => {
-                if to.len() >= BATCH {
-                    let queues = [(accepted.pppoe, &mut self.pppoe), (accepted.dhcp, &mut self.dhcp)];
-                    let queues = queues.into_iter().filter(|(is_accepted, _)| *is_accepted);
-                    to.extend(queues.filter_map(|(_, queue)| queue.try_recv().ok()));
-                }
-            }
-            Some(frame) = self.pppoe.recv(), if accepted.pppoe => to.push(frame),
-            Some(frame) = self.dhcp.recv(), if accepted.dhcp => to.push(frame),
-            else => std::future::pending().await,
+        // Queues that never run empty must not keep other tasks from running.
+        tokio::task::coop::consume_budget().await;
+        while !self.0.take(accepted, epoch, clock::now(), to) {
+            self.0.arrived.notified().await;
         }
-        to.retain(|received_frame| received_frame.epoch == epoch);
     }
 }
 
 impl Queues {
-    /// Queues a frame, or counts it as dropped. Returns false if the receiver is gone.
-    fn push(&self, port: PortId, epoch: Epoch, bytes: &[u8]) -> bool {
-        let name = discovery_counter(bytes).unwrap_or("access_drop");
-        let queue = match name {
-            "access_drop" => &self.frames,
-            "pppoe_drop" => &self.pppoe,
-            _dhcp => &self.dhcp,
-        };
-        match queue.try_send(ReceivedFrame { port, frame: bytes.to_vec(), epoch }) {
-            Ok(()) => true,
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                self.counters.add(name, "shed");
-                true
-            }
-            Err(mpsc::error::TrySendError::Closed(_)) => false,
+    fn new() -> Self {
+        Self {
+            frames: FairQueue::new(FRAMES_MAX),
+            pppoe: FairQueue::new(DISCOVERY_MAX),
+            dhcp: FairQueue::new(DISCOVERY_MAX),
         }
+    }
+}
+
+impl Shared {
+    fn queues(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues a frame. If its queue is full, the line with the most frames in it loses one.
+    fn push(&self, port: PortId, epoch: Epoch, bytes: &[u8], at: Tick) {
+        let vlans = Frame::parse(bytes).map_or(Vlans::NONE, |frame| frame.vlans);
+        let counter = discovery_counter(bytes).unwrap_or("access_drop");
+        let frame = ReceivedFrame { port, frame: bytes.to_vec(), epoch };
+        let mut queues = self.queues();
+        let queue = match counter {
+            "access_drop" => &mut queues.frames,
+            "pppoe_drop" => &mut queues.pppoe,
+            _dhcp => &mut queues.dhcp,
+        };
+        if let Some(shed) = queue.push(Line { port, vlans }, Queued { frame, at, counter }) {
+            self.counters.add(shed.counter, "shed");
+        }
+    }
+
+    /// Appends a batch of ordinary frames to `to`, and one frame of each accepted discovery queue, so that those have
+    /// lower priority but cannot starve. Returns whether `to` has any.
+    fn take(
+        &self,
+        accepted: AcceptedQueues,
+        epoch: Epoch,
+        now: Tick,
+        to: &mut Vec<ReceivedFrame>,
+    ) -> bool {
+        let is_current = |queued: &Queued| {
+            let is_stale = now.since(queued.at) > AGE_MAX;
+            if is_stale {
+                self.counters.add(queued.counter, "stale");
+            }
+            !is_stale && queued.frame.epoch == epoch
+        };
+        let mut queues = self.queues();
+        let Queues { frames, pppoe, dhcp } = &mut *queues;
+        let counts = [BATCH, usize::from(accepted.pppoe), usize::from(accepted.dhcp)];
+        for (queue, count) in [frames, pppoe, dhcp].into_iter().zip(counts) {
+            let current = std::iter::from_fn(|| queue.pop()).filter(is_current);
+            to.extend(current.take(count).map(|queued| queued.frame));
+        }
+        !to.is_empty()
     }
 }
 
@@ -185,7 +233,7 @@ fn is_for(vlans: Option<&VlanSet>, bytes: &[u8]) -> bool {
     vlans.is_none_or(has)
 }
 
-async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<PacketSocket>, to: Queues) {
+async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<PacketSocket>, to: Sender) {
     let mut bufs = vec![vec![0; FRAME_BYTES]; BATCH];
     let mut received: Vec<Received> = Vec::with_capacity(BATCH);
     loop {
@@ -195,30 +243,35 @@ async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<PacketSocket>, t
             clock::until(Some(clock::now() + READ_RETRY_DELAY)).await;
             continue;
         }
+        let Some(shared) = to.shared.upgrade() else { return };
         let Some(epoch) = to.fence.epoch() else { continue };
+        let now = clock::now();
         let frames = bufs.iter().zip(&received).map(|(buf, got)| &buf[..got.len.min(buf.len())]);
         for frame in frames.filter(|frame| is_for(vlans.as_ref(), frame)) {
             to.tags.learn(port, frame);
-            if !to.push(port, epoch, frame) {
-                return;
-            }
+            shared.push(port, epoch, frame, now);
         }
+        shared.arrived.notify_one();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ether::Frame;
     use futures::FutureExt as _;
-    use model::{MacAddr, Vlans};
+    use model::MacAddr;
+    use pppoe::Code::{Padi, Padr, Padt};
 
-    fn discovery(code: pppoe::Code) -> Vec<u8> {
+    const FIRST: Epoch = Epoch(1);
+    const ALL: AcceptedQueues = AcceptedQueues { pppoe: true, dhcp: true };
+
+    /// Returns a PPPoE discovery frame from a C-VLAN in S-VLAN 200.
+    fn discovery(code: pppoe::Code, inner: u16) -> Vec<u8> {
         let payload = pppoe::Packet { code, session_id: 0, tags: vec![] }.emit();
         Frame {
             dst: MacAddr::BROADCAST,
             src: MacAddr([2, 0, 0, 0, 0, 1]),
-            vlans: Vlans { outer: 200, inner: 20 },
+            vlans: Vlans { outer: 200, inner },
             s_tag: true,
             ethertype: ethertype::PPPOE_DISCOVERY,
             payload: &payload,
@@ -226,56 +279,42 @@ mod tests {
         .emit()
     }
 
-    fn queues() -> (Queues, Intake) {
-        let (frames_tx, frames) = mpsc::channel(2);
-        let (pppoe_tx, pppoe) = mpsc::channel(2);
-        let (dhcp_tx, dhcp) = mpsc::channel(2);
-        let counters = Arc::new(EventCounters::default());
-        let tags = LearnedTpids::default();
-        let fence = Fence { lease: watch::Sender::default().subscribe(), group: GroupId(1) };
-        let queues =
-            Queues { frames: frames_tx, pppoe: pppoe_tx, dhcp: dhcp_tx, fence, tags, counters };
-        (queues, Intake { frames, pppoe, dhcp })
-    }
+    impl Intake {
+        fn push_at(&self, frame: &[u8], ms: u64) {
+            self.0.push(PortId(1), FIRST, frame, Tick::from_ms(ms));
+        }
 
-    const FIRST: Epoch = Epoch(1);
-
-    fn received_frame(frame: &[u8]) -> ReceivedFrame {
-        ReceivedFrame { port: PortId(1), frame: frame.to_vec(), epoch: FIRST }
+        fn take_at(&self, accepted: AcceptedQueues, epoch: Epoch, ms: u64) -> Vec<Vec<u8>> {
+            let mut to = Vec::new();
+            self.0.take(accepted, epoch, Tick::from_ms(ms), &mut to);
+            to.into_iter().map(|received| received.frame).collect()
+        }
     }
 
     #[test]
     fn frames_of_an_earlier_epoch_are_discarded() {
-        let (queues, mut intake) = queues();
-        let padt = discovery(pppoe::Code::Padt);
-        for (epoch, want) in [(FIRST, vec![received_frame(&padt)]), (Epoch(2), vec![])] {
-            assert!(queues.push(PortId(1), FIRST, &padt));
-            let mut to = Vec::new();
-            intake.next(AcceptedQueues::default(), epoch, &mut to).now_or_never();
-            assert_eq!(to, want, "{epoch}");
+        let intake = Intake::new(Arc::default());
+        let padt = discovery(Padt, 20);
+        for (epoch, want) in [(FIRST, vec![padt.clone()]), (Epoch(2), vec![])] {
+            intake.push_at(&padt, 0);
+            assert_eq!(intake.take_at(ALL, epoch, 0), want, "{epoch}");
         }
     }
 
     #[test]
     fn discovery_frames_wait_until_accepted_and_block_nothing() {
-        let (queues, mut intake) = queues();
-        let (padi, padr) = (discovery(pppoe::Code::Padi), discovery(pppoe::Code::Padr));
-        assert!(queues.push(PortId(1), FIRST, &padi) && queues.push(PortId(1), FIRST, &padr));
-        let mut next = |pppoe| {
-            let mut to = Vec::new();
-            let _ =
-                intake.next(AcceptedQueues { pppoe, dhcp: true }, FIRST, &mut to).now_or_never();
-            to
-        };
-        assert_eq!(next(true), [received_frame(&padr)]);
+        let intake = Intake::new(Arc::default());
+        let (padi, padr) = (discovery(Padi, 20), discovery(Padr, 20));
+        [&padi, &padi, &padr].into_iter().for_each(|frame| intake.push_at(frame, 0));
+        let next = |pppoe| intake.take_at(AcceptedQueues { pppoe, dhcp: true }, FIRST, 0);
+        assert_eq!(next(true), [padr, padi.clone()]);
         assert!(next(false).is_empty());
-        assert_eq!(next(true), [received_frame(&padi)]);
+        assert_eq!(next(true), [padi]);
     }
 
     #[test]
     fn port_on_a_shared_interface_accepts_only_its_vlans() {
-        // The outer tag is 200.
-        let padi = discovery(pppoe::Code::Padi);
+        let padi = discovery(Padi, 20);
         let rows = [(None, true), (Some("100-300"), true), (Some("20"), false)];
         for (vlans, want) in rows {
             let vlans: Option<VlanSet> = vlans.map(|text| text.parse().unwrap());
@@ -284,21 +323,26 @@ mod tests {
     }
 
     #[test]
-    fn full_discovery_queue_counts_drops_and_blocks_nothing() {
-        let (queues, mut intake) = queues();
-        for _ in 0..5 {
-            assert!(queues.push(PortId(1), FIRST, &discovery(pppoe::Code::Padi)));
-        }
-        assert!(queues.push(PortId(1), FIRST, &discovery(pppoe::Code::Padt)));
-        assert_eq!(queues.counters.all(), [("pppoe_drop", "shed", 3)]);
+    fn line_that_fills_a_queue_neither_delays_nor_displaces_its_neighbour() {
+        let mut intake = Intake::new(Arc::default());
+        let (flood, neighbour) = (discovery(Padi, 20), discovery(Padi, 21));
+        (0..DISCOVERY_MAX).for_each(|_| intake.push_at(&flood, 0));
+        [&neighbour, &flood, &flood].into_iter().for_each(|frame| intake.push_at(frame, 0));
+        assert_eq!(intake.0.counters.all(), [("pppoe_drop", "shed", 3)]);
+        let served = [(); 2].map(|()| intake.take_at(ALL, FIRST, 0)).concat();
+        assert_eq!(served, [flood, neighbour]);
         intake.clear();
-        assert!(
-            intake
-                .next(AcceptedQueues { pppoe: true, dhcp: true }, FIRST, &mut Vec::new())
-                .now_or_never()
-                .is_none()
-        );
-        drop(intake);
-        assert!(!queues.push(PortId(1), FIRST, &discovery(pppoe::Code::Padt)));
+        assert!(intake.next(ALL, FIRST, &mut Vec::new()).now_or_never().is_none());
+    }
+
+    #[test]
+    fn stale_frames_are_counted_and_skipped() {
+        let intake = Intake::new(Arc::default());
+        let padi = discovery(Padi, 20);
+        [&padi, &padi, &discovery(Padr, 20)].into_iter().for_each(|frame| intake.push_at(frame, 0));
+        intake.push_at(&padi, 1);
+        assert_eq!(intake.take_at(ALL, FIRST, 10_001), [padi]);
+        let counted = [("access_drop", "stale", 1), ("pppoe_drop", "stale", 2)];
+        assert_eq!(intake.0.counters.all(), counted);
     }
 }

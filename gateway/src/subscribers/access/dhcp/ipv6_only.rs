@@ -143,7 +143,7 @@ impl DhcpAccess {
         let pending_login = PendingLogin { from, s_tag, trigger: Trigger::Ipv6(address) };
         match self.host_logins.admit(wire, from, agent, pending_login, state, now) {
             Admission::Admit(grant) if is_confirmed => {
-                self.propose_host(wire, from, address, grant.as_deref(), state);
+                self.propose_host(wire, from, address, grant.as_deref(), state, now);
             }
             Admission::Admit(_) => probe_host(wire, from, s_tag, address),
             Admission::Deny(None) => {}
@@ -159,6 +159,7 @@ impl DhcpAccess {
         address: Ipv6Addr,
         grant: Option<&Grant>,
         state: &State,
+        now: Tick,
     ) {
         let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
         let preferred =
@@ -183,10 +184,15 @@ impl DhcpAccess {
         if !has_room || pool.ipv6.is_none() && grant.is_none_or(|grant| grant.ipv6.is_none()) {
             return self.counters.add("ipv6_drop", "no_address");
         }
+        let has_own_address = reserved.or(grant.and_then(|grant| grant.address)).is_some();
+        if !has_own_address && !self.limiter.admits_ipv6_host(from, state, now) {
+            return;
+        }
         // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
         if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(from) {
             return self.counters.add("ipv6_drop", "busy");
         }
+        self.limiter.on_proposed(from, String::new(), now);
         let host = HostUp {
             attachment: from,
             interface_id: interface_id(address),

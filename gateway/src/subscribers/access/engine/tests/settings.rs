@@ -8,7 +8,11 @@ use serde_json::{Value, json};
 
 /// Creates a fixture with `tree` as the running configuration.
 fn with(tree: Value) -> Fixture {
-    let mut fixture = Fixture::new(10);
+    configured(Fixture::new(10), tree)
+}
+
+/// Makes `tree` the running configuration.
+pub(super) fn configured(mut fixture: Fixture, tree: Value) -> Fixture {
     let config: Configuration = serde_json::from_value(tree).unwrap();
     let value = json!({ "config": config }).to_string().into_bytes();
     let (collection, key) = (Collection::Config, DocKey::Named("running".to_owned()));

@@ -1,0 +1,153 @@
+//! Tests the limits on the leases of one access line.
+
+use super::settings::configured;
+use super::*;
+use ::dhcp::nd::wire::{Message as NdMessage, Packet};
+use ::dhcp::wire::{Message, MessageType, code};
+use model::{Reservation, ReservationKey};
+use serde_json::{Value, json};
+
+/// A DHCP client: its VLAN, the end of its MAC address, and its circuit ID.
+#[derive(Clone, Copy)]
+struct Host(u16, u8, &'static str);
+
+impl Host {
+    fn mac(self) -> MacAddr {
+        MacAddr([2, 0, 0, 0, 0, self.1])
+    }
+
+    fn emit(self, dst: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
+        let vlans = Vlans { outer: self.0, inner: 0 };
+        Frame { dst, src: self.mac(), vlans, s_tag: false, ethertype, payload }.emit()
+    }
+
+    /// Returns a DISCOVER, or the REQUEST for an offered address.
+    fn frame(self, offered: Option<Ipv4Addr>) -> Vec<u8> {
+        let kind = if offered.is_some() { MessageType::Request } else { MessageType::Discover };
+        let mut message = Message::from_client(kind, 7, self.mac());
+        if let Some(address) = offered {
+            message.options.push(code::REQUESTED_ADDRESS, &address.octets());
+            message.options.push(code::SERVER_ID, &[100, 65, 0, 1]);
+        }
+        if !self.2.is_empty() {
+            let header = [1, u8::try_from(self.2.len()).unwrap()];
+            message.options.push(code::RELAY_INFO, &[&header, self.2.as_bytes()].concat());
+        }
+        let (src, dst, payload) = (Ipv4Addr::UNSPECIFIED, Ipv4Addr::BROADCAST, &message.encode());
+        let packet = Udp4 { src, dst, src_port: 68, dst_port: 67, ttl: 64, payload }.emit();
+        self.emit(MacAddr::BROADCAST, ethertype::IPV4, &packet)
+    }
+
+    /// Sends a message and returns the address in the reply.
+    fn ask(self, fixture: &mut Fixture, offered: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+        let reply = fixture.frame(&self.frame(offered)).pop()?;
+        let udp = Udp4::parse(Frame::parse(&reply).unwrap().payload).unwrap().unwrap();
+        Some(Message::decode(udp.payload).unwrap().yiaddr).filter(|a| !a.is_unspecified())
+    }
+
+    fn gets_lease(self, fixture: &mut Fixture) -> bool {
+        let leased = self.ask(fixture, None).and_then(|offer| self.ask(fixture, Some(offer)));
+        fixture.deliver();
+        leased.is_some()
+    }
+}
+
+/// Returns a fixture with 249 addresses and these `dhcp.leases`.
+fn with(leases: &Value) -> Fixture {
+    configured(Fixture::new(250), json!({"dhcp": {"leases": leases}}))
+}
+
+/// Returns how many of 255 hosts in a VLAN get a lease.
+fn take_all(fixture: &mut Fixture, vlan: u16) -> usize {
+    (1..=u8::MAX).filter(|n| Host(vlan, *n, "").gets_lease(fixture)).count()
+}
+
+#[test]
+fn by_default_one_vlan_cannot_take_the_last_addresses_from_its_neighbours() {
+    let mut fixture = with(&json!({}));
+    assert!(Host(200, 1, "").gets_lease(&mut fixture));
+    assert_eq!(take_all(&mut fixture, 100), 248 - 249 / 32);
+    assert!(Host(201, 1, "").gets_lease(&mut fixture));
+    assert!(Host(100, 1, "").gets_lease(&mut fixture), "an existing lease continues");
+    let refused = fixture.counters.refused.list();
+    let listed: Vec<_> = refused.iter().map(|r| (r.interface.as_str(), r.times)).collect();
+    assert_eq!(listed, [("port1.100", count(&fixture, "dhcp_drop", "lease_reserve"))]);
+}
+
+#[test]
+fn a_shared_vlan_gets_every_address_unless_a_reserve_has_users() {
+    let rows = [
+        ("the only line", json!({}), 100, false),
+        ("untagged", json!({"per_vlan": 1}), 0, true),
+        ("no reserve", json!({"reserve": 0}), 100, true),
+    ];
+    for (what, leases, vlan, has_neighbour) in rows {
+        let mut fixture = with(&leases);
+        let neighbours = usize::from(has_neighbour && Host(200, 1, "").gets_lease(&mut fixture));
+        assert_eq!(take_all(&mut fixture, vlan), 249 - neighbours, "{what}");
+    }
+}
+
+#[test]
+fn configured_limits_hold_across_a_takeover_and_free_up_when_a_lease_ends() {
+    let rows = [
+        (json!({"per_vlan": 2}), Host(101, 3, "a"), Host(100, 3, "b")),
+        (json!({"per_circuit": 2}), Host(100, 4, "b"), Host(100, 3, "a")),
+    ];
+    for (leases, neighbour, third) in rows {
+        let mut fixture = with(&leases);
+        assert!(Host(100, 1, "a").gets_lease(&mut fixture), "{leases}");
+        let session = fixture.state.sessions().next().unwrap().id;
+        assert!(Host(100, 2, "a").gets_lease(&mut fixture), "{leases}");
+        assert!(!third.gets_lease(&mut fixture), "{leases}");
+        fixture.take_over();
+        assert!(!third.gets_lease(&mut fixture), "{leases}");
+        assert!(neighbour.gets_lease(&mut fixture), "{leases}");
+        assert_eq!(count(&fixture, "dhcp_drop", "lease_limit"), 2, "{leases}");
+        let release = SessionOp::Down { session, reason: DownReason::UserRequest };
+        fixture.engine.wire.propose(Pending::Nothing, release);
+        fixture.settle();
+        fixture.deliver();
+        assert!(third.gets_lease(&mut fixture), "{leases}");
+    }
+}
+
+#[test]
+fn requests_that_arrive_before_the_first_commit_do_not_exceed_a_limit() {
+    for leases in [json!({"per_vlan": 2}), json!({"per_circuit": 2})] {
+        let mut fixture = with(&leases);
+        let hosts = [1, 2, 3, 4, 5].map(|n| Host(100, n, "a"));
+        let requests = hosts.map(|host| host.frame(host.ask(&mut fixture, None)));
+        requests.iter().for_each(|request| fixture.receive_frame(request));
+        fixture.settle();
+        assert_eq!(fixture.state.sessions().len(), 2, "{leases}");
+    }
+}
+
+#[test]
+fn a_client_with_a_reservation_is_exempt() {
+    let mut fixture = with(&json!({"per_vlan": 1}));
+    let (client, hostname) = (ReservationKey::Mac(Host(100, 3, "").mac()), String::new());
+    let reservation = Reservation { client, hostname, description: String::new() };
+    let reservations = [(Ipv4Addr::new(100, 65, 0, 9), reservation)].into_iter().collect();
+    fixture
+        .run(Command::PutPool(Pool { reservations, ..pool("dhcp", GroupService::Dhcp, 65, 250) }));
+    let got = [1, 2, 3].map(|n| Host(100, n, "").gets_lease(&mut fixture));
+    assert_eq!(got, [true, false, true]);
+}
+
+#[test]
+fn ipv6_only_hosts_count_towards_the_limit_of_their_vlan() {
+    let mut fixture = configured(ipv6::fixture(), json!({"dhcp": {"leases": {"per_vlan": 2}}}));
+    let vmac = group().virtual_mac();
+    for host in [1, 2, 3].map(|n| Host(100, n, "")) {
+        let (target, mac) = (host.mac().link_local(), Some(host.mac()));
+        let (router, solicited, overrides) = (false, true, true);
+        let message =
+            NdMessage::NeighborAdvertisement { target, router, solicited, overrides, mac };
+        let packet = Packet { src: target, dst: vmac.link_local(), message }.encode();
+        fixture.frame(&host.emit(vmac, ethertype::IPV6, &packet));
+    }
+    assert_eq!(fixture.state.sessions().len(), 2);
+    assert_eq!(count(&fixture, "ipv6_drop", "lease_limit"), 1);
+}
