@@ -1,5 +1,7 @@
 //! Reconnect storm: all subscribers connect at once, then lose power and reconnect while the cluster still holds their
-//! old sessions.
+//! old sessions. Then one line floods the cluster while others log in.
+
+mod flood;
 
 use crate::lab::cluster::{DATA_NODES, NodeName, Profile, Settings, eventually};
 use crate::lab::probe::Percentiles;
@@ -105,6 +107,7 @@ pub async fn run(args: StormArgs) -> Result<()> {
     let owners = epoch(&after) - epoch(&before);
     let on_wire = lab.watcher.owners_max();
     let is_judged = !stalls.may_have_cost_a_lease();
+    flood::check(&lab, args.json).await?;
     let mut line = json!({
         "clients": args.clients,
         "leader_changes": leaders,
@@ -134,7 +137,7 @@ async fn start(args: StormArgs) -> Result<Lab> {
     let plain = Settings::plain(args.clients, 3600, "policer")?;
     let settings = Settings { profile: args.profile, ..plain };
     // No rate limit: all connect at once.
-    let plan = Plan { connects_per_s: u32::MAX, ..Plan::new(args.clients, 0) };
+    let plan = Plan { connects_per_s: u32::MAX, ..Plan::new(args.clients, flood::NEIGHBOURS) };
     Lab::start(plan, settings, args.json).await
 }
 
@@ -170,14 +173,15 @@ async fn storm(lab: &Lab, name: &'static str, nodes: [NodeName; 2], quiet: bool)
     }
     eventually("all subscribers are up", ROUND, || async {
         lab.subscribers.check()?;
-        let (up, _) = lab.subscribers.up();
+        let (up, dhcp) = lab.subscribers.up();
         ensure!(up == clients, "{up} of {clients} are up");
+        ensure!(dhcp == flood::NEIGHBOURS, "{dhcp} DHCP clients are up");
         Ok(())
     })
     .await?;
     let took = boottime_now().since(began);
     step.finish_and_clear();
-    let seen = &lab.subscribers.shared().seen;
+    let seen = &lab.subscribers.shared().seen[..clients];
     let mut logins: Vec<Duration> = seen.iter().filter_map(|seen| seen.login()).collect();
     ensure!(logins.len() == clients, "{} of {clients} logins were measured", logins.len());
     let mut memory_kib = [0; 2];
