@@ -220,6 +220,28 @@ tests:
               summary: "bngd on bng1 restarted more than once in 15 minutes"
               description: "See `journalctl -u bngd` for the cause."
 
+  - name: one line floods, one had a short burst, and one has emptied the pool
+    interval: 5s
+    input_series:
+      - { series: 'tandem_line_dropped_total{site="s", instance="bng1", line="port1.100", reason="control_padi"}', values: '0+100000x60' }
+      - { series: 'tandem_line_dropped_total{site="s", instance="bng1", line="port1.200", reason="control_padi"}', values: '0 5000x12' }
+      - { series: 'tandem_line_dropped_total{site="s", instance="bng1", line="port1.300", reason="lease_reserve"}', values: '0+100x60' }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TandemLineFlooding
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, line: port1.100 }
+            exp_annotations:
+              summary: "line port1.100 floods bng1 with control frames"
+              description: "The excess is dropped, and other lines are not affected. See the runbook: `TandemLineFlooding`."
+      - eval_time: 4m
+        alertname: TandemLeaseReserve
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, line: port1.300 }
+            exp_annotations:
+              summary: "line port1.300 of bng1 gets no more leases: the pools are nearly full"
+              description: "The last free addresses are kept for other lines. See the runbook: `TandemLeaseReserve`."
+
   - name: accounting servers are down until records are dropped
     interval: 5s
     input_series:

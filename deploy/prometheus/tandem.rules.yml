@@ -176,6 +176,23 @@ groups:
           summary: "{{ $labels.instance }} is rejecting changes because too many are pending"
           description: "New sessions are delayed. Check the disks and the Raft leader."
 
+      - alert: TandemLineFlooding
+        expr: sum by (site, instance, line) (rate(tandem_line_dropped_total{reason=~"control_.+"}[1m])) > 10
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "line {{ $labels.line }} floods {{ $labels.instance }} with control frames"
+          description: "The excess is dropped, and other lines are not affected. See the runbook: `TandemLineFlooding`."
+
+      - alert: TandemLeaseReserve
+        expr: max by (site, instance, line) (max_over_time(tandem_line_dropped_total{reason="lease_reserve"}[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "line {{ $labels.line }} of {{ $labels.instance }} gets no more leases: the pools are nearly full"
+          description: "The last free addresses are kept for other lines. See the runbook: `TandemLeaseReserve`."
+
       - alert: TandemAccountingWaits
         # All nodes report the same value.
         expr: max by (site) (tandem_accounting_oldest_seconds) > 600

@@ -304,6 +304,14 @@ fn drops(text: &mut Text, member: &Member) {
             rows.map(|(direction, n)| (format!("{{direction=\"{direction}\"}}"), n)).collect(),
         );
     }
+    let lines = member.counters.limited.counts(clock::now()).into_iter();
+    let rows =
+        lines.map(|((line, reason), n)| (format!("{{line=\"{line}\",reason=\"{reason}\"}}"), n));
+    text.counter(
+        "tandem_line_dropped_total",
+        "Control frames dropped from access lines that exceeded a limit within the last minute.",
+        rows.collect(),
+    );
     let events = member.counters.all().into_iter();
     let rows =
         events.map(|(what, reason, n)| (format!("{{what=\"{what}\",reason=\"{reason}\"}}"), n));

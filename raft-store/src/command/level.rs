@@ -77,5 +77,8 @@ pub const LEVEL_KEPT_SECTIONS: u32 = 9;
 /// Level that adds checkpoints of running sessions' counters, and at which daily usage ages by time.
 pub const LEVEL_CHECKPOINTS: u32 = 9;
 
+/// Level that adds the settings of the lease limits. Their default waits for it, so that it can be turned off.
+pub const LEVEL_LEASE_LIMITS: u32 = 9;
+
 /// Level that adds holds, which let an active node forward without a quorum.
 pub const LEVEL_HOLDS: u32 = 9;

@@ -2,11 +2,13 @@
 
 mod forcerenew;
 mod ipv6_only;
+mod lease_limits;
 mod no_quorum;
 mod pool_choice;
 mod reconnect;
 
 pub(super) use forcerenew::ForceRenew;
+use lease_limits::LeaseLimiter;
 pub(super) use reconnect::Reconnects;
 
 use super::engine::{EventCounters, Ingress, NO_QUORUM, Pending, Wire};
@@ -54,6 +56,7 @@ pub(super) struct DhcpAccess {
     exhausted: ExhaustedPools,
     /// IPv6-only hosts whose sessions are being committed.
     pending_ipv6: BTreeSet<Attachment>,
+    pub(super) limiter: LeaseLimiter,
     pub(super) reconnects: Reconnects,
     pub(super) renewals: ForceRenew,
     counters: Arc<EventCounters>,
@@ -141,6 +144,7 @@ impl DhcpAccess {
             host_logins,
             exhausted: ExhaustedPools::default(),
             pending_ipv6: BTreeSet::new(),
+            limiter: LeaseLimiter::new(group.id, dhcp_config.leases, counters.clone()),
             reconnects: Reconnects::default(),
             renewals: ForceRenew::default(),
             counters,
@@ -246,6 +250,9 @@ impl DhcpAccess {
         let ending = moved.map(|session| session.id);
         let view =
             LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
+        if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
+            return;
+        }
         let authorisation = grant.map(|grant| &grant.authorisation);
         let authorisation = authorisation.or_else(|| session?.authorisation.as_deref());
         let cfg = self.config(pool, authorisation, state);
@@ -259,6 +266,7 @@ impl DhcpAccess {
         if wire.quorum.is_lost() {
             actions = no_quorum::answer(server, actions, session, now, &cfg);
         }
+        self.limiter.on_actions(&actions, now);
         self.act(wire, pool, s_tag, actions, state);
     }
 

@@ -5,6 +5,7 @@ mod no_quorum;
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
 use super::login::{LoginId, LoginOutcome, LoginRequest};
+use super::policing::LimitedLines;
 use super::pppoe::PppoeAccess;
 use super::refused::RefusedList;
 use super::statics::StaticAccess;
@@ -112,6 +113,8 @@ pub struct EventCounters {
     counts: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
     /// Subscribers that were refused a session.
     pub refused: RefusedList,
+    /// Access lines that exceed a limit.
+    pub limited: LimitedLines,
     /// Completed LCP echoes that have not been reported yet.
     echoes: Mutex<Vec<Echo>>,
 }
@@ -418,6 +421,9 @@ impl Engine {
     pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
         for change in &batch.changes {
             self.on_ipv6_change(change, state, now);
+            if let Some(dhcp) = &mut self.dhcp {
+                dhcp.limiter.on_change(change);
+            }
             if let (Change::SubscriberChanged(_), Some(dhcp)) = (change, &mut self.dhcp) {
                 dhcp.reconnects.on_users_changed(state, now);
             }

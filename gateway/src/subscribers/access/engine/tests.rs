@@ -15,6 +15,7 @@ mod disconnects;
 mod identity;
 mod ipv6;
 mod ipv6_only;
+mod lease_limits;
 mod logins;
 mod no_quorum;
 mod pools;
