@@ -18,7 +18,7 @@ use std::time::Duration;
 ///
 /// So the fence closes before the promise expires. [`Timing::validate`] requires `margin >= L*d`, which is slightly
 /// stricter. Any margin beyond that covers a frame's delay between the kernel's fence check and the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timing {
     /// Renewal interval while the fence is open.
     pub renew: Duration,

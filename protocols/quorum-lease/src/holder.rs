@@ -1,10 +1,15 @@
 //! Lease holder: renews the leases of a node's groups and computes their fence deadlines.
 
+mod hold;
+
 use crate::config::Timing;
 use crate::membership::Membership;
 use crate::wire::{Answer, GRANTS_MAX, Message};
-use model::{Epoch, GroupId, NodeId, Tick};
+use hold::Hold;
+use model::{Epoch, GroupId, NodeId, Revision, Tick};
 use std::collections::{BTreeMap, VecDeque};
+
+pub use hold::HoldGrant;
 
 /// Maximum number of renewals whose send time is tracked, across all groups. The oldest is evicted first.
 pub const SENT_MAX: usize = 4_096;
@@ -47,7 +52,7 @@ pub enum LostReason {
     },
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Held {
     epoch: Epoch,
     acquired_at: Tick,
@@ -56,8 +61,10 @@ struct Held {
     /// Voters that permanently reject this epoch, with the epoch that each has seen.
     refused: BTreeMap<NodeId, Epoch>,
     lost: bool,
+    /// The fence deadline that a quorum's promises cover.
     deadline: Option<Tick>,
     due: Tick,
+    hold: Option<Hold>,
 }
 
 impl Held {
@@ -73,7 +80,7 @@ impl Held {
 ///
 /// The driver must poll [`Holder::next_wakeup`] from the start, even before any group is acquired: a membership's
 /// settling time starts with the first call that passes `now`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Holder {
     me: NodeId,
     timing: Timing,
@@ -83,6 +90,8 @@ pub struct Holder {
     held: BTreeMap<GroupId, Held>,
     /// The newest released or abandoned epoch of each group. It is never renewed again.
     ended: BTreeMap<GroupId, Epoch>,
+    /// The revision up to which the holds of each group were given up. They are never used again.
+    holds_ended: BTreeMap<GroupId, Revision>,
     /// Sequence number and send time of unexpired renewals, in order.
     sent: VecDeque<(u64, Tick)>,
     last_seq: u64,
@@ -99,6 +108,7 @@ impl Holder {
             settled_at: None,
             held: BTreeMap::new(),
             ended: BTreeMap::new(),
+            holds_ended: BTreeMap::new(),
             sent: VecDeque::new(),
             last_seq: 0,
         }
@@ -158,6 +168,7 @@ impl Holder {
             lost: false,
             deadline: previous.and_then(|held| held.deadline),
             due: now,
+            hold: None,
         };
         self.held.insert(group, held);
         true
@@ -254,7 +265,11 @@ impl Holder {
                         && (settled || held.is_open(now))
                     {
                         held.deadline = Some(until);
-                        events.push(Event::Deadline { group, epoch, until });
+                        let newest = self.membership.quorum_best(|n| held.acked.get(&n).copied());
+                        // A hold may have moved the fence further already.
+                        if held.hold.as_mut().is_none_or(|hold| hold.on_quorum(newest, until)) {
+                            events.push(Event::Deadline { group, epoch, until });
+                        }
                     }
                 }
                 Answer::EpochTooLow { seen } => {
@@ -301,10 +316,21 @@ impl Holder {
         Vec::new()
     }
 
-    /// Returns the group's fence deadline. `None` or a past time means that the fence is closed.
+    /// Returns the fence deadline that a quorum's promises cover. Without a hold, `None` or a past time means that the
+    /// fence is closed.
     #[must_use]
     pub fn deadline(&self, group: GroupId) -> Option<Tick> {
         self.held.get(&group)?.deadline
+    }
+
+    /// Returns the voters that have promised nothing for a whole lease, each with the time since which it is silent. A
+    /// voter appears once for each group.
+    pub fn silent_voters(&self, now: Tick) -> impl Iterator<Item = (NodeId, Tick)> + '_ {
+        let last_promises = self.held.values().flat_map(|held| {
+            let last = |node: &NodeId| held.acked.get(node).copied().unwrap_or(held.acquired_at);
+            self.membership.voters.iter().flatten().map(move |node| (*node, last(node)))
+        });
+        last_promises.filter(move |(_, at)| *at + self.timing.lease <= now)
     }
 
     /// The epoch at which this node holds the group.
@@ -349,6 +375,20 @@ fn deadline(
 ) -> Option<Tick> {
     let sent_at = membership.quorum_best(|node| acked.get(&node).copied())?;
     Some(sent_at + timing.open_for())
+}
+
+#[cfg(test)]
+impl Holder {
+    /// Drops the times that have no effect from `now` on, for the model check. Renewals must not be in flight.
+    pub(crate) fn forget_expired(&mut self, now: Tick) {
+        (self.sent, self.last_seq) = Default::default();
+        self.settled_at = self.settled_at.max(Some(now));
+        for held in self.held.values_mut() {
+            held.acked.retain(|_, at| now < *at + self.timing.lease);
+            held.deadline = held.deadline.filter(|until| now < *until);
+            (held.acquired_at, held.due) = (now, now);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -30,18 +30,33 @@
 //! - A [`Voter`] is given the index of the newest membership *in its Raft log*, committed or not, before this node's
 //!   acknowledgement of that entry can reach the leader.
 //! - The leader waits `L(1+d)` between two changes of the voters.
+//!
+//! # Holds
+//!
+//! An owner that expects to lose its quorum commits a *hold* of duration `T` to the Raft log, and then keeps its fence
+//! open without promises ([`Holder::hold`]). No other fence is open meanwhile:
+//!
+//! 1. *No newer owner exists.* The log accepts no new epoch until an entry has ended the hold. That entry is proposed
+//!    either after the owner gave the hold up ([`Holder::end_hold`]), or by a node that applied the hold at least `T`
+//!    ago. The owner counts from before it proposed the hold, and subtracts the drift.
+//! 2. *No older owner gets a promise from a quorum.* A majority has the hold in its log, and each such voter rejects
+//!    older epochs, also after a restart ([`Voter::observe_hold`]).
+//! 3. *No earlier promise is still in use.* The hold takes effect only when a quorum has granted a renewal that was
+//!    sent after the commit. Those promises outlast any that were made before it.
 
 mod config;
 mod error;
 mod holder;
 mod membership;
+#[cfg(test)]
+mod model_check;
 mod sealer;
 mod voter;
 mod wire;
 
 pub use config::Timing;
 pub use error::{TimingError, WireError};
-pub use holder::{Event, Holder, LostReason, SENT_MAX};
+pub use holder::{Event, HoldGrant, Holder, LostReason, SENT_MAX};
 pub use membership::Membership;
 pub use sealer::{SealState, Sealer};
 pub use voter::{GROUPS_MAX, Promise, Voter};

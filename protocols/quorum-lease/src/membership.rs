@@ -4,7 +4,7 @@ use model::NodeId;
 use std::collections::BTreeSet;
 
 /// The Raft voters defined by one log entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Membership {
     /// Index of the entry.
     pub log_index: u64,

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub const GROUPS_MAX: usize = 1_024;
 
 /// A voter's promise to vote only for `holder` in a group until `expires_at`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Promise {
     /// The node that holds the promise.
     pub holder: NodeId,
@@ -20,7 +20,7 @@ pub struct Promise {
     pub expires_at: Tick,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Slot {
     /// Renewals below this epoch are rejected.
     highest: Epoch,
@@ -42,7 +42,7 @@ impl Slot {
 }
 
 /// The voter of one node. Its state is volatile, so it starts in quarantine.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Voter {
     timing: Timing,
     started_at: Tick,
@@ -70,6 +70,15 @@ impl Voter {
     /// The index may decrease when Raft truncates an uncommitted entry.
     pub fn set_membership_index(&mut self, log_index: u64) {
         self.membership_index = log_index;
+    }
+
+    /// Rejects epochs below that of a hold in this node's Raft log, committed or not.
+    ///
+    /// Call this before this node's acknowledgement of the entry can reach the leader, and before the quarantine ends.
+    pub fn observe_hold(&mut self, group: GroupId, epoch: Epoch, now: Tick) {
+        if let Some(slot) = self.slot(group, now) {
+            slot.observe_epoch(epoch);
+        }
     }
 
     /// Handles a message from `from` and returns the reply.
@@ -209,6 +218,17 @@ impl Voter {
     #[must_use]
     pub fn highest_epoch(&self, group: GroupId) -> Epoch {
         self.slots.get(&group).map_or(Epoch(0), |s| s.highest)
+    }
+}
+
+#[cfg(test)]
+impl Voter {
+    /// Drops the times that have no effect from `now` on, for the model check. Renewals must not be in flight.
+    pub(crate) fn forget_expired(&mut self, now: Tick) {
+        (self.started_at, self.quarantined_until) = (Tick::ZERO, self.quarantined_until.max(now));
+        for slot in self.slots.values_mut() {
+            (slot.promise, slot.promise_seq) = (slot.live(now), 0);
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub const WIRE_VERSION: u8 = 1;
 pub const GRANTS_MAX: usize = 48;
 
 /// A lease protocol message; one per datagram.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// Holder to all voters: requests promises for these groups.
     Renew {
@@ -76,7 +76,7 @@ pub enum Message {
 }
 
 /// A voter's answer to one grant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Answer {
     /// Promised for a lease, from when the voter received the renewal.
     Promised,
@@ -92,7 +92,7 @@ pub enum Answer {
 }
 
 /// A voter's answer to a seal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SealOutcome {
     /// Renewals below the epoch are refused from now on.
     Sealed {

@@ -271,3 +271,67 @@ fn release_by_the_previous_owner_triggers_one_immediate_renewal() {
     h.snoop(NodeId(2), &release(3), at(1_003));
     assert!(h.step(at(1_003)).is_empty(), "duplicate release");
 }
+
+/// Returns a holder with a hold of 10 s, proposed at 1,000 ms, committed at 1,005 ms and not yet confirmed.
+fn on_hold() -> Holder {
+    let mut holder = acquired();
+    grant_renewal(&mut holder, 1_000);
+    holder.hold(hold_grant(7, 1_000), at(1_005));
+    holder
+}
+
+fn hold_grant(revision: u64, proposed_ms: u64) -> HoldGrant {
+    let (proposed_at, duration) = (at(proposed_ms), Duration::from_secs(10));
+    HoldGrant { group: G, epoch: Epoch(4), revision: Revision(revision), proposed_at, duration }
+}
+
+/// Sends a renewal that nodes 1 and 2 grant at once.
+fn grant_renewal(holder: &mut Holder, ms: u64) {
+    let seq = send(holder, ms);
+    for from in [1, 2] {
+        holder.on_ack(NodeId(from), &promised(seq), at(ms));
+    }
+}
+
+#[test]
+fn a_hold_advances_the_fence_one_lease_at_a_time_and_ends_early_by_the_drift() {
+    let mut h = on_hold();
+    assert_eq!(h.step_holds(at(1_010)), [], "no quorum has promised since the commit");
+    assert!(!h.extend_hold(G, at(99_000)));
+    grant_renewal(&mut h, 1_025);
+    // 10 s, less 2 % and the margin.
+    assert_eq!(h.holds().collect::<Vec<_>>(), [(G, at(10_790))]);
+    for (ms, want) in [(5_000, until(5_190)), (10_700, until(10_790)), (10_790, vec![])] {
+        assert_eq!(h.step_holds(at(ms)), want, "at {ms} ms");
+    }
+    assert!(h.extend_hold(G, at(99_000)));
+    assert_eq!(h.step_holds(at(20_000)), until(20_190));
+}
+
+#[test]
+fn a_renewed_hold_stays_confirmed_unless_it_had_expired() {
+    let mut h = on_hold();
+    grant_renewal(&mut h, 1_025);
+    h.hold(hold_grant(8, 2_000), at(2_005));
+    assert_eq!(h.holds().collect::<Vec<_>>(), [(G, at(11_790))]);
+    h.hold(hold_grant(9, 11_700), at(11_800));
+    assert_eq!(h.holds().count(), 0);
+}
+
+#[test]
+fn a_grant_that_arrives_after_the_hold_was_given_up_is_ignored() {
+    let mut h = on_hold();
+    assert_eq!(h.end_hold(G, Revision(3)), Revision(7), "the hold in use is given up too");
+    assert_eq!(h.end_hold(G, Revision(8)), Revision(8));
+    h.hold(hold_grant(8, 1_010), at(1_020));
+    grant_renewal(&mut h, 1_025);
+    assert_eq!(h.step_holds(at(2_000)), []);
+}
+
+#[test]
+fn a_voter_is_silent_after_a_lease_without_a_promise() {
+    let mut h = acquired();
+    grant_renewal(&mut h, 1_100);
+    assert_eq!(h.silent_voters(at(1_199)).count(), 0);
+    assert_eq!(h.silent_voters(at(1_200)).collect::<Vec<_>>(), [(NodeId(3), at(1_000))]);
+}
