@@ -49,9 +49,10 @@ pub use auth::{
     UserUpdate,
 };
 pub use cluster::{
-    AdmitRequest, AdmitResponse, ClusterStatus, FailoverRequest, FailoverResponse, GroupList,
-    GroupNodeStatus, GroupStatus, InitResponse, JoinRequest, JoinResponse, JoinToken,
-    JoinTokenRequest, Member, MemberList, NodeStatus, RaftState, RemovedMember, SessionCounts,
+    AdmitRequest, AdmitResponse, ClusterStatus, ExtendHoldRequest, FailoverRequest,
+    FailoverResponse, GroupHold, GroupList, GroupNodeStatus, GroupStatus, InitResponse,
+    JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, Member, MemberList, NodeStatus,
+    RaftState, RemovedMember, SessionCounts,
 };
 pub use config::Configuration;
 pub use envelope::{ActionAnswer, Envelope, ErrorBody, ErrorStatus, FieldError, OkStatus};

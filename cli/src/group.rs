@@ -1,4 +1,4 @@
-//! `bngctl group`: status, takeover history and planned failover of redundancy groups.
+//! `bngctl group`: status, takeover history, planned failover and holds of redundancy groups.
 
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
@@ -7,7 +7,7 @@ use crate::output;
 use api::Client;
 use api::model::Fence;
 use api::types::past::{PastQuery, Takeover, TakeoverQuery};
-use api::types::{FailoverRequest, FailoverResponse, GroupStatus};
+use api::types::{ExtendHoldRequest, FailoverRequest, FailoverResponse, GroupStatus};
 use clap::Subcommand;
 use std::time::Duration;
 
@@ -60,6 +60,37 @@ pub(crate) enum GroupCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Extend or end the hold that lets an active node forward without a quorum.
+    #[command(subcommand)]
+    Hold(HoldCommand),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum HoldCommand {
+    /// Let the active node forward for longer without a quorum.
+    ///
+    /// Use this only if you know that all other members are down. If they are running but cut off, they take over, and
+    /// two nodes forward for the same subscribers.
+    ///
+    /// Example: bngctl group hold extend south --minutes 120
+    Extend {
+        /// Group name.
+        group: String,
+        /// How long to go on forwarding, from now; 1 to 1440.
+        #[arg(long, default_value_t = 60,
+            value_parser = clap::value_parser!(u32).range(1..=i64::from(ExtendHoldRequest::DURATION_MAX_S / 60)))]
+        minutes: u32,
+    },
+    /// Let another node take over from a failed node without waiting for its hold to expire.
+    ///
+    /// Use this only if you know that the active node is down. If it is running but cut off, it goes on forwarding, and
+    /// two nodes forward for the same subscribers.
+    ///
+    /// Example: bngctl group hold end south
+    End {
+        /// Group name.
+        group: String,
+    },
 }
 
 pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), CliError> {
@@ -76,6 +107,19 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
         GroupCommand::Takeovers { group, limit } => {
             let answer = client.takeovers(&TakeoverQuery { group, limit: Some(limit) }).await?;
             output::answer(global.json, &answer, |list| takeovers(&list.takeovers))
+        }
+        GroupCommand::Hold(HoldCommand::Extend { group, minutes }) => {
+            let request = ExtendHoldRequest { duration_s: minutes * 60 };
+            let answer = client.extend_hold(&group, request).await?;
+            output::answer(global.json, &answer, |_| {
+                format!("the hold on {group} now lasts {minutes} min")
+            })
+        }
+        GroupCommand::Hold(HoldCommand::End { group }) => {
+            let answer = client.end_hold(&group).await?;
+            output::answer(global.json, &answer, |_| {
+                format!("the hold on {group} has ended; another node can take over")
+            })
         }
         GroupCommand::Failover { group, to, wait } => {
             let answer = client.failover(&group, &FailoverRequest { to }).await?;
@@ -198,6 +242,7 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
     }
     let mut text = output::rows(&table);
     for g in groups {
+        text += &quorum_notice(g);
         for address in &g.strangers {
             text += &format!(
                 "\n{address} also uses VRID {} of {}: this conflict drops subscriber traffic",
@@ -206,6 +251,13 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
         }
     }
     text
+}
+
+/// Returns the lines about a group's hold or missing quorum, each after a line break.
+fn quorum_notice(g: &GroupStatus) -> String {
+    let alone = |since| format!("{} is forwarding without a quorum since {}.", g.name, time(since));
+    let lines = g.no_quorum_since.map(alone).into_iter().chain(g.quorum_notice());
+    lines.flat_map(|line| ["\n".to_owned(), line]).collect()
 }
 
 fn show(g: &GroupStatus) -> String {
@@ -230,5 +282,5 @@ fn show(g: &GroupStatus) -> String {
             or_dash(n.reason.as_ref()),
         ]);
     }
-    format!("{head}\n\n{}", output::rows(&table))
+    format!("{head}\n\n{}{}", output::rows(&table), quorum_notice(g))
 }

@@ -6,7 +6,7 @@ use crate::global::Global;
 use crate::output;
 use api::Client;
 use api::model::Secret;
-use api::types::operations::{Drained, RejoinRequest};
+use api::types::operations::{DrainRequest, Drained, RejoinRequest};
 use clap::Subcommand;
 use std::time::Duration;
 
@@ -27,6 +27,9 @@ pub(crate) enum NodeCommand {
         /// Do not wait until its groups have moved.
         #[arg(long)]
         no_wait: bool,
+        /// Drain even if another member is down, so that stopping this node costs the quorum.
+        #[arg(long)]
+        force: bool,
     },
     /// Return a drained node to service.
     ///
@@ -55,10 +58,10 @@ pub(crate) enum NodeCommand {
 
 pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), CliError> {
     match command {
-        NodeCommand::Drain { node, no_wait } => {
+        NodeCommand::Drain { node, no_wait, force } => {
             let client = global.client()?;
             let id = resolve(&client, &node).await?;
-            let answer = client.drain(id, true).await?;
+            let answer = client.drain(id, DrainRequest { drained: true, force }).await?;
             if !no_wait {
                 wait_drained(&client, &answer.data, Duration::from_secs(global.timeout)).await?;
             }
@@ -74,7 +77,7 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
         NodeCommand::Undrain { node } => {
             let client = global.client()?;
             let id = resolve(&client, &node).await?;
-            let answer = client.drain(id, false).await?;
+            let answer = client.drain(id, DrainRequest { drained: false, force: false }).await?;
             output::answer(global.json, &answer, |done| format!("{} is back in service", done.name))
         }
         NodeCommand::Rejoin { token, bootstrap } => {

@@ -285,7 +285,9 @@ async fn drain(
     Form(Drain { member, drained }): Form<Drain>,
 ) -> Result<Response, RequestError> {
     let path = format!("/api/v1/cluster/members/{member}/drain");
-    let sent = user.send::<Drained>(Method::PUT, &path, Some(&DrainRequest { drained })).await;
+    let sent = user
+        .send::<Drained>(Method::PUT, &path, Some(&DrainRequest { drained, force: false }))
+        .await;
     after(&user, "Drain", sent.map(|_| format!("member={member}"))).await
 }
 

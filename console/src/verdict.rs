@@ -1,8 +1,8 @@
 //! The status headline of a page, and its computation for the cluster: whether all groups are in service and redundant.
 
-use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
+use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus, timestamp};
 use askama::Template;
-use model::{Fence, NodeRole};
+use model::{Fence, NodeRole, UnixMs};
 
 /// Severity of a status. A symbol and the text convey it as well as the colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,7 +11,7 @@ pub(crate) enum Severity {
     Ok,
     /// In service, but another failure would cause an outage.
     Warning,
-    /// Subscribers are out of service.
+    /// Subscribers are out of service, or cannot log in.
     Critical,
 }
 
@@ -54,6 +54,10 @@ fn list(names: &[&str]) -> String {
     }
 }
 
+fn names(groups: &[&GroupStatus]) -> String {
+    list(&groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>())
+}
+
 /// Whether a node is forwarding the group's traffic.
 pub(crate) fn is_served(group: &GroupStatus) -> bool {
     group.fence == Some(Fence::Open)
@@ -91,11 +95,9 @@ fn missing_voters(nodes: &[NodeStatus]) -> Option<Vec<&str>> {
 
 /// Evaluates the cluster status as this node sees it.
 pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
-    let names = |groups: Vec<&GroupStatus>| {
-        list(&groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>())
-    };
     let down: Vec<_> = status.groups.iter().filter(|group| !is_served(group)).collect();
     if !down.is_empty() {
+        let notice = down.iter().find_map(|group| group.quorum_notice());
         let reachable = status.nodes.iter().filter(|n| n.role == NodeRole::Data && n.reachable);
         let detail = match (&status.leader, reachable.count()) {
             (None, _) => {
@@ -106,10 +108,27 @@ pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
         };
         return Verdict {
             severity: Severity::Critical,
-            summary: format!("Outage in {}: no node is forwarding.", names(down)),
-            detail: detail.to_owned(),
+            summary: format!("Outage in {}: no node is forwarding.", names(&down)),
+            detail: notice.unwrap_or_else(|| detail.to_owned()),
         };
     }
+    if let Some(group) = status.groups.iter().find(|group| group.no_quorum_since.is_some()) {
+        let since = group.no_quorum_since.map(|s| timestamp(UnixMs(s.saturating_mul(1000))));
+        return Verdict {
+            severity: Severity::Critical,
+            summary: format!("Forwarding without a quorum since {}.", since.unwrap_or_default()),
+            detail: group.quorum_notice().unwrap_or_default(),
+        };
+    }
+    if let Some(detail) = status.groups.iter().find_map(GroupStatus::quorum_notice) {
+        let summary = "All groups are in service, but redundancy is degraded.".to_owned();
+        return Verdict { severity: Severity::Warning, summary, detail };
+    }
+    redundancy(status)
+}
+
+/// Evaluates a cluster that has a quorum and serves all groups.
+fn redundancy(status: &ClusterStatus) -> Verdict {
     if status.groups.is_empty() {
         return Verdict {
             severity: Severity::Warning,
@@ -126,7 +145,7 @@ pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
             summary: "All groups are in service, but redundancy is degraded.".to_owned(),
             detail: format!(
                 "No eligible standby for {} ({}).",
-                names(unprotected.clone()),
+                names(&unprotected),
                 ineligibility(first)
             ),
         };
@@ -209,5 +228,17 @@ mod tests {
             (Severity::Critical, "Outage in south: no node is forwarding.")
         );
         assert!(down.detail.contains("no leader"), "{}", down.detail);
+
+        let mut held = group("open", None);
+        held["hold"] = json!({ "node": "n1", "remaining_s": 580 });
+        let warned = evaluate(Some("n2"), &trio(false), &held);
+        assert!(warned.detail.starts_with("n1 has a hold on south"), "{}", warned.detail);
+        held["no_quorum_since"] = json!(86_400);
+        let alone = evaluate(None, &trio(false), &held);
+        assert!(alone.summary.starts_with("Forwarding without a quorum since 1970-01-02"));
+        assert!(alone.detail.contains("in 580 s") && alone.detail.contains("hold extend south"));
+        (held["fence"], held["no_quorum_since"]) = (Value::Null, Value::Null);
+        let waiting = evaluate(Some("n3"), &trio(true), &held);
+        assert!(waiting.detail.contains("hold end south"), "{}", waiting.detail);
     }
 }

@@ -42,6 +42,28 @@ tests:
       - { eval_time: 5m, alertname: TandemAccountingWaits }
       - { eval_time: 5m, alertname: TandemAccountingLost }
 
+  - name: an active node that forwards alone on a hold
+    interval: 5s
+    input_series:
+      - { series: 'tandem_group_hold{site="s", instance="bng1", group="g"}', values: '1x120' }
+      - { series: 'tandem_forwarding_without_quorum{site="s", instance="bng1"}', values: '0x20 1x100' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: TandemForwardingWithoutQuorum }
+      - eval_time: 2m
+        alertname: TandemForwardingWithoutQuorum
+        exp_alerts:
+          - exp_labels: { severity: critical, site: s, instance: bng1 }
+            exp_annotations:
+              summary: "bng1 is forwarding without a quorum"
+              description: "Subscribers stay online for now, but logins and failover are impossible. `bngctl cluster status` shows for how long. See the runbook: `TandemForwardingWithoutQuorum`."
+      - eval_time: 2m
+        alertname: TandemGroupOnHold
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, group: g }
+            exp_annotations:
+              summary: "group g is on hold"
+              description: "A voter is down, and one more failure costs the quorum. See the runbook: `TandemGroupOnHold`."
+
   - name: a site without a leader or an active node
     interval: 5s
     input_series:

@@ -30,6 +30,23 @@ groups:
           summary: "site {{ $labels.site }} has no Raft leader"
           description: "The cluster cannot commit changes, so new sessions and failover are impossible. See the runbook: `TandemNoLeader`."
 
+      - alert: TandemForwardingWithoutQuorum
+        expr: tandem_forwarding_without_quorum == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is forwarding without a quorum"
+          description: "Subscribers stay online for now, but logins and failover are impossible. `bngctl cluster status` shows for how long. See the runbook: `TandemForwardingWithoutQuorum`."
+
+      - alert: TandemGroupOnHold
+        expr: tandem_group_hold == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "group {{ $labels.group }} is on hold"
+          description: "A voter is down, and one more failure costs the quorum. See the runbook: `TandemGroupOnHold`."
+
       - alert: TandemNodeSeesNoLeader
         expr: tandem_raft_has_leader == 0
         for: 15s

@@ -3,8 +3,10 @@
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
+mod hold;
 
 pub use access::AccessConfig;
+pub use hold::HoldConfig;
 
 use access::{RawAccess, check_access};
 use dataplane::{Overhead, Shaper};
@@ -68,6 +70,8 @@ pub struct Config {
     pub lease_addr: SocketAddr,
     /// Timer profile.
     pub profile: Profile,
+    /// When and for how long this node holds its groups without a quorum.
+    pub hold: HoldConfig,
     /// Sustained Raft log write latency above which the node releases its groups.
     pub disk_slow: Duration,
     /// REST API listener.
@@ -173,6 +177,8 @@ struct RawCluster {
     lease_port: u16,
     #[serde(default)]
     profile: Profile,
+    hold_s: Option<Spanned<u32>>,
+    hold_after_s: Option<Spanned<u32>>,
 }
 
 fn default_raft_port() -> u16 {
@@ -316,6 +322,8 @@ impl Config {
             raft_addr: SocketAddr::new(address, raw.cluster.raft_port),
             lease_addr: SocketAddr::new(address, raw.cluster.lease_port),
             profile: raw.cluster.profile,
+            hold: HoldConfig::check(raw.cluster.hold_s, raw.cluster.hold_after_s)
+                .map_err(|(offset, key, p)| at(offset, key, p))?,
             disk_slow,
             api_listen,
             api_addr: SocketAddr::new(address, api_listen.port()),

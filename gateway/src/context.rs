@@ -1,11 +1,12 @@
 //! The node context: the handles that all tasks of a member share, and requests to its peers.
 
+use crate::clock;
 use crate::config::{AccessConfig, Config};
 use crate::eligibility::Eligibility;
 use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use dataplane::Dataplane;
-use model::{GroupId, NodeId, Revision};
+use model::{GroupId, NodeId, Revision, UnixMs};
 use raft_store::Store;
 
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub struct NodeContext {
     pub programmed: Option<watch::Receiver<Revision>>,
     /// The faults that prevent this node from owning groups.
     pub eligibility: Eligibility,
+    /// Since when this node has been forwarding without a Raft quorum, in cluster time.
+    pub no_quorum_since: watch::Sender<Option<UnixMs>>,
     /// Names of the groups that have an access port on this node.
     pub served: Arc<Vec<String>>,
     /// The node's `bngd.toml`.
@@ -126,10 +129,13 @@ impl NodeContext {
     pub fn status(&self) -> Status {
         // Borrow only once. A second borrow would deadlock with a writer that waits for the first.
         let lease = self.lease.status().borrow().clone();
+        let now = clock::now();
         Status {
             applied: self.store.state().applied(),
             programmed: self.programmed.as_ref().map(|p| *p.borrow()),
             open: lease.open,
+            holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
+            no_quorum_since: *self.no_quorum_since.borrow(),
             ineligible: (self.eligibility.refusal())
                 .or_else(|| self.is_drained().then(|| DRAINED.to_owned()))
                 .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned())),

@@ -4,15 +4,17 @@
 
 mod actor;
 mod fence_gaps;
+mod handle;
 mod net;
 mod watchdog;
 
-pub use actor::{Handle, LeaseStatus, Settings, spawn};
+pub use handle::{Handle, LeaseStatus, Settings, spawn};
 pub use net::Peers;
 pub use watchdog::watchdog;
 
 /// Converts a Raft membership to the quorum lease's type.
-pub(crate) fn membership(raft: &raft_store::Membership) -> quorum_lease::Membership {
+#[must_use]
+pub fn membership(raft: &raft_store::Membership) -> quorum_lease::Membership {
     let voters = raft.voters.iter().map(|set| set.iter().copied().collect()).collect();
     quorum_lease::Membership { log_index: raft.log_index, voters }
 }

@@ -6,6 +6,7 @@ mod pending_hosts;
 use crate::clock;
 use crate::cluster::disk;
 use crate::cluster::drain;
+use crate::cluster::hold;
 use crate::cluster::ownership::{self, Manager};
 use crate::cluster::step_down;
 use crate::cluster::time;
@@ -235,6 +236,7 @@ impl Member {
             lease,
             programmed: plane.as_ref().map(|_| programmed),
             eligibility: Eligibility::default(),
+            no_quorum_since: watch::Sender::default(),
             served: Arc::new(ports.keys().cloned().collect()),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
@@ -354,6 +356,7 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     let store = &context.store;
     supervisor::spawn_vital(ownership::feed_lease(context.clone()));
     supervisor::spawn_vital(manager.run());
+    supervisor::spawn_vital(hold::run(context.clone()));
     supervisor::spawn_vital(disk::watch(
         store.clone(),
         context.eligibility.clone(),
@@ -386,6 +389,7 @@ fn start_lease(
         identity: identity.clone(),
         fence,
         logged_membership: store.logged_membership(),
+        logged_holds: store.logged_holds(),
     };
     lease::spawn(settings).map_err(|source| MemberError::Lease { addr: config.lease_addr, source })
 }

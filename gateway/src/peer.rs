@@ -9,7 +9,7 @@ pub mod pending_hosts;
 pub mod request;
 
 use api::types::uplinks::{PreviewRequest, SlaWindow};
-use model::{Epoch, GroupId, NodeId, Revision};
+use model::{Epoch, GroupId, NodeId, Revision, UnixMs};
 use raft_store::CallError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,10 @@ pub enum Request {
     Candidate(request::Candidate),
     /// See [`request::Failover`].
     Failover(request::Failover),
+    /// See [`request::ReleaseHold`].
+    ReleaseHold(request::ReleaseHold),
+    /// See [`request::ExtendHold`].
+    ExtendHold(request::ExtendHold),
     /// See [`request::Status`].
     Status,
     /// See [`request::Resync`].
@@ -181,6 +185,12 @@ pub struct Status {
     pub programmed: Option<Revision>,
     /// Groups whose fence is open.
     pub open: BTreeMap<GroupId, Epoch>,
+    /// Its holds, each with the seconds that remain.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub holds: BTreeMap<GroupId, u64>,
+    /// Since when it has been forwarding without a Raft quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_quorum_since: Option<UnixMs>,
     /// Why it is ineligible for all groups; `None` if it is eligible.
     #[serde(default, rename = "unfit")]
     pub ineligible: Option<String>,

@@ -31,6 +31,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         raft(&mut text, member);
         health(&mut text, member);
         groups(&mut text, member);
+        holds(&mut text, member);
         radius(&mut text, member);
         drops(&mut text, member);
         services(&mut text, member);
@@ -158,6 +159,31 @@ fn health(text: &mut Text, member: &Member) {
         "tandem_log_write_unfinished_microseconds",
         "Age of the oldest unfinished Raft log write; 0 if there is none.",
         us(disk.unfinished),
+    );
+}
+
+fn holds(text: &mut Text, member: &Member) {
+    let (status, state) = (member.context.status(), member.context.store.state());
+    let rows = |value: fn(u64) -> u64| {
+        let remaining_s = |group| status.holds.get(&group).copied().unwrap_or(0);
+        let row =
+            |g: &model::Group| (format!("{{group=\"{}\"}}", g.name), value(remaining_s(g.id)));
+        state.groups().map(row).collect()
+    };
+    text.gauge(
+        "tandem_group_hold",
+        "1 while this node has a hold that lets it forward without a quorum.",
+        rows(|remaining_s| u64::from(remaining_s > 0)),
+    );
+    text.gauge(
+        "tandem_group_hold_remaining_seconds",
+        "Time until this node's hold expires unless it is renewed.",
+        rows(|remaining_s| remaining_s),
+    );
+    text.gauge(
+        "tandem_forwarding_without_quorum",
+        "1 while this node forwards although it has no contact with a Raft leader.",
+        one(u64::from(status.no_quorum_since.is_some())),
     );
 }
 

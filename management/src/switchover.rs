@@ -12,6 +12,8 @@ use std::time::Duration;
 pub const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// Timeout of a switchover, until the new active node has opened its fence.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// A member that responds to no status request for this long counts as down.
+const DOWN_AFTER: Duration = Duration::from_secs(2);
 
 /// Moves a group to the node `to`, or to the best candidate.
 pub async fn switch(
@@ -79,4 +81,29 @@ pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Fails if a voter is down, and the rest would have no quorum once member `id` stops too.
+pub async fn check_dispensable(member: &Member, id: NodeId) -> Result<(), ApiError> {
+    let context = &member.context;
+    let membership = gateway::lease::membership(&context.store.status().borrow().membership);
+    let mut down: Vec<NodeId> = membership.nodes().into_iter().filter(|node| *node != id).collect();
+    // Retry, since a member that has just started may miss a request.
+    let deadline = clock::now() + DOWN_AFTER;
+    while clock::now() < deadline {
+        let next = clock::now() + STATUS_TIMEOUT;
+        let up = ownership::statuses(context, down.clone(), STATUS_TIMEOUT).await;
+        down.retain(|node| !up.contains_key(node));
+        if down.is_empty() || membership.has_quorum(|node| node != id && !down.contains(&node)) {
+            return Ok(());
+        }
+        clock::until(Some(next)).await;
+    }
+    let state = context.store.state();
+    let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    Err(ApiError::conflict(format!(
+        "no response from {}: without {} the cluster would have no quorum. Restore that first, or use --force (`force` in the API)",
+        down.iter().map(name).collect::<Vec<_>>().join(", "),
+        name(&id),
+    )))
 }

@@ -3,9 +3,9 @@
 mod search;
 
 use api::types::{
-    self, AuthorisationInfo, ClusterStatus, GroupNodeStatus, GroupStatus, Ipv6Info, NatBlockInfo,
-    NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail, SubscriberOrder,
-    SubscriberQuery, SubscriberSummary, SubscriberTotals,
+    self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,
+    NatBlockInfo, NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail,
+    SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals,
 };
 use dataplane::Counters;
 use gateway::member::Member;
@@ -13,7 +13,7 @@ use gateway::peer::Status;
 use gateway::subscribers::forwarding_status::ForwardingStatus;
 use model::{
     AgentIds, Authorisation, Fence, Group, GroupService, Line, NodeId, NodeRole, Session,
-    SessionIpv6, SessionKind,
+    SessionIpv6, SessionKind, UnixMs,
 };
 use raft_store::{Role, State};
 use search::SearchTerm;
@@ -301,6 +301,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             }
         })
         .collect();
+    let owner_status = g.owner.and_then(|owner| statuses.get(&owner));
     let [pppoe, dhcp, statics] = state.session_counts(g.id);
     GroupStatus {
         id: g.id,
@@ -313,6 +314,20 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         revision: g.revision,
         sessions: SessionCounts { pppoe, dhcp, statics },
         strangers: member.vrid_conflicts.of(g),
+        hold: hold(member, state, g, statuses),
+        no_quorum_since: owner_status.and_then(|s| s.no_quorum_since).map(UnixMs::as_secs),
         nodes,
     }
+}
+
+/// Returns a group's hold. Only its node knows of an extension, so that node's figure takes precedence.
+fn hold(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Option<GroupHold> {
+    let hold = state.hold(g.id)?;
+    let id = hold.request.node;
+    let reported = statuses.get(&id).and_then(|status| status.holds.get(&g.id)).copied();
+    let end_s = hold.at.plus_secs(hold.request.duration_s.into()).as_secs();
+    Some(GroupHold {
+        node: state.node(id).map_or_else(|| id.to_string(), |node| node.name.clone()),
+        remaining_s: reported.unwrap_or(end_s.saturating_sub(member.context.store.now().as_secs())),
+    })
 }

@@ -113,6 +113,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         raft_addr: SocketAddr::new(context, port.wrapping_add(1)),
         lease_addr: SocketAddr::new(context, port.wrapping_add(2)),
         profile: Profile::Default,
+        hold: gateway::config::HoldConfig::default(),
         disk_slow: Profile::Default.disk_slow(),
         api_listen: args.listen,
         api_addr: args.listen,

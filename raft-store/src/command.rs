@@ -10,6 +10,7 @@ mod document;
 mod error;
 mod field;
 mod history;
+mod hold;
 mod ipv6;
 mod level;
 mod limits;
@@ -38,6 +39,7 @@ pub(crate) use document::collection;
 pub use document::{DocKey, DocumentBase, DocumentBatch, DocumentOp, Expect};
 pub use error::CommandError;
 pub use history::GapNote;
+pub use hold::{HoldEnd, HoldRequest};
 pub use ipv6::{HostUp, LeaseIpv6};
 pub use level::*;
 pub use limits::SessionLimits;
@@ -143,6 +145,10 @@ pub enum Command {
     },
     /// Records the outage duration of a takeover.
     NoteGap(GapNote),
+    /// Starts or renews a hold. The group gets no new epoch until [`Command::EndHold`].
+    Hold(HoldRequest),
+    /// Ends a hold. Propose it only if the owner can no longer use the hold.
+    EndHold(HoldEnd),
     /// Session operations proposed by a group's owner.
     Sessions(SessionBatch),
     /// Changes a session's rate at an operator's request.
@@ -408,6 +414,8 @@ impl Command {
             Self::Acquire { .. } => "acquire",
             Self::Place { .. } => "place",
             Self::NoteGap(_) => "note_gap",
+            Self::Hold(_) => "hold",
+            Self::EndHold(_) => "end_hold",
             Self::Sessions(_) => "sessions",
             Self::SetRate { .. } => "set_rate",
             Self::Disconnect { .. } => "disconnect",
@@ -452,6 +460,7 @@ impl Command {
             | Self::RaiseLevel { .. } => 0,
             Self::Place { .. } => LEVEL_PREFERRED,
             Self::NoteGap(_) => LEVEL_HISTORY,
+            Self::Hold(_) | Self::EndHold(_) => LEVEL_HOLDS,
             Self::PutGroup(group) if group.placement.is_plain() => 0,
             Self::PutGroup(_) => LEVEL_PREFERRED,
             Self::PutPool(pool) if pool.is_routed() => LEVEL_ROUTED,

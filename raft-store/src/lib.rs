@@ -20,12 +20,13 @@ mod vault;
 pub use change::{Change, ChangeBatch};
 pub use command::{
     AccountingUpdate, Bootstrap, ChangeTerms, Command, CommandError, DayNote, DocKey, DocumentBase,
-    DocumentBatch, DocumentOp, Entry, Expect, GapNote, HostUp, LEVEL_ACCESS, LEVEL_API_USERS,
-    LEVEL_CUSTOMERS, LEVEL_DNS_V6, LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOSTS,
-    LEVEL_KEPT_PASSWORDS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS,
-    LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SPREAD_BLOCKS,
-    LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
-    PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
+    DocumentBatch, DocumentOp, Entry, Expect, GapNote, HoldEnd, HoldRequest, HostUp, LEVEL_ACCESS,
+    LEVEL_API_USERS, LEVEL_CUSTOMERS, LEVEL_DNS_V6, LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOLDS,
+    LEVEL_HOSTS, LEVEL_KEPT_PASSWORDS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS,
+    LEVEL_PARTS, LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED,
+    LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6,
+    OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits,
+    SessionOp, StaticEdit,
 };
 pub use identity::{
     ClusterCa, Identity, IdentityError, JoinRequest, NodeCertificate, fingerprint, node_name,
@@ -35,10 +36,11 @@ pub use log::DiskHealth;
 pub use metrics::{LatencySummary, StoreMetrics};
 pub use net::REMOVED_FROM_CLUSTER;
 pub use raft::feed::{ChangeFeed, Lagged};
+pub use raft::logged_holds::LoggedHolds;
 pub use state::{
-    AccountingKey, AccountingRecord, DayUsage, Document, InvariantViolation, Ipv6Usage, JoinToken,
-    LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX, Section,
-    SessionEnd, SnapshotError, State, Takeover, UsageMark,
+    AccountingKey, AccountingRecord, DayUsage, Document, Hold, InvariantViolation, Ipv6Usage,
+    JoinToken, LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX,
+    Section, SessionEnd, SnapshotError, State, Takeover, UsageMark,
 };
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,

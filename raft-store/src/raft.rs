@@ -4,6 +4,7 @@ pub(crate) mod backlog;
 pub(crate) mod clock;
 pub(crate) mod feed;
 pub(crate) mod log_store;
+pub(crate) mod logged_holds;
 pub(crate) mod logged_membership;
 pub(crate) mod machine;
 pub(crate) mod snapshot;

@@ -8,6 +8,7 @@ mod apply;
 mod clients;
 mod config;
 mod documents;
+mod holds;
 mod invariants;
 mod ipv6;
 mod lease_policy;
@@ -55,6 +56,7 @@ use usage::UsageLedger;
 
 pub use accounting::{AccountingKey, AccountingRecord, SessionEnd};
 pub use documents::Document;
+pub use holds::Hold;
 pub use invariants::InvariantViolation;
 pub use ipv6::Ipv6Usage;
 pub use lease_policy::{LeaseHolder, LeasePolicy};
@@ -133,6 +135,7 @@ pub struct State {
     groups: OrdMap<GroupId, Group>,
     /// Last epochs of removed groups, so that the epoch keeps growing if a group is recreated.
     removed_groups: OrdMap<GroupId, Epoch>,
+    holds: OrdMap<GroupId, Hold>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
     api_users: OrdMap<String, Arc<ApiUser>>,
     clients: Clients,

@@ -252,6 +252,13 @@ impl Store {
         self.inner.published.membership.newest()
     }
 
+    /// Returns the epochs of the holds in this node's log or snapshot. They are updated before an entry is acknowledged
+    /// to the leader, as the quorum lease voter requires.
+    #[must_use]
+    pub fn logged_holds(&self) -> crate::LoggedHolds {
+        self.inner.published.holds.clone()
+    }
+
     /// Watches this node's Raft status.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<RaftStatus> {

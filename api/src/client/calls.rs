@@ -3,11 +3,11 @@
 use super::{Answer, Call, Client, ClientError, Credential, query_string};
 use crate::ReadLevel;
 use crate::types::{
-    AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, FailoverRequest,
-    FailoverResponse, GroupList, GroupStatus, Health, InitRequest, InitResponse, JoinRequest,
-    JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer, LoginRequest, MemberList, RateChanged,
-    RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList, SubscriberOrder,
-    SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
+    AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, ExtendHoldRequest,
+    FailoverRequest, FailoverResponse, GroupList, GroupStatus, Health, InitRequest, InitResponse,
+    JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer, LoginRequest, MemberList,
+    RateChanged, RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList,
+    SubscriberOrder, SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
 };
 use model::{NodeId, Secret, SessionId};
 use reqwest::Method;
@@ -203,6 +203,21 @@ impl Client {
     /// `GET /api/v1/groups/{name}`.
     pub async fn group(&self, name: &str) -> Result<Answer<GroupStatus>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "groups", name])).await
+    }
+
+    /// `PUT /api/v1/groups/{name}/hold`.
+    pub async fn extend_hold(
+        &self,
+        name: &str,
+        request: ExtendHoldRequest,
+    ) -> Result<Answer<GroupStatus>, ClientError> {
+        let path = ["api", "v1", "groups", name, "hold"];
+        self.enveloped(Call::new(Method::PUT, &path).json(&request)).await
+    }
+
+    /// `DELETE /api/v1/groups/{name}/hold`.
+    pub async fn end_hold(&self, name: &str) -> Result<Answer<GroupStatus>, ClientError> {
+        self.enveloped(Call::new(Method::DELETE, &["api", "v1", "groups", name, "hold"])).await
     }
 
     /// `POST /api/v1/groups/{name}/failover`.

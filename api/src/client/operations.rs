@@ -73,10 +73,14 @@ impl Client {
     }
 
     /// `PUT /api/v1/cluster/members/{id}/drain`.
-    pub async fn drain(&self, id: NodeId, drained: bool) -> Result<Answer<Drained>, ClientError> {
+    pub async fn drain(
+        &self,
+        id: NodeId,
+        request: DrainRequest,
+    ) -> Result<Answer<Drained>, ClientError> {
         let id = id.to_string();
         let path = ["api", "v1", "cluster", "members", &id, "drain"];
-        self.enveloped(Call::new(Method::PUT, &path).json(&DrainRequest { drained })).await
+        self.enveloped(Call::new(Method::PUT, &path).json(&request)).await
     }
 
     /// `POST /api/v1/cluster/members/{id}/promote`.

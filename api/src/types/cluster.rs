@@ -312,8 +312,69 @@ pub struct GroupStatus {
     #[serde(default)]
     #[schema(value_type = Vec<String>, example = json!([]))]
     pub strangers: Vec<Ipv4Addr>,
+    /// The hold that lets the active node forward without a quorum, if there is one.
+    #[serde(default)]
+    pub hold: Option<GroupHold>,
+    /// Since when the active node has been forwarding without a quorum (Unix seconds); null if it is not.
+    #[serde(default)]
+    pub no_quorum_since: Option<u64>,
     /// Data nodes that can serve the group.
     pub nodes: Vec<GroupNodeStatus>,
+}
+
+/// A hold. The active node may forward without a quorum until it expires, and no other node takes over before that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GroupHold {
+    /// Name of the node that has the hold.
+    pub node: String,
+    /// Seconds until it expires, unless the node renews it.
+    pub remaining_s: u64,
+}
+
+/// Request to extend a hold while the cluster has no quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExtendHoldRequest {
+    /// How long the active node goes on forwarding, in seconds from now.
+    #[schema(minimum = 1, maximum = 86_400)]
+    pub duration_s: u32,
+}
+
+impl ExtendHoldRequest {
+    /// Maximum of `duration_s`.
+    pub const DURATION_MAX_S: u32 = 86_400;
+}
+
+impl GroupStatus {
+    /// Describes the group's hold or missing quorum, and what to do. `None` in normal operation.
+    #[must_use]
+    pub fn quorum_notice(&self) -> Option<String> {
+        let group = &self.name;
+        let Some(GroupHold { node, remaining_s }) = &self.hold else {
+            return self.no_quorum_since.map(|_| {
+                "Logins, changes and failover are impossible until a majority of the members works again.".to_owned()
+            });
+        };
+        let extend = format!("if all of them are down, run `bngctl group hold extend {group}`");
+        Some(match (self.fence, self.no_quorum_since) {
+            (Some(Fence::Open), None) => format!(
+                "{node} has a hold on {group}: if the quorum is lost, it goes on forwarding for {remaining_s} s. \
+                 Bring the missing member back."
+            ),
+            (Some(Fence::Open), Some(_)) => format!(
+                "{node} stops forwarding for {group} in {remaining_s} s. Bring another member back; {extend}."
+            ),
+            (Some(Fence::Shut), _) => {
+                format!(
+                    "The hold of {node} on {group} is over. Bring another member back; {extend}."
+                )
+            }
+            (None, _) => format!(
+                "{node} does not respond, and its hold delays the takeover of {group} by {remaining_s} s or more. \
+                 If you know that it is down, run `bngctl group hold end {group}`."
+            ),
+        })
+    }
 }
 
 /// Readiness of one data node to take over a group.

@@ -12,6 +12,9 @@ use utoipa::{IntoParams, ToSchema};
 pub struct DrainRequest {
     /// `true` to drain the node, `false` to return it to service.
     pub drained: bool,
+    /// Drain the node even though the other members would have no quorum without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Result of draining a node or ending its drain.

@@ -28,6 +28,7 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
 /// Actions whose description is followed by the object's name.
 const WITH_OBJECT: &[(&str, &str)] = &[
     ("address.ask", "looked up"),
+    ("group.end_hold", "ended the hold on"),
     ("group.failover", "failed over"),
     ("local_user.import", "imported customers into"),
     ("member.promote", "promoted"),

@@ -10,6 +10,7 @@ mod preference;
 mod voters;
 
 use crate::clock;
+use crate::cluster::hold;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
 use crate::peer::{self, request};
@@ -190,7 +191,8 @@ impl Manager {
             // Allow 1.5 lease periods for an owner that this voter has not heard from: the owner may have just been
             // appointed, or this node may have just started.
             let grace_over = now >= entry.since + self.timing.lease.mul_f32(1.5);
-            if !live && (entry.promised || grace_over || group.owner.is_none()) {
+            let is_lost = !live && (entry.promised || grace_over || group.owner.is_none());
+            if is_lost && state.hold(group.id).is_none() {
                 suspects.push((group.id, group.epoch));
             }
         }
@@ -348,6 +350,7 @@ impl Manager {
             let request = request::Failover { group, to: Some(target), reason };
             return self.request_switch(&request).await.map_err(SwitchError::Propose);
         }
+        hold::release(&self.context, group).await.map_err(SwitchError::Propose)?;
         let seen =
             self.context.lease.status().borrow().seen.get(&group).copied().unwrap_or_default();
         let epoch = record.epoch.max(seen).next();

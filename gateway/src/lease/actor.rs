@@ -1,201 +1,30 @@
 //! The lease thread: drives the `quorum_lease` state machines and moves the kernel's fence.
 
 use super::fence_gaps::FenceGaps;
-use super::net::{Peers, Transport};
+use super::handle::{Command, LeaseStatus, Settings};
+use super::net::Transport;
 use crate::clock;
-use crate::supervisor;
-use model::{Epoch, FenceGap, GroupId, NodeId, Tick};
+use model::{Epoch, GroupId, NodeId, Revision, Tick};
 use quorum_lease::{Event, Holder, Membership, Message, Promise, SealState, Sealer, Timing, Voter};
-use raft_store::Identity;
+use raft_store::LoggedHolds;
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use tokio::runtime;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet};
 use tracing::{debug, info, warn};
-
-/// Settings of the lease thread.
-pub struct Settings {
-    /// This node.
-    pub me: NodeId,
-    /// Lease timing, the same on all nodes.
-    pub timing: Timing,
-    /// Listen address for lease datagrams.
-    pub listen: SocketAddr,
-    /// Certificates.
-    pub identity: Identity,
-    /// Sets the kernel's fence deadline. Called for each quorum of acknowledgements; `Tick::ZERO` closes the fence.
-    pub fence: Arc<dyn Fn(GroupId, Tick) + Send + Sync>,
-    /// Index of the newest membership appended to the log, set before the append is acknowledged.
-    pub logged_membership: Arc<AtomicU64>,
-}
-
-enum Command {
-    Peers(Peers),
-    Membership { newest_index: u64, committed: Membership },
-    Groups(BTreeSet<GroupId>),
-    Acquire { group: GroupId, epoch: Epoch },
-    Release { group: GroupId },
-    Seal { group: GroupId, epoch: Epoch, done: oneshot::Sender<Result<(), Epoch>> },
-    Ping { done: oneshot::Sender<()> },
-}
-
-/// Published lease state. Changes on transitions only, not on every renewal.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeaseStatus {
-    /// Unexpired promises of this node's voter: holder and epoch by group.
-    pub promises: BTreeMap<GroupId, (NodeId, Epoch)>,
-    /// Groups whose fence is open on this node.
-    pub open: BTreeMap<GroupId, Epoch>,
-    /// The highest epoch that this node's voter has seen of each group.
-    pub seen: BTreeMap<GroupId, Epoch>,
-    /// The newest epoch of each group that this node's voter saw released.
-    pub released: BTreeMap<GroupId, Epoch>,
-    /// Outage duration and new epoch of each group that this node took over.
-    pub gaps: BTreeMap<GroupId, (Epoch, FenceGap)>,
-    /// The voter has just started and does not respond yet.
-    pub quarantined: bool,
-    /// The membership has been known for long enough that a fence may open.
-    pub settled: bool,
-}
-
-impl LeaseStatus {
-    /// Returns whether this node's voter holds a promise for `group` at `epoch` or later.
-    #[must_use]
-    pub fn has_promised(&self, group: GroupId, epoch: Epoch) -> bool {
-        self.promises.get(&group).is_some_and(|(_, promised)| *promised >= epoch)
-    }
-}
-
-/// Handle to the lease thread. Cheap to clone and never blocks.
-#[derive(Clone)]
-pub struct Handle {
-    commands: mpsc::UnboundedSender<Command>,
-    status: watch::Receiver<LeaseStatus>,
-    runtime: runtime::Handle,
-}
-
-impl Handle {
-    /// Spawns `task` on the lease thread, for as long as the caller's runtime exists. Use it for short,
-    /// failover-critical work that must not queue behind per-session work.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        let mut tasks = JoinSet::new();
-        tasks.spawn_on(supervisor::vital(task), &self.runtime);
-        // Dropping the set aborts the task, which may hold the last handle to this thread.
-        tokio::spawn(async move { tasks.join_next().await }).abort_handle()
-    }
-
-    /// Subscribes to the lease status.
-    #[must_use]
-    pub fn status(&self) -> watch::Receiver<LeaseStatus> {
-        self.status.clone()
-    }
-
-    /// Sets the peers and their addresses.
-    pub fn set_peers(&self, peers: Peers) {
-        self.send(Command::Peers(peers));
-    }
-
-    /// Sets the voters: the newest committed membership, and the index of the newest in the log.
-    pub fn set_membership(&self, newest_index: u64, committed: Membership) {
-        self.send(Command::Membership { newest_index, committed });
-    }
-
-    /// Sets the groups whose promises are reported in the status.
-    pub fn set_groups(&self, groups: BTreeSet<GroupId>) {
-        self.send(Command::Groups(groups));
-    }
-
-    /// Starts renewing. Call after applying the entry that makes this node the owner.
-    pub fn acquire(&self, group: GroupId, epoch: Epoch) {
-        self.send(Command::Acquire { group, epoch });
-    }
-
-    /// Closes the fence and releases the voters' promises.
-    pub fn release(&self, group: GroupId) {
-        self.send(Command::Release { group });
-    }
-
-    /// Releases the group when the next owner requests it, or after `within`. This node keeps forwarding until then.
-    pub async fn hand_over(&self, group: GroupId, within: Duration) {
-        let mut status = self.status();
-        // The lease thread releases the group itself when it sees the next owner's renewal.
-        let _ =
-            tokio::time::timeout(within, status.wait_for(|s| !s.open.contains_key(&group))).await;
-        self.release(group);
-    }
-
-    /// Seals `epoch` at a quorum and waits for the longest outstanding promise to expire.
-    ///
-    /// # Errors
-    /// The higher epoch that a voter has seen, or `epoch` itself if the thread has exited.
-    pub async fn seal(&self, group: GroupId, epoch: Epoch) -> Result<(), Epoch> {
-        let (done, sealed) = oneshot::channel();
-        self.send(Command::Seal { group, epoch, done });
-        sealed.await.unwrap_or(Err(epoch))
-    }
-
-    /// Returns once the thread responds. Never returns if it hangs or has exited.
-    pub async fn ping(&self) {
-        let (done, pong) = oneshot::channel();
-        self.send(Command::Ping { done });
-        if pong.await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    fn send(&self, command: Command) {
-        if self.commands.send(command).is_err() {
-            warn!("the lease thread has ended");
-        }
-    }
-}
-
-/// Starts the lease thread with its own single-threaded runtime.
-///
-/// # Errors
-/// The socket cannot be bound or the thread cannot start.
-pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
-    let (commands, inbox) = mpsc::unbounded_channel();
-    let (publish, status) =
-        watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let handle = runtime.handle().clone();
-    let (ready, bound) = std::sync::mpsc::channel();
-    std::thread::Builder::new().name("lease".into()).spawn(move || {
-        dataplane::raise_thread_priority();
-        runtime.block_on(async move {
-            match Transport::bind(settings.listen, &settings.identity) {
-                Ok(transport) => {
-                    let _ = ready.send(Ok(()));
-                    supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)).await;
-                }
-                Err(error) => {
-                    let _ = ready.send(Err(error));
-                }
-            }
-        });
-    })?;
-    bound
-        .recv()
-        .unwrap_or_else(|_| Err(std::io::Error::other("the lease thread died at start")))?;
-    Ok(Handle { commands, status, runtime: handle })
-}
 
 struct Seal {
     sealer: Sealer,
     done: oneshot::Sender<Result<(), Epoch>>,
 }
 
-struct Actor {
+pub(super) struct Actor {
     me: NodeId,
     timing: Timing,
     membership: Membership,
     logged_membership: Arc<AtomicU64>,
+    logged_holds: LoggedHolds,
+    hold_ended_at: Option<Tick>,
     newest_index: u64,
     voter: Voter,
     holder: Holder,
@@ -210,7 +39,11 @@ struct Actor {
 }
 
 impl Actor {
-    fn new(settings: &Settings, transport: Transport, publish: watch::Sender<LeaseStatus>) -> Self {
+    pub(super) fn new(
+        settings: &Settings,
+        transport: Transport,
+        publish: watch::Sender<LeaseStatus>,
+    ) -> Self {
         let empty = Membership::default();
         Self {
             me: settings.me,
@@ -219,6 +52,8 @@ impl Actor {
             holder: Holder::new(settings.me, settings.timing, empty.clone()),
             membership: empty,
             logged_membership: settings.logged_membership.clone(),
+            logged_holds: settings.logged_holds.clone(),
+            hold_ended_at: None,
             newest_index: 0,
             seals: BTreeMap::new(),
             seal_seq: clock::now().as_ns(),
@@ -231,7 +66,7 @@ impl Actor {
         }
     }
 
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
         loop {
             let wake = self.next_wakeup();
             tokio::select! {
@@ -270,6 +105,13 @@ impl Actor {
                 }
             }
             Command::Release { group } => self.release(group, now),
+            Command::Hold(grant) => self.holder.hold(grant, now),
+            Command::ExtendHold { group, until, done } => {
+                let _ = done.send(self.holder.extend_hold(group, until));
+            }
+            Command::EndHold { group, revision, done } => {
+                let _ = done.send(self.end_hold(group, revision, now));
+            }
             Command::Seal { group, epoch, done } => {
                 self.seal_seq += 1;
                 let sealer = Sealer::new(
@@ -303,6 +145,9 @@ impl Actor {
                 }
                 let logged = self.logged_membership.load(Ordering::Acquire);
                 self.voter.set_membership_index(logged.max(self.newest_index));
+                for (group, epoch) in self.logged_holds.epochs().iter() {
+                    self.voter.observe_hold(*group, *epoch, now);
+                }
                 if let Message::Renew { grants, .. } = message
                     && from == self.me
                 {
@@ -367,10 +212,27 @@ impl Actor {
         }
     }
 
+    /// Gives up a hold, and moves the fence back to what the voters have promised.
+    fn end_hold(&mut self, group: GroupId, revision: Revision, now: Tick) -> Revision {
+        let ended = self.holder.end_hold(group, revision);
+        if let Some((_, until)) = self.open.get_mut(&group) {
+            *until = self.holder.deadline(group).unwrap_or(Tick::ZERO);
+            (self.fence)(group, *until);
+        }
+        self.hold_ended_at = Some(now);
+        ended
+    }
+
     /// Sends due messages and handles expired seals and fences.
     fn on_time(&mut self) {
         let now = clock::now();
-        for message in self.holder.step(now) {
+        let renewals = self.holder.step(now);
+        if !renewals.is_empty() {
+            for event in self.holder.step_holds(now) {
+                self.on_event(event);
+            }
+        }
+        for message in renewals {
             self.broadcast(&message);
         }
         let mut messages = Vec::new();
@@ -455,6 +317,9 @@ impl Actor {
             seen: self.groups.iter().map(|g| (*g, self.voter.highest_epoch(*g))).collect(),
             released: self.gaps.released.clone(),
             gaps: self.gaps.measured.clone(),
+            silent: self.holder.silent_voters(now).collect(),
+            holds: self.holder.holds().collect(),
+            hold_ended_at: self.hold_ended_at,
             quarantined: self.voter.quarantined_until() > now,
             settled: self.holder.settled_at().is_some_and(|at| at <= now),
         };

@@ -1,6 +1,7 @@
 //! Handles requests from other nodes.
 
 use super::{ManagementHandler, Member};
+use crate::cluster::hold;
 use crate::peer::counters::Record;
 use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
 use crate::resync::RESYNC_TIMEOUT;
@@ -59,6 +60,8 @@ impl Member {
             }
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
+            Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
+            Request::ExtendHold(r) => respond(&r, &hold::extend(context, &r).await?),
             Request::Status => respond(&request::Status, &context.status()),
             Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
             Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),

@@ -296,3 +296,17 @@ fn error_texts_are_frozen() {
     let refused = RequestError::from(CallError::Refused("no such group".into()));
     assert_eq!(refused.to_string(), "no such group");
 }
+
+#[test]
+fn hold_requests_are_frozen() {
+    check(
+        &request::ReleaseHold { group: GROUP, revision: REVISION },
+        r#"{"kind":"release_hold","group":1,"revision":9}"#,
+        &["9"],
+    );
+    check(
+        &request::ExtendHold { group: GROUP, duration_s: 60, by: "admin".into() },
+        r#"{"kind":"extend_hold","group":1,"duration_s":60,"by":"admin"}"#,
+        &["null"],
+    );
+}

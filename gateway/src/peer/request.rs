@@ -40,6 +40,26 @@ pub struct Failover {
     pub reason: MoveReason,
 }
 
+/// Requests that an owner give up its hold. The response is the revision up to which the hold may be ended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReleaseHold {
+    /// The group.
+    pub group: GroupId,
+    /// The revision of the hold, as the sender knows it.
+    pub revision: Revision,
+}
+
+/// Extends an owner's hold at an operator's request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExtendHold {
+    /// The group.
+    pub group: GroupId,
+    /// The remaining duration.
+    pub duration_s: u32,
+    /// The operator.
+    pub by: String,
+}
+
 /// Queries a node's status.
 #[derive(Clone, Copy, Debug)]
 pub struct Status;
@@ -209,6 +229,8 @@ macro_rules! responses {
 responses! {
     Candidate => super::Candidate,
     Failover => super::Failover,
+    ReleaseHold => Revision,
+    ExtendHold => (),
     Status => super::Status,
     Resync => (),
     DryRun => Vec<FieldError>,
@@ -250,6 +272,8 @@ macro_rules! wire_forms {
 wire_forms! {
     Candidate => |request| Request::Candidate(request),
     Failover => |request| Request::Failover(request),
+    ReleaseHold => |request| Request::ReleaseHold(request),
+    ExtendHold => |request| Request::ExtendHold(request),
     Status => |_| Request::Status,
     Resync => |_| Request::Resync,
     DryRun => |request| Request::DryRun(request),

@@ -4,6 +4,7 @@ mod aaa;
 mod config;
 mod events;
 mod history;
+mod holds;
 mod maintenance;
 mod network;
 mod ownership;

@@ -116,6 +116,8 @@ impl From<&Command> for proto::Command {
                 reason: reason.to_wire(),
             }),
             Command::NoteGap(note) => Kind::NoteGap(note.into()),
+            Command::Hold(request) => Kind::Hold(request.into()),
+            Command::EndHold(end) => Kind::EndHold(end.into()),
             Command::Sessions(batch) => Kind::Sessions(batch.into()),
             Command::SetRate { session, rate } => {
                 Kind::SetRate(proto::SetRate { session: session.0, rate: Some(rate.into()) })
@@ -203,6 +205,8 @@ impl TryFrom<proto::Command> for Command {
                 reason: Field::read(place.reason, "place.reason")?,
             },
             Kind::NoteGap(note) => Self::NoteGap(note.try_into()?),
+            Kind::Hold(request) => Self::Hold(request.try_into()?),
+            Kind::EndHold(end) => Self::EndHold(end.try_into()?),
             Kind::Sessions(batch) => Self::Sessions(batch.try_into()?),
             Kind::SetRate(proto::SetRate { session, rate }) => Self::SetRate {
                 session: SessionId(session),

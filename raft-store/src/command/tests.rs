@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 mod accounting;
 mod history;
+mod hold;
 mod ipv6;
 mod malformed;
 mod policy;
@@ -234,6 +235,7 @@ fn commands() -> Vec<Command> {
     commands.extend(ops().into_iter().map(batch));
     commands.extend(documents());
     commands.extend(history::commands());
+    commands.extend(hold::commands());
     commands.push(change_api_user());
     commands
 }
@@ -350,6 +352,8 @@ fn variant_index(command: &Command) -> usize {
         Command::EditPool { .. } => 43,
         Command::Place { .. } => 44,
         Command::NoteGap(_) => 47,
+        Command::Hold(_) => 48,
+        Command::EndHold(_) => 49,
     }
 }
 
@@ -477,7 +481,7 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..48).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..50).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

@@ -1,5 +1,6 @@
 //! openraft's log storage: caches recent entries in memory and persists all entries through the writer thread.
 
+use super::logged_holds::LoggedHolds;
 use super::logged_membership::LoggedMembership;
 use super::wire::{log_id, proto};
 use super::{LogEntry, LogId, LogPayload, Payload, TypeConfig, Vote};
@@ -140,6 +141,7 @@ pub(crate) struct LogStore {
     engine: Arc<dyn LogEngine>,
     writer: WriterHandle,
     membership: LoggedMembership,
+    holds: LoggedHolds,
 }
 
 /// The parts of an opened log that [`LogStore`] needs, extracted before the writer takes ownership.
@@ -166,12 +168,18 @@ impl LogStore {
         Parts { shared, engine: Arc::clone(&opened.engine) }
     }
 
-    pub(crate) fn new(parts: Parts, writer: WriterHandle, membership: LoggedMembership) -> Self {
+    pub(crate) fn new(
+        parts: Parts,
+        writer: WriterHandle,
+        membership: LoggedMembership,
+        holds: LoggedHolds,
+    ) -> Self {
         Self {
             shared: Arc::new(Mutex::new(parts.shared)),
             engine: parts.engine,
             writer,
             membership,
+            holds,
         }
     }
 
@@ -379,6 +387,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 if matches!(entry.payload, EntryPayload::Membership(_)) {
                     self.membership.add(entry.log_id.index);
                 }
+                self.holds.observe(&entry);
                 shared.last = Some(entry.log_id);
                 shared.cache.push(entry);
             }

@@ -3,6 +3,7 @@
 use super::backlog::Backlog;
 use super::clock::ReplicatedClock;
 use super::feed::Feed;
+use super::logged_holds::LoggedHolds;
 use super::logged_membership::LoggedMembership;
 use super::snapshot::{SnapshotDir, SnapshotHandle, read};
 use super::{Applied, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
@@ -35,6 +36,7 @@ pub(crate) struct Published {
     pub(crate) clock: ReplicatedClock,
     pub(crate) counters: Arc<Counters>,
     pub(crate) membership: LoggedMembership,
+    pub(crate) holds: LoggedHolds,
     pub(crate) fatal: Fatal,
     pub(crate) backlog: Backlog,
     /// Reports startup progress.
@@ -55,6 +57,7 @@ impl Published {
             clock: ReplicatedClock::default(),
             counters,
             membership: LoggedMembership::default(),
+            holds: LoggedHolds::default(),
             fatal: Fatal::default(),
             backlog: Backlog::default(),
             opening,
@@ -158,6 +161,7 @@ impl Machine {
         if let Some(id) = meta.last_membership.log_id() {
             published.membership.add(id.index);
         }
+        state.holds().for_each(|hold| published.holds.add(&hold.request));
         self.state = state;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();

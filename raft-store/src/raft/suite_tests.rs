@@ -39,8 +39,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for Fresh {
         let base = LogStore::parts(&opened);
         let (_writer, handle) =
             Writer::start(opened, Arc::clone(&counters), Box::new(|e| panic!("{e}"))).unwrap();
-        let log =
-            LogStore::new(base, handle, super::logged_membership::LoggedMembership::default());
+        let log = LogStore::new(base, handle, Default::default(), Default::default());
         let snapshots =
             SnapshotDir::open(dir.path().join("snapshots"), cluster.clone(), vault).unwrap();
         let snapshots = Arc::new(snapshots);

@@ -108,6 +108,8 @@ impl State {
                 return self.acquire(*group, *node, *epoch, Some(*reason), effects);
             }
             Command::NoteGap(note) => self.note_gap(note),
+            Command::Hold(request) => self.put_hold(*request, effects.revision)?,
+            Command::EndHold(end) => self.end_hold(*end)?,
             Command::Sessions(batch) => return self.session_batch(batch, effects),
             Command::SetRate { session, rate } => self.set_rate(*session, *rate, effects)?,
             Command::Disconnect { session, reason } => {

@@ -159,6 +159,7 @@ impl State {
         reason: Option<MoveReason>,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
+        self.check_not_on_hold(id)?;
         let tracks_first_owner = self.level >= LEVEL_PREFERRED;
         let group = self.groups.get_mut(&id).ok_or(Refusal::UnknownGroup)?;
         let node = self.nodes.get(&owner).ok_or(Refusal::UnknownNode)?;

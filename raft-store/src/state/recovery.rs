@@ -33,6 +33,7 @@ impl State {
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
         self.drained.clear();
+        self.holds.clear();
         self.join_tokens.clear();
         if let Some(old) = self.cluster.take() {
             self.cluster = Some(Arc::new(Cluster { id: cluster, ..Cluster::clone(&old) }));

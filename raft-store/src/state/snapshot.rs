@@ -5,7 +5,7 @@
 
 use super::clients::Window;
 use super::{
-    AccountingRecord, Cluster, DayUsage, Document, JoinToken, LeasePolicy, State, UsageMark,
+    AccountingRecord, Cluster, DayUsage, Document, Hold, JoinToken, LeasePolicy, State, UsageMark,
 };
 use crate::command::collection;
 use crate::command::proto::{self, SnapshotMeta};
@@ -44,6 +44,7 @@ const USAGE: u32 = 150;
 const USAGE_MARKS: u32 = 151;
 const PAST_SESSIONS: u32 = 152;
 const TAKEOVERS: u32 = 153;
+const HOLDS: u32 = 190;
 
 /// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +154,7 @@ impl State {
             (USAGE_MARKS, records(self.usage.marks.iter(), mark_message)),
             (PAST_SESSIONS, records(self.past_sessions.iter(), proto::SnapshotPast::from)),
             (TAKEOVERS, records(self.takeovers(), Into::<proto::SnapshotTakeover>::into)),
+            (HOLDS, records(self.holds(), Into::<proto::SnapshotHold>::into)),
         ]
         .into_iter()
         .peekable();
@@ -502,6 +504,10 @@ impl Loader {
             }
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
+            HOLDS => {
+                let hold: Hold = read::<proto::SnapshotHold, _>(kind, bytes)?;
+                state.holds.insert(hold.request.group, hold);
+            }
             _ => return Err(SnapshotError::UnknownSection(kind)),
         }
         Ok(())

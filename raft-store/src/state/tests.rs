@@ -5,6 +5,7 @@ mod addresses;
 mod config;
 mod documents;
 mod fixture;
+mod holds;
 mod invariants;
 mod ipv6;
 mod lease_policy;

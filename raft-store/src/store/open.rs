@@ -264,9 +264,14 @@ async fn start(
         published: Arc::clone(&published),
         clock: Arc::clone(&cfg.clock),
     };
-    let mut log = LogStore::new(parts, handle, published.membership.clone());
+    let mut log =
+        LogStore::new(parts, handle, published.membership.clone(), published.holds.clone());
     let failed = |e: String| OpenError::Raft(fatal.reason().unwrap_or(e));
     replay(&mut log, &mut machine, &snapshots).await.map_err(|e| failed(e.to_string()))?;
+    let replayed = published.state.load_full();
+    replayed.holds().for_each(|hold| published.holds.add(&hold.request));
+    let scanned = published.holds.scan(&mut log, replayed.applied().0 + 1).await;
+    scanned.map_err(|e| failed(e.to_string()))?;
     let raft = Raft::new(cfg.node.0, config, factory, log, machine)
         .await
         .map_err(|e| failed(e.to_string()))?;

@@ -1,22 +1,32 @@
-//! Redundancy groups: status, takeover history and planned switchover.
+//! Redundancy groups: status, takeover history, planned switchover and holds.
 
 use crate::http::extract::{
-    ApiResult, Enveloped, NoQuery, OptionalBody, PathArg, Read, check_limit,
+    ApiResult, Body, Enveloped, NoQuery, OptionalBody, PathArg, Read, check_limit,
 };
 use crate::http::routes::{Routes, routes};
 use crate::operations::cluster::status_of_all;
 use api::ApiError;
 use api::types::past::{PastQuery, Takeover, TakeoverList, TakeoverQuery};
-use api::types::{Envelope, ErrorBody, FailoverRequest, FailoverResponse, GroupList, GroupStatus};
+use api::types::{
+    Envelope, ErrorBody, ExtendHoldRequest, FailoverRequest, FailoverResponse, GroupList,
+    GroupStatus,
+};
 use axum::extract::State;
 use gateway::clock;
+use gateway::cluster::ownership;
+use gateway::peer::request;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
-use management::switchover::{switch, wait_open};
+use management::switchover::{STATUS_TIMEOUT, switch, wait_open};
 use model::{MoveReason, NodeId};
+use raft_store::{Command, HoldEnd};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Timeout for the active node to extend its hold.
+const EXTEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// List redundancy groups
 ///
@@ -47,7 +57,11 @@ pub async fn show_group(
     PathArg(name): PathArg<String>,
     _: Read<NoQuery>,
 ) -> ApiResult<GroupStatus> {
-    let status = status_of_all(&api).await?;
+    group_status(&api, &name).await
+}
+
+async fn group_status(api: &Api, name: &str) -> ApiResult<GroupStatus> {
+    let status = status_of_all(api).await?;
     let group = status.groups.into_iter().find(|g| g.name == name);
     let group = group.ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
     Ok(Enveloped(group, Meta::at(status.revision)))
@@ -157,6 +171,83 @@ pub async fn failover_group(
     Ok(Enveloped(response, Meta::at(state.applied())))
 }
 
+fn hold_of(api: &Api, name: &str) -> Result<raft_store::Hold, ApiError> {
+    let state = api.member()?.context.store.state();
+    let group =
+        state.group_by_name(name).ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
+    state
+        .hold(group.id)
+        .copied()
+        .ok_or_else(|| ApiError::conflict(format!("group {name} has no hold")))
+}
+
+/// Extend a hold
+///
+/// Lets the active node go on forwarding without a quorum, also after its hold has expired. Use this only if you know
+/// that the other members are down: if they have a quorum among themselves, they take over and two nodes forward. The
+/// request is recorded in the active node's log, since the audit log needs a quorum.
+#[utoipa::path(
+    put, path = "/api/v1/groups/{name}/hold", tag = "groups",
+    params(("name" = String, Path, description = "Name of the group")),
+    request_body = ExtendHoldRequest,
+    responses(
+        (status = 200, description = "The group", body = Envelope<GroupStatus>),
+        (status = 404, description = "No such group", body = ErrorBody),
+        (status = 409, description = "The group has no hold, or the cluster has a quorum", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
+    ),
+    security(("jwt" = ["ha:manage"])),
+)]
+pub async fn extend_hold(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    Body(ExtendHoldRequest { duration_s }): Body<ExtendHoldRequest>,
+) -> ApiResult<GroupStatus> {
+    let max = ExtendHoldRequest::DURATION_MAX_S;
+    if !(1..=max).contains(&duration_s) {
+        return Err(ApiError::invalid("duration_s", format!("must be 1 to {max}")));
+    }
+    let hold = hold_of(&api, &name)?.request;
+    let extend = request::ExtendHold { group: hold.group, duration_s, by: caller.username };
+    let extended = api.member()?.context.request(hold.node, &extend, EXTEND_TIMEOUT).await;
+    extended.map_err(|error| ApiError::conflict(format!("the hold was not extended: {error}")))?;
+    group_status(&api, &name).await
+}
+
+/// End the hold of a failed node
+///
+/// Lets another node take over without waiting for the hold to expire. Use this only if you know that the active node
+/// is down: if it is only cut off, it goes on forwarding and two nodes are active.
+#[utoipa::path(
+    delete, path = "/api/v1/groups/{name}/hold", tag = "groups",
+    params(("name" = String, Path, description = "Name of the group")),
+    responses(
+        (status = 200, description = "The group; the takeover follows", body = Envelope<GroupStatus>),
+        (status = 404, description = "No such group", body = ErrorBody),
+        (status = 409, description = "The group has no hold, or its node responds", body = ErrorBody),
+    ),
+    security(("jwt" = ["ha:manage"])),
+)]
+pub async fn end_hold(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+) -> ApiResult<GroupStatus> {
+    let hold = hold_of(&api, &name)?;
+    let (group, node) = (hold.request.group, hold.request.node);
+    if !ownership::statuses(&api.member()?.context, vec![node], STATUS_TIMEOUT).await.is_empty() {
+        return Err(ApiError::conflict(
+            "the node with the hold is running; to move the group, use `bngctl group failover`",
+        ));
+    }
+    let audit =
+        AuditEvent::new("group.end_hold", format!("group/{name}")).before(json!({ "node": node }));
+    let end = Command::EndHold(HoldEnd { group, up_to: hold.revision });
+    api.commit(&(&caller).into(), end, audit).await?;
+    group_status(&api, &name).await
+}
+
 pub(crate) fn routes() -> Routes {
-    routes![list_groups, show_group, list_takeovers, failover_group]
+    routes![list_groups, show_group, list_takeovers, failover_group, extend_hold, end_hold]
 }

@@ -19,7 +19,7 @@ use management::audit::AuditEvent;
 use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
 use management::errors::{host_error, internal};
 use management::service::Api;
-use management::switchover::STATUS_TIMEOUT;
+use management::switchover::{STATUS_TIMEOUT, check_dispensable};
 use model::{Node, NodeId, NodeRole, Secret};
 use raft_store::{BackupError, Command, MemberError, TransferError};
 use serde_json::{Value, json};
@@ -102,7 +102,8 @@ fn write_backup(
 /// Drain or undrain a member
 ///
 /// A drained member hands its groups and the Raft leadership to other nodes and does not get them back, across restarts
-/// and leader changes, until it is undrained. It serves a group only if no other node can.
+/// and leader changes, until it is undrained. It serves a group only if no other node can. Without `force`, a member is
+/// not drained while another is down and the rest would have no quorum.
 #[utoipa::path(
     put, path = "/api/v1/cluster/members/{id}/drain", tag = "cluster",
     params(("id" = u64, Path, description = "Raft ID of the node")),
@@ -110,6 +111,7 @@ fn write_backup(
     responses(
         (status = 200, description = "Committed; the groups are now moving", body = Envelope<Drained>),
         (status = 404, description = "No such member", body = ErrorBody),
+        (status = 409, description = "Stopping the member would cost the quorum", body = ErrorBody),
     ),
     security(("jwt" = ["cluster:write"])),
 )]
@@ -122,6 +124,9 @@ pub async fn drain_member(
     let drained = request.drained;
     let state = api.member()?.context.store.state();
     let name = name_of(&state, id)?;
+    if drained && !request.force && !state.is_drained(id) {
+        check_dispensable(api.member()?, id).await?;
+    }
     let audit = AuditEvent::new("member.drain", format!("member/{id}"))
         .before(json!({ "name": name, "drained": state.is_drained(id) }))
         .after(json!({ "drained": drained }));

@@ -1,8 +1,13 @@
 //! Drained nodes, and nodes without a working data plane.
 
 use crate::support::trio::{TIMEOUT, Trio, eventually};
+use api::types::operations::DrainRequest;
 use model::Revision;
 use raft_store::Command;
+
+fn drain(drained: bool) -> DrainRequest {
+    DrainRequest { drained, force: false }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_node_hands_over_and_is_only_a_last_resort() {
@@ -11,7 +16,7 @@ async fn a_drained_node_hands_over_and_is_only_a_last_resort() {
     let first = trio.wait_for_active("the group is served", |_| true).await;
     let second = trio.standby_of(first);
 
-    let done = trio.client(2).drain(first, true).await.unwrap().data;
+    let done = trio.client(2).drain(first, drain(true)).await.unwrap().data;
     assert_eq!(done.owns, ["g1"]);
     trio.wait_for_active("the other one serves", |owner| owner == second).await;
     let revision = trio.any().context.store.state().applied();
@@ -30,9 +35,9 @@ async fn a_drained_node_hands_over_and_is_only_a_last_resort() {
     .await;
 
     // A drained active node is better than none. The group moves as soon as another node is undrained.
-    trio.client(0).drain(second, true).await.unwrap();
+    trio.client(0).drain(second, drain(true)).await.unwrap();
     trio.wait_for_active("a node is still active", |_| true).await;
-    trio.client(0).drain(first, false).await.unwrap();
+    trio.client(0).drain(first, drain(false)).await.unwrap();
     trio.wait_for_active("the one that is not drained serves", |owner| owner == first).await;
 }
 

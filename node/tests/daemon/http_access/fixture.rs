@@ -273,6 +273,7 @@ impl Fixture {
             ("PUT", "interfaces/config/{name}") => json!({ "description": "x" }),
             ("PUT", "interfaces/{name}/role") => json!({ "role": "management" }),
             ("PUT", "cluster/members/{id}/drain") => json!({ "drained": false }),
+            ("PUT", "groups/{name}/hold") => json!({ "duration_s": 60 }),
             ("POST", "cluster/backup") => json!({ "key": BACKUP_KEY }),
             ("POST", "rules") => json!({ "action": "block", "protocol": "tcp", "dst_port": "25" }),
             ("PUT", "rules/{id}") => json!({ "log": true }),

@@ -31,7 +31,7 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 10] = [
+const REFUSED: [(&str, u16, &str); 12] = [
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
     ("POST /api/v1/ddns/records/{id}/update", 409, "is disabled"),
@@ -39,6 +39,8 @@ const REFUSED: [(&str, u16, &str); 10] = [
     ("POST /api/v1/auth/api-keys", 403, "requires a login access token"),
     ("POST /api/v1/system/config/commit", 409, "nothing to commit"),
     ("POST /api/v1/groups/{name}/failover", 409, ""),
+    ("PUT /api/v1/groups/{name}/hold", 409, "has no hold"),
+    ("DELETE /api/v1/groups/{name}/hold", 409, "has no hold"),
     ("POST /api/v1/cluster/leader", 409, "no other voting member"),
     ("DELETE /api/v1/cluster/members/{id}", 409, ""),
     ("GET /api/v1/ws", 400, "WebSocket"),

@@ -59,6 +59,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
         lease_addr: free(1),
         // Use long timers, since the test machine may be busy.
         profile: Profile::Wan,
+        hold: gateway::config::HoldConfig::default(),
         disk_slow: Duration::from_secs(60),
         api_listen: api,
         api_addr: api,
@@ -186,10 +187,15 @@ pub(crate) async fn join(client: &api::Client, machine: &Machine) {
 
 impl Trio {
     pub(crate) async fn start(dir: &std::path::Path) -> Self {
+        Self::start_with(dir, |config| config).await
+    }
+
+    /// Starts a cluster whose nodes' configuration is changed by `adjust`.
+    pub(crate) async fn start_with(dir: &std::path::Path, adjust: fn(Config) -> Config) -> Self {
         let plan = [("n1", NodeRole::Data), ("n2", NodeRole::Data), ("n3", NodeRole::Witness)];
         let mut machines = Vec::new();
         for (name, role) in plan {
-            machines.push(Machine::start(config(name, role, dir)).await);
+            machines.push(Machine::start(adjust(config(name, role, dir))).await);
         }
         let first = machines[0].daemon.clone();
         let init = async move { first.init(init_request().plan().unwrap()).await };

@@ -28,6 +28,7 @@ async fn join(first: &Node, name: &str) -> Node {
         raft_addr: at(1),
         lease_addr: at(2),
         profile: Profile::Default,
+        hold: gateway::config::HoldConfig::default(),
         disk_slow: Profile::Default.disk_slow(),
         api_listen: api,
         api_addr: api,

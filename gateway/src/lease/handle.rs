@@ -1,0 +1,219 @@
+//! Starts the lease thread, and lets other tasks send it commands and read its status.
+
+use super::actor::Actor;
+use super::net::{Peers, Transport};
+use crate::supervisor;
+use model::{Epoch, FenceGap, GroupId, NodeId, Revision, Tick};
+use quorum_lease::{HoldGrant, Membership, Timing};
+use raft_store::{Identity, LoggedHolds};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+use tokio::runtime;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tracing::warn;
+
+/// Settings of the lease thread.
+pub struct Settings {
+    /// This node.
+    pub me: NodeId,
+    /// Lease timing, the same on all nodes.
+    pub timing: Timing,
+    /// Listen address for lease datagrams.
+    pub listen: SocketAddr,
+    /// Certificates.
+    pub identity: Identity,
+    /// Sets the kernel's fence deadline. Called for each quorum of acknowledgements; `Tick::ZERO` closes the fence.
+    pub fence: Arc<dyn Fn(GroupId, Tick) + Send + Sync>,
+    /// Index of the newest membership appended to the log, set before the append is acknowledged.
+    pub logged_membership: Arc<AtomicU64>,
+    /// Epochs of the holds appended to the log, set likewise.
+    pub logged_holds: LoggedHolds,
+}
+
+pub(super) enum Command {
+    Peers(Peers),
+    Membership { newest_index: u64, committed: Membership },
+    Groups(BTreeSet<GroupId>),
+    Acquire { group: GroupId, epoch: Epoch },
+    Release { group: GroupId },
+    Hold(HoldGrant),
+    ExtendHold { group: GroupId, until: Tick, done: oneshot::Sender<bool> },
+    EndHold { group: GroupId, revision: Revision, done: oneshot::Sender<Revision> },
+    Seal { group: GroupId, epoch: Epoch, done: oneshot::Sender<Result<(), Epoch>> },
+    Ping { done: oneshot::Sender<()> },
+}
+
+/// Published lease state. Changes on transitions only, not on every renewal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseStatus {
+    /// Unexpired promises of this node's voter: holder and epoch by group.
+    pub promises: BTreeMap<GroupId, (NodeId, Epoch)>,
+    /// Groups whose fence is open on this node.
+    pub open: BTreeMap<GroupId, Epoch>,
+    /// The highest epoch that this node's voter has seen of each group.
+    pub seen: BTreeMap<GroupId, Epoch>,
+    /// The newest epoch of each group that this node's voter saw released.
+    pub released: BTreeMap<GroupId, Epoch>,
+    /// Outage duration and new epoch of each group that this node took over.
+    pub gaps: BTreeMap<GroupId, (Epoch, FenceGap)>,
+    /// The voters that have not answered this node's renewals for a lease, and since when. Empty on a standby.
+    pub silent: BTreeMap<NodeId, Tick>,
+    /// The end of each of this node's holds, which may have passed.
+    pub holds: BTreeMap<GroupId, Tick>,
+    /// When this node last gave up a hold.
+    pub hold_ended_at: Option<Tick>,
+    /// The voter has just started and does not respond yet.
+    pub quarantined: bool,
+    /// The membership has been known for long enough that a fence may open.
+    pub settled: bool,
+}
+
+impl LeaseStatus {
+    /// Returns whether this node's voter holds a promise for `group` at `epoch` or later.
+    #[must_use]
+    pub fn has_promised(&self, group: GroupId, epoch: Epoch) -> bool {
+        self.promises.get(&group).is_some_and(|(_, promised)| *promised >= epoch)
+    }
+}
+
+/// Handle to the lease thread. Cheap to clone and never blocks.
+#[derive(Clone)]
+pub struct Handle {
+    commands: mpsc::UnboundedSender<Command>,
+    status: watch::Receiver<LeaseStatus>,
+    runtime: runtime::Handle,
+}
+
+impl Handle {
+    /// Spawns `task` on the lease thread, for as long as the caller's runtime exists. Use it for short,
+    /// failover-critical work that must not queue behind per-session work.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_on(supervisor::vital(task), &self.runtime);
+        // Dropping the set aborts the task, which may hold the last handle to this thread.
+        tokio::spawn(async move { tasks.join_next().await }).abort_handle()
+    }
+
+    /// Subscribes to the lease status.
+    #[must_use]
+    pub fn status(&self) -> watch::Receiver<LeaseStatus> {
+        self.status.clone()
+    }
+
+    /// Sets the peers and their addresses.
+    pub fn set_peers(&self, peers: Peers) {
+        self.send(Command::Peers(peers));
+    }
+
+    /// Sets the voters: the newest committed membership, and the index of the newest in the log.
+    pub fn set_membership(&self, newest_index: u64, committed: Membership) {
+        self.send(Command::Membership { newest_index, committed });
+    }
+
+    /// Sets the groups whose promises are reported in the status.
+    pub fn set_groups(&self, groups: BTreeSet<GroupId>) {
+        self.send(Command::Groups(groups));
+    }
+
+    /// Starts renewing. Call after applying the entry that makes this node the owner.
+    pub fn acquire(&self, group: GroupId, epoch: Epoch) {
+        self.send(Command::Acquire { group, epoch });
+    }
+
+    /// Closes the fence and releases the voters' promises.
+    pub fn release(&self, group: GroupId) {
+        self.send(Command::Release { group });
+    }
+
+    /// Releases the group when the next owner requests it, or after `within`. This node keeps forwarding until then.
+    pub async fn hand_over(&self, group: GroupId, within: Duration) {
+        let mut status = self.status();
+        // The lease thread releases the group itself when it sees the next owner's renewal.
+        let _ =
+            tokio::time::timeout(within, status.wait_for(|s| !s.open.contains_key(&group))).await;
+        self.release(group);
+    }
+
+    /// Starts or renews a hold that the Raft log has accepted.
+    pub fn hold(&self, grant: HoldGrant) {
+        self.send(Command::Hold(grant));
+    }
+
+    /// Sets the end of this node's hold without the Raft log. Returns `false` if it has no hold on the group.
+    pub async fn extend_hold(&self, group: GroupId, until: Tick) -> bool {
+        let (done, extended) = oneshot::channel();
+        self.send(Command::ExtendHold { group, until, done });
+        extended.await.unwrap_or(false)
+    }
+
+    /// Gives up this node's holds on a group, at least up to `revision`. Returns the revision up to which the Raft log
+    /// may now end them, or `None` if the thread has exited.
+    pub async fn end_hold(&self, group: GroupId, revision: Revision) -> Option<Revision> {
+        // The fence of an earlier process has closed by the end of the quarantine.
+        self.status().wait_for(|status| !status.quarantined).await.ok()?;
+        let (done, ended) = oneshot::channel();
+        self.send(Command::EndHold { group, revision, done });
+        ended.await.ok()
+    }
+
+    /// Seals `epoch` at a quorum and waits for the longest outstanding promise to expire.
+    ///
+    /// # Errors
+    /// The higher epoch that a voter has seen, or `epoch` itself if the thread has exited.
+    pub async fn seal(&self, group: GroupId, epoch: Epoch) -> Result<(), Epoch> {
+        let (done, sealed) = oneshot::channel();
+        self.send(Command::Seal { group, epoch, done });
+        sealed.await.unwrap_or(Err(epoch))
+    }
+
+    /// Returns once the thread responds. Never returns if it hangs or has exited.
+    pub async fn ping(&self) {
+        let (done, pong) = oneshot::channel();
+        self.send(Command::Ping { done });
+        if pong.await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    fn send(&self, command: Command) {
+        if self.commands.send(command).is_err() {
+            warn!("the lease thread has ended");
+        }
+    }
+}
+
+/// Starts the lease thread with its own single-threaded runtime.
+///
+/// # Errors
+/// The socket cannot be bound or the thread cannot start.
+pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
+    let (commands, inbox) = mpsc::unbounded_channel();
+    let (publish, status) =
+        watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
+    let (ready, bound) = std::sync::mpsc::channel();
+    std::thread::Builder::new().name("lease".into()).spawn(move || {
+        dataplane::raise_thread_priority();
+        runtime.block_on(async move {
+            match Transport::bind(settings.listen, &settings.identity) {
+                Ok(transport) => {
+                    let _ = ready.send(Ok(()));
+                    supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)).await;
+                }
+                Err(error) => {
+                    let _ = ready.send(Err(error));
+                }
+            }
+        });
+    })?;
+    bound
+        .recv()
+        .unwrap_or_else(|_| Err(std::io::Error::other("the lease thread died at start")))?;
+    Ok(Handle { commands, status, runtime: handle })
+}
