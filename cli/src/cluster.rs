@@ -408,7 +408,11 @@ fn status(s: &ClusterStatus) -> String {
     };
     let failures: String = s.nodes.iter().filter_map(failure).collect();
     let paths = paths::warning(s);
-    format!("{head}\n\n{}\n\n{paths}{}{failures}", output::rows(&table), group::group_table(&s.groups))
+    format!(
+        "{head}\n\n{}\n\n{paths}{}{failures}",
+        output::rows(&table),
+        group::group_table(&s.groups)
+    )
 }
 
 fn members(members: &[Member]) -> String {

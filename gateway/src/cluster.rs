@@ -1,7 +1,8 @@
-//! Cluster coordination: group ownership, Raft membership, paths, drain, step-down, disk health and cluster time.
+//! Cluster coordination: group ownership, holds, Raft membership, paths, drain, step-down, disk health and time.
 
 pub mod disk;
 pub mod drain;
+pub mod hold;
 pub mod ownership;
 pub(crate) mod paths;
 pub mod raft_membership;

@@ -3,9 +3,11 @@
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
+mod hold;
 pub(crate) mod paths;
 
 pub use access::AccessConfig;
+pub use hold::HoldConfig;
 pub use paths::AdditionalAddressConfig;
 
 use access::{RawAccess, check_access};
@@ -72,6 +74,8 @@ pub struct Config {
     pub additional_addresses: AdditionalAddressConfig,
     /// Timer profile.
     pub profile: Profile,
+    /// When and for how long this node holds its groups without a quorum.
+    pub hold: HoldConfig,
     /// Sustained Raft log write latency above which the node releases its groups.
     pub disk_slow: Duration,
     /// REST API listener.
@@ -178,6 +182,8 @@ struct RawCluster {
     lease_port: u16,
     #[serde(default)]
     profile: Profile,
+    hold_s: Option<Spanned<u32>>,
+    hold_after_s: Option<Spanned<u32>>,
 }
 
 fn default_raft_port() -> u16 {
@@ -318,6 +324,8 @@ impl Config {
             lease_addr: SocketAddr::new(address, raw.cluster.lease_port),
             additional_addresses,
             profile: raw.cluster.profile,
+            hold: HoldConfig::check(raw.cluster.hold_s, raw.cluster.hold_after_s)
+                .map_err(|(offset, key, p)| at(offset, key, p))?,
             disk_slow,
             api_listen,
             api_addr: SocketAddr::new(address, api_listen.port()),

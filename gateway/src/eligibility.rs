@@ -71,7 +71,11 @@ impl Fault {
     pub fn keeps_groups(self) -> bool {
         match self {
             Self::Disk | Self::Store => true,
-            Self::Carrier | Self::Interface | Self::Kernel | Self::Configuration | Self::Firewall => false,
+            Self::Carrier
+            | Self::Interface
+            | Self::Kernel
+            | Self::Configuration
+            | Self::Firewall => false,
         }
     }
 }

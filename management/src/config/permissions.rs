@@ -27,6 +27,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("firewall", &[]),
     ("groups", &[]),
     ("nodes", &[]),
+    ("policing", &[]),
     ("pools", &[]),
     ("pppoe", &[]),
     ("radius", &[]),

@@ -5,6 +5,7 @@ mod config;
 mod events;
 mod full_disk;
 mod history;
+mod holds;
 mod maintenance;
 mod network;
 mod ownership;
