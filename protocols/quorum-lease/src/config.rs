@@ -41,6 +41,13 @@ const EAGER_DIVISOR: u32 = 8;
 const EAGER_MIN: Duration = Duration::from_millis(3);
 
 impl Timing {
+    /// For dedicated machines in one rack: a stall of 22 ms closes the fence.
+    pub const FASTEST: Self = Self {
+        renew: Duration::from_millis(5),
+        lease: Duration::from_millis(30),
+        margin: Duration::from_millis(3),
+        drift_ppm: 20_000,
+    };
     /// For a site with SCHED_FIFO and a fast log disk.
     pub const FAST: Self = Self {
         renew: Duration::from_millis(10),
@@ -136,7 +143,7 @@ mod tests {
 
     #[test]
     fn the_profiles_are_valid() {
-        for t in [Timing::FAST, Timing::DEFAULT, Timing::WAN] {
+        for t in [Timing::FASTEST, Timing::FAST, Timing::DEFAULT, Timing::WAN] {
             assert_eq!(t.validate(), Ok(()), "{t:?}");
         }
         assert_eq!(Timing::default().quarantine(), ms(204));
@@ -160,7 +167,7 @@ mod tests {
     #[test]
     fn the_fence_ends_before_the_promise_for_the_slowest_holder_clock() {
         // On the clock of a holder that is slow by d, the promise lasts L/(1+d).
-        for t in [Timing::FAST, Timing::DEFAULT, Timing::WAN] {
+        for t in [Timing::FASTEST, Timing::FAST, Timing::DEFAULT, Timing::WAN] {
             let promise_ns = t.lease.as_nanos() * 1_000_000 / (1_000_000 + u128::from(t.drift_ppm));
             assert!(t.open_for().as_nanos() < promise_ns, "{t:?}");
         }
