@@ -12,4 +12,4 @@ mod perfdhcp;
 pub mod restart;
 pub mod setup;
 
-pub use failover::{FailoverArgs, failover};
+pub use failover::{BenchFault, FailoverArgs, failover};

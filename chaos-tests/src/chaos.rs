@@ -4,7 +4,7 @@
 //! [`RECOVERY_MAX`], not counting host stalls. Checked throughout: one active node and silent standbys
 //! ([`crate::lab::wire`]), unique addresses and monotonic epochs and revisions ([`check`]), linearizable exactly-once
 //! writes ([`registers`], [`history`]), timely lease expiry ([`lease_expiry`]), complete event delivery ([`listeners`]), and
-//! no unexplained daemon exit.
+//! no daemon exit. A fault that takes the majority away must not stop traffic at all ([`quorum`]).
 
 mod check;
 mod event_log;
@@ -12,6 +12,7 @@ mod history;
 mod lease_expiry;
 mod listeners;
 mod nemesis;
+mod quorum;
 mod registers;
 mod report;
 
@@ -50,10 +51,6 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 const IN_FLIGHT_MS: u64 = 5;
 /// Polling interval during recovery.
 const POLL: Duration = Duration::from_millis(25);
-/// Event logged by a daemon that exits because of a disk failure.
-const STORE_FAILED: &str = "TANDEM-STORE-FAILED";
-/// Log message that marks a daemon start.
-const STARTED: &str = "API listening";
 
 /// Command-line options of the chaos run.
 #[derive(Clone, Debug, clap::Args)]
@@ -96,7 +93,9 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
     let faults = Faults::choose(&args.faults);
     let lease_s = u32::try_from(LEASE.as_secs())?;
     let settings = Settings {
-        own_disks: faults.has(FaultKind::DiskFull) || faults.has(FaultKind::DiskStall),
+        own_disks: [FaultKind::DiskFull, FaultKind::DiskStall, FaultKind::DisksFull]
+            .into_iter()
+            .any(|kind| faults.has(kind)),
         own_clocks: faults.has(FaultKind::Clock),
         ..Settings::plain(EACH, lease_s, "policer")?
     };
@@ -149,6 +148,9 @@ impl Run {
         if kind == FaultKind::Rolling {
             return self.restart_all(&mark).await;
         }
+        if let Some(fault) = kind.quorum_fault() {
+            return self.lose_majority(kind, fault, &mark).await;
+        }
         let injected = self.inject(kind).await?;
         self.hold_and_heal(injected, &mark).await
     }
@@ -170,22 +172,28 @@ impl Run {
     async fn hold_and_heal(&mut self, mut injected: Vec<Injected>, mark: &Mark) -> Result<()> {
         let length = Duration::from_millis(self.rng.random_range(500..3000));
         self.run_workload(length).await;
-        let may_end: Vec<NodeName> = injected.iter().filter_map(|s| s.nemesis.may_end()).collect();
+        let extra = injected.iter().map(|s| s.nemesis.kind().extra_recovery()).sum();
         // Heal in reverse order, except for faults that need the others healed first.
         injected.reverse();
         injected.sort_by_key(|s| s.nemesis.heals_last());
         for one in injected {
             let (nemesis, kind) = (one.nemesis, one.nemesis.kind());
             if nemesis.heals_last() {
-                self.quorum(&may_end).await?;
+                self.quorum(extra).await?;
             }
             let acted = one.heal(&mut self.lab).await.with_context(|| format!("heal {nemesis}"))?;
             self.faults.count(kind, acted);
             let shown = if acted { "" } else { " (no effect observed)" };
             self.timeline.note(&format!("heal {nemesis}{shown}"));
         }
+        self.recover(extra, mark).await
+    }
+
+    /// Waits for a healthy cluster after the last fault was healed, and checks it. Allows `extra` beyond
+    /// [`RECOVERY_MAX`].
+    async fn recover(&mut self, extra: Duration, mark: &Mark) -> Result<()> {
         let healed = boottime_now();
-        self.wait_healthy(healed, &may_end).await?;
+        self.wait_healthy(healed, extra).await?;
         let took = boottime_now().since(healed);
         self.recovery.push(took);
         self.timeline.note(&format!("healthy after {} ms", took.as_millis()));
@@ -219,42 +227,36 @@ impl Run {
         Ok(injected)
     }
 
-    /// Restarts daemons that exited because of a disk fault, as systemd would.
-    fn restart_exited(&mut self, may_end: &[NodeName]) -> Result<()> {
+    /// Fails if a daemon has exited by itself, which no fault justifies.
+    fn check_running(&mut self) -> Result<()> {
         for node in (0..self.lab.cluster.nodes()).map(NodeName) {
-            let Some(status) = self.lab.cluster.ended(node) else { continue };
-            ensure!(may_end.contains(&node), "{node} exited unexpectedly: {status}");
-            let log = std::fs::read_to_string(self.lab.cluster.log_path(node))?;
-            // Search only the log since its last start.
-            let logged = log.rsplit(STARTED).next().is_some_and(|l| l.contains(STORE_FAILED));
-            ensure!(logged, "{node} ended ({status}) without {STORE_FAILED}");
-            self.timeline.note(&format!("{node} exited because of its disk fault; restarted"));
-            self.faults.stopped_by_disk += 1;
-            self.lab.cluster.ensure_running(node)?;
+            if let Some(status) = self.lab.cluster.ended(node) {
+                bail!("{node} exited unexpectedly: {status}");
+            }
         }
         Ok(())
     }
 
-    /// Waits for a quorum. After a member was removed both remaining nodes are needed, so a daemon stopped by its disk
-    /// is restarted first.
-    async fn quorum(&mut self, may_end: &[NodeName]) -> Result<()> {
-        let begun = (boottime_now(), self.stalls.total());
+    /// Waits for a quorum. After a member was removed both remaining nodes are needed.
+    async fn quorum(&mut self, extra: Duration) -> Result<()> {
+        let started = boottime_now();
+        let begun = (started + extra, self.stalls.total());
         loop {
-            self.restart_exited(may_end)?;
+            self.check_running()?;
             let totals = async |c: &api::Client| c.subscriber_totals(ReadLevel::Linearizable).await;
             let Err(error) = self.lab.cluster.request(totals).await else { break };
             self.in_time(begun, error.context("the remaining members have no quorum"))?;
             pause(POLL).await;
         }
-        self.recovery.push(boottime_now().since(begun.0));
+        self.recovery.push(boottime_now().since(started));
         Ok(())
     }
 
     /// Waits until the cluster is healthy and every stable session carries traffic.
-    async fn wait_healthy(&mut self, healed: model::Tick, may_end: &[NodeName]) -> Result<()> {
-        let begun = (healed, self.stalls.total());
+    async fn wait_healthy(&mut self, healed: model::Tick, extra: Duration) -> Result<()> {
+        let begun = (healed + extra, self.stalls.total());
         loop {
-            self.restart_exited(may_end)?;
+            self.check_running()?;
             let Err(error) = self.is_healthy(healed).await else { return Ok(()) };
             self.in_time(begun, error)?;
             pause(POLL).await;

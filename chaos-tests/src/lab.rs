@@ -13,6 +13,7 @@
 //! The lab process runs in `tdm-ops`, so it never touches the host's network. All namespaces have
 //! the prefix `tdm-` and are removed at the end of a run or by `lab clean`.
 
+pub mod churn;
 pub mod cluster;
 pub mod disk;
 pub mod faults;
@@ -23,6 +24,7 @@ pub mod loss;
 pub mod machine;
 pub mod netns;
 pub mod probe;
+pub mod quorum_faults;
 pub mod silence;
 pub mod stalls;
 pub mod subscribers;

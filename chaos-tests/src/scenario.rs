@@ -19,7 +19,7 @@ const RECOVER: Duration = Duration::from_secs(15);
 /// Timeout for probing every session; 20,000 sessions take 5 s.
 const PROBE_ALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Probing time before a fault, so that every session has carried traffic.
-const WARM_UP: Duration = Duration::from_millis(400);
+pub(crate) const WARM_UP: Duration = Duration::from_millis(400);
 /// Duration of the `pause` fault.
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -54,8 +54,6 @@ pub(crate) fn judge<S: fmt::Display>(checks: &[(S, Option<String>)]) -> Result<(
 /// One measured fault.
 #[derive(Clone, Debug)]
 pub struct Measured {
-    /// The injected fault.
-    pub fault: Fault,
     /// The node that was active.
     pub node: NodeName,
     /// Whether that node was also the Raft leader.
@@ -227,7 +225,7 @@ impl Lab {
         let recovery = boottime_now().since(healed_at);
         self.probe_all().await?;
         let kept = self.subscribers.kept(&mark);
-        Ok(Measured { fault, node, led, up, down, kept, recovery })
+        Ok(Measured { node, led, up, down, kept, recovery })
     }
 
     async fn changed_owner(&self, from: NodeName, within: Duration) -> Result<NodeName> {

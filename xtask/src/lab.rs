@@ -173,7 +173,8 @@ fn scenario(
 pub(crate) enum Bench {
     /// Measure the traffic outage for each fault, compared with keepalived.
     Failover {
-        /// Flags of the benchmark: --sessions, --then, --connections, --public, --runs, --faults, --json.
+        /// Flags of the benchmark: --sessions, --then, --connections, --public, --runs, --faults, --duration,
+        /// --profile, --steady, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },

@@ -29,6 +29,8 @@ struct AbandonedLease {
     session: SessionId,
     address: Ipv4Addr,
     due: Tick,
+    /// Time without a majority since it was abandoned. No lease expires meanwhile.
+    delay: Duration,
 }
 
 /// Tracks abandoned leases until they expire.
@@ -54,6 +56,12 @@ impl LeaseExpiry {
         self.lapsed
     }
 
+    /// Allows the leases that are abandoned now to expire `delay` later.
+    pub(super) fn allow_delay(&mut self, delay: Duration) {
+        let leases = self.clients.iter_mut().filter_map(|client| client.abandoned.as_mut());
+        leases.for_each(|lease| lease.delay += delay);
+    }
+
     /// Checks every abandoned lease. Call only while the cluster is healthy.
     ///
     /// # Errors
@@ -74,7 +82,7 @@ impl LeaseExpiry {
                     let there = session_at(lab, abandoned.address).await?;
                     if there == Some(abandoned.session) {
                         let late = boottime_now().since(abandoned.due);
-                        if late > LATE_MAX {
+                        if late > LATE_MAX + abandoned.delay {
                             let read = async |c: &api::Client| {
                                 c.subscriber(abandoned.session, ReadLevel::Linearizable).await
                             };
@@ -126,7 +134,7 @@ async fn abandon(
         lease.as_secs(),
         left.as_secs()
     );
-    Ok(Some(AbandonedLease { session, address, due: boottime_now() + left }))
+    Ok(Some(AbandonedLease { session, address, due: boottime_now() + left, delay: Duration::ZERO }))
 }
 
 async fn session_at(lab: &Lab, address: Ipv4Addr) -> Result<Option<SessionId>> {

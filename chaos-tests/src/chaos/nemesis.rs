@@ -5,6 +5,7 @@ use crate::lab::cluster::{NodeName, eventually, pause};
 use crate::lab::disk::{self, Stalled};
 use crate::lab::faults::{self, Fault};
 use crate::lab::loss::{Direction, Loss};
+use crate::lab::quorum_faults::QuorumFault;
 use crate::lab::wall_clock;
 use crate::scenario::Lab;
 use anyhow::{Result, ensure};
@@ -27,6 +28,8 @@ const CLOCK_ERROR_S: u64 = 60;
 const STOP_MAX: Duration = Duration::from_secs(4);
 /// Timeout for removing a member.
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
+/// The longest that a node waits before it reopens a store that has failed repeatedly.
+const REOPEN_MAX: Duration = Duration::from_secs(8);
 /// Wall clock offsets in seconds; 0 restores real time.
 const STEPS_S: [i64; 5] = [-3 * 3600, 3 * 3600, 86_400, -600, 0];
 
@@ -39,11 +42,11 @@ pub enum FaultKind {
     Pause,
     /// All links of a data node go down at once.
     Power,
-    /// The management link goes down.
+    /// A node is cut off from the others on every path.
     Partition,
     /// Planned failover by an operator.
     Planned,
-    /// The access or the core link of a data node goes down.
+    /// The access, core or management link of a data node goes down.
     Cable,
     /// Graceful restart of one daemon.
     Restart,
@@ -59,13 +62,19 @@ pub enum FaultKind {
     Clock,
     /// The witness is removed and a fresh one joins.
     Churn,
+    /// The management links of all nodes go down.
+    ManagementSwitch,
+    /// The witness is drained and stopped, then the standby is killed.
+    WitnessThenStandby,
+    /// The file systems of all nodes have no room left.
+    DisksFull,
 }
 
 impl FaultKind {
     /// Checks that the host supports this kind of fault.
     pub(super) fn available(self) -> Result<()> {
         match self {
-            Self::DiskFull | Self::DiskStall => disk::available(),
+            Self::DiskFull | Self::DiskStall | Self::DisksFull => disk::available(),
             Self::Clock => wall_clock::library().map(|_| ()),
             Self::Kill
             | Self::Pause
@@ -76,8 +85,20 @@ impl FaultKind {
             | Self::Restart
             | Self::Rolling
             | Self::Loss
-            | Self::Churn => Ok(()),
+            | Self::Churn
+            | Self::ManagementSwitch
+            | Self::WitnessThenStandby => Ok(()),
         }
+    }
+
+    /// Returns how much longer than usual the cluster may take to be healthy after this fault.
+    pub(super) fn extra_recovery(self) -> Duration {
+        if matches!(self, Self::DiskFull | Self::DisksFull) { REOPEN_MAX } else { Duration::ZERO }
+    }
+
+    /// Returns the fault of this name that takes the majority away, if there is one.
+    pub(super) fn quorum_fault(self) -> Option<QuorumFault> {
+        QuorumFault::ALL.into_iter().find(|fault| fault.name() == self.to_string())
     }
 }
 
@@ -130,7 +151,7 @@ pub(super) struct Injected {
 }
 
 impl Nemesis {
-    /// Picks a random fault of `kind`; `None` for a rolling restart, which is a series of faults.
+    /// Picks a random fault of `kind`; `None` for a kind that has a round of its own.
     pub(super) fn draw(kind: FaultKind, roles: Roles, rng: &mut Pcg64) -> Option<Self> {
         Some(match kind {
             FaultKind::Kill => Self::Node(Fault::Kill, roles.draw(rng, false)),
@@ -139,11 +160,14 @@ impl Nemesis {
             FaultKind::Partition => Self::Node(Fault::Partition, roles.draw(rng, false)),
             FaultKind::Planned => Self::Node(Fault::Planned, NodeName(0)),
             FaultKind::Cable => {
-                let cable = if rng.random_bool(0.5) { "acc" } else { "core" };
+                let cable = *["acc", "core", "mgmt"].choose(rng).unwrap_or(&"acc");
                 Self::Cable(roles.draw(rng, true), cable)
             }
             FaultKind::Restart => Self::Restart(roles.draw(rng, false)),
-            FaultKind::Rolling => return None,
+            FaultKind::Rolling
+            | FaultKind::ManagementSwitch
+            | FaultKind::WitnessThenStandby
+            | FaultKind::DisksFull => return None,
             FaultKind::Loss => Self::Loss(draw_loss(roles, rng)),
             FaultKind::DiskFull => Self::DiskFull(roles.draw(rng, false)),
             FaultKind::DiskStall => Self::DiskStall(roles.draw(rng, false)),
@@ -183,19 +207,6 @@ impl Nemesis {
             | Self::Clock(node, _)
             | Self::Churn(node) => Some(node),
             Self::Loss(loss) => Some(loss.node),
-        }
-    }
-
-    /// The node whose daemon may exit because of this fault.
-    pub(super) fn may_end(self) -> Option<NodeName> {
-        match self {
-            Self::DiskFull(node) | Self::DiskStall(node) => Some(node),
-            Self::Node(..)
-            | Self::Cable(..)
-            | Self::Restart(_)
-            | Self::Loss(_)
-            | Self::Clock(..)
-            | Self::Churn(_) => None,
         }
     }
 
@@ -394,7 +405,7 @@ mod tests {
         for kind in FaultKind::value_variants() {
             for _ in 0..50 {
                 let Some(drawn) = Nemesis::draw(*kind, roles, &mut rng) else {
-                    assert_eq!(*kind, FaultKind::Rolling);
+                    assert!(*kind == FaultKind::Rolling || kind.quorum_fault().is_some(), "{kind}");
                     continue;
                 };
                 assert_eq!(drawn.kind(), *kind);

@@ -5,10 +5,11 @@ mod members;
 use super::topology::{Topology, mgmt, node_name, node_ns};
 use super::{disk, netns, wall_clock};
 use anyhow::{Context as _, Result, anyhow, bail};
-use api::types::{ClusterStatus, FailoverRequest, InitRequest};
+use api::types::{ClusterStatus, FailoverRequest, InitRequest, RaftState};
 pub(crate) use members::pool;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorum_lease::Timing;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -65,6 +66,8 @@ impl std::fmt::Display for NodeName {
 /// Timer profile of a lab cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Profile {
+    /// 5 / 30 ms; rejected like `fast`.
+    Fastest,
     /// 10 / 80 ms; rejected on hosts that cannot meet these timers.
     Fast,
     /// 25 / 200 ms.
@@ -79,9 +82,21 @@ impl Profile {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::Fastest => "fastest",
             Self::Fast => "fast",
             Self::Default => "default",
             Self::Wan => "wan",
+        }
+    }
+
+    /// The duration of a quorum lease.
+    #[must_use]
+    pub fn lease(self) -> Duration {
+        match self {
+            Self::Fastest => Timing::FASTEST.lease,
+            Self::Fast => Timing::FAST.lease,
+            Self::Default => Timing::DEFAULT.lease,
+            Self::Wan => Timing::WAN.lease,
         }
     }
 }
@@ -101,6 +116,8 @@ pub struct Settings {
     pub profile: Profile,
     /// Whether each node keeps its data on a separate small file system; see [`disk`].
     pub own_disks: bool,
+    /// Size of a separate tmpfs for each node's data, which is as fast as the shared one but can be filled.
+    pub tmpfs_bytes: Option<u64>,
     /// Whether each node has a separate wall clock; see [`wall_clock`].
     pub own_clocks: bool,
     /// Returns the FRR socket directory of a data node, if the lab runs FRR.
@@ -128,6 +145,7 @@ impl Settings {
             shapers,
             profile,
             own_disks: false,
+            tmpfs_bytes: None,
             own_clocks: false,
             frr_socket: None,
             more_access: "",
@@ -166,6 +184,8 @@ impl Cluster {
             if this.settings.own_disks {
                 let image = this.topology.data_dir(node.0).join("disk.img");
                 disk::mount(&image, &this.data(node))?;
+            } else if let Some(bytes) = this.settings.tmpfs_bytes {
+                disk::mount_tmpfs(&this.data(node), bytes)?;
             }
             this.set_clock(node, 0)?;
             this.spawn(node)?;
@@ -332,6 +352,8 @@ impl Cluster {
         for node in &status.nodes {
             if !node.voter || !node.reachable {
                 missing.push(format!("{} is not a voter or is unreachable", node.name));
+            } else if node.raft_state == RaftState::Unknown {
+                missing.push(format!("the store of {} has failed", node.name));
             }
         }
         for group in &status.groups {

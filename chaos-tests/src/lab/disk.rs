@@ -5,6 +5,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use nix::fcntl::{FallocateFlags, fallocate};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -39,11 +40,23 @@ pub fn mount(image: &Path, data: &Path) -> Result<()> {
     run("mount", &["-o", "loop", image, at]).map(|_| ())
 }
 
+/// Mounts a tmpfs of `bytes` at `data`. It can be filled, but not frozen.
+///
+/// # Errors
+/// Fails if `mount` reports an error.
+pub fn mount_tmpfs(data: &Path, bytes: u64) -> Result<()> {
+    fs::create_dir_all(data)?;
+    let options = format!("size={bytes},mode=700");
+    run("mount", &["-t", "tmpfs", "-o", &options, "tandem-node", text(data)?]).map(|_| ())
+}
+
 /// Fills the file system at `data` and verifies that a write fails.
 ///
 /// # Errors
 /// Fails if the file system cannot be filled.
 pub fn fill(data: &Path) -> Result<()> {
+    let is_mount_point = fs::metadata(data)?.dev() != fs::metadata(data.join(".."))?.dev();
+    ensure!(is_mount_point, "{} has no file system of its own", data.display());
     let mut filler = File::create(data.join(FILLER))?;
     let mut end = 0;
     for _ in 0..FILL_ROUNDS {

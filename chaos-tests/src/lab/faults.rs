@@ -1,12 +1,12 @@
 //! Node faults: injection and healing.
 
 use super::cluster::{Cluster, NodeName};
+use super::loss;
 use super::netns::{ip_batch, run};
-use anyhow::{Result, bail};
+use anyhow::Result;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::str::FromStr;
 
 /// A fault of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub enum Fault {
     Pause,
     /// All links of the node go down at the same instant.
     Power,
-    /// The management network is cut: no Raft, no lease.
+    /// The node is cut off from the others on every path: no Raft, no lease. Subscriber traffic is unaffected.
     Partition,
     /// Planned failover by an operator.
     Planned,
@@ -49,9 +49,12 @@ impl Fault {
         match self {
             Self::Kill => cluster.kill(node),
             Self::Pause => cluster.signal(node, Signal::SIGSTOP),
-            // Management link first: a machine without power cannot report that its other ports are down.
-            Self::Power => links(node, &["mgmt", "acc", "core"], false),
-            Self::Partition => links(node, &["mgmt"], false),
+            // The paths to the other nodes first: a machine without power cannot report that its ports are down.
+            Self::Power => links(node, &["mgmt", "core", "acc"], false),
+            Self::Partition => {
+                loss::cut_core_path(node)?;
+                links(node, &["mgmt"], false)
+            }
             Self::Planned => cluster.planned().await.map(|_| ()),
         }
     }
@@ -65,7 +68,10 @@ impl Fault {
             Self::Kill => cluster.spawn(node),
             Self::Pause => cluster.signal(node, Signal::SIGCONT),
             Self::Power => links(node, &["acc", "core", "mgmt"], true),
-            Self::Partition => links(node, &["mgmt"], true),
+            Self::Partition => {
+                links(node, &["mgmt"], true)?;
+                loss::restore_core_path(node)
+            }
             Self::Planned => Ok(()),
         }
     }
@@ -74,17 +80,6 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
-    }
-}
-
-impl FromStr for Fault {
-    type Err = anyhow::Error;
-
-    fn from_str(s: &str) -> Result<Self> {
-        match Self::ALL.iter().find(|f| f.name() == s) {
-            Some(fault) => Ok(*fault),
-            None => bail!("unknown fault {s:?}; use kill, pause, power, partition or planned"),
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Failover baseline: a keepalived VRRPv3 address in the same lab, moved by a link failure.
+//! Failover baseline: keepalived VRRPv3 addresses in the same lab, moved by a link failure.
 
 use super::netns::{ip_batch, run};
 use super::topology::WORK_DIR;
@@ -7,7 +7,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-const VIP: &str = "10.253.0.100";
+/// Advertisement interval of each virtual router. The second is the shortest that VRRPv3 allows.
+pub const ADVERTS_MS: [u32; 2] = [100, 10];
+/// Address of each virtual router.
+const VIPS: [&str; 2] = ["10.253.0.100", "10.253.0.110"];
 /// Time between two probes of the address.
 const PROBE_MS: &str = "5";
 
@@ -17,7 +20,7 @@ pub struct Keepalived {
 }
 
 impl Keepalived {
-    /// Builds the network and starts both routers: 100 ms adverts, priorities 150 and 100.
+    /// Builds the network and starts both routers, with priorities 150 and 100.
     ///
     /// # Errors
     /// Fails if keepalived or fping is missing, or the network cannot be built.
@@ -47,57 +50,55 @@ impl Keepalived {
         Ok(Self { children })
     }
 
-    /// Takes the master's link down `runs` times and returns the outage of each run.
+    /// Takes the master's link down `runs` times. Returns the outage of each run, for each of [`ADVERTS_MS`].
     ///
     /// # Errors
-    /// Fails if the address never responds or fping's output is malformed.
-    pub fn gaps(&self, runs: usize) -> Result<Vec<Duration>> {
-        let mut gaps = Vec::new();
+    /// Fails if an address never responds or fping's output is malformed.
+    pub fn gaps(&self, runs: usize) -> Result<[Vec<Duration>; 2]> {
+        let mut gaps = [Vec::new(), Vec::new()];
         for _ in 0..runs {
             self.settle()?;
-            let probe = Command::new("nsenter")
-                .args([
-                    "--net=/run/netns/tdm-kac",
-                    "fping",
-                    "-D",
-                    "-l",
-                    "-p",
-                    PROBE_MS,
-                    "-t",
-                    "300",
-                    VIP,
-                ])
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn()
-                .context("fping")?;
+            let probes = [probe(VIPS[0])?, probe(VIPS[1])?];
             wait(Duration::from_millis(700));
             ip_batch(Some("tdm-sw"), "link set ka-0 down\n")?;
             wait(Duration::from_millis(1500));
-            nix::sys::signal::kill(
-                nix::unistd::Pid::from_raw(i32::try_from(probe.id())?),
-                nix::sys::signal::Signal::SIGINT,
-            )?;
-            let out = probe.wait_with_output()?;
-            gaps.push(longest_silence(&String::from_utf8_lossy(&out.stdout))?);
+            for (probe, gaps) in probes.into_iter().zip(&mut gaps) {
+                nix::sys::signal::kill(
+                    nix::unistd::Pid::from_raw(i32::try_from(probe.id())?),
+                    nix::sys::signal::Signal::SIGINT,
+                )?;
+                let out = probe.wait_with_output()?;
+                gaps.push(longest_silence(&String::from_utf8_lossy(&out.stdout))?);
+            }
             ip_batch(Some("tdm-sw"), "link set ka-0 up\n")?;
         }
         Ok(gaps)
     }
 
-    /// Waits until the first router holds the address.
+    /// Waits until only the first router holds the addresses.
     fn settle(&self) -> Result<()> {
+        let addresses = |ns| run("ip", &["-n", ns, "addr", "show", "dev", "e0"]);
         for _ in 0..100 {
-            if run("ip", &["-n", "tdm-ka1", "addr", "show", "dev", "e0"])?.contains(VIP)
-                && !run("ip", &["-n", "tdm-ka2", "addr", "show", "dev", "e0"])?.contains(VIP)
-            {
+            let (master, backup) = (addresses("tdm-ka1")?, addresses("tdm-ka2")?);
+            if VIPS.iter().all(|vip| master.contains(vip) && !backup.contains(vip)) {
                 return Ok(());
             }
             wait(Duration::from_millis(100));
         }
-        bail!("keepalived did not take its address within 10 s")
+        bail!("keepalived did not take its addresses within 10 s")
     }
+}
+
+/// Starts pinging `address` from the client.
+fn probe(address: &str) -> Result<Child> {
+    Command::new("nsenter")
+        .arg("--net=/run/netns/tdm-kac")
+        .args(["fping", "-D", "-l", "-p", PROBE_MS, "-t", "300", address])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .context("fping")
 }
 
 impl Drop for Keepalived {
@@ -112,11 +113,16 @@ impl Drop for Keepalived {
 fn router(n: usize, priority: u8) -> Result<Child> {
     let dir = Path::new(WORK_DIR);
     let conf = dir.join(format!("ka{n}.conf"));
-    let text = format!(
-        "global_defs {{\n router_id k{n}\n vrrp_version 3\n vrrp_garp_master_repeat 1\n vrrp_garp_master_delay 0\n}}\n\
-         vrrp_instance V1 {{\n state BACKUP\n interface e0\n virtual_router_id 77\n priority {priority}\n advert_int 0.1\n \
-         virtual_ipaddress {{\n {VIP}/24\n }}\n}}\n"
+    let mut text = format!(
+        "global_defs {{\n router_id k{n}\n vrrp_version 3\n vrrp_garp_master_repeat 1\n vrrp_garp_master_delay 0\n}}\n"
     );
+    for (vrid, (vip, advert_ms)) in (77..).zip(VIPS.into_iter().zip(ADVERTS_MS)) {
+        let advert_s = f64::from(advert_ms) / 1000.0;
+        text += &format!(
+            "vrrp_instance V{vrid} {{\n state BACKUP\n interface e0\n virtual_router_id {vrid}\n priority {priority}\n \
+             advert_int {advert_s}\n virtual_ipaddress {{\n {vip}/24\n }}\n}}\n"
+        );
+    }
     std::fs::write(&conf, text)?;
     Command::new("nsenter")
         .arg(format!("--net=/run/netns/tdm-ka{n}"))

@@ -1,10 +1,15 @@
 //! Packet loss injection with nftables at the switch end of a link: before the bridge, after the wire watcher.
 
-use super::cluster::NodeName;
+use super::cluster::{DATA_NODES, NodeName};
 use super::netns::run;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use std::fmt;
+
+/// The daemons' Raft and lease ports.
+const CLUSTER_PORTS: &str = "{ 7400, 7401 }";
+/// The core network, in both address families.
+const CORE_NETWORKS: [(&str, &str); 2] = [("ip", "10.254.0.0/24"), ("ip6", "2001:db8:fe::/64")];
 
 /// Direction of the loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,12 +22,63 @@ pub enum Direction {
     Both,
 }
 
+impl Direction {
+    /// Returns the chains that apply `rules` on one link of a node.
+    fn chains(self, cable: &str, node: NodeName, rules: &str) -> String {
+        let hooks: &[&str] = match self {
+            Self::From => &["ingress"],
+            Self::To => &["egress"],
+            Self::Both => &["ingress", "egress"],
+        };
+        let chain = |hook: &&str| {
+            format!(
+                "chain {cable}_{hook} {{ type filter hook {hook} device \"{cable}-{node}\" priority 0; {rules} }}; "
+            )
+        };
+        hooks.iter().map(chain).collect()
+    }
+}
+
+/// Returns the chains that apply `action` to a node's Raft and lease packets on the core network. A witness has no link
+/// there.
+fn core_path_chains(node: NodeName, direction: Direction, action: &str) -> String {
+    if node.0 >= DATA_NODES {
+        return String::new();
+    }
+    let rules = CORE_NETWORKS.map(|(family, network)| {
+        let rule = |end: char| {
+            format!(
+                "{family} {end}addr {network} meta l4proto {{ tcp, udp }} th {end}port {CLUSTER_PORTS} {action}"
+            )
+        };
+        format!("{} {}", rule('s'), rule('d'))
+    });
+    direction.chains("core", node, &rules.join(" "))
+}
+
+/// Drops a node's Raft and lease packets on the core network, and no others.
+///
+/// # Errors
+/// Fails if `nft` reports an error.
+pub fn cut_core_path(node: NodeName) -> Result<()> {
+    let chains = core_path_chains(node, Direction::Both, "counter drop;");
+    nft(&[&format!("table netdev partition_{node} {{ {chains}}}")]).map(|_| ())
+}
+
+/// Undoes [`cut_core_path`].
+///
+/// # Errors
+/// Fails if `nft` reports an error.
+pub fn restore_core_path(node: NodeName) -> Result<()> {
+    nft(&[&format!("delete table netdev partition_{node}")]).map(|_| ())
+}
+
 /// Packet loss on one link of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// The node.
     pub node: NodeName,
-    /// `mgmt`, `acc` or `core`.
+    /// `mgmt`, `acc` or `core`. Loss on `mgmt` also applies to Raft and lease packets on the core network.
     pub cable: &'static str,
     /// Affected direction.
     pub direction: Direction,
@@ -41,17 +97,11 @@ impl Loss {
             100.. => String::new(),
             percent => format!("numgen random mod 100 < {percent} "),
         };
-        let chain = |hook: &str| {
-            format!(
-                "chain {hook} {{ type filter hook {hook} device \"{}-{}\" priority 0; {share}counter drop; }}; ",
-                self.cable, self.node
-            )
-        };
-        let chains = match self.direction {
-            Direction::From => chain("ingress"),
-            Direction::To => chain("egress"),
-            Direction::Both => chain("ingress") + &chain("egress"),
-        };
+        let drop = format!("{share}counter drop;");
+        let mut chains = self.direction.chains(self.cable, self.node, &drop);
+        if self.cable == "mgmt" {
+            chains += &core_path_chains(self.node, self.direction, &drop);
+        }
         format!("table netdev {} {{ {chains}}}", self.table())
     }
 
@@ -108,7 +158,7 @@ mod tests {
         };
         assert_eq!(
             loss(Direction::From, 30),
-            "table netdev chaos_acc_n1 { chain ingress { type filter hook ingress device \"acc-n1\" priority 0; \
+            "table netdev chaos_acc_n1 { chain acc_ingress { type filter hook ingress device \"acc-n1\" priority 0; \
              numgen random mod 100 < 30 counter drop; }; }"
         );
         assert!(
@@ -116,6 +166,20 @@ mod tests {
                 .contains("hook egress device \"acc-n1\" priority 0; counter drop;")
         );
         assert_eq!(loss(Direction::Both, 5).matches("chain").count(), 2);
+    }
+
+    #[test]
+    fn loss_between_nodes_covers_the_cluster_ports_on_the_core_network() {
+        let loss = |node| Loss {
+            node: NodeName(node),
+            cable: "mgmt",
+            direction: Direction::To,
+            percent: 100,
+        };
+        let on_core = "hook egress device \"core-n1\" priority 0; ip saddr 10.254.0.0/24 \
+                       meta l4proto { tcp, udp } th sport { 7400, 7401 } counter drop;";
+        assert!(loss(0).rules().contains(on_core), "{}", loss(0).rules());
+        assert!(!loss(DATA_NODES).rules().contains("core"), "a witness has no core link");
     }
 
     #[test]

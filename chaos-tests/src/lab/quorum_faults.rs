@@ -1,0 +1,206 @@
+//! Faults that take the Raft majority or its network away and leave the active node able to forward. A single gateway
+//! would survive each of them, so the cluster must too.
+
+use super::churn::Churn;
+use super::cluster::{Cluster, DATA_NODES, GROUP, NodeName, eventually, pause};
+use super::disk;
+use super::faults::{is_up, links};
+use super::subscribers::Subscribers;
+use anyhow::{Context as _, Result, ensure};
+use dataplane::boottime_now;
+use nix::sys::signal::Signal;
+use std::fmt;
+use std::time::Duration;
+
+/// Event logged by a daemon whose store has failed.
+const STORE_FAILED: &str = "TANDEM-STORE-FAILED";
+/// The witness of a lab.
+const WITNESS: NodeName = NodeName(DATA_NODES);
+/// Timeout for a graceful stop, and for a hold to begin or end.
+const STEP_MAX: Duration = Duration::from_secs(10);
+/// Timeout for a request while the cluster may lack a quorum.
+const QUORUM_MAX: Duration = Duration::from_secs(30);
+/// How long subscribers log in and out to use up the space that the Raft logs have preallocated.
+const EXHAUST_MAX: Duration = Duration::from_secs(20);
+/// Logins and logouts per 10 ms meanwhile.
+const EXHAUST_PER_TICK: usize = 8;
+const POLL: Duration = Duration::from_millis(100);
+
+/// A fault of several nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumFault {
+    /// The management links of all nodes go down.
+    ManagementSwitch,
+    /// The witness is drained and stopped. Once the active node has a hold, the standby is killed.
+    WitnessThenStandby,
+    /// The file systems of all nodes fill up, and the Raft logs grow until their writes fail.
+    DisksFull,
+}
+
+/// A [`QuorumFault`] that has not been healed yet.
+#[derive(Debug)]
+pub struct Outstanding {
+    fault: QuorumFault,
+    /// The node that was active at the start.
+    pub active: NodeName,
+    /// Whether the fault certainly took effect. For full disks, the stores of a majority have failed.
+    pub acted: bool,
+    /// What the cluster should have done and did not.
+    pub violation: Option<String>,
+}
+
+impl QuorumFault {
+    /// All faults, in report order.
+    pub const ALL: [Self; 3] = [Self::ManagementSwitch, Self::WitnessThenStandby, Self::DisksFull];
+
+    /// The name in reports and flags.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ManagementSwitch => "management-switch",
+            Self::WitnessThenStandby => "witness-then-standby",
+            Self::DisksFull => "disks-full",
+        }
+    }
+
+    /// Injects the fault into a healthy cluster.
+    ///
+    /// # Errors
+    /// Fails on a lab error, or if the cluster is not healthy.
+    pub async fn inject(
+        self,
+        cluster: &mut Cluster,
+        subscribers: &Subscribers,
+        churn: &mut Churn,
+    ) -> Result<Outstanding> {
+        let active = eventually("a node is active", STEP_MAX, || cluster.owner()).await?;
+        let mut violation = None;
+        let acted = match self {
+            Self::ManagementSwitch => {
+                nodes().try_for_each(|node| links(node, &["mgmt"], false))?;
+                !is_up("mgmt", active)?
+            }
+            Self::WitnessThenStandby => {
+                drain_witness(cluster, true).await?;
+                stop(cluster, WITNESS).await?;
+                violation = wait_for_hold(cluster, true).await.err().map(|e| format!("{e:#}"));
+                let active = cluster.owner().await.unwrap_or(active);
+                cluster.kill(standby_of(active))?;
+                true
+            }
+            Self::DisksFull => {
+                let before = failures(cluster)?;
+                // The active node last, so that it has no healthy standby to hand over to.
+                for node in [standby_of(active), WITNESS, active] {
+                    disk::fill(&cluster.data(node))?;
+                }
+                let until = boottime_now() + EXHAUST_MAX;
+                loop {
+                    churn.run(subscribers, POLL, EXHAUST_PER_TICK).await;
+                    let now = failures(cluster)?;
+                    let failed = now.iter().zip(&before).filter(|(now, before)| now > before);
+                    let is_majority = 2 * failed.count() > cluster.nodes();
+                    if is_majority || boottime_now() >= until {
+                        break is_majority;
+                    }
+                }
+            }
+        };
+        Ok(Outstanding { fault: self, active, acted, violation })
+    }
+}
+
+impl Outstanding {
+    /// Undoes the fault. The caller waits for a healthy cluster.
+    ///
+    /// # Errors
+    /// Fails if the fault cannot be healed, or a hold outlasts it.
+    pub async fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
+        match self.fault {
+            QuorumFault::ManagementSwitch => {
+                nodes().try_for_each(|node| links(node, &["mgmt"], true))
+            }
+            QuorumFault::WitnessThenStandby => {
+                start_stopped(cluster)?;
+                drain_witness(cluster, false).await?;
+                // A hold that remained would delay the takeover after the next fault.
+                wait_for_hold(cluster, false).await
+            }
+            QuorumFault::DisksFull => {
+                nodes().try_for_each(|node| disk::free(&cluster.data(node)))?;
+                if let Some(node) = start_stopped(cluster)?.first() {
+                    self.violation = Some(format!("{node} exited because its disk was full"));
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+impl fmt::Display for QuorumFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+fn nodes() -> impl Iterator<Item = NodeName> {
+    (0..=DATA_NODES).map(NodeName)
+}
+
+fn standby_of(active: NodeName) -> NodeName {
+    NodeName((active.0 + 1) % DATA_NODES)
+}
+
+/// Starts the daemons that are not running, and returns them.
+fn start_stopped(cluster: &mut Cluster) -> Result<Vec<NodeName>> {
+    let stopped: Vec<NodeName> = nodes().filter(|node| !cluster.is_running(*node)).collect();
+    stopped.iter().try_for_each(|node| cluster.ensure_running(*node))?;
+    Ok(stopped)
+}
+
+/// Stops a daemon gracefully and waits until it has exited.
+async fn stop(cluster: &mut Cluster, node: NodeName) -> Result<()> {
+    cluster.signal(node, Signal::SIGTERM)?;
+    let until = boottime_now() + STEP_MAX;
+    while cluster.is_running(node) {
+        ensure!(boottime_now() < until, "{node} does not stop after SIGTERM");
+        pause(POLL).await;
+    }
+    Ok(())
+}
+
+async fn drain_witness(cluster: &Cluster, drained: bool) -> Result<()> {
+    eventually("the witness is drained or undrained", QUORUM_MAX, || async {
+        let nodes = cluster.status().await?.nodes;
+        let witness = nodes.iter().find(|node| node.name == WITNESS.to_string());
+        let id = witness.context("the witness is not a member")?.id;
+        cluster.request(async |c| c.drain(id, drained).await).await.map(drop)
+    })
+    .await
+}
+
+/// Waits until the active node's metrics show a hold, or none.
+async fn wait_for_hold(cluster: &Cluster, is_wanted: bool) -> Result<()> {
+    let what = if is_wanted { "the active node has a hold" } else { "the hold has ended" };
+    eventually(what, STEP_MAX, || async {
+        let active = cluster.owner().await?;
+        let is_held = has_hold(&cluster.client(active).metrics().await?);
+        ensure!(is_held == is_wanted, "tandem_group_hold of {active} is {}", u8::from(is_held));
+        Ok(())
+    })
+    .await
+}
+
+fn has_hold(metrics: &str) -> bool {
+    let sample = format!("tandem_group_hold{{group=\"{GROUP}\"}} 1");
+    metrics.lines().any(|line| line == sample)
+}
+
+/// Returns how often each node has logged a failure of its store.
+fn failures(cluster: &Cluster) -> Result<Vec<usize>> {
+    let count = |node| {
+        let log = std::fs::read(cluster.log_path(node))?;
+        Ok(String::from_utf8_lossy(&log).matches(STORE_FAILED).count())
+    };
+    nodes().map(count).collect()
+}
