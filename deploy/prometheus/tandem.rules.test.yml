@@ -211,6 +211,20 @@ tests:
         alertname: TandemStoreFailed
         exp_alerts: []
 
+  - name: a machine that is short of CPU, and one that stalled once
+    interval: 5s
+    input_series:
+      - { series: 'tandem_node_slow{site="s", instance="bng1", cause="cpu"}', values: '1x120' }
+      - { series: 'tandem_node_slow{site="s", instance="bng2", cause="stall"}', values: '0x50 1x12 0x50' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TandemNodeSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, cause: cpu }
+            exp_annotations:
+              summary: "bng1 is too slow for its timer profile: cpu"
+              description: "Expect needless failovers or elections. TANDEM-NODE-SLOW in its log has the measurement and the remedy."
+
   - name: two active nodes, 50 ms disk flushes, and a restarting daemon
     interval: 5s
     input_series:

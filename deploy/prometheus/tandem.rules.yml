@@ -145,6 +145,15 @@ groups:
           summary: "{{ $labels.instance }} repaired {{ $value | humanize }} differences between kernel and replicated state"
           description: "Another program is changing the gateway's eBPF maps, routes or nftables rules, or an update was lost. The daemon log shows what was repaired."
 
+      - alert: TandemNodeSlow
+        expr: tandem_node_slow == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is too slow for its timer profile: {{ $labels.cause }}"
+          description: "Expect needless failovers or elections. TANDEM-NODE-SLOW in its log has the measurement and the remedy."
+
       - alert: TandemSlowDisk
         expr: |
           rate(tandem_log_flush_microseconds_total[5m]) / 1e6

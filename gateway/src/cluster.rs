@@ -1,4 +1,4 @@
-//! Cluster coordination: group ownership, holds, Raft membership, paths, drain, step-down, disk health and time.
+//! Cluster coordination: group ownership, holds, Raft membership, paths, drain, node health and cluster time.
 
 pub mod disk;
 pub mod drain;
@@ -6,5 +6,6 @@ pub mod hold;
 pub mod ownership;
 pub(crate) mod paths;
 pub mod raft_membership;
+pub mod slowness;
 pub(crate) mod step_down;
 pub mod time;

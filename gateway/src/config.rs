@@ -113,6 +113,8 @@ pub struct DataplaneConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
+    /// 5 / 30 ms; as `Fast`, and requires machines that never stall.
+    Fastest,
     /// 10 / 80 ms; requires fast disks and real-time scheduling.
     Fast,
     /// 25 / 200 ms.
@@ -128,7 +130,7 @@ impl Profile {
     #[must_use]
     pub fn disk_slow(self) -> Duration {
         Duration::from_millis(match self {
-            Self::Fast => 100,
+            Self::Fastest | Self::Fast => 100,
             Self::Default => 500,
             Self::Wan => 2_000,
         })

@@ -8,6 +8,7 @@ use crate::cluster::disk;
 use crate::cluster::drain;
 use crate::cluster::hold;
 use crate::cluster::ownership::{self, Manager};
+use crate::cluster::slowness::Slowness;
 use crate::cluster::step_down;
 use crate::cluster::time;
 use crate::config::{Config, DataplaneConfig, Profile};
@@ -113,6 +114,8 @@ pub struct Member {
     pub pending_hosts: Arc<PendingHosts>,
     /// Other VRRP routers that use a group's VRID.
     pub vrid_conflicts: VridConflicts,
+    /// The causes for which this node is too slow for its timer profile.
+    pub slowness: Slowness,
     /// Requests a resync of the kernel with the replicated state.
     pub resync: Resync,
     /// CGNAT state sync with the other data nodes.
@@ -131,6 +134,7 @@ pub struct Member {
 #[must_use]
 pub fn lease_timing(profile: Profile) -> Timing {
     match profile {
+        Profile::Fastest => Timing::FASTEST,
         Profile::Fast => Timing::FAST,
         Profile::Default => Timing::DEFAULT,
         Profile::Wan => Timing::WAN,
@@ -141,7 +145,7 @@ pub fn lease_timing(profile: Profile) -> Timing {
 pub fn raft_timing(profile: Profile) -> RaftTiming {
     let ms = Duration::from_millis;
     match profile {
-        Profile::Fast => {
+        Profile::Fastest | Profile::Fast => {
             RaftTiming { heartbeat: ms(15), election_min: ms(60), election_max: ms(100) }
         }
         Profile::Default => {
@@ -243,7 +247,6 @@ impl Member {
         };
         let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
-
         let last = LastCounts::default();
         let echo_source = counters.clone();
         let line_history = LineHistory::start(context.clone(), move || echo_source.take_echoes());
@@ -262,6 +265,7 @@ impl Member {
             drift,
             pending_hosts: Arc::default(),
             vrid_conflicts: VridConflicts::default(),
+            slowness: Slowness::start(&context, timing, raft_timing(config.profile)),
             resync: Resync::default(),
             nat_sync: Arc::default(),
             firewall_log: FirewallLog::default(),

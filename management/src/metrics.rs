@@ -5,6 +5,7 @@ mod store;
 use crate::counters::AccessCounts;
 use crate::process::Process;
 use gateway::clock;
+use gateway::cluster::slowness::Cause;
 use gateway::cluster::time::Plan;
 use gateway::eligibility::Fault;
 use gateway::member::Member;
@@ -168,6 +169,11 @@ fn health(text: &mut Text, member: &Member) {
     let drained = ("{reason=\"drained\"}".to_owned(), u64::from(member.context.is_drained()));
     let rows = rows.into_iter().chain([drained]).collect();
     text.gauge("tandem_unfit", "1 while this node is not eligible to be active, by reason.", rows);
+    let slow = Cause::ALL.map(|cause| {
+        (format!("{{cause=\"{}\"}}", cause.label()), u64::from(member.slowness.has(cause)))
+    });
+    let help = "1 while this node is too slow for its timer profile, by cause.";
+    text.gauge("tandem_node_slow", help, slow.into());
     let disk = member.context.store.disk();
     let us = |d: Option<std::time::Duration>| {
         one(u64::try_from(d.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))

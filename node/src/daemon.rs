@@ -165,7 +165,7 @@ impl Daemon {
             .mode(0o700)
             .create(dir)
             .map_err(file_error(dir))?;
-        if config.profile == Profile::Fast {
+        if matches!(config.profile, Profile::Fastest | Profile::Fast) {
             let measured = dir.clone();
             tokio::task::spawn_blocking(move || disk::check_fast(&measured))
                 .await

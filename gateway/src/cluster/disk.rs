@@ -192,7 +192,7 @@ const FAST_FLUSH: Duration = Duration::from_millis(5);
 pub enum FastProfileError {
     /// Real-time scheduling was denied, the disk is too slow, or both.
     #[error(
-        "profile \"fast\" is not supported on this machine: {}. Or set cluster.profile = \"default\" on all nodes",
+        "profiles \"fast\" and \"fastest\" are not supported on this machine: {}. Or set cluster.profile = \"default\" on all nodes",
         failures.join("; ")
     )]
     Unsupported {
@@ -200,7 +200,7 @@ pub enum FastProfileError {
         failures: Vec<String>,
     },
     /// The measurement itself failed.
-    #[error("profile \"fast\": cannot measure the disk in {dir}: {source}")]
+    #[error("cannot measure the disk in {dir} for the timer profile: {source}")]
     Measure {
         /// The data directory.
         dir: String,

@@ -34,6 +34,8 @@ pub use outage_reports::report_gaps;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay after a failed takeover.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Minimum time for a new owner to apply its assignment and request a lease, however short leases are.
+const OWNER_GRACE_MIN: Duration = Duration::from_millis(120);
 /// Timeout for committing a new owner.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum seal attempts per takeover. Each retry goes above the epoch that a voter reported.
@@ -190,7 +192,8 @@ impl Manager {
             entry.promised |= live;
             // Allow 1.5 lease periods for an owner that this voter has not heard from: the owner may have just been
             // appointed, or this node may have just started.
-            let grace_over = now >= entry.since + self.timing.lease.mul_f32(1.5);
+            let grace = self.timing.lease.mul_f32(1.5).max(OWNER_GRACE_MIN);
+            let grace_over = now >= entry.since + grace;
             let is_lost = !live && (entry.promised || grace_over || group.owner.is_none());
             if is_lost && state.hold(group.id).is_none() {
                 suspects.push((group.id, group.epoch));

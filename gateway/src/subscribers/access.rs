@@ -20,6 +20,7 @@ mod refused;
 mod renewal_requests;
 mod statics;
 mod tags;
+mod unconfirmed;
 
 pub use engine::{Engine, EventCounters, Output, Pending, Shared};
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};
@@ -376,7 +377,8 @@ impl Access {
     }
 
     /// Retires the engine, and logs the end of service if the fence has closed.
-    fn end(&mut self, epoch: Epoch, group: &str, in_flight: InFlight, engine: Engine) {
+    fn end(&mut self, epoch: Epoch, group: &str, in_flight: InFlight, mut engine: Engine) {
+        engine.leave_logins(&mut self.clients);
         tokio::spawn(retire(engine));
         self.leftover = (epoch, in_flight);
         if !self.context.lease.status().borrow().open.contains_key(&self.group) {

@@ -9,14 +9,15 @@ use super::policing::LimitedLines;
 use super::pppoe::PppoeAccess;
 use super::refused::RefusedList;
 use super::statics::StaticAccess;
+use super::unconfirmed::UnconfirmedLogins;
 use crate::peer::counters::Echo;
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::UnknownSource;
 use ether::{Arp, ArpOperation, Frame, Udp4, ethertype};
 use model::{
-    Attachment, Group, GroupId, GroupService, MacAddr, Pool, PortId, Session, SessionId,
-    SessionKind, Tick, UnixMs, Vlans,
+    Attachment, DownReason, Group, GroupId, GroupService, MacAddr, Pool, PortId, Session,
+    SessionId, SessionKind, Tick, UnixMs, Vlans,
 };
 use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
@@ -162,12 +163,13 @@ pub struct Shared {
     pub packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
 }
 
-/// DHCP client state that one engine passes to its successor on the same node.
+/// Client state that one engine passes to its successor on the same node.
 #[derive(Default)]
 pub(super) struct ClientState {
     reconnects: Reconnects,
     renewals: ForceRenew,
     renewals6: Reconfigure,
+    unconfirmed: UnconfirmedLogins,
 }
 
 /// The engine's output queue, with the group's ID and virtual MAC.
@@ -176,6 +178,7 @@ pub(super) struct Wire {
     pub(super) vmac: MacAddr,
     pub(super) output: Vec<Output>,
     pub(super) quorum: Quorum,
+    unconfirmed: UnconfirmedLogins,
 }
 
 /// The origin of a received frame.
@@ -211,6 +214,7 @@ impl Wire {
     }
 
     pub(super) fn propose(&mut self, pending: Pending, op: SessionOp) {
+        self.unconfirmed.on_proposal(&op);
         self.output.push(Output::Propose { pending, op });
     }
 }
@@ -239,12 +243,14 @@ impl Engine {
         let ipv6 =
             ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
         let Shared { counters, pending_hosts, .. } = shared;
+        let unconfirmed = UnconfirmedLogins::new(group.id, state);
         Self {
             wire: Wire {
                 group: group.id,
                 vmac: group.virtual_mac(),
                 output: Vec::new(),
                 quorum: Quorum::default(),
+                unconfirmed,
             },
             pppoe,
             dhcp: serves(GroupService::Dhcp)
@@ -371,6 +377,7 @@ impl Engine {
     pub fn on_outcome(&mut self, pending: Pending, outcome: &OpOutcome, state: &State, now: Tick) {
         match pending {
             Pending::PppoeUp { sid } => {
+                self.wire.unconfirmed.on_outcome(sid, outcome, now);
                 if let Some(pppoe) = &mut self.pppoe {
                     pppoe.on_outcome(&mut self.wire, sid, outcome, state, now);
                 }
@@ -473,6 +480,10 @@ impl Engine {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_time(&mut self.wire, state, now);
         }
+        for session in self.wire.unconfirmed.on_time(self.wire.group, state, now) {
+            let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };
+            self.wire.propose(Pending::Down { session }, op);
+        }
         self.withhold_proposals(state, now);
     }
 
@@ -495,8 +506,14 @@ impl Engine {
         clients
     }
 
+    /// Leaves the logins that await their commit to the next engine.
+    pub(super) fn leave_logins(&mut self, clients: &mut ClientState) {
+        clients.unconfirmed = std::mem::take(&mut self.wire.unconfirmed);
+    }
+
     pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
-        let ClientState { reconnects, renewals, renewals6 } = clients;
+        let ClientState { reconnects, renewals, renewals6, unconfirmed } = clients;
+        self.wire.unconfirmed.adopt(unconfirmed, now);
         if let Some(dhcp) = &mut self.dhcp {
             dhcp.reconnects = reconnects;
             dhcp.set_renewals(renewals, state, now);
@@ -512,7 +529,7 @@ impl Engine {
         let pppoe = self.pppoe.as_ref().and_then(PppoeAccess::deadline);
         let dhcp = self.dhcp.as_ref().and_then(DhcpAccess::deadline);
         let ipv6 = self.ipv6.as_ref().and_then(Ipv6Access::deadline);
-        [pppoe, dhcp, ipv6].into_iter().flatten().min()
+        [pppoe, dhcp, ipv6, self.wire.unconfirmed.deadline()].into_iter().flatten().min()
     }
 
     /// Takes the queued actions, in order.

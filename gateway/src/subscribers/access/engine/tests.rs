@@ -25,6 +25,7 @@ mod settings;
 mod statics;
 mod storm;
 mod stray_frames;
+mod unconfirmed;
 mod users;
 
 const GROUP: GroupId = GroupId(1);
