@@ -147,6 +147,8 @@ async fn cluster_commands_report_their_result_and_wait_for_it() {
         ("DELETE cluster/members/2", bng2),
         ("POST cluster/leader", json!({ "from": "wit", "to": "bng1" })),
         ("POST groups/south/failover", moved),
+        ("PUT groups/south/hold", group("bng1", 4)),
+        ("DELETE groups/south/hold", group("bng1", 4)),
     ])
     .await;
     let (code, out, err) = site.run(&["node", "drain", "bng1"]);
@@ -161,6 +163,11 @@ async fn cluster_commands_report_their_result_and_wait_for_it() {
         (&["cluster", "transfer-leader"], "bng1 is the leader (was wit)"),
         (&["cluster", "remove", "2"], "node bng2 (2) removed"),
         (&["group", "failover", "south"], moved_text),
+        (&["group", "hold", "extend", "south"], "the hold on south now lasts 60 min"),
+        (
+            &["group", "hold", "end", "south"],
+            "the hold on south has ended; another node can take over",
+        ),
     ];
     for (args, want) in rows {
         assert_output(&site.ok(args), want);

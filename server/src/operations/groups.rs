@@ -18,15 +18,15 @@ use gateway::peer::request;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
-use management::switchover::{STATUS_TIMEOUT, switch, wait_open};
+use management::switchover::{switch, wait_open};
 use model::{MoveReason, NodeId};
 use raft_store::{Command, HoldEnd};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Timeout for the active node to extend its hold.
-const EXTEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a response from the node that has a hold.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// List redundancy groups
 ///
@@ -210,7 +210,7 @@ pub async fn extend_hold(
     }
     let hold = hold_of(&api, &name)?.request;
     let extend = request::ExtendHold { group: hold.group, duration_s, by: caller.username };
-    let extended = api.member()?.context.request(hold.node, &extend, EXTEND_TIMEOUT).await;
+    let extended = api.member()?.context.request(hold.node, &extend, HOLDER_TIMEOUT).await;
     extended.map_err(|error| ApiError::conflict(format!("the hold was not extended: {error}")))?;
     group_status(&api, &name).await
 }
@@ -236,7 +236,7 @@ pub async fn end_hold(
 ) -> ApiResult<GroupStatus> {
     let hold = hold_of(&api, &name)?;
     let (group, node) = (hold.request.group, hold.request.node);
-    if !ownership::statuses(&api.member()?.context, vec![node], STATUS_TIMEOUT).await.is_empty() {
+    if !ownership::statuses(&api.member()?.context, vec![node], HOLDER_TIMEOUT).await.is_empty() {
         return Err(ApiError::conflict(
             "the node with the hold is running; to move the group, use `bngctl group failover`",
         ));

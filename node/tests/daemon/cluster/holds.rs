@@ -1,11 +1,13 @@
 //! Holds: forwarding without a quorum, and the takeover that has to wait for it.
 
-use crate::support::trio::{Trio, eventually};
+use crate::support::trio::{TIMEOUT, Trio, eventually};
 use api::types::operations::DrainRequest;
 use api::types::{ExtendHoldRequest, FailoverRequest};
 use gateway::clock;
 use gateway::config::{Config, HoldConfig};
+use gateway::member::Member;
 use model::{Fence, NodeId};
+use std::sync::Arc;
 use std::time::Duration;
 
 const SHORT_HOLD_S: u32 = 6;
@@ -24,10 +26,16 @@ async fn restart(trio: &mut Trio, config: Config) {
     eventually("it is a member", || trio.daemons.last()?.member.get().map(|_| ())).await;
 }
 
-/// Waits until the active node has a hold, and returns that node.
+/// Waits until the active node has a hold that all running members know of, and returns that node.
 async fn holder(trio: &Trio) -> NodeId {
     let has_hold = |node| trio.member(node).context.status().holds.contains_key(&trio.group());
-    trio.wait_for_active("the active node has a hold", has_hold).await
+    let is_known = |member: &Arc<Member>| {
+        let context = &member.context;
+        let is_settled = context.lease.status().borrow().settled;
+        is_settled && context.store.has_leader() && context.store.state().holds().next().is_some()
+    };
+    let is_held = |node| has_hold(node) && trio.members().all(is_known);
+    trio.wait_for_active("the active node has a hold", is_held).await
 }
 
 /// Stops the witness, and returns its configuration and the active node once that has a hold.
@@ -77,8 +85,13 @@ async fn a_hold_allows_a_planned_failover_and_ends_when_the_voter_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start_with(dir.path(), |config| holding_for(600, config)).await;
     let (witness, first) = lose_witness(&mut trio).await;
-    trio.client(0).failover("g1", &FailoverRequest::default()).await.unwrap();
-    assert_eq!(holder(&trio).await, trio.standby_of(first));
+    let second = trio.standby_of(first);
+    let to = trio.member(second).context.config.name.clone();
+    // The leadership may be moving at the same time.
+    let request = FailoverRequest { to: Some(to) };
+    let failover = async || while trio.client(0).failover("g1", &request).await.is_err() {};
+    tokio::time::timeout(TIMEOUT, failover()).await.expect("the group moves");
+    assert_eq!(holder(&trio).await, second);
 
     restart(&mut trio, witness).await;
     eventually("the hold ends", || {
@@ -120,6 +133,6 @@ async fn an_operator_can_end_the_hold_of_a_dead_node() {
     .await;
     // The leader may still be the dead node, or the newest renewal may not be applied yet.
     let end = async || while trio.client(0).end_hold("g1").await.is_err() {};
-    tokio::time::timeout(crate::support::trio::TIMEOUT, end()).await.expect("the hold ends");
+    tokio::time::timeout(TIMEOUT, end()).await.expect("the hold ends");
     trio.wait_for_active("the standby takes over", |node| node == standby).await;
 }
