@@ -7,13 +7,16 @@ use serde_json::Value;
 
 /// Commands not run here: they print a script, or need an NTP server, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 11] = [
+const SKIPPED: [&str; 13] = [
     "completions",
     "help",
     "cluster init",
     "cluster recover",
     "cluster restore",
     "firewall country",
+    // These two need a hold, and are tested in `answers`.
+    "group hold end",
+    "group hold extend",
     "machine reboot",
     "node rejoin",
     "time restart",
