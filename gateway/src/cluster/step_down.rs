@@ -27,10 +27,16 @@ impl StepDown {
     /// Returns the groups to release now.
     ///
     /// A new fault releases all open groups. A group opened later was assigned as a last resort and is kept, unless the
-    /// fault prevents forwarding. Faults that [keep the groups](Fault::keeps_groups) do not count.
-    fn step(&mut self, faults: &Faults, open: &BTreeMap<GroupId, Epoch>) -> Vec<GroupId> {
+    /// fault prevents forwarding. Faults that [keep the groups](Fault::keeps_groups) do not count. Without a
+    /// leader no other node can take over, so the groups are kept for as long as this one can forward.
+    fn step(
+        &mut self,
+        faults: &Faults,
+        open: &BTreeMap<GroupId, Epoch>,
+        has_leader: bool,
+    ) -> Vec<GroupId> {
         let now: BTreeSet<Fault> = faults.keys().copied().filter(|f| !f.keeps_groups()).collect();
-        let is_new = now.difference(&self.previous).next().is_some();
+        let is_new = has_leader && now.difference(&self.previous).next().is_some();
         let cannot_forward = now.iter().any(|f| f.prevents_forwarding());
         self.previous = now;
         if is_new || cannot_forward { open.keys().copied().collect() } else { Vec::new() }
@@ -52,7 +58,7 @@ async fn release_groups(context: &NodeContext) {
     loop {
         let now_faults = faults.borrow_and_update().clone();
         let open = lease.borrow_and_update().open.clone();
-        for group in step_down.step(&now_faults, &open) {
+        for group in step_down.step(&now_faults, &open, context.store.has_leader()) {
             let why = describe(&now_faults);
             warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, "releasing the group");
             context.lease.release(group);
@@ -134,8 +140,10 @@ mod tests {
         ];
         let mut step_down = StepDown::default();
         for (of, open, want, what) in rows {
-            let got = step_down.step(&faults(of), open);
+            let got = step_down.step(&faults(of), open, true);
             assert_eq!(!got.is_empty(), *want, "{what}");
         }
+        assert_eq!(step_down.step(&faults(&[Kernel]), &one, false), [], "nobody could take over");
+        assert_eq!(step_down.step(&faults(&[Kernel, Carrier]), &one, false), [GroupId(1)]);
     }
 }
