@@ -53,6 +53,8 @@ impl Paths {
 #[derive(Clone, Copy, Debug)]
 struct Replies {
     first: Tick,
+    /// The first one since the selected path last replied.
+    ahead: Tick,
     last: Tick,
 }
 
@@ -105,11 +107,13 @@ impl PeerPaths {
     /// or restarts is silent on all paths, and so causes no change.
     pub(super) fn on_reply(&mut self, path: NetworkPath, now: Tick, silence: Duration) -> bool {
         let Some(index) = self.paths.iter().position(|one| one.path == path) else { return false };
+        let selected_last = self.paths[self.selected].replies.map_or(Tick::ZERO, |r| r.last);
         let recent = self.paths[index].replies.filter(|replies| now.since(replies.last) < silence);
         let first = recent.map_or(now, |replies| replies.first);
-        self.paths[index].replies = Some(Replies { first, last: now });
-        let selected_last = self.paths[self.selected].replies.map_or(Tick::ZERO, |r| r.last);
-        let has_failed = now.since(first.max(selected_last)) >= silence;
+        let ahead = recent.map(|replies| replies.ahead).filter(|at| *at > selected_last);
+        let ahead = ahead.unwrap_or(now);
+        self.paths[index].replies = Some(Replies { first, ahead, last: now });
+        let has_failed = now.since(ahead) >= silence;
         let has_recovered = index < self.selected && now.since(first) >= RETURN_AFTER;
         if has_failed || has_recovered {
             self.selected = index;
@@ -154,20 +158,21 @@ mod tests {
         let rows: &[Row<'_>] = &[
             ("all is well", &[&[], &[]], &[]),
             ("two probes are lost", &[&[(2_000, 2_050)], &[]], &[]),
+            ("a stall begins between two probes", &[&[(2_000, 2_075)], &[(2_025, 2_075)]], &[]),
             ("the second path fails", &[&[], &[(2_000, 5_000)]], &[]),
             ("the member restarts", &[&[(2_000, 5_050)], &[(2_000, 5_000)]], &[]),
-            ("the first path fails", &[&[(2_000, 5_000)], &[]], &[(2_075, 1), (7_000, 0)]),
+            ("the first path fails", &[&[(2_000, 5_000)], &[]], &[(2_100, 1), (7_000, 0)]),
             ("it is down from the start", &[&[(0, 11_000)], &[]], &[(1_100, 1)]),
-            ("it flaps", &[&[(2_000, 3_000), (4_000, 5_000)], &[]], &[(2_075, 1), (7_000, 0)]),
+            ("it flaps", &[&[(2_000, 3_000), (4_000, 5_000)], &[]], &[(2_100, 1), (7_000, 0)]),
             (
                 "the second fails before the first is stable",
                 &[&[(2_000, 3_000)], &[(3_500, 11_000)]],
-                &[(2_075, 1), (3_575, 0)],
+                &[(2_100, 1), (3_600, 0)],
             ),
             (
                 "two of three fail, and the second returns",
                 &[&[(2_000, 11_000)], &[(2_000, 4_000)], &[]],
-                &[(2_075, 2), (6_000, 1)],
+                &[(2_100, 2), (6_000, 1)],
             ),
         ];
         for (what, down_ms, want) in rows {
