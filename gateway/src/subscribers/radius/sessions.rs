@@ -66,7 +66,8 @@ pub(super) async fn run(radius: Arc<Radius>) {
         });
         let Ok((due, idle, kept, owned)) = checked.await else { return };
         activity = kept;
-        for batch in idle {
+        // Without a quorum the entry could commit much later, when the subscriber is no longer idle.
+        for batch in idle.into_iter().filter(|_| radius.context.store.has_leader()) {
             radius.end_idle(batch).await;
         }
         let has_checkpoints = radius.context.store.state().level() >= LEVEL_CHECKPOINTS;
