@@ -1,7 +1,6 @@
 //! Rounds with a fault that takes the majority away. Each runs alone, and traffic must flow while it lasts.
 
-use super::{ABANDONING, EACH, FaultKind, POLL, Run, STAY};
-use crate::lab::churn::Churn;
+use super::{FaultKind, POLL, Run};
 use crate::lab::cluster::{Profile, pause};
 use crate::lab::quorum_faults::QuorumFault;
 use crate::lab::subscribers::Mark;
@@ -21,9 +20,7 @@ impl Run {
         self.timeline.note(&format!("inject {fault}"));
         self.registers.burst(&self.lab, &mut self.rng);
         let (injected_at, stalled_before) = (boottime_now(), self.stalls.total());
-        let churners = STAY..EACH - ABANDONING;
-        let mut churn = Churn::new(churners.clone().chain(churners.map(|i| EACH + i)));
-        let injected = fault.inject(&mut self.lab.cluster, &self.lab.subscribers, &mut churn).await;
+        let injected = fault.inject(&mut self.lab.cluster).await;
         let mut outstanding = injected.with_context(|| format!("inject {fault}"))?;
         let lease = Profile::Default.lease();
         let length = Duration::from_millis(self.rng.random_range(500..3000));

@@ -44,7 +44,7 @@ impl Registers {
     /// Creates registers from the first PPPoE sessions, which stay up, and from the configuration.
     ///
     /// # Errors
-    /// Fails if the initial values cannot be read.
+    /// Fails if the initial values cannot be read, or the configuration cannot be written.
     pub(super) async fn start(lab: &Lab) -> Result<Self> {
         let mut history = History::default();
         for i in 0..REGISTERS {
@@ -59,7 +59,23 @@ impl Registers {
         history.begin(Key::Setting, 0);
         let keys = history.keys();
         let history = Arc::new(Mutex::new(history));
-        Ok(Self { history, keys, writes: 0, tasks: tokio::task::JoinSet::new() })
+        let mut this = Self { history, keys, writes: 0, tasks: tokio::task::JoinSet::new() };
+        this.write_setting(lab).await?;
+        Ok(this)
+    }
+
+    /// Writes the configuration until a write is acknowledged, which the faults must then preserve. Later writes start
+    /// during faults, so a run without a majority may have no other.
+    async fn write_setting(&mut self, lab: &Lab) -> Result<()> {
+        let until = boottime_now() + TIMEOUT;
+        while !lock(&self.history).has_acknowledged_write(Key::Setting) {
+            ensure!(boottime_now() < until, "no write of the configuration was acknowledged");
+            self.writes += 1;
+            let clients = vec![lab.cluster.client(NodeName(0)).clone()];
+            set(clients, Key::Setting, value_of(self.writes), self.history.clone()).await;
+            pause(REPEAT_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Starts a write or a read of a random register through a random node.
@@ -97,8 +113,7 @@ impl Registers {
     /// Waits for operations in flight, reads every register once more, and checks the history.
     ///
     /// # Errors
-    /// Fails if a register is unreadable or not linearizable, a write was applied twice, or no configuration write was
-    /// ever acknowledged (so nothing was tested).
+    /// Fails if a register is unreadable or not linearizable, or a write was applied twice.
     pub(super) async fn finish(&mut self, lab: &Lab) -> Result<()> {
         while self.tasks.join_next().await.is_some() {}
         for &key in &self.keys {
@@ -110,8 +125,6 @@ impl Registers {
             let returned = Some(boottime_now());
             lock(&self.history).add(key, Op { kind: Kind::Read, value, invoked, returned });
         }
-        let committed = lock(&self.history).has_acknowledged_write(Key::Setting);
-        ensure!(committed, "no write of the configuration was acknowledged in the whole run");
         check_exactly_once(lab).await?;
         self.verdict()
     }

@@ -1,11 +1,10 @@
 //! Faults that take the Raft majority or its network away and leave the active node able to forward. A single gateway
 //! would survive each of them, so the cluster must too.
 
-use super::churn::Churn;
 use super::cluster::{Cluster, DATA_NODES, GROUP, NodeName, eventually, pause};
 use super::disk;
-use super::faults::{is_up, links};
-use super::subscribers::Subscribers;
+use super::faults::is_up;
+use super::netns::ip_batch;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
 use nix::sys::signal::Signal;
@@ -20,10 +19,10 @@ const WITNESS: NodeName = NodeName(DATA_NODES);
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Timeout for a request while the cluster may lack a quorum.
 const QUORUM_MAX: Duration = Duration::from_secs(30);
-/// How long subscribers log in and out to use up the space that the Raft logs have preallocated.
-const EXHAUST_MAX: Duration = Duration::from_secs(20);
-/// Logins and logouts per 10 ms meanwhile.
-const EXHAUST_PER_TICK: usize = 8;
+/// Timeout for the stores on full disks to fail.
+const FAILURE_MAX: Duration = Duration::from_secs(20);
+/// Customers of 2 KB each in an import that exceeds the 256 KiB which a Raft log preallocates.
+const IMPORTED: usize = 150;
 const POLL: Duration = Duration::from_millis(100);
 
 /// A fault of several nodes.
@@ -33,7 +32,7 @@ pub enum QuorumFault {
     ManagementSwitch,
     /// The witness is drained and stopped. Once the active node has a hold, the standby is killed.
     WitnessThenStandby,
-    /// The file systems of all nodes fill up, and the Raft logs grow until their writes fail.
+    /// The file systems of all nodes fill up, and the stores of a majority fail.
     DisksFull,
 }
 
@@ -67,17 +66,12 @@ impl QuorumFault {
     ///
     /// # Errors
     /// Fails on a lab error, or if the cluster is not healthy.
-    pub async fn inject(
-        self,
-        cluster: &mut Cluster,
-        subscribers: &Subscribers,
-        churn: &mut Churn,
-    ) -> Result<Outstanding> {
+    pub async fn inject(self, cluster: &mut Cluster) -> Result<Outstanding> {
         let active = eventually("a node is active", STEP_MAX, || cluster.owner()).await?;
         let mut violation = None;
         let acted = match self {
             Self::ManagementSwitch => {
-                nodes().try_for_each(|node| links(node, &["mgmt"], false))?;
+                management_links("down")?;
                 !is_up("mgmt", active)?
             }
             Self::WitnessThenStandby => {
@@ -88,23 +82,7 @@ impl QuorumFault {
                 cluster.kill(standby_of(active))?;
                 true
             }
-            Self::DisksFull => {
-                let before = failures(cluster)?;
-                // The active node last, so that it has no healthy standby to hand over to.
-                for node in [standby_of(active), WITNESS, active] {
-                    disk::fill(&cluster.data(node))?;
-                }
-                let until = boottime_now() + EXHAUST_MAX;
-                loop {
-                    churn.run(subscribers, POLL, EXHAUST_PER_TICK).await;
-                    let now = failures(cluster)?;
-                    let failed = now.iter().zip(&before).filter(|(now, before)| now > before);
-                    let is_majority = 2 * failed.count() > cluster.nodes();
-                    if is_majority || boottime_now() >= until {
-                        break is_majority;
-                    }
-                }
-            }
+            Self::DisksFull => fill_disks(cluster, active).await?,
         };
         Ok(Outstanding { fault: self, active, acted, violation })
     }
@@ -117,9 +95,7 @@ impl Outstanding {
     /// Fails if the fault cannot be healed, or a hold outlasts it.
     pub async fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         match self.fault {
-            QuorumFault::ManagementSwitch => {
-                nodes().try_for_each(|node| links(node, &["mgmt"], true))
-            }
+            QuorumFault::ManagementSwitch => management_links("up"),
             QuorumFault::WitnessThenStandby => {
                 start_stopped(cluster)?;
                 drain_witness(cluster, false).await?;
@@ -147,8 +123,39 @@ fn nodes() -> impl Iterator<Item = NodeName> {
     (0..=DATA_NODES).map(NodeName)
 }
 
+/// Sets the management links of all nodes in one `ip` process, so that no node is the only one cut off for long.
+fn management_links(state: &str) -> Result<()> {
+    let lines: String = nodes().map(|node| format!("link set mgmt-{node} {state}\n")).collect();
+    ip_batch(Some("tdm-sw"), &lines)
+}
+
 fn standby_of(active: NodeName) -> NodeName {
     NodeName((active.0 + 1) % DATA_NODES)
+}
+
+/// Fills all disks, and returns whether the stores of the followers have failed.
+///
+/// A log that has preallocated space keeps working on a full disk, and a leader with a full disk refuses large writes. So
+/// the followers' disks fill first, then a large entry reaches them, and the leader's disk fills last.
+async fn fill_disks(cluster: &Cluster, active: NodeName) -> Result<bool> {
+    let status = cluster.wait("there is a leader", STEP_MAX, |s| s.leader.is_some()).await?;
+    let leader = cluster.by_name(&status.leader.unwrap_or_default())?;
+    let before = failures(cluster)?;
+    let followers = [standby_of(active), WITNESS, active].into_iter().filter(|n| *n != leader);
+    let followers: Vec<NodeName> = followers.collect();
+    followers.iter().try_for_each(|node| disk::fill(&cluster.data(*node)))?;
+    let failed = eventually("the followers' stores fail", FAILURE_MAX, || async {
+        let text = format!("{:0>1000}", boottime_now().as_ns());
+        let rows: String = (0..IMPORTED).map(|i| format!("bulk{i},pw,{text},{text}\n")).collect();
+        let file = format!("username,password,plan,note\n{rows}").into_bytes();
+        let imported = cluster.client(leader).import_users(file, false).await.map(drop);
+        let now = failures(cluster)?;
+        ensure!(followers.iter().all(|n| now[n.0] > before[n.0]), "import: {imported:?}");
+        Ok(())
+    });
+    let has_failed = failed.await.inspect_err(|error| eprintln!("lab: {error:#}")).is_ok();
+    disk::fill(&cluster.data(leader))?;
+    Ok(has_failed)
 }
 
 /// Starts the daemons that are not running, and returns them.

@@ -30,7 +30,7 @@ pub(super) async fn measure(
     lab.flowing(boottime_now() + WARM_UP).await?;
     let leader = lab.cluster.status().await?.leader;
     let mark = lab.subscribers.mark();
-    let mut outstanding = fault.inject(&mut lab.cluster, &lab.subscribers, churn).await?;
+    let mut outstanding = fault.inject(&mut lab.cluster).await?;
     churn.take_logins();
     churn.run(&lab.subscribers, duration, LOGINS_PER_TICK).await;
     let logins = churn.take_logins();
