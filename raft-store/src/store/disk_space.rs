@@ -42,6 +42,8 @@ impl DiskProblem {
             command,
             Command::Acquire { .. }
                 | Command::Place { .. }
+                | Command::Hold(_)
+                | Command::EndHold(_)
                 | Command::Sessions(_)
                 | Command::Expire
                 | Command::RaiseLevel { .. }
@@ -75,6 +77,8 @@ mod tests {
     #[test]
     fn the_reserve_is_only_used_for_essential_commands() {
         let essential = Command::Acquire { group: GroupId(1), node: NodeId(1), epoch: Epoch(2) };
+        let end = crate::command::HoldEnd { group: GroupId(1), up_to: model::Revision(9) };
+        let before_takeover = Command::EndHold(end);
         let ordinary = Command::RemoveSubscriber("somebody".into());
         // read-only, free bytes, essential command refused, other command refused
         let rows = [
@@ -92,6 +96,11 @@ mod tests {
             });
             assert_eq!(
                 problem.is_some_and(|problem| problem.blocks(&essential)),
+                essential_blocked,
+                "{row:?}"
+            );
+            assert_eq!(
+                problem.is_some_and(|problem| problem.blocks(&before_takeover)),
                 essential_blocked,
                 "{row:?}"
             );
