@@ -169,11 +169,11 @@ impl Daemon {
                 Arc::new(replayed.map_err(|e| ApiError::conflict(e.to_string()))?.state)
             }
         };
-        // Members whose stores have failed still vote on leases, and cannot learn that they were removed. Before a bad
-        // entry, this node's list of members may also be outdated, so no other one may run at all.
+        // Members whose stores have failed still vote on leases, and cannot learn that they were removed. It takes a
+        // majority of them to forward, or only one with a hold. A replayed state may lack the newest members and holds.
         let running = self.running_members(&state).await;
-        let running_max =
-            if up_to.is_some() || member.is_none() { 0 } else { state.nodes().count() / 2 };
+        let one_may_forward = up_to.is_some() || member.is_none() || state.holds().next().is_some();
+        let running_max = if one_may_forward { 0 } else { state.nodes().count() / 2 };
         if running.len() > running_max {
             return Err(ApiError::conflict(format!(
                 "other members are still running and could serve the same subscribers: {}. Stop bngd there first",

@@ -234,12 +234,12 @@ pub fn recover(
         // The revisions of the discarded entries must not be reused either.
         state.advance(last);
         let state = state.into_recovered(cfg.cluster_id.clone(), node);
-        create_from_state(
-            &StoreConfig { data_dir: new.clone(), ..cfg.clone() },
-            &state,
-            node,
-            term + 1,
-        )?;
+        let new_cfg = StoreConfig { data_dir: new.clone(), ..cfg.clone() };
+        if let Err(error) = create_from_state(&new_cfg, &state, node, term + 1) {
+            let _best_effort = std::fs::remove_dir_all(&new);
+            let cause = std::error::Error::source(&error).unwrap_or(&error);
+            return Err(OpenError::Recovery(format!("the new store cannot be written: {cause}")));
+        }
         std::fs::rename(dir, &old).map_err(&failed)?;
         old_dir = Some(old);
     }
