@@ -15,7 +15,6 @@ use raft_store::{
     SessionBatch, SessionOp, State,
 };
 use sha2::{Digest as _, Sha256};
-use std::io::Write as _;
 use std::path::Path;
 
 const KEY: &str =
@@ -29,10 +28,12 @@ const LEASE_S: u32 = 86_400;
 pub(super) async fn restore(cluster: &mut Cluster, subscribers: u16, dir: &Path) -> Result<()> {
     let (path, key) = (dir.join("backup"), Secret::new(KEY));
     let mut download = cluster.client(NodeName(0)).backup(key.clone()).await?;
-    let mut file = std::fs::File::create(&path)?;
+    let mut file = Vec::new();
     while let Some(chunk) = download.next().await? {
-        file.write_all(&chunk)?;
+        file.extend_from_slice(&chunk);
     }
+    let header_end = file.iter().position(|byte| *byte == b'\n').context("no backup header")?;
+    std::fs::write(&path, &file[header_end + 1..])?;
     let mut state = raft_store::read_backup(&path, KEY, &download.info.cluster_id)?;
     age(&mut state, subscribers)?;
     raft_store::write_backup(&state, KEY, &path)?;
