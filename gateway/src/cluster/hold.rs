@@ -157,7 +157,8 @@ impl Holds {
         if has_quorum {
             self.quorum_at = (now, self.context.store.now());
         }
-        let is_lost = !has_votes || now >= self.quorum_at.0 + ELECTION_MAX;
+        let is_on_hold = !has_votes && !lease.holds.is_empty();
+        let is_lost = is_on_hold || now >= self.quorum_at.0 + ELECTION_MAX;
         let is_alone = is_lost && !lease.open.is_empty();
         let since = &self.context.no_quorum_since;
         if is_alone != since.borrow().is_some() {

@@ -326,8 +326,10 @@ impl Holder {
     /// Returns the voters that have promised nothing for a whole lease, each with the time since which it is silent. A
     /// voter appears once for each group.
     pub fn silent_voters(&self, now: Tick) -> impl Iterator<Item = (NodeId, Tick)> + '_ {
-        let last_promises = self.held.values().flat_map(|held| {
-            let last = |node: &NodeId| held.acked.get(node).copied().unwrap_or(held.acquired_at);
+        let last_promises = self.held.values().flat_map(move |held| {
+            // A voter that has just joined has had no chance to answer.
+            let start = held.acquired_at.max(self.settled_at.unwrap_or(now));
+            let last = move |node: &NodeId| held.acked.get(node).copied().unwrap_or(start);
             self.membership.voters.iter().flatten().map(move |node| (*node, last(node)))
         });
         last_promises.filter(move |(_, at)| *at + self.timing.lease <= now)

@@ -334,4 +334,6 @@ fn a_voter_is_silent_after_a_lease_without_a_promise() {
     grant_renewal(&mut h, 1_100);
     assert_eq!(h.silent_voters(at(1_199)).count(), 0);
     assert_eq!(h.silent_voters(at(1_200)).collect::<Vec<_>>(), [(NodeId(3), at(1_000))]);
+    h.set_membership(Membership::uniform(6, [1, 2, 4].map(NodeId)));
+    assert_eq!(h.silent_voters(at(1_200)).count(), 0, "a new voter is not silent yet");
 }
