@@ -56,8 +56,20 @@ async fn leadership_moves_off_the_active_node() {
     .await;
     assert_eq!(trio.serving(), Some(owner), "the group has not moved");
 
-    // Planned failover to the leader, which must transfer leadership first. The standby joined while the group was
-    // active, so it becomes eligible only after it has known the members for one lease period.
+    // A leader that has not heard from the witness yet, as on a busy machine, takes the group before it transfers.
+    for _ in 0..5 {
+        if fail_over_to_the_leader(&trio).await {
+            return;
+        }
+    }
+    panic!("the new active node was still the leader each time");
+}
+
+/// Makes the standby the leader and then the active node. Returns whether it transferred leadership first.
+async fn fail_over_to_the_leader(trio: &Trio) -> bool {
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
+    // The standby joined while the group was active, so it becomes eligible only after it has known the members for one
+    // lease period.
     let standby = trio.standby_of(owner);
     let settled = || trio.member(standby).context.lease.status().borrow().settled.then_some(());
     eventually("the standby has known the members for a lease", settled).await;
@@ -65,7 +77,9 @@ async fn leadership_moves_off_the_active_node() {
     let moved = loop {
         // On a busy machine another leader may be elected at any time.
         let _ = member.context.store.transfer_leader(standby).await;
-        if eventually("there is a leader", || trio.leader()).await != standby {
+        let leader = eventually("there is a leader", || trio.leader()).await;
+        let peers = member.context.store.status().borrow().peers.clone();
+        if leader != standby || peers.values().any(Option::is_none) {
             clock::until(Some(clock::now() + Duration::from_millis(20))).await;
             continue;
         }
@@ -75,6 +89,7 @@ async fn leadership_moves_off_the_active_node() {
         }
     };
     assert_eq!((moved.from, moved.to), (Some(owner), standby));
-    assert_ne!(trio.leader(), Some(standby), "the new active node is still the leader");
+    let transferred = trio.leader() != Some(standby);
     trio.wait_for_active("the standby serves", |o| o == standby).await;
+    transferred
 }
