@@ -208,6 +208,19 @@ pub struct DataplaneStartup {
     pub policy: DataplanePolicy,
 }
 
+impl DataplaneStartup {
+    /// Returns the data plane and its sockets, or `None` if the member starts without them.
+    fn into_parts(self) -> Result<Option<(Arc<Dataplane>, GroupSockets)>, MemberError> {
+        match self.dataplane.0 {
+            Err(error) if self.policy == DataplanePolicy::Optional && may_open_later(&error) => {
+                error!(event = "TANDEM-DATAPLANE-FAILED", %error, "the data plane failed to open; this node only votes, and retries every {} s", REOPEN_INTERVAL.as_secs());
+                Ok(None)
+            }
+            opened => opened,
+        }
+    }
+}
+
 impl Member {
     /// Starts all tasks on top of an open store.
     ///
@@ -218,17 +231,10 @@ impl Member {
         identity: Identity,
         ca: Option<ClusterCa>,
         store: Store,
-        DataplaneStartup { dataplane: OpenedDataplane(opened), policy }: DataplaneStartup,
+        dataplane: DataplaneStartup,
         handler: ManagementHandler,
     ) -> Result<Arc<Self>, MemberError> {
-        let opened = match opened {
-            Err(error) if policy == DataplanePolicy::Optional && may_open_later(&error) => {
-                error!(event = "TANDEM-DATAPLANE-FAILED", %error, "the data plane failed to open; this node only votes, and retries every {} s", REOPEN_INTERVAL.as_secs());
-                None
-            }
-            opened => opened?,
-        };
-        let (plane, sockets) = opened.unzip();
+        let (plane, sockets) = dataplane.into_parts()?.unzip();
         let timing = lease_timing(config.profile);
         let lease = start_lease(config, &identity, timing, &store, plane.clone())?;
         let (programmed_tx, programmed) = watch::channel(Revision(0));

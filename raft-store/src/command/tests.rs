@@ -234,8 +234,7 @@ fn commands() -> Vec<Command> {
     ];
     commands.extend(ops().into_iter().map(batch));
     commands.extend(documents());
-    commands.extend(history::commands());
-    commands.extend(hold::commands());
+    commands.extend(history::commands().into_iter().chain(hold::commands()));
     commands.push(change_api_user());
     commands
 }

@@ -43,6 +43,10 @@ impl State {
         Ok(())
     }
 
+    pub(super) fn load_hold(&mut self, hold: Hold) {
+        self.holds.insert(hold.request.group, hold);
+    }
+
     /// Refuses a new epoch for a group that is on hold.
     pub(super) fn check_not_on_hold(&self, group: GroupId) -> Result<(), Refusal> {
         match self.hold(group) {

@@ -5,7 +5,7 @@
 
 use super::clients::Window;
 use super::{
-    AccountingRecord, Cluster, DayUsage, Document, Hold, JoinToken, LeasePolicy, State, UsageMark,
+    AccountingRecord, Cluster, DayUsage, Document, JoinToken, LeasePolicy, State, UsageMark,
 };
 use crate::command::collection;
 use crate::command::proto::{self, SnapshotMeta};
@@ -512,10 +512,7 @@ impl Loader {
             CHECKPOINTS => state.load_checkpoint(read_message(kind, bytes)?)?,
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
-            HOLDS => {
-                let hold: Hold = read::<proto::SnapshotHold, _>(kind, bytes)?;
-                state.holds.insert(hold.request.group, hold);
-            }
+            HOLDS => state.load_hold(read::<proto::SnapshotHold, _>(kind, bytes)?),
             _ => return Err(SnapshotError::UnknownSection(kind)),
         }
         Ok(())
