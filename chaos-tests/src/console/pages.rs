@@ -31,6 +31,17 @@ fn untrusted_on(page: &str) -> Vec<String> {
 }
 
 impl Site {
+    /// Follows a menu entry. The audit log is limited to user changes, since a busy node's warnings can fill its page.
+    async fn open_page(&self, page: &str) -> Result<()> {
+        self.browser.follow(page).await?;
+        if page == "Audit log" {
+            let origin = self.browser.run("return location.origin;", &json!([])).await?;
+            let origin = origin.as_str().context("the page has no origin")?;
+            self.browser.open(&format!("{origin}/journal?show=changes")).await?;
+        }
+        Ok(())
+    }
+
     /// Checks every page of the menu, the list of refused logins and the pages of two subscribers.
     ///
     /// # Errors
@@ -41,7 +52,7 @@ impl Site {
             menu.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         ensure!(!menu.is_empty(), "the page has no menu");
         for page in menu {
-            let opened = self.browser.follow(page).await;
+            let opened = self.open_page(page).await;
             self.check_page(checks, page, opened, untrusted_on(page)).await;
         }
         let opened = self.refused().await;
