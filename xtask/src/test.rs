@@ -25,6 +25,7 @@ const EXCLUSIVE: &[Step] = &[
     Step::new("lab: storm", steps::storm),
     Step::new("lab: setup", steps::setup),
     Step::new("lab: aaa", steps::aaa),
+    Step::new("lab: access", steps::access),
     Step::new("lab: chaos", steps::chaos),
     Step::new("lab: vm", steps::vm),
     Step::new("package", steps::package),
@@ -33,15 +34,11 @@ const EXCLUSIVE: &[Step] = &[
 /// Labs that spend much of their time waiting for protocol timers. The two lists run side by side, after [`EXCLUSIVE`].
 const PARALLEL: [&[Step]; 2] = [
     &[
-        Step::new("lab: access", steps::access),
         Step::new("lab: policy", steps::policy),
         Step::new("lab: radius", steps::radius),
-    ],
-    &[
-        Step::new("lab: companions", steps::companions),
-        Step::new("lab: core", steps::core),
         Step::new("lab: console", steps::console),
     ],
+    &[Step::new("lab: companions", steps::companions), Step::new("lab: core", steps::core)],
 ];
 
 /// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
