@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// What it takes to end a store failure, from least to most.
+/// The remedy for a store failure, ordered from least to most disruptive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Remedy {
     /// The store reopens its log by itself as soon as the disk accepts writes.
@@ -20,7 +20,7 @@ pub enum Remedy {
 pub struct Failure {
     /// The cause and the next step, for an operator.
     pub reason: String,
-    /// What ends the failure.
+    /// The remedy that ends the failure.
     pub remedy: Remedy,
 }
 

@@ -44,7 +44,7 @@ pub struct Outstanding {
     pub active: NodeName,
     /// Whether the fault certainly took effect. For full disks, the stores of a majority have failed.
     pub acted: bool,
-    /// What the cluster should have done and did not.
+    /// Unmet expectations of the cluster.
     pub violation: Option<String>,
 }
 

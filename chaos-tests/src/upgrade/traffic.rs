@@ -27,7 +27,7 @@ pub(super) struct Blocked {
     last: Tick,
 }
 
-/// What the subscribers had before a step.
+/// The subscribers' state before a step.
 pub(super) struct Before {
     sessions: Mark,
     /// IPv6 addresses, and the IPv4 address and port that the core sees.

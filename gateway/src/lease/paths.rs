@@ -14,7 +14,7 @@ use tokio::sync::watch;
 /// How long a preferred path must reply without a gap before Raft returns to it.
 const RETURN_AFTER: Duration = Duration::from_secs(2);
 
-/// What the lease thread and the rest of the daemon share about paths. Cheap to clone.
+/// Path state, shared between the lease thread and the rest of the daemon. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Paths {
     /// The members' additional addresses, which the lease thread follows.

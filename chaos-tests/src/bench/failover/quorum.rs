@@ -16,7 +16,7 @@ pub(super) struct Run {
     pub(super) measured: Measured,
     /// Logins that succeeded while the fault lasted.
     pub(super) logins: u64,
-    /// What the cluster or the fault should have done and did not.
+    /// Unmet expectations of the cluster or the fault.
     pub(super) violation: Option<String>,
 }
 

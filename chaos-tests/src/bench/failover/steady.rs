@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use std::fmt;
 use std::time::Duration;
 
-/// What happened under steady load.
+/// The result of a run under steady load.
 #[derive(Debug, serde::Serialize)]
 pub(super) struct Steady {
     seconds: u64,

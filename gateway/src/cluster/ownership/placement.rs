@@ -113,7 +113,7 @@ pub(super) struct TransferLimiter {
     tried: Option<(Cause, Tick, Duration)>,
 }
 
-/// What a transfer reacts to: the groups' epochs, and whether this node is unsuitable as a leader. A transfer changes
+/// The cause of a transfer: the groups' epochs, and whether this node is unsuitable as a leader. A transfer changes
 /// neither.
 type Cause = (BTreeMap<GroupId, Epoch>, bool);
 

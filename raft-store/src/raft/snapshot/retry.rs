@@ -14,7 +14,7 @@ const DELAY_MAX: Duration = Duration::from_secs(5 * 60);
 /// Maximum delay while the disk lacks space. Such an attempt writes nothing.
 const DELAY_WITHOUT_SPACE_MAX: Duration = Duration::from_secs(30);
 
-/// What the node was doing with a snapshot.
+/// The snapshot operation that was attempted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
     Build,
