@@ -178,7 +178,7 @@ pub(super) struct Wire {
     pub(super) vmac: MacAddr,
     pub(super) output: Vec<Output>,
     pub(super) quorum: Quorum,
-    unconfirmed: UnconfirmedLogins,
+    pub(super) unconfirmed: UnconfirmedLogins,
 }
 
 /// The origin of a received frame.

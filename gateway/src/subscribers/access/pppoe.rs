@@ -245,6 +245,9 @@ impl PppoeAccess {
             Ok(parsed) => parsed,
             Err(error) => return self.count("pppoe_drop", error.label()),
         };
+        if wire.unconfirmed.is_abandoned(wire.group, sid, state) {
+            return self.refuse(wire, from, frame.s_tag, sid, now);
+        }
         if !self.links.contains_key(&sid) {
             match state.session_by_pppoe(wire.group, sid) {
                 Some(session) if session.attachment == from => {

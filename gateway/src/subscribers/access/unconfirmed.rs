@@ -75,6 +75,12 @@ impl UnconfirmedLogins {
         self.abandoned.insert(sid, login);
     }
 
+    /// Returns whether an abandoned login created the session with this ID. Its host must not be given an address.
+    pub(super) fn is_abandoned(&self, group: GroupId, sid: u16, state: &State) -> bool {
+        let session = || state.session_by_pppoe(group, sid);
+        self.abandoned.get(&sid).is_some_and(|login| session().is_some_and(|s| login.created(s)))
+    }
+
     /// Returns the sessions that abandoned logins have created, and whose end must be proposed now.
     pub(super) fn on_time(&mut self, group: GroupId, state: &State, now: Tick) -> Vec<SessionId> {
         if state.group(group).map(|g| g.epoch) != self.epoch {

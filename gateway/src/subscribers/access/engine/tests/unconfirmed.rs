@@ -4,7 +4,10 @@ use super::*;
 
 /// Runs a login up to its proposal, and returns the proposal uncommitted.
 fn propose_login(fixture: &mut Fixture) -> (Pending, SessionOp) {
-    let mut client = PppoeClient::new("right");
+    propose_login_of(&mut PppoeClient::new("right"), fixture)
+}
+
+fn propose_login_of(client: &mut PppoeClient, fixture: &mut Fixture) -> (Pending, SessionOp) {
     let actions = client.discovery.step(::pppoe::client::Event::Start, fixture.now);
     let mut frames = client.discovery(actions, fixture.now);
     for _ in 0..20 {
@@ -78,6 +81,26 @@ fn a_login_in_flight_when_the_fence_closes_ends_when_it_opens_again() {
     commit_late(&mut fixture, op);
     reopen_fence(&mut fixture);
     assert_eq!(sessions_at(&mut fixture, 1_000), 0);
+}
+
+#[test]
+fn the_host_of_an_abandoned_login_is_disconnected_instead_of_given_an_address() {
+    let mut fixture = Fixture::new(10);
+    let mut client = PppoeClient::new("right");
+    let (_, op) = propose_login_of(&mut client, &mut fixture);
+    commit_late(&mut fixture, op);
+    reopen_fence(&mut fixture);
+    // The host repeats its IPCP request.
+    let later = client.ppp.deadline().unwrap();
+    let actions = client.ppp.step(ppp::client::Event::Deadline, later, &client.cfg);
+    let requests = client.ppp(actions);
+    let answers = fixture.frame(&requests[0]);
+    let codes = answers
+        .iter()
+        .map(|frame| Frame::parse(frame).unwrap())
+        .map(|f| (f.ethertype, f.payload[1]));
+    const PADT: u8 = 0xa7;
+    assert_eq!(Vec::from_iter(codes), [(ethertype::PPPOE_DISCOVERY, PADT)]);
 }
 
 #[test]
