@@ -5,7 +5,7 @@
 //! with the same Acct-Session-Id, Acct-Status-Type and Event-Timestamp.
 //!
 //! A Stop waits for its final counters. They come from the node that last forwarded the session or, if it does not
-//! respond, from the other nodes.
+//! respond, from the other nodes. A session that ends right after a planned failover may have more on the former node.
 
 use super::client::Outcome;
 use super::daily_usage::of_one_day;
@@ -20,7 +20,7 @@ use dataplane::Counters;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use futures::stream::FuturesUnordered;
-use model::{GroupId, NodeId, Revision, SessionId, Usage};
+use model::{GroupId, MoveReason, NodeId, Revision, SessionId, Usage};
 use raft_store::{AccountingKey, AccountingRecord, AccountingUpdate, Command, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +33,8 @@ const _: () = assert!(SCAN_MAX + 2 * RECORDS_MAX <= AccountingUpdate::KEYS_MAX);
 const POLL_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for a peer's final counters.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time after a planned failover within which the former node's final counter report arrives, retries included.
+const FINAL_REPORT_MS: u64 = 2_000;
 /// Timeout for committing an entry, and again for applying it locally.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -100,7 +102,7 @@ impl Driver {
         let state = self.radius.context.store.state();
         self.sender.follow(&state);
         self.log_dropped(&state);
-        let mut counted = self.local_final_counts(&state);
+        let mut counted = self.own_final_counts(&state).await;
         if self.sender.may_send(self.is_responsible(&state), clock::now()) {
             counted.extend(self.radius.estimate_overdue(&state).await);
             self.send_records(&state);
@@ -140,16 +142,26 @@ impl Driver {
     }
 
     /// Returns the final counters of ended sessions that this node forwarded.
-    fn local_final_counts(&self, state: &State) -> Vec<(AccountingKey, Usage)> {
+    async fn own_final_counts(&mut self, state: &State) -> Vec<(AccountingKey, Usage)> {
         let last = &self.radius.last;
         let open: BTreeSet<SessionId> = state.uncounted().map(|r| r.session.id).collect();
         // The state may lag behind the recorded counters, so keep live sessions too.
         last.retain(|id| open.contains(&id) || state.session(id).is_some());
-        let count = |record: &Arc<AccountingRecord>| {
-            let known = last.get(record.session.id).filter(|known| known.is_read)?;
-            Some(final_count(state, record, known.total))
-        };
-        own_uncounted(state, self.radius.context.me).filter_map(count).take(RECORDS_MAX).collect()
+        let is_read =
+            |r: &&Arc<AccountingRecord>| last.get(r.session.id).is_some_and(|c| c.is_read);
+        let own = own_uncounted(state, self.radius.context.me);
+        let own: Vec<_> = own.filter(is_read).take(RECORDS_MAX).collect();
+        let moved = own.iter().filter(|record| follows_planned_failover(state, record));
+        let moved: Vec<SessionId> = moved.map(|record| record.session.id).collect();
+        if !moved.is_empty() {
+            for record in self.radius.collect_final_counts(state, &moved).await {
+                let (id, total) = record.read();
+                last.record(id, total, false);
+            }
+        }
+        let count =
+            |r: &&Arc<AccountingRecord>| Some(final_count(state, r, last.get(r.session.id)?.total));
+        own.iter().filter_map(count).collect()
     }
 
     fn send_records(&mut self, state: &State) {
@@ -165,6 +177,13 @@ impl Driver {
         let label = self.sender.on_outcome(key, outcome, clock::now());
         self.radius.counters.add("radius_accounting", label);
     }
+}
+
+/// Returns whether a session ended so soon after a planned failover that the former node's final report may have missed it.
+fn follows_planned_failover(state: &State, record: &AccountingRecord) -> bool {
+    let recent = state.takeovers().rev().take_while(|t| t.at.0 + FINAL_REPORT_MS >= record.at.0);
+    let mut of_group = recent.filter(|takeover| takeover.group == record.session.group);
+    of_group.any(|takeover| takeover.reason.is_some_and(MoveReason::is_planned))
 }
 
 impl Radius {
@@ -208,9 +227,13 @@ impl Radius {
         }
     }
 
-    /// Returns this node's final counters of ended sessions.
+    /// Returns this node's final counters of ended sessions, or the current ones if it has not applied the end yet.
     pub(crate) fn last_counts(&self, sessions: &[SessionId]) -> Vec<Record> {
-        let known = |id: &SessionId| Some(Record::new(*id, self.last.get(*id)?.total));
+        let state = self.context.store.state();
+        let known = |&id: &SessionId| {
+            let live = state.session(id).map(|_| self.traffic.known(id));
+            Some(Record::new(id, self.last.get(id).map(|last| last.total).or(live)?))
+        };
         sessions.iter().filter_map(known).collect()
     }
 
