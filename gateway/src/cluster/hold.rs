@@ -204,7 +204,10 @@ pub async fn release(context: &NodeContext, group: GroupId) -> Result<(), String
     let up_to = context.request(hold.request.node, &request, TIMEOUT).await.map_err(|error| {
         format!("the active node has a hold and did not give it up ({error}); if it is down, run `bngctl group hold end`")
     })?;
-    commit(context, Command::EndHold(HoldEnd { group, up_to })).await?;
+    let revision = commit(context, Command::EndHold(HoldEnd { group, up_to })).await?;
+    // A node that lags would otherwise end the hold again and again.
+    let mut applied = context.store.applied();
+    drop(tokio::time::timeout(TIMEOUT, applied.wait_for(|at| *at >= revision)).await);
     info!(event = "TANDEM-HOLD-ENDED", %group, "the active node gave up its hold");
     Ok(())
 }
