@@ -15,14 +15,14 @@ const FUTURE_MAX_S: u64 = 60;
 /// Returns `CLOCK_BOOTTIME`, which the fence uses and which keeps counting during suspend.
 #[must_use]
 pub fn now() -> Tick {
-    dataplane::boottime_now()
+    platform::simulated().map_or_else(dataplane::boottime_now, |host| host.boot_time())
 }
 
 /// Returns this node's wall clock. The leader's wall clock becomes cluster time (see `raft_store`).
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
 pub fn wall() -> UnixMs {
-    unix(SystemTime::now())
+    platform::simulated().map_or_else(|| unix(SystemTime::now()), |host| host.wall_time())
 }
 
 fn unix(at: SystemTime) -> UnixMs {

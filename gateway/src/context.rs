@@ -70,6 +70,7 @@ impl NodeContext {
     #[must_use]
     pub fn has_kernel(&self) -> bool {
         self.config.dataplane.as_ref().is_none_or(|plane| !plane.simulated)
+            && platform::simulated().is_none()
     }
 
     /// Returns whether the replicated state marks this node as drained.
@@ -154,7 +155,7 @@ impl NodeContext {
                 .config
                 .dataplane
                 .as_ref()
-                .filter(|plane| !plane.access.is_empty())
+                .filter(|plane| !plane.access.is_empty() && platform::simulated().is_none())
                 .and_then(|plane| port_bytes(&plane.access)),
             store_failure: self.store.failure().map(|failure| failure.reason),
             disk_fault: self.eligibility.has(Fault::Disk),

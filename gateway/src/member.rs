@@ -189,6 +189,12 @@ impl OpenedDataplane {
     pub async fn open(config: &Config) -> Self {
         Self(open_with_sockets(config).await)
     }
+
+    /// Uses a data plane that is already open, with the control sockets of each group by name.
+    #[must_use]
+    pub fn of(opened: Option<(Arc<Dataplane>, BTreeMap<String, Ports>)>) -> Self {
+        Self(Ok(opened))
+    }
 }
 
 /// Whether a member may start if its data plane fails to open.
@@ -466,7 +472,7 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
     for port in &cfg.access {
         let socket = PacketSocket::open_access(&port.interface).map_err(failed(&port.interface))?;
         let core = match &cfg.core {
-            Some(core) => Some(Arc::new(PacketSocket::open_core(core).map_err(failed(core))?)),
+            Some(core) => Some(Arc::new(PacketSocket::open_core(core).map_err(failed(core))?) as _),
             None => None,
         };
         let ports =

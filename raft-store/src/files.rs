@@ -2,24 +2,9 @@
 //!
 //! Syncing a file or directory is not enough: it can still be lost unless its parent directory is synced too.
 
-use nix::sys::statvfs::{FsFlags, fstatvfs};
-use std::fs::{DirBuilder, File, OpenOptions};
+use platform::fs::{self, File, Open};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
-
-/// Syncs a file's data to disk.
-///
-/// # Errors
-/// Any I/O error. Also `ReadOnlyFilesystem` if the file system became read-only (by SysRq, for example) while the file
-/// was open, because ext4 then reports success without writing.
-pub(crate) fn sync_data(file: &File) -> io::Result<()> {
-    file.sync_data()?;
-    if fstatvfs(file)?.flags().contains(FsFlags::ST_RDONLY) {
-        return Err(io::ErrorKind::ReadOnlyFilesystem.into());
-    }
-    Ok(())
-}
 
 /// Syncs the parent directory of `path`, which makes a create, rename or removal durable.
 ///
@@ -35,9 +20,9 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Any I/O error.
 pub fn create_dir(dir: &Path) -> io::Result<()> {
-    let missing = |d: &&Path| !d.as_os_str().is_empty() && !d.exists();
+    let missing = |d: &&Path| !d.as_os_str().is_empty() && !fs::exists(d);
     let missing = dir.ancestors().take_while(missing).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    fs::create_dir_all(dir)?;
     // Sync even if the directory already exists: it may have just been created and not be on disk yet.
     dir.ancestors().take(missing.max(1)).try_for_each(sync_parent)
 }
@@ -51,15 +36,15 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     tmp.push(".tmp");
     let tmp = Path::new(&tmp);
     // Remove a leftover temporary file: it may have another mode, and `mode` only applies to new files.
-    if let Err(e) = std::fs::remove_file(tmp)
+    if let Err(e) = fs::remove_file(tmp)
         && e.kind() != io::ErrorKind::NotFound
     {
         return Err(e);
     }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(tmp)?;
+    let mut file = File::open_as(tmp, Open::CreatePrivate)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    std::fs::rename(tmp, path)?;
+    fs::rename(tmp, path)?;
     sync_parent(path)
 }
 
@@ -78,7 +63,7 @@ pub fn write_private_dir(dir: &Path, files: &[(&str, &[u8])]) -> io::Result<()> 
         write_private(&tmp.join(name), bytes)?;
     }
     remove_dir(dir)?;
-    std::fs::rename(tmp, dir)?;
+    fs::rename(tmp, dir)?;
     sync_parent(dir)
 }
 
@@ -87,7 +72,7 @@ pub fn write_private_dir(dir: &Path, files: &[(&str, &[u8])]) -> io::Result<()> 
 /// # Errors
 /// Any other I/O error.
 pub fn remove_dir(dir: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(dir) {
+    match fs::remove_dir_all(dir) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         Ok(()) | Err(_) => Ok(()),
     }

@@ -2,7 +2,7 @@
 
 mod compaction;
 mod disk_space;
-mod level;
+pub(crate) mod level;
 mod members;
 mod open;
 mod paths;
@@ -120,11 +120,10 @@ impl Inner {
     /// Waits until the queued writes are done and the log's files are closed. Raft must have stopped.
     async fn close_log(&self) {
         let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(writer) = writer {
-            let join = tokio::task::spawn_blocking(move || writer.join());
-            if tokio::time::timeout(SHUTDOWN_TIMEOUT, join).await.is_err() {
-                tracing::warn!("the log is still being written");
-            }
+        if let Some(writer) = writer
+            && tokio::time::timeout(SHUTDOWN_TIMEOUT, writer.join()).await.is_err()
+        {
+            tracing::warn!("the log is still being written");
         }
         let closed = Instant::now() + SHUTDOWN_TIMEOUT;
         while self.engine().is_some() && Instant::now() < closed {
@@ -277,6 +276,9 @@ impl Store {
     /// # Errors
     /// [`ProposeError`], except `Overloaded`.
     pub async fn read_index(&self) -> Result<Revision, ProposeError> {
+        if platform::Bug::StaleRead.is_planted() {
+            return Ok(self.state().applied());
+        }
         self.inner.read_index().await
     }
 

@@ -12,6 +12,7 @@ mod host;
 mod lab;
 mod openapi;
 mod package;
+mod sim;
 mod test;
 mod tidy;
 mod upgrade;
@@ -45,6 +46,8 @@ enum Task {
     Bench(lab::Bench),
     /// Inject seeded random faults and check all invariants. Needs root.
     Chaos(lab::Chaos),
+    /// Simulate whole clusters under seeded faults, deterministically. Does not need root.
+    Sim(sim::Options),
     /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes. Needs root.
     Upgrade(upgrade::Upgrade),
     /// Test real PPPoE clients in a virtual machine across a failover. Needs root.
@@ -86,6 +89,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Lab(task) => task.run(),
         Task::Bench(bench) => bench.run(),
         Task::Chaos(chaos) => chaos.run(),
+        Task::Sim(options) => sim::run(&options),
         Task::Upgrade(upgrade) => upgrade.run(),
         Task::Vm(vm) => vm.run(),
         Task::Powercut(powercut) => powercut.run(),

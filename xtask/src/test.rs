@@ -47,6 +47,7 @@ const BACKGROUND: &[Step] = &[
     Step::new("fuzz corpus", steps::fuzz),
     Step::new("clippy", steps::clippy),
     Step::new("doc tests", steps::doc),
+    Step::new("simulation", steps::simulation),
 ];
 
 /// The steps that `--fast` leaves out.

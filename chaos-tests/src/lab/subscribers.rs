@@ -10,7 +10,7 @@ mod line;
 mod load;
 mod pace;
 
-pub use host::{Host, Kind, mac_of};
+pub use host::{Host, HostEvent, Kind, index_of, mac_of};
 pub use ipv6::{Addresses, Ipv6State, SOURCES};
 pub use load::Load;
 

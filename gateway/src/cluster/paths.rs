@@ -32,7 +32,8 @@ const LOG_AFTER: Duration = Duration::from_secs(5);
 
 /// Starts using the saved addresses, and the tasks that keep them current.
 pub(crate) fn start(context: &NodeContext) {
-    let saved = std::fs::read(context.config.data_dir.join(ADDRESSES_FILE)).unwrap_or_default();
+    let saved =
+        platform::fs::read(context.config.data_dir.join(ADDRESSES_FILE)).unwrap_or_default();
     // The members replace a missing or damaged file.
     let saved: AdditionalAddresses = serde_json::from_slice(&saved).unwrap_or_default();
     let own = match (&context.config.additional_addresses, core_interface(&context.config)) {
@@ -155,7 +156,7 @@ fn endpoints(known: &AdditionalAddresses, config: &Config, state: &State) -> Clu
 
 async fn save(config: &Config, addresses: &AdditionalAddresses) -> std::io::Result<()> {
     let (file, json) = (config.data_dir.join(ADDRESSES_FILE), serde_json::to_vec(addresses)?);
-    tokio::task::spawn_blocking(move || write_private(&file, &json)).await?
+    platform::spawn_blocking(move || write_private(&file, &json)).await?
 }
 
 /// Keeps the Raft transport on the paths that the lease thread selects.

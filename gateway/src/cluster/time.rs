@@ -151,7 +151,7 @@ pub async fn status(context: &NodeContext) -> ClockInfo {
         offset_s: majority_offset(&clocks, state.nodes().count()).map(seconds),
         is_being_set: plan.requested,
         leases_longer_s: plan.stepped_ms / 1000,
-        synchronised: dataplane::clock_is_synchronised(),
+        synchronised: platform::simulated().is_some() || dataplane::clock_is_synchronised(),
         nodes: state
             .nodes()
             .map(|node| api::types::clock::NodeClock {

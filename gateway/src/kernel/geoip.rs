@@ -121,7 +121,7 @@ async fn refresh(file: &str) -> CacheEntry {
         return before;
     }
     let path = file.to_owned();
-    let read = tokio::task::spawn_blocking(move || read(&path)).await;
+    let read = platform::spawn_blocking(move || read(&path)).await;
     let now = match read.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(new) => CacheEntry { version, database: Some(Arc::new(new)), error: None },
         Err(why) => CacheEntry { version, database: before.database, error: Some(why) },

@@ -5,6 +5,7 @@ use super::handle::{Command, LeaseStatus, Settings};
 use super::net::Transport;
 use crate::clock;
 use model::{Epoch, GroupId, NodeId, Revision, Tick};
+use platform::Bug;
 use quorum_lease::{Event, Holder, Membership, Message, Promise, SealState, Sealer, Timing, Voter};
 use raft_store::LoggedHolds;
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,6 +192,9 @@ impl Actor {
                     "the epoch of an open fence only grows"
                 );
                 (self.fence)(group, until);
+                if Bug::FenceOutlastsLease.is_planted() {
+                    (self.fence)(group, until + self.timing.lease);
+                }
                 if self.open.insert(group, (epoch, until)).is_none_or(|(e, _)| e != epoch) {
                     self.gaps.opened(group, epoch, clock::now());
                     info!(%group, %epoch, "fence open");
@@ -273,7 +277,9 @@ impl Actor {
     }
 
     fn close_fence(&mut self, group: GroupId) {
-        (self.fence)(group, Tick::ZERO);
+        if !Bug::ReleaseWithOpenFence.is_planted() {
+            (self.fence)(group, Tick::ZERO);
+        }
         self.open.remove(&group);
     }
 

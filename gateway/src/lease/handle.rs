@@ -203,27 +203,15 @@ pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
     let (commands, inbox) = mpsc::unbounded_channel();
     let (publish, status) =
         watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
-    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let handle = runtime.handle().clone();
     let paths = Paths::default();
     let shared = paths.clone();
-    let (ready, bound) = std::sync::mpsc::channel();
-    std::thread::Builder::new().name("lease".into()).spawn(move || {
+    let prepare = || {
         dataplane::raise_thread_priority();
-        runtime.block_on(async move {
-            match Transport::bind(settings.listen, &settings.identity, settings.timing, shared) {
-                Ok(transport) => {
-                    let _ = ready.send(Ok(()));
-                    supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)).await;
-                }
-                Err(error) => {
-                    let _ = ready.send(Err(error));
-                }
-            }
-        });
+    };
+    let runtime = platform::spawn_runtime("lease", prepare, move || {
+        let transport =
+            Transport::bind(settings.listen, &settings.identity, settings.timing, shared)?;
+        Ok(supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)))
     })?;
-    bound
-        .recv()
-        .unwrap_or_else(|_| Err(std::io::Error::other("the lease thread died at start")))?;
-    Ok(Handle { commands, status, runtime: handle, paths })
+    Ok(Handle { commands, status, runtime, paths })
 }

@@ -9,6 +9,8 @@ use crate::clock;
 use crate::supervisor;
 use bytes::Bytes;
 use model::{ClusterId, NodeId};
+use platform::Bug;
+use quinn::Runtime as _;
 use quinn::congestion::{Controller, ControllerFactory};
 use quorum_lease::Timing;
 use raft_store::{AdditionalAddresses, Identity, NetworkPath};
@@ -112,17 +114,11 @@ impl Transport {
 
     fn open_endpoint(&mut self, local: IpAddr) -> std::io::Result<()> {
         let is_primary = local == self.listen.ip();
-        let address = SocketAddr::new(local, self.listen.port());
-        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-        // An interface without carrier may not have an additional address yet.
-        match local {
-            IpAddr::V4(_) => socket.set_freebind_v4(!is_primary)?,
-            IpAddr::V6(_) => socket.set_freebind_v6(!is_primary)?,
-        }
-        socket.bind(&address.into())?;
+        let socket = bind_udp(SocketAddr::new(local, self.listen.port()), is_primary)?;
         let (server, runtime) = (Some(self.server.clone()), Arc::new(quinn::TokioRuntime));
+        let config = quinn::EndpointConfig::default();
         let mut endpoint =
-            quinn::Endpoint::new(quinn::EndpointConfig::default(), server, socket.into(), runtime)?;
+            quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
         endpoint.set_default_client_config(self.client.clone());
         supervisor::spawn_vital(accept(endpoint.clone(), local, is_primary, self.links.clone()));
         self.endpoints.insert(local, endpoint);
@@ -188,7 +184,10 @@ impl Transport {
     /// Sends a datagram over every path that has a connection. Loss is not an error.
     pub(super) fn send(&self, to: NodeId, message: Vec<u8>) {
         let message = Bytes::from(message);
-        for (_, link) in self.links.latest().iter().filter(|((peer, _), _)| *peer == to) {
+        for ((_, path), link) in self.links.latest().iter().filter(|((peer, _), _)| *peer == to) {
+            if Bug::SinglePath.is_planted() && path.local != self.listen.ip() {
+                continue;
+            }
             if let Err(error) = link.send_datagram(message.clone()) {
                 debug!(%to, %error, "lease datagram not sent");
             }
@@ -289,6 +288,23 @@ impl Links {
         let (cluster, node) = raft_store::peer_node_id(certs.first()?)?;
         (cluster == self.cluster).then_some(node)
     }
+}
+
+fn bind_udp(
+    address: SocketAddr,
+    is_primary: bool,
+) -> std::io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+    if let Some(host) = platform::simulated() {
+        return Ok(host.bind_udp(address));
+    }
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    // An interface without carrier may not have an additional address yet.
+    match address {
+        SocketAddr::V4(_) => socket.set_freebind_v4(!is_primary)?,
+        SocketAddr::V6(_) => socket.set_freebind_v6(!is_primary)?,
+    }
+    socket.bind(&address.into())?;
+    quinn::TokioRuntime.wrap_udp_socket(socket.into())
 }
 
 async fn accept(endpoint: quinn::Endpoint, local: IpAddr, is_primary: bool, links: Arc<Links>) {

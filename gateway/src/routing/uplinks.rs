@@ -400,9 +400,11 @@ impl Uplinks {
 
     /// Follows the configuration and probe results until the store stops.
     pub(crate) async fn run(self, context: NodeContext) {
+        if !context.has_kernel() {
+            return;
+        }
         let mut kernel = match UplinkRoutes::open() {
-            Ok(kernel) if context.has_kernel() => kernel,
-            Ok(_) => return,
+            Ok(kernel) => kernel,
             Err(error) => {
                 return error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot manage uplinks on this node");
             }

@@ -20,5 +20,5 @@ pub async fn scan<T: Send + 'static>(
         let _permit = permit;
         work()
     };
-    tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(error.to_string()))
+    platform::spawn_blocking(work).await.map_err(|error| ApiError::internal(error.to_string()))
 }

@@ -18,6 +18,7 @@ mod pppoe_session;
 mod pppoe_setup;
 mod refused;
 mod renewal_requests;
+mod socket;
 mod statics;
 mod tags;
 mod unconfirmed;
@@ -27,6 +28,7 @@ pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv
 pub use login::{Grant, LoginId, LoginOutcome, LoginRequest};
 pub use policing::LimitedLines;
 pub use refused::{Refused, RefusedList};
+pub use socket::FrameSocket;
 pub use tags::LearnedTpids;
 pub(crate) use tags::follow as follow_tags;
 
@@ -39,7 +41,7 @@ use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::Proposer;
 use crate::subscribers::radius::Radius;
 use api::types::config::{Configuration, DhcpConfig, PppoeConfig, RadiusConfig};
-use dataplane::{PacketSocket, UnknownSource};
+use dataplane::UnknownSource;
 use engine::ClientState;
 use in_flight::{InFlight, Outcome};
 use intake::{AcceptedQueues, Fence, Intake, ReceivedFrame};
@@ -72,7 +74,7 @@ const UNKNOWN_POLL: Duration = Duration::from_millis(200);
 #[derive(Clone, Default)]
 pub struct Ports {
     /// Access ports.
-    pub access: BTreeMap<PortId, Arc<PacketSocket>>,
+    pub access: BTreeMap<PortId, Arc<dyn FrameSocket>>,
     /// Whether the outer tag is an S-tag, for ports with a configured TPID.
     pub service_tags: BTreeMap<PortId, bool>,
     /// The outer TPIDs learned on the other ports.
@@ -80,7 +82,7 @@ pub struct Ports {
     /// The outer VLANs of ports that share their interface with those of other groups.
     pub vlans: BTreeMap<PortId, VlanSet>,
     /// The core port.
-    pub core: Option<Arc<PacketSocket>>,
+    pub core: Option<Arc<dyn FrameSocket>>,
     /// Notified when the group must be announced to the switches again.
     pub moved: watch::Sender<()>,
 }
@@ -105,7 +107,7 @@ impl Ports {
         }
         for frame in &frames.core {
             if let Some(core) = &self.core
-                && let Err(error) = core.send(frame)
+                && let Err(error) = core.send_batch(&[frame])
             {
                 warn!(%error, "announcement not sent to the core");
             }
@@ -204,7 +206,7 @@ impl Drop for Access {
 /// Drops an engine after the failover has settled. Freeing its per-session state takes CPU time.
 async fn retire(engine: Engine) {
     clock::until(Some(clock::now() + clock::AFTER_MOVE)).await;
-    tokio::task::spawn_blocking(move || drop(engine));
+    platform::spawn_blocking(move || drop(engine));
 }
 
 impl Access {
@@ -488,7 +490,7 @@ impl Access {
         let reply = engine::arp_reply(group, &[group.core_address], frame)
             .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply
-            && let Err(error) = core.send(&reply)
+            && let Err(error) = core.send_batch(&[&reply])
         {
             debug!(%error, "cannot send an ARP or ND reply to the core");
         }

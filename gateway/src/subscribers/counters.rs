@@ -63,7 +63,7 @@ const READ_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Runs per-session work (up to 100,000 sessions) on a blocking thread, so that it cannot delay a takeover. Returns
 /// `None` at shutdown.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    tokio::task::spawn_blocking(work).await.ok()
+    platform::spawn_blocking(work).await.ok()
 }
 
 /// The data plane, or `None` on a witness.
@@ -231,7 +231,9 @@ impl Traffic {
                 ledger.settle(group, state.as_ref(), &this.plane);
                 ledger.take_final_report(group)
             });
-            if let Some(final_report) = final_report.await.flatten() {
+            if let Some(final_report) = final_report.await.flatten()
+                && !platform::Bug::FinalCountersUnsent.is_planted()
+            {
                 self.send_final_report(group, final_report).await;
             }
             let ledger = self.ledger();

@@ -72,7 +72,7 @@ async fn write(opened: Opened, callers: usize, bytes: usize) -> Vec<Duration> {
         times.extend(caller.await.unwrap());
     }
     drop(handle);
-    tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+    writer.join().await;
     times.sort_unstable();
     times
 }

@@ -1,6 +1,7 @@
 //! File lock that gives one process exclusive access to the log.
 
-use std::fs::{File, TryLockError};
+use platform::fs::File;
+use std::fs::TryLockError;
 use std::io;
 use std::path::Path;
 use std::time::Duration;

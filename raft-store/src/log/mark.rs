@@ -9,10 +9,8 @@
 //! Two slots in separate disk sectors are written alternately. Each write is aligned and smaller than a sector.
 
 use super::{Position, StoredVote};
-use crate::files::sync_data;
-use std::fs::{File, OpenOptions};
+use platform::fs::{File, Open};
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 const MAGIC: [u8; 4] = *b"TMRK";
@@ -38,8 +36,7 @@ pub(crate) struct MarkFile {
 impl MarkFile {
     /// Opens or creates the file. The mark is `None` if the file is new or has no valid slot.
     pub(crate) fn open(path: &Path) -> io::Result<(Self, Option<Mark>)> {
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = File::open_as(path, Open::UpdateOrCreate)?;
         super::sync_parent(path)?;
         let mut best: Option<(u64, Mark)> = None;
         for slot in [0, 1] {
@@ -64,7 +61,7 @@ impl MarkFile {
         let sequence = self.sequence + 1;
         self.file.write_all_at(&encode(sequence, mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
         if durable {
-            sync_data(&self.file)?;
+            self.file.sync_data()?;
         }
         self.sequence = sequence;
         Ok(())

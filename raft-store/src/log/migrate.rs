@@ -12,6 +12,7 @@ use crate::files::sync_parent;
 use crate::store::Engine;
 use crate::vault::Vault;
 use model::{ClusterId, NodeId};
+use platform::fs;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -111,7 +112,7 @@ impl LogDir<'_> {
 
     fn remove_sled(&self) -> io::Result<()> {
         let main = self.log.join(SledEngine::MAIN_FILE);
-        std::fs::remove_file(&main)?;
+        fs::remove_file(&main)?;
         sync_parent(&main)?;
         SledEngine::remove_rest(self.log)
     }

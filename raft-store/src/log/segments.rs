@@ -17,14 +17,13 @@
 
 use super::LogEngine;
 use super::lock::lock;
-use crate::files::{create_dir, sync_data, sync_parent};
+use crate::files::{create_dir, sync_parent};
+use platform::fs::{self, File, Open};
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const VERSION: u8 = 1;
 const SUFFIX: &str = "log";
@@ -55,7 +54,7 @@ struct Location {
 }
 
 /// A segment file and consecutive entries that can be read from it in one call.
-type Run = (Arc<File>, Vec<(u64, Location)>);
+type Run = (File, Vec<(u64, Location)>);
 
 impl Location {
     fn end(&self) -> u64 {
@@ -65,7 +64,7 @@ impl Location {
 
 #[derive(Debug)]
 struct Segment {
-    file: Arc<File>,
+    file: File,
     path: PathBuf,
     /// Offset of the next record.
     end: u64,
@@ -258,7 +257,7 @@ impl SegmentEngine {
 
     /// Removes the segment files from `dir`, leaving other files alone.
     pub(super) fn remove(dir: &Path) -> io::Result<()> {
-        list(dir)?.values().try_for_each(std::fs::remove_file)
+        list(dir)?.values().try_for_each(fs::remove_file)
     }
 
     /// Opens or creates the log in `dir`. Blocks for up to three seconds if it is locked.
@@ -275,15 +274,10 @@ impl SegmentEngine {
             if state.files.last_key_value().is_some_and(|(previous, _)| previous + 1 != number) {
                 return Err(corrupt(&path, "the previous segment is missing"));
             }
-            let file = Arc::new(OpenOptions::new().read(true).write(true).open(&path)?);
-            let bytes = std::fs::read(&path)?;
-            let segment = Segment {
-                file: Arc::clone(&file),
-                path: path.clone(),
-                end: 0,
-                reserved: 0,
-                live: 0,
-            };
+            let file = File::open_as(&path, Open::Update)?;
+            let bytes = fs::read(&path)?;
+            let segment =
+                Segment { file: file.clone(), path: path.clone(), end: 0, reserved: 0, live: 0 };
             state.files.insert(number, segment);
             let end = state.read(number, &bytes, &path)?;
             if newest != Some(number) && end < bytes.len() {
@@ -323,9 +317,7 @@ impl SegmentEngine {
             }
         };
         let path = self.dir.join(format!("{number:020}.{SUFFIX}"));
-        let mut options = OpenOptions::new();
-        let file =
-            Arc::new(options.read(true).write(true).create(true).truncate(true).open(&path)?);
+        let file = File::create(&path)?;
         let segment = Segment { file, path, end: 0, reserved: 0, live: 0 };
         state.files.insert(number, segment);
         let mut record = Vec::new();
@@ -372,7 +364,7 @@ impl SegmentEngine {
             run.push((*index, *location));
         }
         let file = &state.files.get(&run.first()?.1.file)?.file;
-        Some((Arc::clone(file), run))
+        Some((file.clone(), run))
     }
 }
 
@@ -384,12 +376,11 @@ fn number_of(path: &Path) -> Option<u64> {
 /// Lists the segment files in `dir` by number.
 fn list(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
-    let entries = match std::fs::read_dir(dir) {
+    let entries = match fs::list(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(files),
         entries => entries?,
     };
-    for entry in entries {
-        let path = entry?.path();
+    for path in entries {
         if let Some(number) = number_of(&path) {
             files.insert(number, path);
         }
@@ -464,13 +455,13 @@ impl LogEngine for SegmentEngine {
     fn flush(&self) -> io::Result<()> {
         let (newest, obsolete) = {
             let mut state = self.lock();
-            let newest = state.files.last_key_value().map(|(_, s)| Arc::clone(&s.file));
+            let newest = state.files.last_key_value().map(|(_, s)| s.file.clone());
             (newest, std::mem::take(&mut state.obsolete))
         };
-        newest.map_or(Ok(()), |file| sync_data(&file))?;
+        newest.map_or(Ok(()), |file| file.sync_data())?;
         // The records that made these segments obsolete are now durable. Delete the oldest first, so that a crash
         // leaves no gap.
-        obsolete.iter().try_for_each(std::fs::remove_file)
+        obsolete.iter().try_for_each(fs::remove_file)
     }
 
     fn size_bytes(&self) -> io::Result<u64> {

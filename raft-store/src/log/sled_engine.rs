@@ -8,10 +8,9 @@
 
 use super::LogEngine;
 use super::lock::lock;
-use crate::files::{create_dir, sync_data, sync_parent};
+use crate::files::{create_dir, sync_parent};
+use platform::fs::{self, File};
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -39,27 +38,25 @@ pub(crate) struct SledEngine {
 #[derive(Debug)]
 struct Blobs {
     dir: PathBuf,
-    synced: Mutex<BTreeSet<OsString>>,
+    synced: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl Blobs {
-    /// Syncs new blob files and their directory. Returns the names of all blob files.
-    fn sync(&self) -> io::Result<BTreeSet<OsString>> {
-        let names: io::Result<BTreeSet<_>> =
-            std::fs::read_dir(&self.dir)?.map(|entry| Ok(entry?.file_name())).collect();
-        let names = names?;
+    /// Syncs new blob files and their directory. Returns the paths of all blob files.
+    fn sync(&self) -> io::Result<BTreeSet<PathBuf>> {
+        let names = BTreeSet::from_iter(fs::list(&self.dir)?);
         let synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut new = names.difference(&synced).map(|name| self.dir.join(name)).peekable();
-        let any = new.peek().cloned();
+        let mut new = names.difference(&synced).peekable();
+        let any = new.peek().copied();
         for path in new {
-            match File::open(&path) {
+            match File::open(path) {
                 Ok(file) => file.sync_all()?,
                 // sled removed it in the meantime.
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                 Err(e) => return Err(e),
             }
         }
-        any.map_or(Ok(()), |path| sync_parent(&path))?;
+        any.map_or(Ok(()), |path| sync_parent(path))?;
         Ok(names)
     }
 }
@@ -70,23 +67,21 @@ impl SledEngine {
 
     /// Returns whether `dir` contains a sled log.
     pub(crate) fn is_in(dir: &Path) -> bool {
-        dir.join(Self::MAIN_FILE).exists()
+        fs::exists(dir.join(Self::MAIN_FILE))
     }
 
     /// Removes all of sled's files except the main file.
     pub(super) fn remove_rest(dir: &Path) -> io::Result<()> {
-        let entries = match std::fs::read_dir(dir) {
+        let entries = match fs::list(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries?,
         };
-        for entry in entries {
-            let entry = entry?;
-            let name = entry.file_name();
-            let name = name.to_string_lossy();
+        for path in entries {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name == "blobs" {
-                std::fs::remove_dir_all(entry.path())?;
+                fs::remove_dir_all(&path)?;
             } else if name == "conf" || name.starts_with("snap.") {
-                std::fs::remove_file(entry.path())?;
+                fs::remove_file(&path)?;
             }
         }
         Ok(())
@@ -98,6 +93,7 @@ impl SledEngine {
     /// `WouldBlock` if another process holds the lock; otherwise sled's error or panic message.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
+        let blobs = Blobs { dir: dir.join("blobs"), synced: Mutex::default() };
         // Wait for the lock here: sled tries only once, and its background threads hold the lock briefly after a close.
         match lock(&dir.join(Self::MAIN_FILE)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
@@ -114,7 +110,6 @@ impl SledEngine {
                 let entries = db.open_tree(ENTRIES)?;
                 let meta = db.open_tree(META)?;
                 let file = File::open(dir.join(Self::MAIN_FILE))?;
-                let blobs = Blobs { dir: dir.join("blobs"), synced: Mutex::default() };
                 // sled does not sync the files and directory that it creates.
                 File::open(dir.join("conf"))?.sync_all()?;
                 sync_parent(&blobs.dir)?;
@@ -215,7 +210,7 @@ impl LogEngine for SledEngine {
         let names = self.blobs.sync()?;
         let synced = names.intersection(&earlier).cloned().collect();
         *self.blobs.synced.lock().unwrap_or_else(PoisonError::into_inner) = synced;
-        sync_data(&self.file)
+        self.file.sync_data()
     }
 
     fn size_bytes(&self) -> io::Result<u64> {
@@ -231,8 +226,7 @@ mod tests {
     fn open_waits_for_the_lock_and_reports_a_store_in_use() {
         let dir = tempfile::tempdir().unwrap();
         drop(SledEngine::open(dir.path()).unwrap());
-        let holder = File::open(dir.path().join("db")).unwrap();
-        holder.lock().unwrap();
+        let holder = lock(&dir.path().join("db")).unwrap();
         let refused = SledEngine::open(dir.path()).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
         assert!(refused.to_string().ends_with("in use by another process"), "{refused}");

@@ -10,11 +10,13 @@ use super::verify::{
 };
 use super::{LogEngine, Position, Record, StoredVote, frame};
 use crate::metrics::{Counters, add};
+use futures::FutureExt as _;
+use platform::Bug;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 /// Queue capacity. Raft blocks while the queue is full.
@@ -73,7 +75,8 @@ impl WriterHandle {
 
 /// The running writer thread.
 pub(crate) struct Writer {
-    thread: std::thread::JoinHandle<()>,
+    /// Signalled when the thread has closed the log.
+    ended: oneshot::Receiver<()>,
     /// Weak, so that the thread exits when the last handle is dropped.
     probes: mpsc::WeakSender<Op>,
 }
@@ -102,10 +105,13 @@ impl Writer {
             removed: opened.purged.map_or(0, |p| p.index + 1),
             has_written: false,
         };
-        let thread = std::thread::Builder::new()
-            .name("raft-log".to_owned())
-            .spawn(move || state.run(ops, failed))?;
-        Ok((Self { thread, probes }, handle))
+        let (end, ended) = oneshot::channel();
+        platform::spawn_thread("raft-log", async move {
+            state.run(ops, failed).await;
+            // Nobody may be waiting.
+            let _ = end.send(());
+        })?;
+        Ok((Self { ended, probes }, handle))
     }
 
     /// Queues a disk probe without blocking. A full queue needs no probe.
@@ -116,8 +122,8 @@ impl Writer {
     }
 
     /// Waits for the thread to write its queue and exit. All handles must have been dropped.
-    pub(crate) fn join(self) {
-        if self.thread.join().is_err() {
+    pub(crate) async fn join(self) {
+        if self.ended.await.is_err() {
             tracing::error!("the log writer panicked");
         }
     }
@@ -142,9 +148,9 @@ struct State {
 }
 
 impl State {
-    fn run(mut self, mut ops: mpsc::Receiver<Op>, failed: Box<dyn FnOnce(String) + Send>) {
+    async fn run(mut self, mut ops: mpsc::Receiver<Op>, failed: Box<dyn FnOnce(String) + Send>) {
         let mut failed = Some(failed);
-        while let Some(batch) = self.next_batch(&mut ops) {
+        while let Some(batch) = self.next_batch(&mut ops).await {
             if failed.is_none() {
                 self.purge_target = self.removed;
                 fail_batch(batch);
@@ -153,12 +159,15 @@ impl State {
             let mut callbacks = Vec::with_capacity(batch.len());
             self.counters.disk.begin(Instant::now());
             // The engine may panic on a failing disk. Treat that like an I/O error.
-            let written = AssertUnwindSafe(|| match batch.is_empty() {
-                true => self.remove_purged().map(|()| false),
-                false => self.write(batch, &mut callbacks),
+            let written = AssertUnwindSafe(async {
+                match batch.is_empty() {
+                    true => self.remove_purged().map(|()| false),
+                    false => self.write(batch, &mut callbacks).await,
+                }
             });
-            let result = std::panic::catch_unwind(written)
-                .unwrap_or_else(|_| Err(io::Error::other("the storage engine panicked")));
+            let result = written.catch_unwind().await;
+            let result =
+                result.unwrap_or_else(|_| Err(io::Error::other("the storage engine panicked")));
             self.counters.disk.end(Instant::now(), matches!(result, Ok(true)));
             if let Err(e) = &result
                 && let Some(failed) = failed.take()
@@ -175,10 +184,10 @@ impl State {
     }
 
     /// Returns the next batch to write, an empty batch if a purge step is due, or `None` on shutdown.
-    fn next_batch(&mut self, ops: &mut mpsc::Receiver<Op>) -> Option<Vec<Op>> {
+    async fn next_batch(&mut self, ops: &mut mpsc::Receiver<Op>) -> Option<Vec<Op>> {
         let mut batch = Vec::new();
         if self.removed >= self.purge_target {
-            batch.push(ops.blocking_recv()?);
+            batch.push(ops.recv().await?);
         } else if std::mem::take(&mut self.has_written) {
             // Alternate with writes, or a busy log would never finish the purge.
             return Some(batch);
@@ -197,7 +206,7 @@ impl State {
     }
 
     /// Writes a batch and returns whether it was flushed.
-    fn write(&mut self, batch: Vec<Op>, callbacks: &mut Vec<Done>) -> io::Result<bool> {
+    async fn write(&mut self, batch: Vec<Op>, callbacks: &mut Vec<Done>) -> io::Result<bool> {
         let mut outcome = Ok(());
         let mut voted = false;
         let mut probed = false;
@@ -241,7 +250,11 @@ impl State {
         outcome?;
         let flush = probed || !callbacks.is_empty();
         if flush {
+            if Bug::AckBeforeSync.is_planted() {
+                callbacks.drain(..).for_each(|done| done(Ok(())));
+            }
             let start = Instant::now();
+            platform::disk_latency().await;
             self.engine.flush()?;
             self.counters.flush.record(start.elapsed());
             add(&self.counters.flushes, 1);

@@ -5,9 +5,11 @@ use super::{KEY_CLUSTER, KEY_FROM, KEY_VERSION, MESSAGE_BYTES_MAX, PROTOCOL_VERS
 use crate::RaftTiming;
 use crate::identity::Identity;
 use crate::raft::wire::proto::raft_client::RaftClient;
+use hyper_util::rt::TokioIo;
 use model::NodeId;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -16,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 
 /// HTTP/2 flow control windows, large enough for a snapshot to fill a high-latency link.
@@ -181,22 +183,27 @@ impl Peers {
         {
             return Ok(Arc::clone(peer));
         }
-        let endpoint = self
+        let (endpoint, local) = self
             .endpoint(node, addr)
             .map_err(|e| Status::invalid_argument(format!("node {node} at {addr}: {e}")))?;
         let peer = Arc::new(Peer {
             addr: addr.to_owned(),
             superseded: CancellationToken::new(),
-            control: endpoint.connect_lazy(),
-            append: endpoint.connect_lazy(),
-            bulk: endpoint.connect_lazy(),
-            forward: endpoint.connect_lazy(),
+            control: connect(&endpoint, local),
+            append: connect(&endpoint, local),
+            bulk: connect(&endpoint, local),
+            forward: connect(&endpoint, local),
         });
         peers.insert(node, Arc::clone(&peer));
         Ok(peer)
     }
 
-    fn endpoint(&self, node: u64, addr: &str) -> Result<Endpoint, tonic::transport::Error> {
+    /// Returns the endpoint on the current path to `node`, and this node's address on an additional path.
+    fn endpoint(
+        &self,
+        node: u64,
+        addr: &str,
+    ) -> Result<(Endpoint, Option<IpAddr>), tonic::transport::Error> {
         let node = NodeId(node);
         let path = self.paths.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied();
         let (local, addr) = match (path, addr.parse::<SocketAddr>()) {
@@ -205,7 +212,7 @@ impl Peers {
             }
             (None, _) | (_, Err(_)) => (None, addr.to_owned()),
         };
-        Ok(Endpoint::from_shared(format!("https://{addr}"))?
+        let endpoint = Endpoint::from_shared(format!("https://{addr}"))?
             .local_address(local)
             .tls_config(self.identity.tonic_client(node))?
             .tcp_nodelay(true)
@@ -214,7 +221,8 @@ impl Peers {
             .keep_alive_timeout(self.timeouts.keepalive_timeout)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        Ok((endpoint, local))
     }
 
     /// Returns a channel without the sender metadata, for tests that forge it.
@@ -228,6 +236,16 @@ impl Peers {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.retain(|node, _| keep(*node));
     }
+}
+
+/// Returns a channel that connects when it is first used.
+fn connect(endpoint: &Endpoint, local: Option<IpAddr>) -> Channel {
+    let Some(host) = platform::simulated() else { return endpoint.connect_lazy() };
+    endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
+        let remote = uri.authority().and_then(|authority| authority.as_str().parse().ok());
+        let stream = remote.map(|remote| host.connect(local, remote));
+        async { stream.ok_or(io::ErrorKind::InvalidInput)?.await.map(TokioIo::new) }
+    }))
 }
 
 /// Awaits a gRPC response for at most `limit`.

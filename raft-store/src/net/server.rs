@@ -16,10 +16,10 @@ use model::{ClusterId, NodeId, UnixMs};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
+use platform::Listener;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
@@ -105,7 +105,7 @@ impl Interceptor for PeerAuth {
 }
 
 /// Serves until the store stops.
-pub(crate) async fn serve(inner: Arc<Inner>, listener: TcpListener) -> Result<(), String> {
+pub(crate) async fn serve(inner: Arc<Inner>, listener: Box<dyn Listener>) -> Result<(), String> {
     let auth = PeerAuth {
         cluster: inner.cluster.clone(),
         names: Names::default(),
@@ -349,7 +349,7 @@ impl RaftApi for Service {
         request: Request<proto::LevelRequest>,
     ) -> Result<Response<proto::LevelReply>, Status> {
         self.member(&request)?;
-        Ok(Response::new(proto::LevelReply { level: crate::LEVEL_SUPPORTED }))
+        Ok(Response::new(proto::LevelReply { level: crate::store::level::supported() }))
     }
 
     async fn time(

@@ -8,7 +8,7 @@ use crate::raft::snapshot::{
 use crate::raft::wire::{need_vote, proto};
 use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::vault::FileKey;
-use std::fs::OpenOptions;
+use platform::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ async fn read_frame(handle: SnapshotHandle, offset: u64) -> io::Result<Vec<u8>> 
         handle.read_at(&mut frame, offset)?;
         Ok(frame)
     };
-    tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+    platform::spawn_blocking(read).await.map_err(io::Error::other)?
 }
 
 /// Reports that this node cannot store a snapshot, and removes the partial file: it is invalid, or takes space that the
@@ -113,7 +113,8 @@ pub(super) fn probe(dir: &SnapshotDir, file: &proto::SnapshotProbe) -> Result<u6
     }
     let path = dir.partial(file).map_err(|e| io_status(&e))?;
     // Without a usable partial file, the transfer starts again.
-    let have = std::fs::metadata(path).map_or(0, |m| m.len().saturating_sub(PREFIX_BYTES));
+    let have = File::open(path).and_then(|file| file.metadata());
+    let have = have.map_or(0, |m| m.len.saturating_sub(PREFIX_BYTES));
     let have = if have <= file.length { have } else { 0 };
     dir.ensure_room(file.length - have).map_err(|e| failed(dir, &e))?;
     Ok(have)
@@ -158,7 +159,7 @@ pub(super) async fn receive(
         return Err(Status::aborted(format!("{have} of {} bytes arrived", file.length)));
     }
     let shared = Arc::clone(dir);
-    let checked = tokio::task::spawn_blocking(move || check(&shared, &path, &file)).await;
+    let checked = platform::spawn_blocking(move || check(&shared, &path, &file)).await;
     let checked = checked.unwrap_or_else(|panic| Err(io::Error::other(panic)));
     let (meta, handle) = checked.map_err(|e| failed(dir, &e))?;
     Ok(Received { vote, meta, handle })
@@ -179,10 +180,8 @@ async fn store_frame(
         return Err(Status::data_loss("frame checksum mismatch"));
     }
     let path = path.to_owned();
-    let append = move || -> io::Result<()> {
-        OpenOptions::new().append(true).open(path)?.write_all(&frame.data)
-    };
-    tokio::task::spawn_blocking(append)
+    let append = move || -> io::Result<()> { File::append(path)?.write_all(&frame.data) };
+    platform::spawn_blocking(append)
         .await
         .map_err(|e| Status::internal(e.to_string()))?
         .map_err(|e| failed(dir, &e))?;

@@ -253,8 +253,7 @@ impl LogStore {
             };
             Ok::<_, io::Error>((wanted, more))
         };
-        let (wanted, more) =
-            tokio::task::spawn_blocking(read).await.map_err(io::Error::other)??;
+        let (wanted, more) = platform::spawn_blocking(read).await.map_err(io::Error::other)??;
         if !more.is_empty() {
             self.lock().read_ahead.keep(more, generation);
         }

@@ -338,7 +338,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
             Ok(contents.state)
         };
-        let state = tokio::task::spawn_blocking(install).await.map_err(io::Error::other)??;
+        let state = platform::spawn_blocking(install).await.map_err(io::Error::other)??;
         let state = state.map_err(|what| self.published.too_old(&what))?;
         self.replace(state, meta);
         Ok(())
@@ -365,13 +365,14 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (state, meta) = (self.state.clone(), self.meta.clone());
         let snapshots = Arc::clone(&self.snapshots);
-        let saved = tokio::task::spawn_blocking(move || snapshots.save(&meta, &state)).await;
+        let saved = platform::spawn_blocking(move || snapshots.save(&meta, &state)).await;
         match saved.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
             Ok(snapshot) => {
                 self.published.backlog.cover(self.covers);
                 add(&self.published.counters.snapshots_built, 1);
                 Ok(Snapshot { meta: self.meta.clone(), snapshot })
             }
+            Err(error) if platform::Bug::SnapshotFailureStopsStore.is_planted() => Err(error),
             Err(error) => {
                 self.snapshots.record_failure(Operation::Build, &error);
                 // An error would stop Raft, whereas it ignores a snapshot that covers no entry.

@@ -27,11 +27,10 @@ use super::{LogId, SnapshotMeta, StoredMembership};
 use crate::state::State;
 use crate::vault::{FileKey, KEY_BYTES, Purpose, SEAL_BYTES, Unreadable, Vault};
 use model::ClusterId;
+use platform::fs::{self, File};
 use retry::Retry;
 use space::Space;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -100,7 +99,7 @@ impl From<SnapshotError> for io::Error {
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotHandle {
     /// `None` in [`SnapshotHandle::empty`].
-    file: Option<Arc<File>>,
+    file: Option<File>,
     pub(crate) path: PathBuf,
     /// Length of the body, the part that is sent to peers.
     pub(crate) length: u64,
@@ -111,7 +110,7 @@ pub(crate) struct SnapshotHandle {
 impl SnapshotHandle {
     pub(crate) fn open(path: &Path, vault: &Vault) -> Result<Self, SnapshotError> {
         let file = File::open(path)?;
-        let file_len = file.metadata()?.len();
+        let file_len = file.metadata()?.len;
         let short = || SnapshotError::Damaged(format!("the file is too short ({file_len} bytes)"));
         let length = file_len.checked_sub(PREFIX_BYTES).ok_or_else(short)?;
         let mut bytes = [0; PREFIX_LEN];
@@ -120,7 +119,7 @@ impl SnapshotHandle {
         let mut digest = [0; DIGEST_BYTES];
         let at = length.checked_sub(digest.len() as u64).ok_or_else(short)?;
         file.read_exact_at(&mut digest, PREFIX_BYTES + at)?;
-        Ok(Self { file: Some(Arc::new(file)), path: path.to_owned(), length, digest, key })
+        Ok(Self { file: Some(file), path: path.to_owned(), length, digest, key })
     }
 
     /// Returns the handle of a snapshot that covers no entry and has no file.
@@ -130,7 +129,7 @@ impl SnapshotHandle {
     }
 
     pub(crate) fn file(&self) -> io::Result<&File> {
-        self.file.as_deref().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.file.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Reads from the body at `offset`.
@@ -140,10 +139,7 @@ impl SnapshotHandle {
 
     /// Returns the file, positioned at its body.
     fn body(&self) -> io::Result<File> {
-        // Open a new descriptor, because all clones of the handle share one file position.
-        let mut file = File::open(&self.path).or_else(|_| self.file()?.try_clone())?;
-        file.seek(SeekFrom::Start(PREFIX_BYTES))?;
-        Ok(file)
+        Ok(self.file()?.at(PREFIX_BYTES))
     }
 }
 
@@ -152,7 +148,7 @@ struct Unfinished(PathBuf);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        let _best_effort = std::fs::remove_file(&self.0);
+        let _best_effort = fs::remove_file(&self.0);
     }
 }
 
@@ -206,15 +202,11 @@ pub(crate) struct SnapshotDir {
 impl SnapshotDir {
     /// Opens the directory and loads the newest valid snapshot. Corrupt ones are renamed with [`DAMAGED_SUFFIX`].
     pub(crate) fn open(dir: PathBuf, cluster: ClusterId, vault: Arc<Vault>) -> io::Result<Self> {
-        if !dir.exists() {
-            std::fs::create_dir_all(&dir)?;
-            crate::log::sync_parent(&dir)?;
-        }
-        for entry in std::fs::read_dir(&dir)? {
-            let path = entry?.path();
+        crate::files::create_dir(&dir)?;
+        for path in fs::list(&dir)? {
             if path.extension().is_some_and(|e| e == "tmp") {
                 // Left over from a crash during a write.
-                std::fs::remove_file(path)?;
+                fs::remove_file(path)?;
             }
         }
         let (current, loaded) = (Mutex::default(), Mutex::default());
@@ -244,7 +236,7 @@ impl SnapshotDir {
                     );
                     let mut renamed = path.clone().into_os_string();
                     renamed.push(DAMAGED_SUFFIX);
-                    std::fs::rename(&path, renamed)?;
+                    fs::rename(&path, renamed)?;
                 }
             }
         }
@@ -314,7 +306,7 @@ impl SnapshotDir {
     /// Renames a verified file to its final name and deletes the files that it makes obsolete.
     fn adopt(&self, tmp: &Path, meta: &SnapshotMeta) -> io::Result<SnapshotHandle> {
         let path = self.name(meta.last_log_id);
-        std::fs::rename(tmp, &path)?;
+        fs::rename(tmp, &path)?;
         crate::log::sync_parent(&path)?;
         let handle = self.handle(&path)?;
         self.set_current(meta, &handle);
@@ -331,7 +323,7 @@ impl SnapshotDir {
         let partials = self.select(|name| name.starts_with(PARTIAL_PREFIX) && name < &*newer)?;
         let old = self.list(PREFIX)?.into_iter().rev().skip(KEEP);
         let damaged = self.list_damaged()?.into_iter().rev().skip(1);
-        old.chain(damaged).chain(partials).try_for_each(std::fs::remove_file)
+        old.chain(damaged).chain(partials).try_for_each(fs::remove_file)
     }
 
     /// Makes a complete file the current snapshot. The file is either at a [`SnapshotDir::partial`] path or in another
@@ -351,7 +343,7 @@ impl SnapshotDir {
         }
         let tmp = Unfinished(target.with_extension("tmp"));
         self.begin(&tmp.0, &handle.key)?;
-        let mut to = File::options().append(true).open(&tmp.0)?;
+        let mut to = File::append(&tmp.0)?;
         io::copy(&mut handle.body()?.take(handle.length), &mut to)?;
         sync_and_evict(&to)?;
         self.verify_and_adopt(tmp, meta)
@@ -372,10 +364,7 @@ impl SnapshotDir {
     /// Removes all partial transfers except `kept`.
     pub(crate) fn remove_partials(&self, kept: Option<&Path>) -> io::Result<()> {
         let partials = self.list(PARTIAL_PREFIX)?;
-        partials
-            .iter()
-            .filter(|path| Some(path.as_path()) != kept)
-            .try_for_each(std::fs::remove_file)
+        partials.iter().filter(|path| Some(path.as_path()) != kept).try_for_each(fs::remove_file)
     }
 
     /// Creates a file with this node's prefix. The caller appends the body.
@@ -394,15 +383,9 @@ impl SnapshotDir {
     }
 
     fn select(&self, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
-        let mut out = Vec::new();
-        for entry in std::fs::read_dir(&self.dir)? {
-            let entry = entry?;
-            if is_wanted(&entry.file_name().to_string_lossy()) {
-                out.push(entry.path());
-            }
-        }
-        out.sort();
-        Ok(out)
+        let mut paths = fs::list(&self.dir)?;
+        paths.retain(|path| is_wanted(&path.file_name().unwrap_or_default().to_string_lossy()));
+        Ok(paths)
     }
 }
 

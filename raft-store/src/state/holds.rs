@@ -44,7 +44,9 @@ impl State {
     }
 
     pub(super) fn load_hold(&mut self, hold: Hold) {
-        self.holds.insert(hold.request.group, hold);
+        if !platform::Bug::HoldForgotten.is_planted() {
+            self.holds.insert(hold.request.group, hold);
+        }
     }
 
     /// Refuses a new epoch for a group that is on hold.

@@ -59,7 +59,7 @@ impl Inner {
     /// Purges the log up to the older snapshot. Returns whether the newest snapshot has a fallback.
     async fn drop_old_log(&self, purged: Option<u64>) -> bool {
         let snapshots = Arc::clone(&self.snapshots);
-        let previous = tokio::task::spawn_blocking(move || snapshots.previous()).await;
+        let previous = platform::spawn_blocking(move || snapshots.previous()).await;
         let Some(previous) = previous.ok().and_then(Result::ok).flatten() else {
             // With a single snapshot, the fallback is the complete log.
             return purged.is_none();

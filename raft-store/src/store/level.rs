@@ -1,10 +1,10 @@
 //! Raises the cluster level once every member supports a higher one, and refuses newer commands until then.
 
 use super::{Committed, Inner, ProposeError};
-use crate::command::{Command, CommandError, LEVEL_SUPPORTED, Refusal, Reply};
+use crate::command::{Command, CommandError, LEVEL_CUSTOMERS, LEVEL_SUPPORTED, Refusal, Reply};
 use crate::net::{Lane, within};
 use crate::raft::wire::proto;
-use model::Revision;
+use model::{Revision, Subscriber};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -13,6 +13,11 @@ use tokio::time::{Instant, timeout_at};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Timeout for a member's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the highest level that this node supports. It is lower on a simulated node of an older release.
+pub(crate) fn supported() -> u32 {
+    platform::simulated().and_then(|host| host.older_release()).unwrap_or(LEVEL_SUPPORTED)
+}
 
 /// Returns the result of a command that was not appended because some member does not support it.
 pub(super) fn level_too_low() -> Committed {
@@ -23,6 +28,13 @@ pub(super) fn level_too_low() -> Committed {
 /// fields, so the log entry would differ from what the newer sender proposed.
 pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandError> {
     let command = Command::decode(bytes)?;
+    if let Command::PutSubscriber(user) = &command
+        && supported() < LEVEL_CUSTOMERS
+    {
+        // Simulates a release that does not know these fields.
+        let user = Subscriber { plan: String::new(), note: String::new(), ..user.clone() };
+        return Ok(Some(Command::PutSubscriber(user)));
+    }
     if command.encode() == bytes {
         return Ok(Some(command));
     }
@@ -63,7 +75,7 @@ impl Inner {
             response.ok().map(|reply| reply.level)
         });
         let responses = futures::future::join_all(responses).await;
-        responses.into_iter().try_fold(LEVEL_SUPPORTED, |least, level| Some(least.min(level?)))
+        responses.into_iter().try_fold(supported(), |least, level| Some(least.min(level?)))
     }
 }
 

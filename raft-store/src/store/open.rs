@@ -22,13 +22,13 @@ use futures::{FutureExt as _, stream};
 use openraft::RaftLogReader as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use platform::{Listener, fs};
 use std::io;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -46,9 +46,9 @@ pub(super) async fn open(
 ) -> Result<Store, OpenError> {
     check_config(&cfg)?;
     // openraft's first histogram allocates 26 MiB of tables. Build them while the disk is being read.
-    let _warm_up = tokio::task::spawn_blocking(|| drop(Histogram::<()>::new()));
+    let _warm_up = platform::spawn_blocking(|| drop(Histogram::<()>::new()));
     let blocking = cfg.clone();
-    let opened = tokio::task::spawn_blocking(move || {
+    let opened = platform::spawn_blocking(move || {
         check_owner_file(&blocking)?;
         let vault = open_vault(&blocking)?;
         let log = open_log(&blocking, &vault)?;
@@ -84,14 +84,14 @@ fn has_log(cfg: &StoreConfig) -> Result<bool, OpenError> {
 
 fn check_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
     let (file, owner) = owner_file(cfg);
-    let had = std::fs::read_to_string(&file).is_ok_and(|text| text == owner);
+    let had = fs::read(&file).is_ok_and(|text| text == owner.as_bytes());
     let has = has_log(cfg)?;
     if had && !has { Err(OpenError::StoreMissing { dir: cfg.data_dir.clone() }) } else { Ok(()) }
 }
 
 fn write_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
     let (file, owner) = owner_file(cfg);
-    if std::fs::read_to_string(&file).is_ok_and(|text| text == owner) {
+    if fs::read(&file).is_ok_and(|text| text == owner.as_bytes()) {
         return Ok(());
     }
     write_private(&file, owner.as_bytes()).map_err(io_error(&file))
@@ -108,7 +108,7 @@ pub(super) fn open_vault(cfg: &StoreConfig) -> Result<Arc<Vault>, OpenError> {
     let key_file = || cfg.key_file.clone();
     create_dir(dir).map_err(io_error(dir))?;
     let store_exists =
-        [LOG_DIR, SNAPSHOT_DIR, MARK_FILE].into_iter().any(|name| dir.join(name).exists());
+        [LOG_DIR, SNAPSHOT_DIR, MARK_FILE].into_iter().any(|name| fs::exists(dir.join(name)));
     key_file::load(&cfg.key_file, store_exists).map(Arc::new).map_err(|e| match e {
         KeyFileError::Missing => OpenError::KeyMissing { key_file: key_file(), dir: dir.clone() },
         KeyFileError::Unusable(reason) => OpenError::KeyFile { key_file: key_file(), reason },
@@ -196,7 +196,7 @@ fn check_config(cfg: &StoreConfig) -> Result<openraft::Config, OpenError> {
     raft::config(&cfg.cluster_id.0, &cfg.timing).map_err(|e| OpenError::Config(e.to_string()))
 }
 
-async fn run_server(inner: Arc<Inner>, listener: TcpListener) {
+async fn run_server(inner: Arc<Inner>, listener: Box<dyn Listener>) {
     let stop = inner.stop.clone();
     let serving = serve(Arc::clone(&inner), listener);
     tokio::pin!(serving);

@@ -13,6 +13,7 @@ use model::{NodeId, Revision};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::WriteResult;
+use platform::Bug;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +121,7 @@ impl Inner {
         let trace = crate::trace::parent_of(&span).or(trace);
         let _slot = self.slot(deadline).await?;
         // An older leader would drop the fields that it does not know, and report success.
-        if !self.has_level(command.level(), deadline).await? {
+        if !self.has_level(command.level(), deadline).await? && !Bug::LevelUnchecked.is_planted() {
             return Ok(level_too_low());
         }
         let mut give_up = deadline.min(start + self.leader_wait());

@@ -6,8 +6,7 @@
 
 use super::{Inner, OpenError, Role, StoreConfig, compaction, open, status};
 use crate::fatal::Remedy;
-use crate::files::sync_data;
-use std::fs::File;
+use platform::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
@@ -95,7 +94,7 @@ impl Inner {
 
     async fn reopen(&self, cfg: &StoreConfig) -> Result<(), OpenError> {
         let blocking = cfg.clone();
-        let log = tokio::task::spawn_blocking(move || open::open_existing_log(&blocking));
+        let log = platform::spawn_blocking(move || open::open_existing_log(&blocking));
         let log = log.await.map_err(|e| OpenError::Raft(e.to_string()))??;
         // A membership that did not reach the disk was never acknowledged, and may never be committed. Reporting it
         // would keep this node's lease votes from counting.
@@ -128,9 +127,9 @@ async fn is_writable(dir: &Path) -> bool {
     let probe = move || -> io::Result<()> {
         let mut file = File::create(&path)?;
         // Unlinked first, so that no outcome leaves the space in use.
-        std::fs::remove_file(&path)?;
+        fs::remove_file(&path)?;
         file.write_all(&vec![0x5a; PROBE_BYTES])?;
-        sync_data(&file)
+        file.sync_data()
     };
-    matches!(tokio::task::spawn_blocking(probe).await, Ok(Ok(())))
+    matches!(platform::spawn_blocking(probe).await, Ok(Ok(())))
 }

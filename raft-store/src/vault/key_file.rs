@@ -6,10 +6,9 @@
 //! The key is generated on first start, before anything is encrypted, and is never regenerated while a store exists.
 
 use super::{KEY_BYTES, Vault};
+use platform::fs::{self, File};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 const PREFIX: &str = "tandem-storage-key-1:";
@@ -41,7 +40,7 @@ pub(crate) fn load(path: &Path, store_exists: bool) -> Result<Vault, KeyFileErro
     }
     if !store_exists && text.len() < TEXT_BYTES && PREFIX.as_bytes().starts_with(head(&text)) {
         // The first start was interrupted while writing the key, so nothing was encrypted with it.
-        std::fs::remove_file(path)?;
+        fs::remove_file(path)?;
         return create(path);
     }
     Err(KeyFileError::Unusable(format!("expected one line of the form {PREFIX}<64 hex digits>")))
@@ -58,10 +57,10 @@ fn read(path: &Path) -> Result<Vec<u8>, KeyFileError> {
         Err(e) => return Err(e.into()),
     };
     let meta = file.metadata()?;
-    if !meta.is_file() {
+    if !meta.is_file {
         return Err(KeyFileError::Unusable("it is not a file".to_owned()));
     }
-    let mode = meta.permissions().mode() & 0o777;
+    let mode = meta.mode;
     if mode & 0o077 != 0 {
         let why = format!("it is accessible by other users (mode {mode:04o}); run chmod 600 on it");
         return Err(KeyFileError::Unusable(why));

@@ -4,14 +4,16 @@ use super::report::{Done, Notes};
 use super::verdicts;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, LastObject, Profile};
-use crate::{console, debian, guests, package, tidy, vm};
-use anyhow::{Context as _, Result, bail};
+use crate::{console, debian, guests, package, sim, tidy, vm};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
 /// Duration of the chaos run.
 const CHAOS_MINUTES: u32 = 3;
+/// Time for seeds of the cluster simulation.
+const SIM_MINUTES: u64 = 2;
 /// Number of power cuts during client writes, in addition to the targeted ones.
 const POWER_CUTS: u32 = 3;
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
@@ -125,6 +127,17 @@ pub(super) fn doc(notes: &mut Notes) -> Result<Done> {
 pub(super) fn fuzz(notes: &mut Notes) -> Result<Done> {
     let mut replay = host::idle_command(lab::binary(Profile::Debug)?.with_file_name("replay"));
     run_logged(replay.args(["--mutations", &MUTATIONS.to_string()]), notes)
+}
+
+/// Checks that the cluster simulation finds its planted bugs, and no violation without them.
+pub(super) fn simulation(notes: &mut Notes) -> Result<Done> {
+    let program = lab::binary(Profile::Debug)?.with_file_name("sim");
+    let simulator = sim::Simulator { program, is_idle: true };
+    let bugs = simulator.find_bugs(|line| notes.print(line))?;
+    let summary =
+        simulator.run_seeds(&sim::Options::for_minutes(SIM_MINUTES), |line| notes.print(line))?;
+    ensure!(summary.violations == 0, "{}", summary.text());
+    Ok(Done::Passed(format!("{}; {bugs} planted bugs found", summary.text())))
 }
 
 /// Builds tests and binaries together: with a different target selection, cargo would resolve different dependency

@@ -25,7 +25,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("ether", &["model"]),
     ("quorum-lease", &["model"]),
     ("dataplane", &["model"]),
-    ("raft-store", &["model"]),
+    ("platform", &["model"]),
+    ("raft-store", &["model", "platform"]),
     ("api", &["model"]),
     ("cli", &["api"]),
     ("console", &["model", "api"]),
@@ -34,7 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Upper-layer crates and their allowed dependencies. These may also use any protocol crate.
 const UPPER_LAYERS: &[(&str, &[&str])] = &[
-    ("gateway", &["model", "dataplane", "raft-store", "api"]),
+    ("gateway", &["model", "platform", "dataplane", "raft-store", "api"]),
     ("management", &["model", "dataplane", "raft-store", "api", "gateway"]),
     ("server", &["model", "dataplane", "raft-store", "api", "gateway", "management"]),
     (
@@ -43,6 +44,7 @@ const UPPER_LAYERS: &[(&str, &[&str])] = &[
     ),
     ("fuzz", &["model", "raft-store"]),
     ("chaos-tests", &["model", "dataplane", "raft-store", "api"]),
+    ("sim", &["model", "platform", "dataplane", "raft-store", "gateway", "chaos-tests"]),
 ];
 
 /// Reads the workspace from `cargo metadata`.

@@ -97,7 +97,7 @@ fn dhcp_client(index: usize, suffix: &str) -> Box<dhcp::client::Client> {
 
 /// The subscriber that owns a MAC address.
 #[must_use]
-pub(super) fn index_of(mac: MacAddr) -> Option<usize> {
+pub fn index_of(mac: MacAddr) -> Option<usize> {
     let [0x02, 0x74, a, b, c, d] = mac.0 else { return None };
     usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()
 }
@@ -329,7 +329,8 @@ impl Host {
     }
 
     /// The IPv6 packet in a frame for this subscriber.
-    pub(super) fn ipv6_in<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
+    #[must_use]
+    pub fn ipv6_in<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
         self.ipv6.as_ref()?;
         match self.kind {
             Kind::Pppoe { .. } if frame.ethertype == ethertype::PPPOE_SESSION => {
@@ -342,7 +343,7 @@ impl Host {
     }
 
     /// Handles an IPv6 packet other than a probe.
-    pub(super) fn on_ipv6(&mut self, packet: &[u8], now: Tick) {
+    pub fn on_ipv6(&mut self, packet: &[u8], now: Tick) {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_packet(packet, now);
             self.send_ipv6();

@@ -7,6 +7,7 @@ use crate::clock;
 use crate::eligibility::Fault;
 use crate::peer::request;
 use model::{Epoch, Group, GroupId, NodeId, NodeRole, Tick};
+use platform::Bug;
 use raft_store::{RaftStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -39,6 +40,9 @@ impl Manager {
         // Even an owner is a better leader than a node that is about to stop or that refuses writes.
         targets.retain(|node| unsuitable || !owners.contains(node));
         let epochs = state.groups().map(|g| (g.id, g.epoch)).collect();
+        if Bug::TransferToUnhealthy.is_planted() {
+            *limiter = TransferLimiter::default();
+        }
         if targets.is_empty() || !limiter.due((epochs, unsuitable), clock::now()) {
             return;
         }
@@ -81,7 +85,9 @@ impl Manager {
     async fn first_healthy(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
         for node in nodes {
             let status = self.context.request(node, &request::Status, self.timing.lease).await;
-            if status.is_ok_and(|status| !status.disk_fault && status.store_failure.is_none()) {
+            let is_healthy =
+                status.is_ok_and(|status| !status.disk_fault && status.store_failure.is_none());
+            if is_healthy || Bug::TransferToUnhealthy.is_planted() {
                 return Some(node);
             }
         }

@@ -29,7 +29,7 @@ pub async fn watch(context: NodeContext) {
     loop {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let plane = plane.clone();
-        let Ok(now) = tokio::task::spawn_blocking(move || plane.refused_ports()).await else {
+        let Ok(now) = platform::spawn_blocking(move || plane.refused_ports()).await else {
             return;
         };
         let state = context.store.state();

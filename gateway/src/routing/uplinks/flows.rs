@@ -65,7 +65,7 @@ impl Uplinks {
         let flows = plane.flows(0, EXAMINED_MAX).await.map_err(|error| error.to_string())?;
         let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
         let work = move || list_flows(&context, gateways, &flows, preview);
-        tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())
+        platform::spawn_blocking(work).await.map_err(|error| error.to_string())
     }
 }
 

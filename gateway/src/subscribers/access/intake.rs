@@ -8,13 +8,14 @@
 //! A frame is valid only in the epoch in which it was read. Otherwise a node that stalled could end a session that the
 //! subscriber has since opened with another owner.
 
+use super::FrameSocket;
 use super::engine::EventCounters;
 use super::fair_queue::FairQueue;
 use super::tags::LearnedTpids;
 use crate::clock;
 use crate::lease::LeaseStatus;
 use crate::supervisor;
-use dataplane::{PacketSocket, Received};
+use dataplane::Received;
 use dhcp::nd::wire::is_solicitation;
 use dhcp::v6::wire::{MessageType, SERVER_PORT};
 use ether::{Frame, Udp4, Udp6, ethertype};
@@ -105,7 +106,7 @@ struct Sender {
 impl Intake {
     /// Starts a reader for each port. A port listed in `vlans` accepts only those outer VLANs.
     pub(super) fn start(
-        ports: &BTreeMap<PortId, Arc<PacketSocket>>,
+        ports: &BTreeMap<PortId, Arc<dyn FrameSocket>>,
         vlans: &BTreeMap<PortId, VlanSet>,
         fence: Fence,
         tags: &LearnedTpids,
@@ -233,7 +234,7 @@ fn is_for(vlans: Option<&VlanSet>, bytes: &[u8]) -> bool {
     vlans.is_none_or(has)
 }
 
-async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<PacketSocket>, to: Sender) {
+async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<dyn FrameSocket>, to: Sender) {
     let mut bufs = vec![vec![0; FRAME_BYTES]; BATCH];
     let mut received: Vec<Received> = Vec::with_capacity(BATCH);
     loop {

@@ -26,7 +26,9 @@ impl Traffic {
     /// Raises the counters of sessions that this node counts in `epoch` to their checkpoints.
     pub(super) fn resume(&self, state: &State, group: GroupId, epoch: Epoch, ids: &[SessionId]) {
         // The checkpoints of a later owner include this node's traffic, which would be added twice.
-        if state.group(group).is_none_or(|group| group.epoch != epoch) {
+        if state.group(group).is_none_or(|group| group.epoch != epoch)
+            || platform::Bug::CountersFromZero.is_planted()
+        {
             return;
         }
         for part in ids.chunks(LEDGER_CHUNK) {

@@ -50,7 +50,7 @@ impl Radius {
             let after = checkpointed.get(&(group, epoch)).copied().unwrap_or_default();
             let (state, traffic) = (self.context.store.state(), self.traffic.clone());
             let interims = interims.iter().map(|session| session.id).collect();
-            let totals = tokio::task::spawn_blocking(move || {
+            let totals = platform::spawn_blocking(move || {
                 let sessions = due(&state, group, Window { after, until }, &interims);
                 traffic.advanced(group, epoch, &sessions)
             });

@@ -31,7 +31,7 @@ impl Radius {
                 continue;
             }
             let (this, state, zone) = (self.clone(), state.clone(), zone.clone());
-            let totals = tokio::task::spawn_blocking(move || {
+            let totals = platform::spawn_blocking(move || {
                 let is_due = |s: &&Arc<Session>| local_day(&zone, state.usage_mark(s).at) < today;
                 let total = |s: &Arc<Session>| (s.id, attributes::usage(this.traffic.known(s.id)));
                 state.sessions_of(group).filter(is_due).map(total).collect::<Vec<_>>()

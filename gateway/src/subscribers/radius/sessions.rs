@@ -59,7 +59,7 @@ pub(super) async fn run(radius: Arc<Radius>) {
         radius.close_day(&owned, &mut days).await;
         let (this, store) = (radius.clone(), radius.context.store.clone());
         // This takes tens of milliseconds for 100,000 sessions.
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = platform::spawn_blocking(move || {
             let state = store.state();
             let idle = this.idle(&state, &owned, &mut activity);
             (this.due(&state, &owned, window), idle, activity, owned)

@@ -31,7 +31,7 @@ async fn with_writer(dir: &Path, script: impl AsyncFnOnce(&WriterHandle)) {
         Writer::start(opened, Arc::new(Counters::default()), Box::new(|e| panic!("{e}"))).unwrap();
     script(&handle).await;
     drop(handle);
-    tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+    writer.join().await;
 }
 
 async fn append(handle: &WriterHandle, term: u64, range: std::ops::Range<u64>) {
@@ -118,7 +118,7 @@ async fn a_large_purge_proceeds_during_appends() {
         tokio::task::yield_now().await;
     }
     drop((handle, engine));
-    tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+    writer.join().await;
     assert_eq!(indexes(&open_at(dir.path()).unwrap()), (2500..3010).collect::<Vec<_>>());
 }
 
@@ -433,7 +433,7 @@ async fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
         let reason = failed.await.unwrap();
         assert!(reason.contains(want) && reason.contains("recovers by itself"), "{reason}");
         drop(handle);
-        tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+        writer.join().await;
         assert_eq!(open_at(dir.path()).unwrap().last, None, "{want}");
     }
 }
@@ -468,7 +468,7 @@ async fn a_truncation_does_not_mark_unflushed_entries_of_its_batch() {
     drop(release);
     assert!(second.await.unwrap().is_err() && third.await.unwrap().is_err());
     drop(handle);
-    tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+    writer.join().await;
     let (_, mark) = MarkFile::open(&dir.path().join(MARK_FILE)).unwrap();
     assert_eq!(mark.unwrap().last, Some(Position { term: 1, index: 0 }));
 }
@@ -502,5 +502,5 @@ async fn a_hung_flush_is_visible_and_probes_detect_recovery() {
     }
     assert_eq!(handle.written_end(), 1, "a probe does not append an entry");
     drop(handle);
-    tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
+    writer.join().await;
 }

@@ -2,7 +2,6 @@
 
 use super::SnapshotDir;
 use crate::state::Section;
-use nix::sys::statvfs::{FsFlags, statvfs};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -78,12 +77,9 @@ fn ensure_room(free_bytes: u64, bytes: u64) -> io::Result<()> {
 impl SnapshotDir {
     /// Returns the state of the file system, or `None` if `statvfs` fails.
     pub(crate) fn disk(&self) -> Option<Disk> {
-        let disk = statvfs(&self.dir).ok()?;
-        Some(Disk {
-            is_read_only: disk.flags().contains(FsFlags::ST_RDONLY),
-            free_bytes: disk.blocks_available().saturating_mul(disk.fragment_size()),
-            reserve_bytes: self.space.reserve_bytes(),
-        })
+        let platform::fs::Space { free_bytes, is_read_only } =
+            platform::fs::space(&self.dir).ok()?;
+        Some(Disk { is_read_only, free_bytes, reserve_bytes: self.space.reserve_bytes() })
     }
 
     /// Fails with `StorageFull` if `bytes` of a snapshot would take the space that the log needs.

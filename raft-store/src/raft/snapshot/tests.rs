@@ -73,7 +73,7 @@ fn a_new_snapshot_that_does_not_load_is_removed_and_replaces_nothing() {
     for (sections, lost_bytes) in [(inconsistent(), 0), (State::new().write_sections(), 1)] {
         let tmp = Unfinished(dir.path().join("new.tmp"));
         write(&tmp.0, &vault(), &cluster(), &meta_at(30), sections).unwrap();
-        let file = File::options().write(true).open(&tmp.0).unwrap();
+        let file = std::fs::File::options().write(true).open(&tmp.0).unwrap();
         file.set_len(file.metadata().unwrap().len() - lost_bytes).unwrap();
         let error = store.verify_and_adopt(tmp, &meta_at(30)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");

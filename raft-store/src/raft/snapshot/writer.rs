@@ -4,11 +4,11 @@ use super::{BLOCK_BYTES, SnapshotMeta, header, prefix};
 use crate::state::Section;
 use crate::vault::{BlockPosition, Blocks, Vault};
 use model::ClusterId;
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use platform::Bug;
+use platform::fs::File;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use std::borrow::Borrow;
-use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
@@ -103,8 +103,10 @@ pub(crate) fn write(
 
 /// Syncs a file and drops it from the page cache, so that the next read shows what the disk holds.
 pub(crate) fn sync_and_evict(file: &File) -> io::Result<()> {
-    file.sync_all()?;
-    let _best_effort = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    if !Bug::SnapshotUnsynced.is_planted() {
+        file.sync_all()?;
+    }
+    file.evict();
     Ok(())
 }
 

@@ -1,0 +1,39 @@
+//! Bugs that the simulation plants in the product's code, to prove that it finds them.
+
+/// A bug that can be planted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// A node proposes a command without checking the cluster level.
+    LevelUnchecked,
+    /// Counters do not resume from their checkpoints.
+    CountersFromZero,
+    /// A snapshot that cannot be written stops the store.
+    SnapshotFailureStopsStore,
+    /// Leadership goes to nodes with a disk fault, without backoff.
+    TransferToUnhealthy,
+    /// The log acknowledges entries before the flush.
+    AckBeforeSync,
+    /// A hold is not loaded from a snapshot.
+    HoldForgotten,
+    /// A snapshot is not synced before it replaces the log.
+    SnapshotUnsynced,
+    /// The fence stays open for longer than the voters have promised.
+    FenceOutlastsLease,
+    /// An owner releases its promises without closing the fence.
+    ReleaseWithOpenFence,
+    /// A linearizable read does not ask the leader.
+    StaleRead,
+    /// Lease datagrams use only the management network.
+    SinglePath,
+    /// The former owner does not send its final counters.
+    FinalCountersUnsent,
+}
+
+impl Bug {
+    /// Returns whether the running simulation has planted this bug. Always false in `bngd`.
+    #[inline]
+    #[must_use]
+    pub fn is_planted(self) -> bool {
+        crate::simulated().is_some_and(|host| host.bug() == Some(self))
+    }
+}

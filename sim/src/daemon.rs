@@ -1,0 +1,126 @@
+//! The simulated `bngd`: the store and the gateway, without the API and the management tasks.
+
+use crate::lock;
+use crate::machine::Machine;
+use crate::network::Inbox;
+use crate::site::Site;
+use dataplane::Received;
+use futures::future::BoxFuture;
+use gateway::cluster::raft_membership;
+use gateway::member::{
+    DataplanePolicy, DataplaneStartup, ManagementHandler, Member, MemberError, OpenedDataplane,
+    lease_timing, open_store,
+};
+use gateway::subscribers::access::{FrameSocket, Ports};
+use model::{GroupId, PortId};
+use raft_store::{OpenError, Remedy};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::sync::{Arc, Mutex, OnceLock};
+use tokio::runtime::Handle;
+
+/// Why a daemon exited.
+#[derive(Clone, Debug)]
+pub(crate) enum Exit {
+    /// Its store failed verification, so it would stay out of service.
+    Corrupt(String),
+    Failed(String),
+}
+
+/// A running daemon.
+pub(crate) struct Process {
+    /// Set once it has started, with the runtime that runs it.
+    pub(crate) member: OnceLock<(Arc<Member>, Handle)>,
+    pub(crate) exit: OnceLock<Exit>,
+    pub(crate) ports: BTreeMap<GroupId, Arc<AccessPort>>,
+}
+
+impl Process {
+    pub(crate) fn new(site: &Site, machine: &Machine) -> Self {
+        let groups = site.group_ids().filter(|_| !site.is_witness(machine.node));
+        let ports = groups.map(|group| (group, Arc::default())).collect();
+        Self { member: OnceLock::new(), exit: OnceLock::new(), ports }
+    }
+
+    fn sockets(&self) -> BTreeMap<String, Ports> {
+        let ports = |(GroupId(n), port): (&GroupId, &Arc<AccessPort>)| {
+            let id = PortId(u16::try_from(*n).unwrap_or(u16::MAX));
+            let access = [(id, Arc::clone(port) as _)].into();
+            (format!("g{n}"), Ports { access, ..Ports::default() })
+        };
+        self.ports.iter().map(ports).collect()
+    }
+}
+
+/// Runs a machine's daemon, if it has one. Never returns: the simulation ends a process that has set its exit.
+pub(crate) async fn run(machine: Arc<Machine>) -> turmoil::Result {
+    if let Some(process) = machine.process() {
+        machine.enter();
+        let exit = match serve(&machine, &process).await {
+            Err(MemberError::Store(error @ OpenError::Corrupt { .. })) => {
+                Exit::Corrupt(error.to_string())
+            }
+            Err(error) => Exit::Failed(format!("{error:?}")),
+            Ok(reason) => Exit::Failed(reason),
+        };
+        process.exit.get_or_init(|| exit);
+    }
+    std::future::pending().await
+}
+
+/// Serves until the store fails for good, and returns the reason.
+async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberError> {
+    let Machine { config, identity, .. } = machine;
+    let store = open_store(config, identity).await?;
+    let plane = machine.state().kernel.as_ref().map(|kernel| Arc::clone(&kernel.plane));
+    let plane = plane.filter(|_| config.dataplane.is_some());
+    let dataplane = OpenedDataplane::of(plane.map(|plane| (plane, process.sockets())));
+    let dataplane = DataplaneStartup { dataplane, policy: DataplanePolicy::Required };
+    let handler: ManagementHandler =
+        Arc::new(|_, _, _| Box::pin(async { Err("not simulated".to_owned()) }));
+    let member =
+        Member::start(config, identity.clone(), None, store.clone(), dataplane, handler).await?;
+    tokio::spawn(raft_membership::run(member.context.clone(), lease_timing(config.profile)));
+    process.member.get_or_init(|| (member, Handle::current()));
+    let mut failures = store.fatal();
+    loop {
+        if let Some(failure) = store.failure().filter(|failure| failure.remedy == Remedy::Exit) {
+            return Ok(failure.reason);
+        }
+        if failures.changed().await.is_err() {
+            return Ok("the store has stopped".to_owned());
+        }
+    }
+}
+
+/// A daemon's socket on the access port of a group.
+#[derive(Default)]
+pub(crate) struct AccessPort {
+    pub(crate) received: Mutex<Inbox<Vec<u8>>>,
+    pub(crate) sent: Mutex<Vec<Vec<u8>>>,
+}
+
+impl FrameSocket for AccessPort {
+    fn recv_batch<'a>(
+        &'a self,
+        bufs: &'a mut [Vec<u8>],
+        out: &'a mut Vec<Received>,
+    ) -> BoxFuture<'a, io::Result<usize>> {
+        Box::pin(async move {
+            let frame = poll_fn(|cx| lock(&self.received).poll_pop(cx)).await;
+            bufs[0][..frame.len()].copy_from_slice(&frame);
+            *out = vec![Received { len: frame.len(), at: None, outgoing: false }];
+            Ok(1)
+        })
+    }
+
+    fn send_batch(&self, frames: &[&[u8]]) -> io::Result<usize> {
+        lock(&self.sent).extend(frames.iter().map(|frame| frame.to_vec()));
+        Ok(frames.len())
+    }
+
+    fn rebind(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

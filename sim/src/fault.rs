@@ -1,0 +1,179 @@
+//! Faults and operator actions, and how they are carried out.
+
+use crate::cluster::Cluster;
+use crate::disk::Health;
+use crate::network::{Faults, Segment};
+use crate::site::Node;
+use gateway::member::Member;
+use model::{GroupId, MoveReason, UnixMs};
+use raft_store::Command;
+use std::sync::Arc;
+
+/// The nodes that an action applies to. Roles are those in the first group, at the time of the action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Node(Node),
+    Active,
+    /// The data nodes that are not active.
+    Standby,
+    Witness,
+    Leader,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// SIGKILL. The service manager starts the daemon again.
+    Kill(Target),
+    PowerOff(Target),
+    /// The power fails at the nth write or sync from now.
+    PowerOffAtWrite(Target, u32),
+    PowerOn(Target),
+    /// Cuts all links of the nodes.
+    Isolate(Target),
+    /// Cuts one direction between two nodes, on one network or on both.
+    CutLink {
+        from: Node,
+        to: Node,
+        segment: Option<Segment>,
+    },
+    /// The switch of a network fails.
+    CutSegment(Segment),
+    Loss {
+        percent: u32,
+    },
+    Jitter {
+        ms: u64,
+    },
+    RepairNetwork,
+    Disk(Target, Health),
+    StepWallClock(Target, i64),
+    /// A planned failover.
+    Switchover(GroupId),
+    Drain(Target, bool),
+    TransferLeadership(Target),
+    /// Writes a snapshot and purges the log, so that a lagging node needs the snapshot.
+    Compact(Target),
+}
+
+impl Action {
+    /// Returns whether the action may cost traffic counters: it is neither planned nor harmless.
+    pub(crate) fn is_unplanned(self) -> bool {
+        !matches!(
+            self,
+            Self::Switchover(_) | Self::Drain(..) | Self::TransferLeadership(_) | Self::Compact(_)
+        )
+    }
+
+    /// Returns the nodes whose daemons lose their memory, or may.
+    pub(crate) fn victims(self, cluster: &Cluster) -> Vec<Node> {
+        let (Self::Kill(target) | Self::PowerOff(target) | Self::PowerOffAtWrite(target, _)) = self
+        else {
+            return Vec::new();
+        };
+        cluster.resolve(target)
+    }
+}
+
+impl Cluster {
+    fn resolve(&self, target: Target) -> Vec<Node> {
+        let owner = self.state.group(GroupId(1)).and_then(|group| group.owner);
+        let leader = self.leader();
+        let is_meant = |node: &Node| match target {
+            Target::Node(one) => *node == one,
+            Target::Active => owner == Some(node.id()),
+            Target::Standby => owner != Some(node.id()) && !self.site.is_witness(*node),
+            Target::Witness => self.site.is_witness(*node),
+            Target::Leader => leader == Some(*node),
+            Target::All => true,
+        };
+        self.site.nodes().filter(is_meant).collect()
+    }
+
+    fn each(&mut self, target: Target, action: impl Fn(&mut Self, Node)) {
+        self.resolve(target).into_iter().for_each(|node| action(self, node));
+    }
+
+    /// Cuts the links for which `is_cut(from, to, segment)` holds.
+    fn cut(&self, is_cut: impl Fn(Node, Node, Segment) -> bool) {
+        for (from, to) in self.site.nodes().flat_map(|a| self.site.nodes().map(move |b| (a, b))) {
+            let segments = Segment::ALL.into_iter().filter(|segment| is_cut(from, to, *segment));
+            let links = segments.map(|segment| (segment.address(from), segment.address(to)));
+            self.network.with_faults(|faults| faults.cuts.extend(links));
+        }
+    }
+
+    /// Runs an operator's request on the leader, if there is one. It may fail like any request.
+    fn request<F>(&self, request: impl FnOnce(Arc<Member>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(leader) = self.leader() {
+            self.spawn(leader, request);
+        }
+    }
+
+    pub(crate) fn propose(&self, command: Command) {
+        self.request(|member| async move { drop(member.context.store.propose(command).await) });
+    }
+
+    pub(crate) fn apply(&mut self, action: Action) {
+        tracing::warn!(?action, leader = ?self.leader(), "next action");
+        match action {
+            Action::Kill(target) => self.each(target, Self::kill),
+            Action::PowerOff(target) => self.each(target, Self::power_off),
+            Action::PowerOffAtWrite(target, nth) => {
+                self.each(target, |this, node| this.machine(node).disk.fail_power_in(Some(nth)));
+            }
+            Action::PowerOn(target) => self.each(target, Self::start),
+            Action::Isolate(target) => {
+                self.each(target, |this, node| this.cut(|from, to, _| from == node || to == node));
+            }
+            Action::CutLink { from, to, segment } => {
+                self.cut(|a, b, on| (a, b) == (from, to) && segment.is_none_or(|only| only == on));
+            }
+            Action::CutSegment(segment) => self.cut(|_, _, on| on == segment),
+            Action::Loss { percent } => self.network.with_faults(|f| f.loss_percent = percent),
+            Action::Jitter { ms } => self.network.with_faults(|f| f.jitter_ms = ms),
+            Action::RepairNetwork => self.network.with_faults(|f| *f = Faults::default()),
+            Action::Disk(target, health) => {
+                self.each(target, |this, node| this.machine(node).disk.set_health(health));
+            }
+            Action::StepWallClock(target, by_ms) => self.each(target, |this, node| {
+                let wall = &mut this.machine(node).state().wall_at_start;
+                *wall = UnixMs(wall.0.saturating_add_signed(by_ms));
+            }),
+            Action::Switchover(group) => self.request(|member| async move {
+                drop(member.manager.switch(group, None, MoveReason::Operator).await);
+            }),
+            Action::Drain(target, drained) => self.each(target, |this, node| {
+                this.propose(Command::DrainNode { node: node.id(), drained });
+            }),
+            Action::TransferLeadership(target) => self.each(target, |this, to| {
+                this.request(|member| async move {
+                    drop(member.context.store.transfer_leader(to.id()).await);
+                });
+            }),
+            Action::Compact(target) => self.each(target, |this, node| {
+                this.spawn(node, |member| async move {
+                    let _ = member.context.store.snapshot_and_purge().await;
+                });
+            }),
+        }
+    }
+
+    /// Ends all faults, and upgrades the nodes of an older release.
+    pub(crate) fn heal(&mut self) {
+        self.apply(Action::RepairNetwork);
+        self.each(Target::All, |this, node| {
+            let machine = this.machine(node);
+            machine.disk.set_health(Health::Healthy);
+            machine.disk.fail_power_in(None);
+            let was_older = std::mem::take(&mut machine.state().is_older_release);
+            if was_older {
+                this.kill(node);
+            }
+            this.start(node);
+        });
+    }
+}

@@ -1,0 +1,223 @@
+//! One run: the cluster forms, suffers the faults of a plan, and must then recover.
+
+use crate::billing::{self, Billing};
+use crate::checks::Checks;
+use crate::cluster::Cluster;
+use crate::scenario::Plan;
+use crate::site::Node;
+use crate::subscribers::Subscribers;
+use crate::writes::{self, Writes};
+use anyhow::{Result, ensure};
+use model::{Revision, UnixMs};
+use platform::Bug;
+use raft_store::{Command, LEVEL_CUSTOMERS};
+use rand_pcg::Pcg64;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// 2027-01-01, 00:00 UTC.
+const MIDNIGHT: UnixMs = UnixMs(1_798_761_600_000);
+/// Once the faults have ended, all groups must forward and writes must work within this time.
+const RECOVERY_MAX: Duration = Duration::from_secs(2);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Limit for everything else that the run waits for. A store that failed repeatedly pauses for 8 s.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Terms and epochs must stand still for this long at the end.
+const STEADY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Run {
+    pub(crate) cluster: Cluster,
+    pub(crate) checks: Checks,
+    /// The time from the end of the faults until the service was back.
+    pub(crate) recovery: Duration,
+    subscribers: Subscribers,
+    writes: Writes,
+    billing: Billing,
+    /// Whether writes are sent and subscribers come and go.
+    is_loaded: bool,
+    rng: Pcg64,
+}
+
+impl Run {
+    pub(crate) fn new(plan: &Plan, bug: Option<Bug>, mut rng: Pcg64) -> Result<Self> {
+        let wall = UnixMs(MIDNIGHT.0 - plan.midnight_ms);
+        Ok(Self {
+            cluster: Cluster::new(plan.site, wall, bug, &mut rng)?,
+            checks: Checks::default(),
+            recovery: Duration::ZERO,
+            subscribers: Subscribers::new(&plan.site),
+            writes: Writes::default(),
+            billing: Billing::default(),
+            is_loaded: false,
+            rng,
+        })
+    }
+
+    /// Carries out the plan.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub(crate) fn execute(&mut self, plan: &Plan) -> Result<()> {
+        self.form()?;
+        if plan.needs_two_paths {
+            self.wait("the data nodes have two paths", PATIENCE, Self::has_all_paths)?;
+        }
+        self.is_loaded = true;
+        let mut victims = BTreeSet::new();
+        for &(action, pause_ms) in &plan.steps {
+            victims.extend(action.victims(&self.cluster));
+            if victims.len() > 1 {
+                self.billing.on_memory_lost();
+            } else if action.is_unplanned() {
+                self.billing.on_fault(self.cluster.now);
+            }
+            self.checks.on_action();
+            self.cluster.apply(action);
+            (0..pause_ms).try_for_each(|_| self.step())?;
+        }
+        self.recover()?;
+        let gap = self.checks.longest_gap;
+        ensure!(
+            plan.gap_max.is_none_or(|most| gap <= most),
+            "a group was not forwarded for {gap:?}"
+        );
+        self.settle()
+    }
+
+    /// Forms the cluster and brings the subscribers online.
+    fn form(&mut self) -> Result<()> {
+        let site = self.cluster.site;
+        site.founders().for_each(|node| self.cluster.start(node));
+        let founders = site.founders().count();
+        self.wait("the daemons start", PATIENCE, |run| run.cluster.members().count() == founders)?;
+        let bootstrap = site.bootstrap()?;
+        let members: BTreeMap<_, _> = bootstrap.nodes.iter().map(|n| (n.id, n.raft_addr)).collect();
+        self.cluster.spawn(Node(0), |member| async move {
+            drop(member.context.store.initialize(members).await);
+        });
+        self.wait("a leader is elected", PATIENCE, |run| run.cluster.leader().is_some())?;
+        self.cluster.propose(Command::Bootstrap(Box::new(bootstrap)));
+        self.wait("all groups are forwarded", PATIENCE, Self::is_forwarding)?;
+        self.subscribers.connect(&self.cluster, false)?;
+        self.wait("the subscribers are online", PATIENCE, |run| run.subscribers.are_online(false))
+    }
+
+    /// Ends the faults, and waits for the service and for new logins.
+    fn recover(&mut self) -> Result<()> {
+        self.checks.on_action();
+        self.cluster.heal();
+        let healed = self.cluster.now;
+        self.wait("the service is back", RECOVERY_MAX, |run| {
+            run.is_forwarding() && run.writes.work_since(healed)
+        })?;
+        self.recovery = self.cluster.now - healed;
+        self.is_loaded = false;
+        self.checks.in_service_from = Some(healed + RECOVERY_MAX);
+        // A login that a failover interrupts waits for the client's timeout.
+        for _ in 0..2 {
+            self.subscribers.connect(&self.cluster, true)?;
+            let timeout = self.cluster.now + LOGIN_TIMEOUT;
+            while !self.subscribers.are_online(true) && self.cluster.now < timeout {
+                self.step()?;
+            }
+        }
+        ensure!(self.subscribers.are_online(true), "new subscribers cannot log in");
+        Ok(())
+    }
+
+    /// Waits until all nodes have caught up and nothing changes any more, and checks the result.
+    fn settle(&mut self) -> Result<()> {
+        self.wait("all nodes catch up", PATIENCE, Self::has_converged)?;
+        self.billing.on_recovered(&self.cluster);
+        let since = self.cluster.now;
+        self.wait("terms and epochs stand still", PATIENCE, |run| {
+            let is_steady = run.cluster.now >= run.checks.changed_at.max(since) + STEADY;
+            is_steady && run.is_forwarding() && run.has_converged()
+        })?;
+        self.checks.states(&self.cluster, &self.writes)?;
+        self.writes.check(&self.cluster.state, Node(0), Revision(u64::MAX))?;
+        self.subscribers.check(&self.cluster)?;
+        self.billing.check(&self.cluster)
+    }
+
+    fn is_forwarding(&self) -> bool {
+        self.cluster.site.group_ids().all(|group| self.cluster.forwarding(group).next().is_some())
+    }
+
+    fn has_all_paths(&self) -> bool {
+        let site = self.cluster.site;
+        let nodes = site.founders().count();
+        let paths = (nodes - 1) + (nodes - usize::from(site.witnesses) - 1);
+        self.cluster.members().filter(|(node, _)| !site.is_witness(*node)).all(|(_, member)| {
+            let statuses = member.context.lease.paths().statuses(&self.cluster.state);
+            statuses.iter().filter(|status| status.up).count() == paths
+        })
+    }
+
+    /// Returns whether every node is a working voter, and has applied and programmed the newest revision.
+    fn has_converged(&self) -> bool {
+        let (nodes, newest) = (self.cluster.machines.len(), self.cluster.state.applied());
+        let converged = self.cluster.members().filter(|(_, member)| {
+            let context = &member.context;
+            let status = context.store.status();
+            matches!(&status.borrow().membership.voters[..], [voters] if voters.len() == nodes)
+                && context.store.failure().is_none()
+                && context.store.state().applied() == newest
+                && context.programmed.as_ref().is_none_or(|at| *at.borrow() == newest)
+        });
+        converged.count() == nodes
+    }
+
+    fn wait(
+        &mut self,
+        what: &str,
+        within: Duration,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> Result<()> {
+        let deadline = self.cluster.now + within;
+        while !is_done(self) {
+            ensure!(self.cluster.now < deadline, "not within {within:?}: {what}");
+            self.step()?;
+        }
+        tracing::warn!("{what}");
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<()> {
+        self.cluster.step()?;
+        crate::trace::set_time(self.cluster.now);
+        let Self { cluster, checks, subscribers, writes, billing, rng, .. } = self;
+        let every = |ms| cluster.now.as_millis().is_multiple_of(ms);
+        checks.fences(cluster)?;
+        subscribers.step(cluster)?;
+        if self.is_loaded && every(writes::INTERVAL_MS) {
+            writes.send(cluster, rng);
+        }
+        // Below that level, the cluster keeps no usage of ended sessions.
+        if self.is_loaded && every(100) && cluster.state.level() >= LEVEL_CUSTOMERS {
+            subscribers.churn(cluster, rng)?;
+        }
+        if every(billing::INTERVAL_MS) {
+            billing.forward(cluster, subscribers);
+            admit_spare(cluster)?;
+        }
+        if every(20) {
+            checks.stability(cluster)?;
+        }
+        if every(1_000) {
+            checks.states(cluster, writes)?;
+        }
+        Ok(())
+    }
+}
+
+/// Adds a running daemon to the cluster if it is not a member yet.
+fn admit_spare(cluster: &Cluster) -> Result<()> {
+    let is_new = |node: &Node| cluster.state.node(node.id()).is_none();
+    if let Some(node) = cluster.members().map(|(node, _)| node).find(is_new)
+        && cluster.state.cluster_id().is_some()
+    {
+        cluster.propose(Command::PutNode(cluster.site.record(node)?));
+    }
+    Ok(())
+}

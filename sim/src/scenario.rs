@@ -1,0 +1,235 @@
+//! Turns a seed into a site and a schedule of faults.
+
+use crate::disk::Health;
+use crate::fault::{Action, Target};
+use crate::network::Segment;
+use crate::site::{Node, Site};
+use model::GroupId;
+use rand::Rng as _;
+use rand::seq::IndexedRandom as _;
+use rand_pcg::Pcg64;
+use std::time::Duration;
+
+/// The gap in forwarding that counts as staying online: one quorum lease.
+pub(crate) const ONE_LEASE: Duration = Duration::from_millis(200);
+/// Limit for the failover after a single fault, which may include an election.
+const FAILOVER_MAX: Duration = Duration::from_secs(1);
+
+/// A family of schedules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scenario {
+    /// Any faults, on three to five nodes.
+    Random,
+    /// Switchovers and drains.
+    Planned,
+    ActiveFails,
+    ManagementSwitch,
+    /// The disks of all nodes stop accepting writes.
+    DisksFail,
+    /// Standby and witness, or all nodes, have no room for a snapshot.
+    LowSpace,
+    WitnessThenStandby,
+    /// The active node is cut off during a hold, and the others restart.
+    HoldThenPartition,
+    /// All nodes lose power after midnight.
+    Blackout,
+    /// The leader runs an older release.
+    Upgrade,
+}
+
+impl Scenario {
+    /// Every other seed is random, and the rest take turns.
+    pub(crate) fn of(seed: u64) -> Self {
+        const TARGETED: [Scenario; 9] = [
+            Scenario::Planned,
+            Scenario::ActiveFails,
+            Scenario::ManagementSwitch,
+            Scenario::DisksFail,
+            Scenario::LowSpace,
+            Scenario::WitnessThenStandby,
+            Scenario::HoldThenPartition,
+            Scenario::Blackout,
+            Scenario::Upgrade,
+        ];
+        if seed % 2 == 1 { Self::Random } else { TARGETED[(seed / 2 % 9) as usize] }
+    }
+}
+
+/// What happens in one run.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) site: Site,
+    /// Each action, and the milliseconds that pass after it. Then all faults end.
+    pub(crate) steps: Vec<(Action, u64)>,
+    /// The longest gap in forwarding that is correct, if the faults allow a limit.
+    pub(crate) gap_max: Option<Duration>,
+    /// Whether the faults wait until the data nodes have found each other's core addresses, which takes a second.
+    pub(crate) needs_two_paths: bool,
+    /// Milliseconds from the start of the simulation to midnight.
+    pub(crate) midnight_ms: u64,
+}
+
+fn one_of<T: Copy>(rng: &mut Pcg64, all: &[T]) -> T {
+    all.choose(rng).copied().unwrap_or(all[0])
+}
+
+impl Plan {
+    pub(crate) fn new(scenario: Scenario, rng: &mut Pcg64) -> Self {
+        let shapes: &[(u8, u8)] = match scenario {
+            Scenario::Random | Scenario::Planned => {
+                &[(1, 2), (1, 2), (1, 2), (0, 3), (1, 3), (1, 4)]
+            }
+            Scenario::ActiveFails
+            | Scenario::ManagementSwitch
+            | Scenario::DisksFail
+            | Scenario::LowSpace
+            | Scenario::WitnessThenStandby
+            | Scenario::HoldThenPartition
+            | Scenario::Blackout
+            | Scenario::Upgrade => &[(1, 2)],
+        };
+        let (witnesses, data_nodes) = one_of(rng, shapes);
+        let is_random = scenario == Scenario::Random;
+        let site = Site {
+            witnesses,
+            data_nodes,
+            groups: if shapes.len() > 1 { rng.random_range(1..=3) } else { 1 },
+            has_spare: is_random && witnesses + data_nodes > 3 && rng.random(),
+            has_older_witness: scenario == Scenario::Upgrade,
+            hold_after_s: if scenario == Scenario::ActiveFails || (is_random && rng.random()) {
+                60
+            } else {
+                1
+            },
+        };
+        let (steps, gap_max) = schedule(scenario, &site, rng);
+        let latest_ms = if scenario == Scenario::Blackout { 1_500 } else { 8_000 };
+        let needs_two_paths = scenario == Scenario::ManagementSwitch || (is_random && rng.random());
+        Self {
+            site,
+            steps,
+            gap_max,
+            needs_two_paths,
+            midnight_ms: rng.random_range(1_000..latest_ms),
+        }
+    }
+}
+
+fn schedule(
+    scenario: Scenario,
+    site: &Site,
+    rng: &mut Pcg64,
+) -> (Vec<(Action, u64)>, Option<Duration>) {
+    use Action::{Compact, Disk, Isolate, Kill, PowerOff, PowerOn};
+    use Target::{Active, All, Standby, Witness};
+    let (short, long) = (rng.random_range(0..300), rng.random_range(1_000..3_000));
+    let stop: fn(Target) -> Action = one_of(rng, &[PowerOff, Isolate]);
+    match scenario {
+        Scenario::Random => {
+            let count = rng.random_range(2..=8);
+            let step = |_| (random_action(site, rng), pause_ms(rng));
+            ((0..count).map(step).collect(), None)
+        }
+        Scenario::Planned => {
+            let step = |_| (planned_action(site, rng), rng.random_range(100..600));
+            ((0..5).map(step).collect(), Some(ONE_LEASE))
+        }
+        Scenario::ActiveFails => {
+            // Late enough that some of the traffic is older than a counter report.
+            let before = (Compact(Standby), 2_500 + 5 * short);
+            (vec![before, (one_of(rng, &[stop, Kill])(Active), long)], Some(FAILOVER_MAX))
+        }
+        Scenario::ManagementSwitch => {
+            (vec![(Action::CutSegment(Segment::Management), long)], Some(ONE_LEASE))
+        }
+        Scenario::DisksFail => {
+            let health = one_of(rng, &[Health::Full, Health::ReadOnly, Health::Failing]);
+            (
+                vec![
+                    (Disk(one_of(rng, &[Active, Standby, Witness]), health), short),
+                    (Disk(All, health), long),
+                ],
+                Some(ONE_LEASE),
+            )
+        }
+        Scenario::LowSpace => {
+            let low = Health::LowSpace(rng.random_range(1..16));
+            let steps = vec![
+                (Disk(Standby, low), 0),
+                (Disk(one_of(rng, &[Witness, All]), low), short),
+                (Compact(All), 1_000 + long),
+            ];
+            (steps, Some(ONE_LEASE))
+        }
+        Scenario::WitnessThenStandby => {
+            (vec![(stop(Witness), 2_000 + short), (PowerOff(Standby), long)], Some(ONE_LEASE))
+        }
+        Scenario::HoldThenPartition => {
+            let restart = [(PowerOff(Standby), 0), (PowerOn(All), 2 * long)];
+            let first = [
+                (PowerOff(Witness), 2_000 + short),
+                (Compact(Standby), 20),
+                (Isolate(Active), short),
+            ];
+            ([&first[..], &restart].concat(), None)
+        }
+        Scenario::Blackout => {
+            let cut = one_of(rng, &[PowerOff(All), Action::PowerOffAtWrite(All, 3)]);
+            let slow = Disk(All, Health::Slow(rng.random_range(40..120)));
+            (vec![(slow, 2_000 + short), (Compact(All), short), (cut, 200)], None)
+        }
+        Scenario::Upgrade => (vec![(Action::TransferLeadership(Witness), long)], Some(ONE_LEASE)),
+    }
+}
+
+fn pause_ms(rng: &mut Pcg64) -> u64 {
+    let most = one_of(rng, &[10, 300, 300, 1_000, 2_000]);
+    rng.random_range(0..most)
+}
+
+fn random_node(site: &Site, rng: &mut Pcg64) -> Node {
+    Node(rng.random_range(0..site.witnesses + site.data_nodes))
+}
+
+fn planned_action(site: &Site, rng: &mut Pcg64) -> Action {
+    let node = Target::Node(random_node(site, rng));
+    let switchover = Action::Switchover(GroupId(rng.random_range(1..=site.groups).into()));
+    let others = [
+        Action::Drain(node, true),
+        Action::Drain(Target::All, false),
+        Action::TransferLeadership(node),
+        Action::Compact(node),
+    ];
+    if rng.random() { switchover } else { one_of(rng, &others) }
+}
+
+fn random_action(site: &Site, rng: &mut Pcg64) -> Action {
+    let (from, to) = (random_node(site, rng), random_node(site, rng));
+    let node = Target::Node(from);
+    let target = one_of(rng, &[node, node, node, Target::Active, Target::Leader, Target::All]);
+    let segment = one_of(rng, &Segment::ALL);
+    let (slow, low) =
+        (Health::Slow(rng.random_range(10..900)), Health::LowSpace(rng.random_range(1..32)));
+    let health =
+        one_of(rng, &[slow, low, Health::Full, Health::ReadOnly, Health::Failing, Health::Healthy]);
+    let actions = [
+        Action::Kill(target),
+        Action::PowerOff(target),
+        Action::PowerOffAtWrite(target, rng.random_range(1..20)),
+        Action::PowerOn(Target::All),
+        Action::PowerOn(target),
+        Action::Isolate(target),
+        Action::CutLink { from, to, segment: one_of(rng, &[None, Some(segment)]) },
+        Action::CutSegment(segment),
+        Action::Loss { percent: rng.random_range(1..40) },
+        Action::Jitter { ms: rng.random_range(1..120) },
+        Action::RepairNetwork,
+        Action::Disk(target, health),
+        Action::Disk(target, health),
+        Action::StepWallClock(target, rng.random_range(-30_000..30_000)),
+        Action::Compact(target),
+        planned_action(site, rng),
+        planned_action(site, rng),
+    ];
+    one_of(rng, &actions)
+}

@@ -1,0 +1,169 @@
+//! The subscribers: the lab's PPPoE and DHCP clients, on one access network for each group.
+
+use crate::cluster::Cluster;
+use crate::lock;
+use crate::site::{SUBSCRIBERS, Site};
+use anyhow::{Context as _, Result, bail, ensure};
+use chaos_tests::lab::subscribers::{Host, HostEvent, index_of};
+use ether::Frame;
+use model::{GroupId, Session, Tick};
+use raft_store::State;
+use rand::Rng as _;
+use rand_pcg::Pcg64;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// This many subscribers connect only once the faults have ended. That covers each group and protocol.
+const LATE: usize = 6;
+
+struct Subscriber {
+    host: Host,
+    group: GroupId,
+    deadline: Option<Tick>,
+}
+
+impl Subscriber {
+    /// Returns its session, if it is online.
+    fn session<'a>(&self, state: &'a State) -> Option<&'a Arc<Session>> {
+        let session = state.session_by_address(self.host.address?);
+        session.filter(|session| session.attachment.mac == self.host.mac)
+    }
+}
+
+pub(crate) struct Subscribers(Vec<Subscriber>);
+
+fn tick(now: Duration) -> Tick {
+    Tick::ZERO + now
+}
+
+/// Logs the beginning of a frame, from its EtherType on.
+fn trace_frame(i: usize, direction: &str, frame: &[u8]) {
+    tracing::debug!("subscriber {i} {direction} {:02x?}", &frame[12..frame.len().min(24)]);
+}
+
+impl Subscribers {
+    /// Half use PPPoE and half DHCP. Every fifth is dual stack.
+    pub(crate) fn new(site: &Site) -> Self {
+        let subscriber = |(i, group): (usize, GroupId)| {
+            let host = if i % 2 == 0 { Host::pppoe(i) } else { Host::dhcp(i) };
+            Subscriber {
+                host: if i % 5 == 0 { host.with_ipv6() } else { host },
+                group,
+                deadline: None,
+            }
+        };
+        let groups: Vec<GroupId> = site.group_ids().flat_map(|group| [group; 2]).collect();
+        Self((0..SUBSCRIBERS).zip(groups.into_iter().cycle()).map(subscriber).collect())
+    }
+
+    /// Connects the subscribers that are online from the start, or the `late` ones. Those that are still logging in start
+    /// again, as a router does after a timeout.
+    pub(crate) fn connect(&mut self, cluster: &Cluster, late: bool) -> Result<()> {
+        (if late { 0..LATE } else { LATE..SUBSCRIBERS }).try_for_each(|i| {
+            let host = &mut self.0[i].host;
+            if host.address.is_none() {
+                host.vanish();
+                host.connect(tick(cluster.now));
+            }
+            self.settle(i, cluster)
+        })
+    }
+
+    /// Returns whether the subscribers of [`Self::connect`] are online.
+    pub(crate) fn are_online(&self, late: bool) -> bool {
+        let meant = if late { &self.0[..LATE] } else { &self.0[LATE..] };
+        meant.iter().all(|subscriber| subscriber.host.address.is_some())
+    }
+
+    /// Lets a random subscriber disconnect, or connect again.
+    pub(crate) fn churn(&mut self, cluster: &Cluster, rng: &mut Pcg64) -> Result<()> {
+        let i = rng.random_range(LATE..LATE + 12);
+        let (host, now) = (&mut self.0[i].host, tick(cluster.now));
+        match (host.address, rng.random_ratio(1, 4)) {
+            (Some(_), true) => host.vanish(),
+            (Some(_), false) => host.disconnect(now),
+            (None, _) => host.connect(now),
+        }
+        self.settle(i, cluster)
+    }
+
+    /// Delivers the daemons' frames and runs the clients' timers.
+    pub(crate) fn step(&mut self, cluster: &Cluster) -> Result<()> {
+        let now = tick(cluster.now);
+        for machine in &cluster.machines {
+            for (group, port) in machine.process().iter().flat_map(|process| &process.ports) {
+                let frames = std::mem::take(&mut *lock(&port.sent));
+                // The kernel drops what a daemon sends while the fence is closed.
+                if !frames.is_empty() && machine.forwarding(*group, cluster.now).is_some() {
+                    frames.iter().try_for_each(|frame| self.receive(frame, cluster))?;
+                }
+            }
+        }
+        for i in 0..self.0.len() {
+            if self.0[i].deadline.is_some_and(|at| at <= now) {
+                self.0[i].host.on_time(now);
+                self.settle(i, cluster)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, bytes: &[u8], cluster: &Cluster) -> Result<()> {
+        let frame = Frame::parse(bytes)?;
+        let Some(i) = index_of(frame.dst) else { return Ok(()) };
+        trace_frame(i, "receives", bytes);
+        let (host, now) = (&mut self.0[i].host, tick(cluster.now));
+        match host.ipv6_in(&frame) {
+            Some(packet) => host.on_ipv6(packet, now),
+            None => drop(host.on_frame(&frame, now)),
+        }
+        self.settle(i, cluster)
+    }
+
+    /// Sends a subscriber's frames to all daemons, and checks its events.
+    fn settle(&mut self, i: usize, cluster: &Cluster) -> Result<()> {
+        let subscriber = &mut self.0[i];
+        subscriber.deadline = subscriber.host.deadline();
+        for frame in subscriber.host.out.drain(..) {
+            trace_frame(i, "sends", &frame);
+            for process in cluster.machines.iter().filter_map(|machine| machine.process()) {
+                if let Some(port) = process.ports.get(&subscriber.group) {
+                    lock(&port.received).push(frame.clone());
+                }
+            }
+        }
+        for event in std::mem::take(&mut subscriber.host.events) {
+            let HostEvent::Up(address) = event else { bail!("subscriber {i} lost its session") };
+            let holders = self.0.iter().filter(|other| other.host.address == Some(address));
+            ensure!(holders.count() == 1, "two subscribers have {address}");
+            ensure!(
+                self.0[i].session(&cluster.state).is_some(),
+                "subscriber {i} got {address} before it was committed"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the sessions of the subscribers that are online.
+    pub(crate) fn sessions<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = &'a Arc<Session>> {
+        self.0.iter().filter_map(|subscriber| subscriber.session(state))
+    }
+
+    /// Checks that every subscriber that is online has its session, in the state and in the kernel of each data node.
+    pub(crate) fn check(&self, cluster: &Cluster) -> Result<()> {
+        for (i, subscriber) in self.0.iter().enumerate().filter(|(_, s)| s.host.address.is_some()) {
+            let session = subscriber.session(&cluster.state);
+            let session =
+                session.with_context(|| format!("subscriber {i} is online without a session"))?;
+            for (node, member) in cluster.members() {
+                let is_programmed =
+                    member.context.dataplane.as_ref().is_none_or(|p| p.is_open(session));
+                ensure!(is_programmed, "the kernel of {node} lacks the session of subscriber {i}");
+            }
+        }
+        Ok(())
+    }
+}

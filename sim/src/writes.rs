@@ -1,0 +1,102 @@
+//! Configuration writes and linearizable reads through random nodes, and the record of what was acknowledged.
+
+use crate::cluster::Cluster;
+use crate::lock;
+use crate::site::Node;
+use anyhow::{Result, bail, ensure};
+use model::{Revision, Secret, Subscriber};
+use raft_store::{Command, RequestId, State, Store};
+use rand::Rng as _;
+use rand_pcg::Pcg64;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+pub(crate) const INTERVAL_MS: u128 = 50;
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+struct Ledger {
+    acknowledged: Vec<(Revision, Subscriber)>,
+    /// When the newest of the acknowledged writes was sent.
+    newest_sent: Duration,
+    violation: Option<String>,
+}
+
+#[derive(Default)]
+pub(crate) struct Writes {
+    ledger: Arc<Mutex<Ledger>>,
+    count: u64,
+}
+
+fn check_one(state: &State, node: Node, revision: Revision, written: &Subscriber) -> Result<()> {
+    let found = state.subscriber(&written.username);
+    ensure!(
+        found == Some(written),
+        "{node} at revision {} lacks the write acknowledged at {revision}: {written:?}, found {found:?}",
+        state.applied()
+    );
+    Ok(())
+}
+
+impl Writes {
+    /// Sends a write, and sometimes a read, to a random node.
+    pub(crate) fn send(&mut self, cluster: &Cluster, rng: &mut Pcg64) {
+        self.count += 1;
+        let (count, sent) = (self.count, cluster.now);
+        let node = Node(rng.random_range(0..cluster.site.witnesses + cluster.site.data_nodes));
+        // An older release cannot store a note, so the first request to it would have none.
+        let has_note = rng.random::<bool>() && !cluster.machine(node).state().is_older_release;
+        let user = Subscriber {
+            username: format!("written{count}"),
+            password: Secret::new(format!("password{count}")),
+            note: if has_note { format!("note {count}") } else { String::new() },
+            ..Subscriber::default()
+        };
+        let (ledger, has_id) = (Arc::clone(&self.ledger), rng.random());
+        cluster.spawn(node, |member| async move {
+            let (store, command) = (&member.context.store, Command::PutSubscriber(user.clone()));
+            let result = match has_id {
+                true => {
+                    store.propose_as(command, RequestId::new(count.into(), 1), None, TIMEOUT).await
+                }
+                false => store.propose(command).await,
+            };
+            if let Some(committed) = result.ok().and_then(|committed| committed.accepted().ok()) {
+                let mut ledger = lock(&ledger);
+                ledger.acknowledged.push((committed.revision, user));
+                ledger.newest_sent = ledger.newest_sent.max(sent);
+            }
+        });
+        if count.is_multiple_of(4) {
+            let ledger = Arc::clone(&self.ledger);
+            cluster.spawn(node, |member| async move {
+                read(&member.context.store, node, &ledger).await
+            });
+        }
+    }
+
+    /// Returns whether a write that was sent at `time` or later has been acknowledged.
+    pub(crate) fn work_since(&self, time: Duration) -> bool {
+        lock(&self.ledger).newest_sent >= time
+    }
+
+    /// Checks that a state has every acknowledged write up to `revision`, with its value.
+    pub(crate) fn check(&self, state: &State, node: Node, revision: Revision) -> Result<()> {
+        let ledger = lock(&self.ledger);
+        if let Some(violation) = &ledger.violation {
+            bail!("{violation}");
+        }
+        let mut due = ledger.acknowledged.iter().filter(|(at, _)| *at <= revision);
+        due.try_for_each(|(at, written)| check_one(state, node, *at, written))
+    }
+}
+
+/// Checks that a linearizable read sees the last write that was acknowledged before it began.
+async fn read(store: &Store, node: Node, ledger: &Mutex<Ledger>) {
+    let Some((revision, written)) = lock(ledger).acknowledged.last().cloned() else { return };
+    if store.read_index().await.is_ok()
+        && let Err(error) = check_one(&store.state(), node, revision, &written)
+    {
+        lock(ledger).violation = Some(format!("a linearizable read: {error}"));
+    }
+}
