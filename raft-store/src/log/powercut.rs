@@ -133,6 +133,9 @@ fn check(dir: &Path, acknowledged: u64) -> (Opened, Model, u64) {
 #[tokio::test]
 async fn guest() {
     let Ok(acknowledged) = std::env::var("ACKNOWLEDGED") else { return };
+    if std::env::var_os("SLED").is_some() {
+        return restart_sled();
+    }
     let acknowledged = acknowledged.parse().unwrap();
     let (opened, mut model, begin) = check(Path::new(MOUNT_POINT), acknowledged);
     println!("\nfound {begin}");
@@ -160,6 +163,18 @@ async fn guest() {
         };
         handle.send(op).await.unwrap();
     }
+}
+
+/// Writes large entries to sled without a flush, and opens it again as after a kill.
+fn restart_sled() {
+    let dir = Path::new(MOUNT_POINT).join("log");
+    let engine = SledEngine::open(&dir).unwrap();
+    engine.flush().unwrap();
+    println!("\nfound the log");
+    (0..3).for_each(|index| engine.append_batch(&[(index, vec![7; 300_000])]).unwrap());
+    drop(engine);
+    let _reopened = SledEngine::open(&dir).unwrap();
+    println!("done 1");
 }
 
 struct Machine {
@@ -267,5 +282,14 @@ fn a_full_or_read_only_disk_stops_the_writer_without_losing_acknowledged_writes(
         println!("{name}: {done} operations acknowledged");
         // The store must open again, even if the disk is still full.
         Machine::start(dir.path(), done, "").cut(Duration::ZERO);
+    }
+}
+
+#[test]
+fn sled_opens_after_a_power_failure_that_follows_a_restart() {
+    let Some(dir) = disk(64 << 20) else { return };
+    for boot in 0..2 {
+        let (done, text) = Machine::start(dir.path(), 0, "export SLED=1").cut(Duration::ZERO);
+        assert_eq!(done, 1, "boot {boot}: {text}");
     }
 }

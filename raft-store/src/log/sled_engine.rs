@@ -97,7 +97,16 @@ impl SledEngine {
         // Wait for the lock here: sled tries only once, and its background threads hold the lock briefly after a close.
         match lock(&dir.join(Self::MAIN_FILE)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
+            // sled's recovery writes a durable index of all that it can read, including what a killed process left in
+            // the page cache. If a power failure then took that away, sled would refuse to open.
+            Ok(main) => {
+                match blobs.sync() {
+                    Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+                    Ok(_) | Err(_) => {}
+                }
+                main.sync_all()?;
+            }
         }
         let config = sled::Config::new()
             .path(dir)
