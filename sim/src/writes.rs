@@ -56,9 +56,7 @@ impl Writes {
         cluster.spawn(node, |member| async move {
             let (store, command) = (&member.context.store, Command::PutSubscriber(user.clone()));
             let result = match has_id {
-                true => {
-                    store.propose_as(command, RequestId::new(count.into(), 1), None, TIMEOUT).await
-                }
+                true => store.propose_as(command, RequestId::new(count, 1), None, TIMEOUT).await,
                 false => store.propose(command).await,
             };
             if let Some(committed) = result.ok().and_then(|committed| committed.accepted().ok()) {
