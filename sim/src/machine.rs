@@ -26,7 +26,7 @@ use tokio::time::Instant;
 /// Clocks run fast by up to this much: half of the drift that the quorum lease tolerates.
 const DRIFT_MAX_PPM: u32 = 10_000;
 
-/// What a machine loses with its power.
+/// The kernel state, which a power failure resets.
 pub(crate) struct Kernel {
     clock: DriftingClock,
     /// It outlives the daemon, as pinned eBPF maps do.

@@ -55,7 +55,7 @@ impl Scenario {
     }
 }
 
-/// What happens in one run.
+/// The site and fault schedule of one run.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) site: Site,
