@@ -6,6 +6,7 @@ mod clock;
 mod config;
 mod events;
 mod firewall;
+mod interfaces;
 mod local_users;
 mod network;
 mod operations;

@@ -95,6 +95,8 @@ pub async fn run(args: AaaArgs) -> Result<()> {
     run.note("a failover is invisible to the server", outcome);
     let outcome = run.server_outage().await;
     run.note("accounting records survive a server outage and a node failure", outcome);
+    let outcome = run.vendor_changes().await;
+    run.note("a CoA-Request may use other vendors' attributes", outcome);
     let outcome = run.change().await;
     run.note("any node accepts a CoA-Request", outcome);
     let outcome = run.disconnect().await;
@@ -336,6 +338,41 @@ impl Run {
         ensure!(late >= 2, "only {late} records have an Acct-Delay-Time");
         self.kept(&mark, &[0, 1, 2])?;
         self.heal(killed).await
+    }
+
+    /// Changes a rate in each vendor's form, with the attribute numbers of FreeRADIUS's dictionaries.
+    async fn vendor_changes(&self) -> Result<()> {
+        let coa = |change: &str| {
+            let request = format!(
+                "User-Name = \"{}\", NAS-IP-Address = {}, {change}\n",
+                user_name(3),
+                mgmt(1)
+            );
+            radclient(&format!("{}:3799", mgmt(0)), "coa", SECRET, &request)
+        };
+        let changes = [
+            r#"Filter-Id = "11000/1000", Session-Timeout = 0"#,
+            "RP-Downstream-Speed-Limit = 12000, RP-Upstream-Speed-Limit = 2000",
+            "Huawei-Output-Peak-Rate = 13000000, Huawei-Input-Average-Rate = 3000000",
+            "NetElastic-Output-Average-Rate = 14000000, NetElastic-Input-Average-Rate = 4000000",
+            r#"Cisco-Account-Info = "QU;5000000;D;15000000""#,
+        ];
+        for (n, change) in (1..).zip(changes) {
+            let answer = coa(change)?;
+            let SubscriberSummary { rate_down, rate_up, .. } = self.session(3).await?;
+            ensure!(
+                [rate_down, rate_up] == [10 + n, n].map(|mbps| mbps * 1_000_000),
+                "{change}: {rate_down}/{rate_up}, {answer}"
+            );
+        }
+        for (change, wanted) in [
+            (r#"Filter-Id = "unknown""#, "Error-Cause = Invalid-Attribute-Value"),
+            (r#"Mikrotik-Address-List = "unknown""#, "Received CoA-ACK"),
+        ] {
+            let answer = coa(change)?;
+            ensure!(answer.contains(wanted), "{change}: {answer}");
+        }
+        Ok(())
     }
 
     async fn change(&self) -> Result<()> {

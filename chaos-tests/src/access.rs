@@ -138,6 +138,7 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.check_host6(checks, "after the failover").await;
     site.check_announced(checks, &killed).await;
     site.check_blocks(checks, "after the failover").await;
+    site.check_extra_block(checks, "after the failover").await;
     site.check_clients_ping(checks, "after the failover").await;
     site.check_rates(checks, &shaping::BEFORE).await;
     site.limit_by_hand(checks, &shaping::AFTER).await;
@@ -167,6 +168,7 @@ impl Site {
         self.check_flows(checks, "after connecting").await;
         self.check_blocks(checks, "after connecting").await;
         self.check_strays(checks).await;
+        self.check_extra_block(checks, "when its block is full").await;
         self.limit_by_hand(checks, &shaping::BEFORE).await;
         self.check_rates(checks, &shaping::BEFORE).await;
         self.check_clients_bound(checks).await;
@@ -191,7 +193,11 @@ pub(crate) fn adjust(request: &mut InitRequest) {
         gateway: format!("{net}.0.1"),
         dns: vec![],
         lease_s: LEASE_S,
-        nat: Some(NatInit { public: PUBLIC_RANGE.into(), ports_per_block: PORTS_PER_BLOCK }),
+        nat: Some(NatInit {
+            public: PUBLIC_RANGE.into(),
+            ports_per_block: PORTS_PER_BLOCK,
+            extra_blocks: 1,
+        }),
         rate: None,
         ipv6: None,
     });

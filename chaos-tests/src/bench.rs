@@ -10,6 +10,7 @@ mod kea;
 mod load;
 mod perfdhcp;
 pub mod restart;
+pub mod routed;
 pub mod setup;
 
 pub use failover::{BenchFault, FailoverArgs, failover};

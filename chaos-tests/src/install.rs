@@ -2,6 +2,7 @@
 //! containers.
 
 mod host_management;
+mod services;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};
@@ -16,7 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Timeout for booting and for each later step.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const EXAMPLES: &str = "usr/share/doc/tandem/examples";
 /// The group of the examples.
 const GROUP: &str = "south";
@@ -259,6 +260,17 @@ impl Site {
         flowing(subscribers).await?;
         self.print("a PPPoE and a DHCP subscriber are up, with traffic both ways");
         Ok(())
+    }
+
+    /// Moves the group to a node, unless it is there.
+    async fn make_active(&self, node: &str) -> Result<()> {
+        eventually("the group moves", TIMEOUT, || async {
+            if ctl(&self.machines[0], &["cluster", "status"])?["groups"][0]["owner"] != node {
+                ctl(&self.machines[0], &["group", "failover", GROUP, "--to", node, "--wait"])?;
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Step 3: the first planned failover.

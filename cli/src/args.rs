@@ -106,6 +106,9 @@ pub(crate) enum Command {
     /// Address pools.
     #[command(subcommand)]
     Pool(PoolCommand),
+    /// Service plans.
+    #[command(subcommand)]
+    Plan(crate::plan::PlanCommand),
     /// CGNAT port blocks and subscriber lookup.
     #[command(subcommand)]
     Nat(NatCommand),
@@ -133,6 +136,9 @@ pub(crate) enum Command {
     /// WireGuard and IPsec tunnels; configured under `vpn`.
     #[command(subcommand)]
     Vpn(VpnCommand),
+    /// BGP and OSPF; configured under `bgp`, `ospf` and `bfd`.
+    #[command(subcommand)]
+    Routing(crate::routing::RoutingCommand),
     /// Multi-WAN uplinks; configured under `uplinks`.
     #[command(subcommand)]
     Uplink(UplinkCommand),

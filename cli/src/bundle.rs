@@ -40,6 +40,7 @@ const NODE: &[(&str, &str)] = &[
     ("interfaces.json", "api/v1/interfaces"),
     ("routes.json", "api/v1/routing/routes"),
     ("bgp.json", "api/v1/routing/bgp/summary"),
+    ("routing.json", "api/v1/routing/status"),
     ("metrics.txt", "metrics"),
 ];
 /// File names and commands that are run locally if this host is a node.

@@ -20,6 +20,7 @@ mod nat;
 mod node;
 mod output;
 mod paths;
+mod plan;
 mod policy;
 mod pool;
 mod profile;
@@ -27,6 +28,7 @@ mod radius;
 #[cfg(test)]
 mod reference;
 mod role;
+mod routing;
 mod service;
 mod session;
 mod subscriber;
@@ -81,12 +83,14 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Session(command) => session::run(&cli.global, command).await,
         Command::Subscriber(command) => subscriber::run(&cli.global, command).await,
         Command::Lease(command) => lease::run(&cli.global, command).await,
+        Command::Plan(command) => plan::run(&cli.global, command).await,
         Command::Pool(command) => pool::run(&cli.global, command).await,
         Command::Nat(command) => nat::run(&cli.global, command).await,
         Command::Policy(command) => policy::run(&cli.global, command).await,
         Command::Radius(command) => radius::run(&cli.global, command).await,
         Command::Firewall(command) => firewall::run(&cli.global, command).await,
         Command::Config(command) => config::run(&cli.global, command).await,
+        Command::Routing(command) => routing::run(&cli.global, command).await,
         Command::Service(command) => service::run(&cli.global, command).await,
         Command::Vpn(command) => vpn::run(&cli.global, command).await,
         Command::Uplink(command) => uplinks::run(&cli.global, command).await,

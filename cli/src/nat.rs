@@ -10,7 +10,7 @@ use api::model::SessionId;
 use api::types::address::{NatHolder, NatQuery};
 use api::types::network::{CgnatSession, PageQuery};
 use clap::Subcommand;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 /// Cluster time offset, in seconds, from which a lookup prints a warning.
 const OFFSET_MIN_S: i64 = 5;
@@ -29,18 +29,19 @@ pub(crate) enum NatCommand {
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         after: Option<SessionId>,
     },
-    /// Find the subscriber who has, or had, a public address and port.
+    /// Find the subscriber who has, or had, an address and port, with or without CGNAT.
     ///
-    /// The cluster keeps the last 65,536 ended CGNAT sessions. A note below the table shows
-    /// how far back they reach.
+    /// With --at, the assignment log is searched; otherwise only running and recent sessions.
+    /// A note below the table says how far back the records go, and whether they are complete.
     ///
     /// Examples:
     ///   bngctl nat lookup 203.0.113.17 40123
     ///   bngctl nat lookup 203.0.113.17 40123 --at '2026-11-02 14:05 Europe/Berlin'
+    ///   bngctl nat lookup 2001:db8:100:7::1 --at 2026-11-02T13:05:00Z
     #[command(verbatim_doc_comment)]
     Lookup {
-        /// The public address.
-        address: Ipv4Addr,
+        /// The IPv4 or IPv6 address.
+        address: IpAddr,
         /// The public port; default: all subscribers behind the address.
         port: Option<u16>,
         /// Time of use: ISO 8601 (UTC unless followed by an offset or zone name) or Unix seconds. Default: any time.
@@ -67,6 +68,18 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                     time(since)
                 ));
             }
+            output::notice(match (answer.data.logged_since.map(time), at, answer.data.complete) {
+                (None, ..) => "there is no assignment log".to_owned(),
+                (Some(since), None, _) => {
+                    format!("with --at, the assignment log answers for any time since {since}")
+                }
+                (Some(since), Some(_), true) => {
+                    format!("the assignment log is complete for that time; it begins {since}")
+                }
+                (Some(since), Some(_), false) => format!(
+                    "warning: no reachable node has a complete log for that time; it begins {since}"
+                ),
+            });
             // A wrong cluster time would identify the wrong subscriber, so warn. Older nodes lack this endpoint; ignore
             // errors.
             let clock = client.clock().await.ok().and_then(|clock| clock.data.offset_s);
@@ -102,7 +115,16 @@ fn sessions(sessions: &[CgnatSession]) -> String {
 }
 
 fn holders(holders: &[NatHolder]) -> String {
-    let mut table = output::table(&["USER", "MAC", "PRIVATE", "PORTS", "FROM", "UNTIL", "SESSION"]);
+    let mut table = output::table(&[
+        "USER",
+        "MAC",
+        "PRIVATE",
+        "PORTS",
+        "FROM",
+        "UNTIL",
+        "SESSION",
+        "CIRCUIT ID",
+    ]);
     for h in holders {
         table.add_row([
             h.username.clone(),
@@ -110,8 +132,11 @@ fn holders(holders: &[NatHolder]) -> String {
             h.private_ip.to_string(),
             format!("{}-{}", h.first_port, h.last_port),
             time(h.from),
-            or_dash(h.until.map(time)),
+            or_dash(
+                h.until.map(|until| time(until) + if h.lasted_longer { " or later" } else { "" }),
+            ),
             h.id.to_string(),
+            or_dash(Some(&h.circuit_id).filter(|id| !id.is_empty())),
         ]);
     }
     output::rows(&table)

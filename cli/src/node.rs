@@ -1,4 +1,4 @@
-//! `bngctl node`: drain, undrain and rejoin.
+//! `bngctl node`: drain, undrain, rejoin and ports.
 
 use crate::cluster::{Bootstrap, resolve};
 use crate::error::CliError;
@@ -6,6 +6,7 @@ use crate::global::Global;
 use crate::output;
 use api::Client;
 use api::model::Secret;
+use api::types::interface::InterfaceDetailList;
 use api::types::operations::{DrainRequest, Drained, RejoinRequest};
 use clap::Subcommand;
 use std::time::Duration;
@@ -40,6 +41,15 @@ pub(crate) enum NodeCommand {
         /// Node name or ID.
         node: String,
     },
+    /// Show the XDP mode of a node's access and core ports, and the reason for it.
+    ///
+    /// CPUS is the number of CPUs across which a port's PPPoE and QinQ sessions are spread.
+    ///
+    /// Example: bngctl node ports bng2
+    Ports {
+        /// Node name; default: the node that responds.
+        node: Option<String>,
+    },
     /// Rejoin the cluster after this node's store is damaged or its storage key is lost.
     ///
     /// Run it on that node. The cluster removes the old membership, and the node joins with a new ID and replicates the
@@ -56,8 +66,40 @@ pub(crate) enum NodeCommand {
     },
 }
 
+/// Formats the ports, and the members of those that are bonds.
+fn ports(list: &InterfaceDetailList) -> String {
+    if !list.interfaces.iter().any(|detail| detail.interface.role == "access") {
+        return "this node has no access port; name a data node: bngctl node ports NODE".to_owned();
+    }
+    let mut table = output::table(&["INTERFACE", "ROLE", "STATE", "XDP", "CPUS", "REASON"]);
+    for detail in &list.interfaces {
+        let port = &detail.interface;
+        let [mode, cpus, reason] = match &detail.xdp {
+            Some(xdp) => [
+                xdp.mode.clone(),
+                xdp.cpus.map_or("-".to_owned(), |n| n.to_string()),
+                xdp.reason.clone(),
+            ],
+            None if matches!(&*port.role, "access" | "core") => ["-", "-", "-"].map(str::to_owned),
+            None => continue,
+        };
+        table.add_row([
+            port.name.clone(),
+            port.role.clone(),
+            port.status.clone(),
+            mode,
+            cpus,
+            reason,
+        ]);
+    }
+    output::rows(&table)
+}
+
 pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), CliError> {
     match command {
+        NodeCommand::Ports { node } => {
+            output::answer(global.json, &global.client()?.interface_details(node).await?, ports)
+        }
         NodeCommand::Drain { node, no_wait, force } => {
             let client = global.client()?;
             let id = resolve(&client, &node).await?;

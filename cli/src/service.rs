@@ -26,7 +26,7 @@ pub(crate) enum ServiceCommand {
         /// Service name, as in `service list`.
         name: String,
     },
-    /// Restart a service on all data nodes at the same time.
+    /// Restart a service on one data node after the other.
     ///
     /// Example: bngctl service restart ipsec
     Restart {

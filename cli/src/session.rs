@@ -352,14 +352,19 @@ fn shaper(s: &SubscriberDetail) -> String {
     }
 }
 
-fn show(s: &SubscriberDetail) -> String {
-    let nat = s.nat.map(|n| {
+fn port_blocks(s: &SubscriberDetail) -> Option<String> {
+    s.nat.map(|n| {
         let full = match s.refused_packets {
             0 => String::new(),
             packets => format!(", {packets} packets dropped (block full)"),
         };
-        format!("{} ports {}-{}{full}", n.public, n.first_port, n.last_port)
-    });
+        let ranges = [n].into_iter().chain(s.extra_blocks.iter().copied());
+        let ranges: Vec<_> = ranges.map(|b| format!("{}-{}", b.first_port, b.last_port)).collect();
+        format!("{} ports {}{full}", n.public, ranges.join(", "))
+    })
+}
+
+fn show(s: &SubscriberDetail) -> String {
     let vlans = match (s.vlan_outer, s.vlan_inner) {
         (0, _) => "untagged".to_owned(),
         (outer, 0) => outer.to_string(),
@@ -373,7 +378,7 @@ fn show(s: &SubscriberDetail) -> String {
         ("address", s.ip_address.to_string()),
         ("gateway", or_dash(s.gateway)),
         ("pool", s.pool.clone()),
-        ("nat", or_dash(nat)),
+        ("nat", or_dash(port_blocks(s))),
         ("mac", s.mac_address.to_string()),
         ("interface", s.access_interface.clone()),
         ("vlans", vlans),
@@ -387,16 +392,21 @@ fn show(s: &SubscriberDetail) -> String {
         ("since", time(s.started_at)),
         ("accounting id", s.acct_session_id.clone()),
     ];
-    if let Some(sid) = s.pppoe_session_id {
-        all.push(("pppoe session", sid.to_string()));
-    }
+    all.extend(s.pppoe_session_id.map(|sid| ("pppoe session", sid.to_string())));
     if let Some(at) = s.lease_expires_at {
         all.push(("lease until", time(at)));
     }
     if let Some(name) = &s.hostname {
         all.push(("host name", name.clone()));
     }
-    let line = [("circuit id", &s.circuit_id), ("remote id", &s.remote_id)];
+    let quota = s.over_quota.then(|| "used up".to_owned());
+    let line = [
+        ("plan", &s.plan),
+        ("quota", &quota),
+        ("restricted by", &s.restricted),
+        ("circuit id", &s.circuit_id),
+        ("remote id", &s.remote_id),
+    ];
     all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
     all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
     if let Some(authorisation) = &s.authorisation {
@@ -405,6 +415,13 @@ fn show(s: &SubscriberDetail) -> String {
         let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
         all.push(("accounted as", authorisation.username.clone()));
         all.push(("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))));
+        let lists = [("filters", &authorisation.filters), ("routes", &authorisation.routes)];
+        all.extend(
+            lists
+                .into_iter()
+                .filter(|(_, list)| !list.is_empty())
+                .map(|(what, list)| (what, list.join(", "))),
+        );
     }
     if let Some(ipv6) = &s.ipv6 {
         all.push(("ipv6 link", or_dash(ipv6.link)));

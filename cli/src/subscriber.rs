@@ -30,7 +30,7 @@ pub(crate) enum SubscriberCommand {
         /// Search text for the name, address, plan or note.
         #[arg(value_name = "TEXT")]
         search: Option<String>,
-        /// Only customers in this state: `active` or `suspended`.
+        /// Only customers in this state: `active`, `suspended` or `restricted`.
         #[arg(long)]
         state: Option<UserState>,
         /// Maximum number of entries, 1 to 1000.
@@ -48,7 +48,7 @@ pub(crate) enum SubscriberCommand {
         /// Username.
         name: String,
     },
-    /// Add or update a customer; changes apply from the next login.
+    /// Add or update a customer. A plan and routes apply at once, the rest from the next login.
     ///
     /// Settings that are not given are kept. The password of a new PPPoE user is prompted
     /// for, or read as the first line of standard input.
@@ -77,7 +77,16 @@ pub(crate) enum SubscriberCommand {
         /// Username.
         name: String,
     },
-    /// Reactivate a suspended customer.
+    /// Put a customer in the walled garden. Their sessions stay up.
+    ///
+    /// Like `disable`, this also works for customers that only a RADIUS server knows.
+    ///
+    /// Example: bngctl subscriber restrict alice@example.net
+    Restrict {
+        /// Username.
+        name: String,
+    },
+    /// Reactivate a suspended or restricted customer.
     ///
     /// Example: bngctl subscriber enable alice@example.net
     Enable {
@@ -148,6 +157,10 @@ pub(crate) enum Part {
     Address,
     /// Pool; any pool of the group is then used.
     Pool,
+    /// The fixed prefix.
+    Prefix,
+    /// The routed networks.
+    Routes,
     /// Service plan.
     Plan,
     /// Operator's note.
@@ -173,7 +186,13 @@ pub(crate) struct SetArgs {
     /// A pool other than the group's first.
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
-    /// Service plan, for lists and billing.
+    /// A fixed delegated IPv6 prefix.
+    #[arg(long)]
+    prefix: Option<String>,
+    /// IPv4 networks to route to the customer; comma-separated.
+    #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
+    routes: Option<Vec<String>>,
+    /// Service plan. A name that `plans` does not have is only a label.
     #[arg(long, value_name = "WORDS")]
     plan: Option<String>,
     /// Operator's note.
@@ -207,6 +226,11 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             let answer = client.set_user_state(&name, UserState::Suspended).await?;
             output::answer(json, &answer, changed)
         }
+        SubscriberCommand::Restrict { name } => output::answer(
+            json,
+            &client.set_user_state(&name, UserState::Restricted).await?,
+            changed,
+        ),
         SubscriberCommand::Enable { name } => {
             let answer = client.set_user_state(&name, UserState::Active).await?;
             output::answer(json, &answer, changed)
@@ -253,12 +277,15 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         Some(_) | None => Some(new_password(&args.name)?),
     };
     let mut kept = existing.unwrap_or_default();
-    let (mut plan, mut note) = (args.plan, args.note);
+    let (mut plan, mut note, mut prefix, mut routes) =
+        (args.plan, args.note, args.prefix, args.routes);
     for part in args.without {
         match part {
             Part::Rate => (kept.rate_down, kept.rate_up) = (None, None),
             Part::Address => kept.address = None,
             Part::Pool => kept.pool = None,
+            Part::Prefix => prefix = Some(String::new()),
+            Part::Routes => routes = Some(Vec::new()),
             Part::Plan => plan = Some(String::new()),
             Part::Note => note = Some(String::new()),
         }
@@ -274,13 +301,18 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         rate_up: up,
         address: args.address.or(kept.address).map(|address| address.to_string()),
         pool: args.pool.or(kept.pool),
+        prefix,
+        routes,
         state: None,
         plan,
         note,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     output::answer(json, &answer, |user| {
-        format!("{}\n\nChanges apply from the next login.", show(user))
+        format!(
+            "{}\n\nA plan and routes apply at once, other changes from the next login.",
+            show(user)
+        )
     })
 }
 
@@ -308,11 +340,19 @@ fn show(user: &LocalUser) -> String {
     let mut all = vec![
         ("user", user.username.clone()),
         ("state", user.state.to_string()),
-        ("rate", rates.unwrap_or_else(|| "pool default".to_owned())),
+        (
+            "rate",
+            rates.unwrap_or_else(|| {
+                if user.plan.is_empty() { "pool default" } else { "plan or pool default" }
+                    .to_owned()
+            }),
+        ),
         ("address", or_dash(user.address)),
         ("pool", or_dash(user.pool.as_ref())),
     ];
-    let labels = [("plan", &user.plan), ("note", &user.note)];
+    let (prefix, routes) = (user.prefix.clone().unwrap_or_default(), user.routes.join(", "));
+    let labels =
+        [("prefix", &prefix), ("routes", &routes), ("plan", &user.plan), ("note", &user.note)];
     all.extend(
         labels.into_iter().filter(|(_, text)| !text.is_empty()).map(|(k, v)| (k, v.clone())),
     );
@@ -329,6 +369,7 @@ fn changed(done: &StateChanged) -> String {
         (UserState::Suspended, n) => {
             format!("{username} is suspended; its {n} sessions have ended")
         }
+        (UserState::Restricted, _) => format!("{username} is restricted to the walled garden"),
         (UserState::Active, _) => format!("{username} is active"),
     }
 }

@@ -1,4 +1,4 @@
-//! Capacity page: pool usage and forecast, link state of ports, and BGP neighbours.
+//! Capacity page: pool usage and forecast, link state of ports, and routing neighbours.
 
 mod usage;
 
@@ -11,7 +11,7 @@ use crate::verdict::{Severity, Verdict};
 use api::Permission;
 use api::types::address::{PoolInfo, PoolList};
 use api::types::interface::{InterfaceDetail, InterfaceDetailList};
-use api::types::network::{BgpNeighborInfo, BgpStatus};
+use api::types::routing::{RoutingNeighbor, RoutingStatus};
 use api::types::status::Series;
 use api::types::{ClusterStatus, NodeStatus};
 use askama::Template;
@@ -29,8 +29,6 @@ use usage::Usage;
 const POOLS_NAMED: usize = 5;
 /// Cache lifetime of the growth rate, in seconds.
 const GROWTH_TTL_S: u64 = 600;
-/// BGP state of a working session.
-const ESTABLISHED: &str = "Established";
 
 /// An access or core port of a data node.
 struct Port {
@@ -58,17 +56,23 @@ struct Page {
     ports: Option<Vec<Port>>,
     /// Nodes that did not report their ports.
     unresponsive: Vec<String>,
-    bgp: Option<BgpStatus>,
+    routing: Option<RoutingStatus>,
 }
 
-fn is_up(neighbour: &BgpNeighborInfo) -> bool {
-    neighbour.state == ESTABLISHED
+fn all_neighbours(status: &RoutingStatus) -> Vec<(&str, &RoutingNeighbor)> {
+    let nodes =
+        status.nodes.iter().filter_map(|node| Some((node.node.as_str(), node.routing.as_ref()?)));
+    nodes.flat_map(|(node, routing)| routing.neighbors.iter().map(move |one| (node, one))).collect()
+}
+
+fn number(count: &Option<u64>) -> String {
+    count.map(text::count).unwrap_or_default()
 }
 
 /// Formats the time that a neighbour has been in its current state.
-fn period(neighbour: &BgpNeighborInfo) -> String {
+fn period(neighbour: &RoutingNeighbor) -> String {
     match neighbour.uptime_s {
-        0 if !is_up(neighbour) => "never up".to_owned(),
+        0 if !neighbour.is_up => "not up".to_owned(),
         seconds => text::duration(seconds),
     }
 }
@@ -117,18 +121,18 @@ fn links(ports: &[Port]) -> Option<(Severity, String)> {
     }
 }
 
-fn neighbours(bgp: &BgpStatus) -> Option<(Severity, String)> {
-    let down = bgp.neighbors.iter().filter(|neighbour| !is_up(neighbour));
-    let down: Vec<_> = down.map(|n| format!("{} ({})", n.address, period(n))).collect();
-    if bgp.neighbors.is_empty() {
+fn neighbours(status: &RoutingStatus) -> Option<(Severity, String)> {
+    let all = all_neighbours(status);
+    let down = all.iter().filter(|(_, one)| !one.is_up);
+    let down: Vec<_> = down
+        .map(|(node, one)| format!("{} {} of {node} ({})", one.protocol, one.name, period(one)))
+        .collect();
+    if all.is_empty() {
         None
     } else if down.is_empty() {
-        Some((Severity::Ok, format!("All BGP neighbours of {} are up.", bgp.node)))
+        Some((Severity::Ok, "All routing neighbours are up.".to_owned()))
     } else {
-        Some((
-            Severity::Warning,
-            format!("BGP neighbours down on {}: {}.", bgp.node, down.join(", ")),
-        ))
+        Some((Severity::Warning, format!("Neighbours down: {}.", down.join(", "))))
     }
 }
 
@@ -137,7 +141,7 @@ fn verdict(mut findings: Vec<(Severity, String)>) -> Verdict {
     findings.sort_by_key(|(severity, _)| Reverse(*severity));
     let mut findings = findings.into_iter();
     let Some((severity, summary)) = findings.next() else {
-        let detail = "There are no pools, ports or BGP neighbours that your role may see.";
+        let detail = "There are no pools, ports or routing neighbours that your role may see.";
         let summary = "No capacity data yet.".to_owned();
         return Verdict { severity: Severity::Ok, summary, detail: detail.to_owned() };
     };
@@ -206,19 +210,19 @@ struct Params {
 }
 
 async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
-    let (layout, usages, growth, ports, bgp) = tokio::join!(
+    let (layout, usages, growth, ports, routing) = tokio::join!(
         Layout::of(&user, "/capacity", "Capacity"),
         usages(&user),
         growth(&user),
         ports(&user),
-        user.get::<BgpStatus>("/api/v1/routing/bgp/summary"),
+        user.get::<RoutingStatus>("/api/v1/routing/status"),
     );
-    let bgp = bgp.ok();
+    let routing = routing.ok();
     let (ports, unresponsive) = ports.unzip();
     let findings = [
         usages.as_ref().and_then(|usages| fullest(usages, growth)),
         ports.as_ref().and_then(|ports| links(ports)),
-        bgp.as_ref().and_then(neighbours),
+        routing.as_ref().and_then(neighbours),
     ];
     let page = params.page.and_then(|page| page.parse().ok());
     Ok(html(&Page {
@@ -228,7 +232,7 @@ async fn show(user: User, Query(params): Query<Params>) -> Result<Response, Requ
         growth,
         ports,
         unresponsive: unresponsive.unwrap_or_default(),
-        bgp,
+        routing,
     }))
 }
 
@@ -265,22 +269,22 @@ mod tests {
     }
 
     #[test]
-    fn a_neighbour_is_up_only_when_it_is_established() {
-        let neighbour = |address: &str, state: &str| BgpNeighborInfo {
-            address: address.to_owned(),
-            remote_as: 64_500,
-            state: state.to_owned(),
-            uptime_s: 7200,
-            prefixes_received: 0,
-            prefixes_sent: 0,
+    fn a_neighbour_that_is_down_is_named_with_its_node() {
+        let neighbour = |name: &str, is_up: bool| serde_json::json!({ "protocol": "bgp", "name": name, "state": "", "is_up": is_up, "uptime_s": 7200 });
+        let status = |neighbors: &[serde_json::Value]| -> RoutingStatus {
+            let routing = serde_json::json!({ "neighbors": neighbors, "announced": [], "rejected_routes": 0, "warnings": [] });
+            serde_json::from_value(
+                serde_json::json!({ "nodes": [{ "node": "n1", "routing": routing }], "count": 1 }),
+            )
+            .unwrap()
         };
-        let neighbors = vec![neighbour("192.0.2.1", ESTABLISHED), neighbour("192.0.2.2", "Active")];
-        let bgp = BgpStatus { node: "n1".to_owned(), neighbors, ..BgpStatus::default() };
-        let (severity, text) = neighbours(&bgp).unwrap();
+        let (severity, text) =
+            neighbours(&status(&[neighbour("192.0.2.1", true), neighbour("192.0.2.2", false)]))
+                .unwrap();
         assert_eq!(
             (severity, &*text),
-            (Severity::Warning, "BGP neighbours down on n1: 192.0.2.2 (2 hours).")
+            (Severity::Warning, "Neighbours down: BGP 192.0.2.2 of n1 (2 hours).")
         );
-        assert_eq!(neighbours(&BgpStatus::default()), None);
+        assert_eq!(neighbours(&status(&[])), None);
     }
 }

@@ -10,7 +10,7 @@ use crate::text;
 use api::types::address::{NatHolder, NatHolders};
 use api::types::clock::ClockInfo;
 use api::types::zone::parse_time;
-use api::types::{AuditEntry, AuditList, SubscriberList, SubscriberSummary};
+use api::types::{AuditEntry, AuditList};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -180,29 +180,19 @@ impl From<NatHolder> for Holder {
             session: holder.id.0,
             mac: holder.mac_address.to_string(),
             inside_address: holder.private_ip.to_string(),
-            ports: format!("{} to {}", holder.first_port, holder.last_port),
+            ports: if holder.first_port == 0 {
+                "all".to_owned()
+            } else {
+                format!("{} to {}", holder.first_port, holder.last_port)
+            },
             from: UnixMs(holder.from * 1000),
             until: holder.until.map(|s| UnixMs(s * 1000)),
         }
     }
 }
 
-impl From<SubscriberSummary> for Holder {
-    fn from(session: SubscriberSummary) -> Self {
-        Self {
-            name: session.username,
-            session: session.id.0,
-            mac: session.mac_address.to_string(),
-            inside_address: session.ip_address.to_string(),
-            ports: "all".to_owned(),
-            from: UnixMs(session.started_at * 1000),
-            until: None,
-        }
-    }
-}
-
-/// Fetches the subscribers who held CGNAT port blocks of the address.
-async fn behind_nat(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
+/// Fetches the subscribers who held the address, or port blocks of it.
+async fn holders(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
     let mut query = Vec::new();
     query.extend(lookup.port.map(|port| format!("port={port}")));
     query.extend(lookup.at.map(|at| format!("at={}", at.as_secs())));
@@ -210,36 +200,24 @@ async fn behind_nat(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestE
     user.get(&path).await
 }
 
-/// Fetches the subscriber who is currently assigned the address itself, without CGNAT.
-async fn direct_holder(user: &User, lookup: &Lookup) -> Result<Option<Holder>, RequestError> {
-    let kind = if lookup.address.is_ipv4() { "ip" } else { "ipv6" };
-    let path = format!("/api/v1/subscribers?{kind}={}", lookup.address);
-    let list = user.get::<SubscriberList>(&path).await?;
-    Ok(list.sessions.into_iter().next().map(Into::into))
-}
-
 async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupResult, RequestError> {
-    let shared = if lookup.address.is_ipv4() {
-        behind_nat(user, lookup).await?
-    } else {
-        NatHolders { holders: Vec::new(), count: 0, known_since: None }
-    };
-    let mut caveats = caveats(lookup, shared.known_since, clock);
-    let mut holders: Vec<Holder> = shared.holders.into_iter().map(Into::into).collect();
-    match direct_holder(user, lookup).await {
-        Ok(Some(holder)) if lookup.at.is_some_and(|at| at < holder.from) => {
-            caveats.push(format!(
-                "{} has had this address since {}. For earlier holders, see the accounting records of your RADIUS server.",
-                holder.name,
-                clock.exact(holder.from)
-            ));
-        }
-        Ok(Some(holder)) => holders.insert(0, holder),
-        Ok(None) => {}
-        Err(refused) => {
-            caveats.push(format!("Directly assigned addresses could not be searched: {refused}."));
-        }
+    let found = holders(user, lookup).await?;
+    let mut caveats = caveats(lookup, found.known_since, clock);
+    if lookup.at.is_some() && !found.complete {
+        let since = found
+            .logged_since
+            .map(|s| format!(" The log begins {}.", clock.exact(UnixMs(s * 1000))));
+        caveats.push(format!(
+            "No reachable node has a complete assignment log for that time.{}",
+            since.unwrap_or_default()
+        ));
     }
+    let open_ended = found.holders.iter().filter(|holder| holder.lasted_longer);
+    caveats.extend(
+        open_ended
+            .map(|holder| format!("{} may have kept it after the end shown.", holder.username)),
+    );
+    let holders: Vec<Holder> = found.holders.into_iter().map(Into::into).collect();
     // A clock offset could attribute the address to the wrong subscriber.
     let cluster_clock = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
     let offset_s = cluster_clock.and_then(|info| info.offset_s).unwrap_or_default();

@@ -14,8 +14,6 @@
 #define ND_TYPE_MIN 133
 #define ND_TYPE_MAX 136
 
-#define MAC_GROUP_BIT 0x01
-
 struct tag {
 	__be16 tci;
 	__be16 type;
@@ -28,9 +26,6 @@ struct pppoe {
 	__be16 length;
 	__be16 protocol;
 };
-
-/* DSCP bits of the TOS byte; the other two are ECN, RFC 3168 section 5. */
-#define IP_CLASS_MASK 0xfc
 
 /* VLAN IDs, EtherType and payload offset of a frame. */
 struct parsed {
@@ -140,12 +135,14 @@ static __always_inline int drop_unknown(struct up_key *key, __u32 slot, __u16 ty
 
 /* Parse results for a subscriber's packet. */
 struct packet {
+	struct block block; /* of its session, unless the packet is cached */
+	__u64 now;
+	__u64 stamp;	    /* of the flow cache */
 	__u16 type; /* EtherType without encapsulation, host order */
 	__u16 strip; /* encapsulation bytes between the Ethernet and IP headers */
 	__u32 bytes;
 	__be32 source; /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
 	__u8 verdict; /* XDP action if no session is returned */
-	bool is_cached; /* flow cache hit */
 	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
 };
 
@@ -164,30 +161,48 @@ static __always_inline int control(struct packet *packet, const struct port *por
 	return XDP_PASS;
 }
 
-/* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
-static __always_inline int accept_packet(struct xdp_md *ctx, struct up_value *session, struct packet *packet,
-			     struct cached_up *cached)
+/* Decides on an accepted, decapsulated packet. Returns XDP_REDIRECT if its cache entry can forward it. */
+static __always_inline int resolve_up(struct xdp_md *ctx, struct cached_up *cached, struct packet *packet)
 {
-	struct accepted accepted = { { ACCEPTED_SIGN_0, ACCEPTED_SIGN_1 }, 0 };
-	__u8 vmac[ETH_ALEN] __attribute__((aligned(2)));
-	struct ethhdr *eth;
-	struct flows *flows;
+	bool is_ipv6 = packet->type == ETH_P_IPV6;
+	__u32 tick = route_tick(packet->now);
 
-	if (!fence_open(session->slot))
+	if (!is_valid(&cached->head, packet->stamp)) {
+		int verdict = is_ipv6 ? resolve_up6(ctx, cached, &packet->block, tick) :
+					resolve_up4(ctx, cached, &packet->block, tick);
+
+		if (verdict != XDP_REDIRECT)
+			return verdict;
+		cached->head.stamp = packet->stamp;
+	} else if (cached->hop.tick != tick) {
+		if (is_ipv6)
+			route_up6(ctx, cached, tick);
+		else
+			route_up4(ctx, cached, tick);
+	}
+	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
+}
+
+/* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
+static __always_inline int accept_packet(struct xdp_md *ctx, struct cached_up *cached, struct packet *packet)
+{
+	struct up_path *session = &cached->session;
+	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
+	__u8 vmac[ETH_ALEN] __attribute__((aligned(2)));
+	struct ethhdr *eth = (void *)(long)ctx->data;
+	__u64 now = packet->now;
+	struct core *core = settings();
+	int result;
+
+	if (!fence_open_at(session->slot, now))
 		return drop_xdp(DROP_FENCE_SHUT);
 	if (session->flags & F_BLOCK)
 		return drop_xdp(DROP_DISALLOWED);
-	flows = bpf_map_lookup_elem(&session_flows, &session->index);
-	if (!flows)
+	if (!counters)
 		return drop_xdp(DROP_NO_SESSION);
-	if (!meter(&flows->up, session->flags, packet->bytes, session->rate_bps, session->burst_ns))
+	result = meter(&counters->up, limits_of(session, false), packet->bytes, now);
+	if (result == METER_DROP)
 		return drop_xdp(DROP_POLICED);
-	accepted.mark = MARK_SIGN | ((__u32)session->slot << MARK_SLOT_SHIFT) |
-			(session->index & MARK_INDEX_MASK);
-	if (session->flags & F_CLASS)
-		accepted.mark |= MARK_CLASS;
-
-	eth = (void *)(long)ctx->data;
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return drop_xdp(DROP_MALFORMED);
 	copy_mac(vmac, eth->h_dest);
@@ -198,18 +213,19 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct up_value *se
 		return drop_xdp(DROP_MALFORMED);
 	copy_mac(eth->h_dest, vmac);
 	eth->h_proto = bpf_htons(packet->type);
-	if (session->flags & F_FAST) {
-		int verdict = packet->type == ETH_P_IP ? fast_up4(ctx, session, cached, !packet->is_cached) :
-							 fast_up6(ctx, session);
-
-		if (verdict != XDP_PASS)
-			return verdict;
-		eth = (void *)(long)ctx->data;
-		if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
-			return drop_xdp(DROP_MALFORMED);
+	if (result == METER_CONGESTED)
+		mark_congestion(ctx);
+	if (core && (core->flags & FAST) && !(session->flags & F_RESTRICT)) {
+		result = resolve_up(ctx, cached, packet);
+		if (result == XDP_REDIRECT)
+			return forward_up(ctx, cached, packet->type == ETH_P_IPV6, core);
+		if (result != XDP_PASS)
+			return result;
 	}
-	copy_mac(eth->h_source, (__u8 *)&accepted);
-	return XDP_PASS;
+	eth = (void *)(long)ctx->data;
+	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
+		return drop_xdp(DROP_MALFORMED);
+	return hand_off(eth, HANDOFF_STACK, mark_of(session));
 }
 
 /* Finds the session of a packet. */
@@ -217,7 +233,7 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 {
 	struct up_value *session = bpf_map_lookup_elem(&sessions_up, key);
 
-	if (packet->type == ETH_P_IP && (!session || session->address != packet->source)) {
+	if (packet->type == ETH_P_IP && (!session || session->path.address != packet->source)) {
 		__be32 *holder = session_key4(packet->source);
 
 		if (holder) {
@@ -230,60 +246,60 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 	}
 	if (!session)
 		return set_verdict(packet, drop_unknown(key, slot, packet->type, packet->source));
-	if (session->address != packet->source)
+	if (session->path.address != packet->source)
 		return set_verdict(packet, drop_xdp(packet->source ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION));
 	return session;
 }
 
 /*
- * Returns the flow cache entry for an upstream frame, or NULL unless it holds a complete, eligible IPv4 packet that
- * does not change its flow's state. identify() diagnoses all other frames. Not inlined, to limit stack use.
+ * Returns the flow cache entry for an upstream frame. That is the scratch entry unless the frame holds a complete,
+ * eligible packet that does not change its flow's state. identify() diagnoses all other frames.
  */
-static __noinline struct cached_up *cache_entry_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
+static __always_inline struct cached_up *cache_entry_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
-	__u32 offset = offset_of(p);
+	__u32 offset = offset_of(p), max_len = ~0u;
 	struct pppoe *pppoe = data + offset;
-	struct iphdr *ip = (void *)pppoe;
 	struct ethhdr *eth = data;
-	struct flow_key key = {};
-	struct cached_up *cached;
+	struct cache_key key = {};
 	struct transport u = {};
-	__u32 max_len = ~0u, tick = now_tick(), at;
-	__u16 sid = 0;
+	void *ip = pppoe;
+	__u8 class;
 
+	packet->now = bpf_ktime_get_boot_ns();
+	packet->stamp = cache_stamp(packet->now);
+	packet->type = p->type;
 	packet->strip = offset - sizeof(*eth);
+	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest))
+		return cache_scratch(&flows_up);
 	if (p->type == ETHERTYPE_PPPOE_SESSION) {
-		if ((void *)(pppoe + 1) > end || pppoe->version_type != PPPOE_VERSION_TYPE || pppoe->code ||
-		    pppoe->protocol != bpf_htons(PPP_IPV4) || !pppoe->sid)
-			return NULL;
-		sid = pppoe->sid;
-		max_len = bpf_ntohs(pppoe->length);
+		if ((void *)(pppoe + 1) > end || pppoe->version_type != PPPOE_VERSION_TYPE || pppoe->code || !pppoe->sid)
+			return cache_scratch(&flows_up);
+		packet->type = pppoe->protocol == bpf_htons(PPP_IPV4) ? ETH_P_IP :
+			       pppoe->protocol == bpf_htons(PPP_IPV6) ? ETH_P_IPV6 : 0;
 		packet->strip += PPPOE_LEN;
-		ip = (void *)(pppoe + 1);
-	} else if (p->type != ETH_P_IP) {
-		return NULL;
+		key.line = pppoe->sid;
+		max_len = bpf_ntohs(pppoe->length);
+		ip = pppoe + 1;
 	}
-	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest) || !is_eligible4(ip, end, &u) || packet_effect(u.protocol, u.tcp, u.ports[1]))
-		return NULL;
-	packet->type = ETH_P_IP;
-	packet->bytes = bpf_ntohs(ip->tot_len);
-	if (packet->bytes < sizeof(*ip) || packet->bytes + TYPE_LEN > max_len ||
-	    (void *)ip + packet->bytes > end)
-		return NULL;
-	key.addresses = ip->saddr | (__u64)ip->daddr << 32;
-	key.ports = u.ports[0] | (__u64)u.ports[1] << 16 | (__u64)ctx->ingress_ifindex << 32;
-	key.line = sid | (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
-		   (__u64)(ip->tos & IP_CLASS_MASK) << 56;
 	key.macs = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
-	at = cache_index(&key);
-	cached = bpf_map_lookup_elem(&flows_up, &at);
-	if (cached && is_occupied(&cached->flow, &key, tick)) {
-		at ^= 1;
-		cached = bpf_map_lookup_elem(&flows_up, &at);
+	if (packet->type == ETH_P_IP && read4(ip, end, &u)) {
+		packet->bytes = eligible4(ip, end, &u);
+		class = ((struct iphdr *)ip)->tos;
+		set_key4(&key, ip);
+	} else if (packet->type == ETH_P_IPV6 && read6(ip, end, &u)) {
+		packet->bytes = eligible6(ip, end, &u);
+		class = bpf_ntohs(*(__be16 *)ip) >> ECN6_SHIFT;
+		set_key6(&key, ip);
+	} else {
+		return cache_scratch(&flows_up);
 	}
-	packet->is_cached = cached && cache_hit(&cached->flow, &key, tick);
-	return cached;
+	if (!packet->bytes || packet->bytes + TYPE_LEN > max_len)
+		return cache_scratch(&flows_up);
+	key.ports = key_ports(ctx, &u);
+	key.line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
+		    (__u64)(class & ~ECN_MASK) << 56;
+	return cache_entry(&flows_up, &key, packet->stamp, changes_state(&u, u.ports[1]));
 }
 
 /* Looks up the access port for an interface and outer VLAN; false if there is none. */

@@ -16,57 +16,98 @@
 
 #define GROUPS_MAX 64
 #define PORTS_MAX 256
+#define CORE_PORTS_MAX 8
 #define SESSIONS_MAX 131072
 #define NAT_NETWORKS_MAX 1024
+#define PROTECTED_MAX 2048
 #define PORT_VLANS_MAX 65536
 /* per session: a link prefix, an address and a delegated prefix */
 #define NETWORKS6_MAX (3 * SESSIONS_MAX)
 
 /* session flags */
 #define F_POLICE 0x01 /* token bucket on, rate_bps and burst_ns are set */
-#define F_CLASS 0x02  /* an HTB class 1:index exists */
+#define F_CLASS 0x02  /* the session has an HTB class (queues.h) */
 #define F_S_TAG 0x04  /* outer TPID towards the subscriber is 0x88a8 */
 #define F_BLOCK 0x08  /* the subscriber is blocked: all traffic is dropped */
-#define F_FAST 0x10   /* upstream packets may take the fast path */
+#define F_REDIRECT 0x10 /* XDP can redirect upstream packets to the core port */
+#define F_RESTRICT 0x20 /* in the walled garden: nftables judges every packet */
 
 /*
- * skb->mark of a packet from a subscriber: 01 slot:6 class:1 index:23. The two top bits distinguish our marks from
+ * skb->mark of a packet from a subscriber: 01 slot:6 flags:7 index:17. The two top bits distinguish our marks from
  * those of other software.
  */
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
 #define MARK_SLOT_SHIFT 24
 #define MARK_CLASS 0x00800000u
-#define MARK_INDEX_MASK 0x007fffffu
+#define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
+#define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */
+#define MARK_CONNTRACK 0x00100000u  /* set by nftables: the flow must stay in conntrack */
+#define MARK_HAIRPIN 0x00080000u    /* for a local subscriber, but to be delivered as if it came from the core */
+#define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
+#define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
+#define MARK_INDEX_MASK 0x0001ffffu
 
 /*
- * Signature of translated inbound packets. The mark carries the session index, because the address may be reassigned
+ * Signature of inbound packets that have a mapping or a flow. The mark carries the session index, because the address may be reassigned
  * before the packet leaves.
  */
 #define MARK_SIGN_FLOW 0x80000000u
-/* The flow began on another node, so the firewall (src/netfilter/firewall.rs) accepts it like an established one. */
+/* The mapping comes from a node that replicates no flows, so the firewall accepts the packet in their place. */
 #define MARK_REPLICATED 0x00800000u
 /* An inbound fragment that must be reassembled before its mapping can be found. No session has index 0. */
 #define MARK_FRAGMENT MARK_SIGN_FLOW
-
-/* HTB roots have handle 1: on access and core. */
-#define CLASS_MAJOR 0x00010000u
+/* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */
+#define MARK_REJECT 0xc0000000u
 
 /*
- * access_xdp passes the mark of an accepted packet to access_ingress in the source MAC field, which is not needed
+ * The XDP programs pass a packet's next step to the tc ingress programs in the source MAC field, which is not needed
  * after that. The first byte has the group bit set. That is illegal in a source address (IEEE 802.3 section 3.2.3)
- * and access_xdp drops such frames, so the signature cannot be forged. XDP metadata would do the same, but not every
+ * and the XDP programs drop such frames, so a handoff cannot be forged. XDP metadata would do the same, but not every
  * driver and kernel supports it.
  */
-#define ACCEPTED_SIGN_0 0x55
-#define ACCEPTED_SIGN_1 0x54
+#define MAC_GROUP_BIT 0x01
+#define HANDOFF_STACK bpf_htons(0x5554) /* to be routed by the IP stack */
+#define HANDOFF_QUEUE bpf_htons(0x5551) /* routed already; to be queued on an access port */
+#define HANDOFF_CORE 0x5560		/* likewise on a core port, whose number is added; in host order */
 
-struct accepted {
-	__u8 sign[2];
-	__u32 mark;
+struct handoff {
+	__be16 step;
+	__u32 value; /* upstream the mark, downstream the access port */
 } __attribute__((packed, aligned(2)));
 
-_Static_assert(sizeof(struct accepted) == ETH_ALEN, "must fit the source MAC field");
+_Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC field");
+
+#define TICK_SHIFT 30 /* timeouts are counted in ticks of 2^30 ns, 1.07 s */
+
+#define IP_FRAGMENT_OFFSET 0x1fff
+#define IP_MORE_FRAGMENTS 0x2000
+#define TCP_LEN_MIN 20
+#define TCP_FLAGS_AT 13
+#define TCP_SUM_AT 16
+#define UDP_SUM_AT 6
+#define TCP_FIN 0x01
+#define TCP_SYN 0x02
+#define TCP_RST 0x04
+
+#define PORT_DNS 53
+#define PORT_NTP 123
+
+/* flags of struct core */
+#define BY_SOURCE 0x01 /* policy routing also uses the source address or TOS */
+#define TRACKED 0x02   /* there are rules for forwarded traffic, so the flow table is in use */
+#define BY_PORTS 0x04  /* policy routing also uses the protocol or ports */
+#define FAST 0x08      /* the fast path is enabled */
+#define CORE_XDP 0x10  /* core_xdp is attached */
+#define ISOLATED 0x20  /* other subscribers see CGNAT subscribers only by their public addresses */
+#define ROUTED 0x40    /* the core is routed (routed_core.h) */
+
+/* Settings of the node. */
+struct core {
+	__u32 devices[CORE_PORTS_MAX]; /* ifindex of each core port, then zeros */
+	__u32 flags;
+	__u32 flows_max;
+};
 
 /* An access port and the group that it belongs to. */
 struct port {
@@ -102,16 +143,18 @@ struct up_key {
 	__be32 address; /* 0 for PPPoE, where the session id is unique */
 };
 
-/* A session ID and its CGNAT port block; size is 0 without NAT. */
+/* A session ID and its CGNAT port blocks; size is 0 without NAT. */
 struct block {
 	__u64 session;
 	__be32 public;
 	__u16 first;
 	__u16 size;
+	__u16 extra[3]; /* first ports of further blocks, then zeros */
+	__u16 count;    /* of all blocks */
 };
 
-struct up_value {
-	struct block block;
+/* What forwarding needs to know of a session, apart from CGNAT. */
+struct up_path {
 	__u64 rate_bps;
 	__u64 burst_ns;
 	__u32 index;
@@ -119,11 +162,16 @@ struct up_value {
 	__u16 port;
 	__u8 slot;
 	__u8 flags;
-	__u8 pad[4];
+	__u16 mtu; /* of a PPPoE session, in bytes; otherwise 0 */
+	__u16 peak; /* the rate of a burst, in 256ths of rate_bps; 0 for none */
 };
 
-struct down_value {
+struct up_value {
 	struct block block;
+	struct up_path path;
+};
+
+struct down_path {
 	__u64 rate_bps;
 	__u64 burst_ns;
 	__u32 index;
@@ -135,26 +183,33 @@ struct down_value {
 	__u8 slot;
 	__u8 flags;
 	__u16 mtu; /* in bytes */
-	__u16 pad;
-	__u32 device; /* egress ifindex for the fast path; 0 disables it */
+	__u16 peak;
+	__u32 device; /* egress ifindex if XDP can redirect there; otherwise 0 */
 	__u32 pad2;
 };
 
+struct down_value {
+	struct block block;
+	struct down_path path;
+};
+
 /* One direction of a session; a cache line, since the directions run on different CPUs. */
-struct flow {
+struct direction {
 	__u64 packets;
 	__u64 bytes;
 	__u64 dropped;
 	__u64 tat_ns; /* theoretical arrival time of the token bucket */
 	__u64 refused; /* dropped because the port block was full */
-	/* Port search state for TCP, UDP and ICMP: the tick when the block was full, and the part to search next. */
+	__u32 flows; /* entries in the flow table, of flows that began in this direction */
+	/* Port search state for TCP, UDP and ICMP: the tick when the block was full, and where the last search ended. */
 	__u32 full[3];
-	__u32 part[3];
+	__u16 cursor[3];
+	__u16 rejected; /* low 16 bits of the tick of the last ICMP error from CGNAT */
 };
 
-struct flows {
-	struct flow up;
-	struct flow down;
+struct counters {
+	struct direction up;
+	struct direction down;
 };
 
 enum drop_reason {
@@ -177,6 +232,7 @@ enum drop_reason {
 	DROP_NO_MAPPING,
 	DROP_NO_PORT,
 	DROP_CLUSTER_PORT,
+	DROP_FLOW_LIMIT,
 	DROP_REASONS,
 };
 
@@ -213,14 +269,17 @@ struct {
 	__type(value, __be32);
 } networks6 SEC(".maps");
 
-/* Session counters. The daemon reads them through mmap and adds traffic counted on other nodes. */
+/*
+ * Session counters. The daemon reads them through mmap and adds traffic counted on other nodes. Index 0 has the flow
+ * table's totals.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, SESSIONS_MAX);
 	__uint(map_flags, BPF_F_MMAPABLE);
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 	__type(key, __u32);
-	__type(value, struct flows);
+	__type(value, struct counters);
 } session_flows SEC(".maps");
 
 /* Slot -> end of the quorum lease, in ns of CLOCK_BOOTTIME. */
@@ -262,6 +321,23 @@ struct {
 	__type(key, struct nat_key);
 	__type(value, __u32);
 } nat_networks SEC(".maps");
+
+/* Networks behind IPsec tunnels, which a FIB lookup does not reveal. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
+	__uint(max_entries, PROTECTED_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct nat_key);
+	__type(value, __u32);
+} protected SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __u32);
+	__type(value, struct core);
+} core_device SEC(".maps");
 
 /* Interface index -> access port. */
 struct {
@@ -313,11 +389,67 @@ static __always_inline int drop_xdp(__u32 reason)
 	return XDP_DROP;
 }
 
-static __always_inline bool fence_open(__u32 slot)
+static __always_inline int drop_tc(__u32 reason)
+{
+	count_drop(reason);
+	return TC_ACT_SHOT;
+}
+
+static __always_inline struct core *settings(void)
+{
+	__u32 zero = 0;
+
+	return bpf_map_lookup_elem(&core_device, &zero);
+}
+
+static __always_inline bool is_set(__u32 flag)
+{
+	struct core *core = settings();
+
+	return core && (core->flags & flag);
+}
+
+static __always_inline __u32 now_tick(void)
+{
+	return bpf_ktime_get_coarse_ns() >> TICK_SHIFT;
+}
+
+static __always_inline bool fence_open_at(__u32 slot, __u64 now)
 {
 	__u64 *until = bpf_map_lookup_elem(&fences, &slot);
 
-	return until && bpf_ktime_get_boot_ns() < *(volatile __u64 *)until;
+	return until && now < *(volatile __u64 *)until;
+}
+
+static __always_inline bool fence_open(__u32 slot)
+{
+	return fence_open_at(slot, bpf_ktime_get_boot_ns());
+}
+
+static __always_inline bool is_private(__be32 address)
+{
+	struct nat_key key = { .prefix_len = 32, .address = address };
+
+	return bpf_map_lookup_elem(&nat_networks, &key);
+}
+
+static __always_inline bool is_protected(__be32 address)
+{
+	struct nat_key key = { .prefix_len = 32, .address = address };
+
+	return bpf_map_lookup_elem(&protected, &key);
+}
+
+/* Whether a protocol is tracked and translated by its addresses alone. */
+static __always_inline bool is_tunnel(__u8 protocol)
+{
+	return protocol == IPPROTO_ESP || protocol == IPPROTO_GRE;
+}
+
+/* Whether the clients of a UDP service take a new port for each request. */
+static __always_inline bool is_brief(__be16 port)
+{
+	return port == bpf_htons(PORT_DNS) || port == bpf_htons(PORT_NTP);
 }
 
 /*
@@ -365,17 +497,49 @@ static __always_inline __be32 *session_key6(const struct in6_addr *address)
 	return bpf_map_lookup_elem(&networks6, &key);
 }
 
-/*
- * Like session_key6(), for an IPv4 address in a network routed to a session. Those networks are stored as IPv4-mapped
- * prefixes, RFC 4291 section 2.5.5.2.
- */
+/* Stores an IPv4 address in its IPv4-mapped form, RFC 4291 section 2.5.5.2. */
+static __always_inline void set_mapped(struct in6_addr *to, __be32 address)
+{
+	__be32 *words = to->in6_u.u6_addr32;
+
+	words[0] = words[1] = 0;
+	words[2] = bpf_htonl(0xffff);
+	words[3] = address;
+}
+
+static __always_inline __be32 unmapped(const struct in6_addr *address)
+{
+	return address->in6_u.u6_addr32[3];
+}
+
+static __always_inline bool same_address(const struct in6_addr *a, const struct in6_addr *b)
+{
+	const __be32 *x = a->in6_u.u6_addr32, *y = b->in6_u.u6_addr32;
+
+	return !((x[0] ^ y[0]) | (x[1] ^ y[1]) | (x[2] ^ y[2]) | (x[3] ^ y[3]));
+}
+
+/* Like session_key6(), for an IPv4 address in a network routed to a session. Those are stored in mapped form. */
 static __always_inline __be32 *session_key4(__be32 address)
 {
-	struct in6_addr mapped = {};
+	struct network6 key = { .prefix_len = 128 };
 
-	mapped.in6_u.u6_addr16[5] = 0xffff;
-	mapped.in6_u.u6_addr32[3] = address;
-	return session_key6(&mapped);
+	set_mapped(&key.address, address);
+	return bpf_map_lookup_elem(&networks6, &key);
+}
+
+/* Returns the session for a result of session_key4() or session_key6(). */
+static __always_inline struct down_value *session_at(const __be32 *key)
+{
+	return key ? bpf_map_lookup_elem(&sessions_down, key) : NULL;
+}
+
+/* Returns the session that has an IPv4 address, as its own or in a routed network. */
+static __always_inline struct down_value *session_of4(__be32 address)
+{
+	struct down_value *session = bpf_map_lookup_elem(&sessions_down, &address);
+
+	return session ? session : session_at(session_key4(address));
 }
 
 /* Whether an address is link-local (fe80::/10) or multicast, and so is never forwarded. */
@@ -391,43 +555,6 @@ static __always_inline struct group *group_at(__u32 slot)
 	struct group *g = bpf_map_lookup_elem(&group_info, &slot);
 
 	return g && g->known ? g : NULL;
-}
-
-/*
- * Generic cell rate algorithm (ITU-T I.371). The bucket is one word, so compare-and-swap replaces locking. Returns
- * whether the packet conforms.
- */
-static __always_inline bool conforms(struct flow *f, __u64 bytes, __u64 rate_bps, __u64 burst_ns)
-{
-	__u64 now = bpf_ktime_get_boot_ns();
-	__u64 cost_ns;
-
-	if (!rate_bps)
-		return true;
-	cost_ns = bytes * 8 * 1000000000ull / rate_bps;
-	/* Retry on contention. After the last attempt the packet passes uncharged. */
-	for (int i = 0; i < 4; i++) {
-		__u64 old = *(volatile __u64 *)&f->tat_ns;
-		__u64 from = old > now ? old : now;
-
-		if (from - now > burst_ns)
-			return false;
-		if (__sync_val_compare_and_swap(&f->tat_ns, old, from + cost_ns) == old)
-			return true;
-	}
-	return true;
-}
-
-/* Polices and counts a packet; returns whether it passes. */
-static __always_inline bool meter(struct flow *f, __u8 flags, __u64 bytes, __u64 rate_bps, __u64 burst_ns)
-{
-	if ((flags & F_POLICE) && !conforms(f, bytes, rate_bps, burst_ns)) {
-		__sync_fetch_and_add(&f->dropped, 1);
-		return false;
-	}
-	__sync_fetch_and_add(&f->packets, 1);
-	__sync_fetch_and_add(&f->bytes, bytes);
-	return true;
 }
 
 #endif

@@ -1,23 +1,34 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* CGNAT on the core port's tc hooks: inbound and outbound translation, and hairpinning. */
+/* CGNAT on the tc hooks: inbound and outbound translation, and hairpinning. */
 #ifndef TANDEM_CORE_H
 #define TANDEM_CORE_H
 
+#include "flow_skb.h"
 #include "nat_skb.h"
 
-static __always_inline int drop_tc(__u32 reason)
+/* Next hop of the public networks if no other route leads there (src/routing/hairpin.rs). */
+static __always_inline bool is_hairpin_hop(const __u8 *mac)
 {
-	count_drop(reason);
-	return TC_ACT_SHOT;
+	return mac_bits(mac) == bpf_htons(0x0200);
+}
+
+/* Sends a packet from the core port's egress to its ingress, addressed to a group. */
+static __always_inline int reinject(struct __sk_buff *skb, const struct group *group, __u32 mark)
+{
+	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))
+		return drop_tc(DROP_NO_ROOM);
+	skb->mark = mark;
+	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
 /*
- * Hairpinning (RFC 4787 REQ-9): translates a packet for one of our public addresses and reinjects it, if this node
- * is active for the group. Inbound fragments also take this path after reassembly. Returns TC_ACT_OK if the packet
- * is not for a local mapping.
+ * Hairpinning (RFC 4787 REQ-9): reinjects a packet for one of our public addresses, if this node is active for the
+ * group and the port is mapped or forwarded. Inbound fragments also take this path after reassembly. Returns TC_ACT_OK
+ * for all other packets.
  */
-static __always_inline int hairpin(struct __sk_buff *skb)
+static __noinline int hairpin(struct __sk_buff *skb)
 {
+	bool is_inbound = skb->mark == MARK_FRAGMENT;
 	struct group *group;
 	struct view v = {};
 	__u32 *slot;
@@ -26,80 +37,111 @@ static __always_inline int hairpin(struct __sk_buff *skb)
 	group = slot ? group_at(*slot) : NULL;
 	if (!group || !fence_open(*slot))
 		return TC_ACT_OK;
-	switch (translate_in(skb, &v)) {
+	switch (translate_in(skb, &v, is_inbound || public_slot(v.ip.saddr) ? 0 : M_HAIRPIN)) {
 	case NAT_DONE:
-		break;
+		return reinject(skb, group, skb->mark);
 	case NAT_REWRITE_FAILED:
 		return drop_tc(DROP_NO_ROOM);
 	default:
-		return TC_ACT_OK;
+		return has_rules() && !is_inbound ? reinject(skb, group, 0) : TC_ACT_OK;
 	}
-	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))
+}
+
+/*
+ * Whether a packet from one local subscriber to another must be translated by CGNAT, as if it went through the core.
+ * That holds under isolation, and for a mapping that the receiver may know by its public address.
+ */
+static __noinline int needs_hairpin(struct __sk_buff *skb)
+{
+	struct fragment fragment = {};
+	struct counters *counters;
+	struct down_value *session;
+	struct view v = {};
+
+	if (!has_ip(skb, &v) || (skb->mark & MARK_NEW_SOURCE) || !is_private(v.ip.saddr) || is_private(v.ip.daddr))
+		return false;
+	if (is_set(ISOLATED))
+		return true;
+	fragment = (struct fragment){ v.ip.saddr, v.ip.daddr, v.ip.id, v.ip.protocol, 0 };
+	if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET))
+		return bpf_map_lookup_elem(&pieces, &fragment) != NULL;
+	session = bpf_map_lookup_elem(&sessions_down, &v.ip.saddr);
+	counters = session ? bpf_map_lookup_elem(&session_flows, &session->path.index) : NULL;
+	if (!counters || view(skb, &v, true))
+		return false;
+	v.endpoint.effect = ONLY_HAIRPIN;
+	if (!nat_out(&session->block, counters, &v.endpoint))
+		return false;
+	if (v.ip.frag_off & bpf_htons(IP_MORE_FRAGMENTS))
+		bpf_map_update_elem(&pieces, &fragment, &fragment.from, BPF_ANY);
+	return true;
+}
+
+/* Translates an IPv4 packet from the core, and looks up its flow. Without either it is left to the operator's NAT rules. */
+static __noinline int nat_ingress(struct __sk_buff *skb)
+{
+	int result = NAT_DONE;
+	struct view v = {};
+
+	if (has_ip(skb, &v) && public_slot(v.ip.daddr)) {
+		if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS))
+			skb->mark = MARK_FRAGMENT;
+		else
+			result = translate_in(skb, &v, 0);
+	}
+	if (result == NAT_REWRITE_FAILED)
 		return drop_tc(DROP_NO_ROOM);
+	if (flow_ingress(skb, false) != TC_ACT_OK)
+		return TC_ACT_SHOT;
+	return result == NAT_DONE || (skb->mark & MARK_ACCEPTED) || has_rules() ? TC_ACT_OK : drop_tc(DROP_NO_MAPPING);
+}
+
+/* Drops a subscriber's packet that cannot be translated, and has the stack send an ICMP error (RFC 6888 REQ-11). */
+static __always_inline int reject(struct __sk_buff *skb, __u32 reason)
+{
+	__u32 index = skb->mark & MARK_INDEX_MASK, tick = now_tick();
+	struct counters *counters = bpf_map_lookup_elem(&session_flows, &index);
+
+	if (counters && reason == DROP_NO_PORT)
+		__sync_fetch_and_add(&counters->up.refused, 1);
+	count_drop(reason);
+	if (!counters || !is_error_due(counters, tick))
+		return TC_ACT_SHOT;
+	counters->up.rejected = tick;
+	skb->mark = MARK_REJECT;
+	/* nftables would verify a transport checksum first, which protocols such as 6in4 do not have. */
+	bpf_csum_level(skb, BPF_CSUM_LEVEL_INC);
 	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-/* Translates a packet from the core, or leaves it to the operator's NAT rules in the stack. */
-static __always_inline int nat_ingress(struct __sk_buff *skb)
-{
-	struct view v = {};
-
-	if (!has_ip(skb, &v) || !public_slot(v.ip.daddr))
-		return TC_ACT_OK;
-	if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)) {
-		skb->mark = MARK_FRAGMENT;
-		return TC_ACT_OK;
-	}
-	switch (translate_in(skb, &v)) {
-	case NAT_DONE:
-		return TC_ACT_OK;
-	case NAT_REWRITE_FAILED:
-		return drop_tc(DROP_NO_ROOM);
-	default:
-		return has_rules() ? TC_ACT_OK : drop_tc(DROP_NO_MAPPING);
-	}
-}
-
 /*
- * Translates a subscriber's outbound packet. A private source never leaks: the packet is dropped if there is no port
- * block or free port, or its protocol has no ports.
+ * Translates an outbound packet. A subscriber's private source never leaks: the packet is dropped if there is no port
+ * block or free port, or its protocol cannot be translated.
+ *
+ * Of the node's own packets, ICMP errors about inbound packets are translated, such as fragmentation needed. The remote
+ * host knows only the outside endpoint.
  */
-static __always_inline int nat_egress(struct __sk_buff *skb)
+static __noinline int nat_egress(struct __sk_buff *skb, __u32 is_subscriber)
 {
 	struct view v = {};
 	bool private;
+	int result;
 
 	if (!has_ip(skb, &v))
-		return drop_tc(DROP_MALFORMED);
+		return is_subscriber ? drop_tc(DROP_MALFORMED) : TC_ACT_OK;
+	if (!is_subscriber && v.ip.protocol != IPPROTO_ICMP)
+		return TC_ACT_OK;
 	private = is_private(v.ip.saddr);
-	if (!private && v.ip.protocol != IPPROTO_ICMP)
+	if (private ? !is_subscriber : v.ip.protocol != IPPROTO_ICMP)
 		return TC_ACT_OK;
-	switch (translate_out(skb, &v)) {
-	case NAT_DONE:
-		return TC_ACT_OK;
-	case NAT_REWRITE_FAILED:
+	result = translate_out(skb, &v);
+	if (result == NAT_REWRITE_FAILED)
 		return drop_tc(DROP_NO_ROOM);
-	case NAT_NO_PORT:
-		if (private)
-			return drop_tc(v.endpoint.effect & EFFECT_ERROR ? DROP_UNTRANSLATED : DROP_NO_PORT);
+	if (result == NAT_DONE || !private)
 		return TC_ACT_OK;
-	default:
-		return private ? drop_tc(DROP_UNTRANSLATED) : TC_ACT_OK;
-	}
-}
-
-/*
- * Translates the node's own ICMP errors about inbound packets, such as fragmentation needed. The remote host knows
- * only the outside endpoint.
- */
-static __always_inline int nat_local_icmp(struct __sk_buff *skb)
-{
-	struct view v = {};
-
-	if (has_ip(skb, &v) && v.ip.protocol == IPPROTO_ICMP && !is_private(v.ip.saddr) &&
-	    translate_out(skb, &v) == NAT_REWRITE_FAILED)
-		return drop_tc(DROP_NO_ROOM);
-	return TC_ACT_OK;
+	if (result == NAT_NO_PORT && !(v.endpoint.effect & EFFECT_ERROR))
+		return reject(skb, is_tunnel(v.ip.protocol) ? DROP_UNTRANSLATED : DROP_NO_PORT);
+	return result == NAT_OTHER_PROTOCOL ? reject(skb, DROP_UNTRANSLATED) : drop_tc(DROP_UNTRANSLATED);
 }
 
 #endif

@@ -1,60 +1,69 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
- * Per-CPU flow cache: session, NAT mapping and route of recent flows.
+ * Per-CPU flow cache: all that the fast path has decided for a recent flow, in one direction.
  *
  * Most packets belong to a flow seen moments ago, and lookups in the large maps miss the CPU caches. An entry is
- * valid until the current tick ends (nat.h) or the daemon changes a map. The fence and the rate limit are still
- * checked for every packet.
+ * valid for a few ticks, or until the daemon changes a map. The fence and the rate limit are still checked for every
+ * packet.
  */
 #ifndef TANDEM_FLOW_CACHE_H
 #define TANDEM_FLOW_CACHE_H
 
-#include "nat.h"
+#include "common.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
+/* Only a miss refreshes a flow and its mapping, so this must stay below all their timeouts. */
+#define CACHE_TICKS 8
+/* Entries that a flow may use. If other flows have taken them all in this tick, it is not cached. */
+#define CACHE_PROBES 3
+#define STAMP_FILLED 0x80000000u
 
 /* Cache entries per CPU and direction. The loader sets it by name. */
 const volatile __u32 known_places = 1024;
 
 /* All packet fields that affect the forwarding decision. */
-struct flow_key {
-	__u64 addresses;
-	__u64 ports;	 /* and the ingress ifindex */
-	__u64 line;	 /* protocol; upstream also PPPoE session ID, VLAN IDs and DSCP */
-	__u64 macs;	 /* upstream only: source MAC and the last byte of the virtual MAC */
+struct cache_key {
+	__u64 addresses[4]; /* IPv4 uses only the first word */
+	__u64 ports;	    /* and the ingress ifindex */
+	__u64 line;	    /* protocol; upstream also PPPoE session ID, VLAN IDs and DSCP */
+	__u64 macs;	    /* IP version; upstream also the source MAC and the last byte of the virtual MAC */
 };
 
-struct cached_flow {
-	struct flow_key key;
-	__u32 changes;
-	__u32 tick; /* 0 while the entry is incomplete */
-	__be32 address; /* translated address; 0 without NAT */
-	__be16 port;
-	__u16 pad;
+struct cache_head {
+	struct cache_key key;
+	__u64 stamp; /* cache_stamp() when it was filled; 0 while the entry is incomplete */
 };
 
-/* A cached FIB lookup for a destination, and for a source if policy routing uses it. */
-struct route {
-	__u32 tick;
-	__u32 device; /* ingress ifindex */
-	__u32 tos;
-	__u16 mtu; /* 0 if the route does not use the core port or needs the stack */
+/* The translation of an IPv4 flow. An address of 0 leaves that endpoint as it is. */
+struct rewrite {
+	__be32 source;
+	__be32 destination;
+	__be16 source_port;
+	__be16 destination_port;
+};
+
+/* The result of a FIB lookup. */
+struct next_hop {
+	__u32 tick; /* route_tick() of the lookup */
+	__u16 mtu;  /* 0 if the route uses no core port or needs the stack */
 	__u8 mac[ETH_ALEN];
+	__u32 port; /* index in core.devices */
+};
+
+/* An entry fills two CPU cache lines, of which the head is the first. */
+struct cached_up {
+	struct cache_head head;
+	struct up_path session;
+	struct rewrite rewrite;
+	struct next_hop hop;
 	__u32 pad;
 };
 
-/* An entry fills two CPU cache lines, which are prefetched together. */
-struct cached_up {
-	struct cached_flow flow;
-	struct up_value session;
-	struct route route;
-	__u64 pad;
-};
-
 struct cached_down {
-	struct cached_flow flow;
-	struct down_value session;
-	__u64 pad[2];
+	struct cache_head head;
+	struct down_path session;
+	struct rewrite rewrite;
+	__u32 pad;
 };
 
 _Static_assert(sizeof(struct cached_up) == 128 && sizeof(struct cached_down) == 128, "entries must fill exactly two cache lines");
@@ -87,44 +96,79 @@ struct {
 	__type(value, __u32);
 } changes SEC(".maps");
 
-static __always_inline __u32 cache_index(const struct flow_key *key)
+/* Returns the stamp for new entries. Read it before the maps that an entry is filled from. */
+static __always_inline __u64 cache_stamp(__u64 now)
 {
-	__u64 mixed = (key->addresses * GOLDEN + key->ports) * GOLDEN;
+	__u32 zero = 0, *count = bpf_map_lookup_elem(&changes, &zero);
 
-	return bpf_get_smp_processor_id() * known_places + ((mixed >> 32) * known_places >> 32);
+	return (__u64)(count ? *(volatile __u32 *)count : 0) << 32 | STAMP_FILLED | now >> TICK_SHIFT;
 }
 
-static __always_inline bool is_same(const struct flow_key *a, const struct flow_key *b)
+static __always_inline bool is_valid(const struct cache_head *head, __u64 stamp)
 {
-	return a->addresses == b->addresses && a->ports == b->ports && a->line == b->line &&
-	       a->macs == b->macs;
+	return stamp - head->stamp < CACHE_TICKS;
 }
 
-/* Whether another live flow occupies this entry, so that the other entry of the pair must be used. */
-static __always_inline bool is_occupied(const struct cached_flow *flow, const struct flow_key *key, __u32 tick)
+static __always_inline __u64 mix(__u64 hash, __u64 word)
 {
-	return flow->tick == tick && !is_same(&flow->key, key);
+	return ((hash ^ hash >> 32) + word) * GOLDEN;
 }
 
-/* Whether the entry is valid for this flow. On a miss it is claimed for the flow, and `cache_fill` completes it. */
-static __always_inline bool cache_hit(struct cached_flow *flow, const struct flow_key *key, __u32 tick)
+static __always_inline bool is_same(const struct cache_key *a, const struct cache_key *b)
 {
-	__u32 zero = 0, *now = bpf_map_lookup_elem(&changes, &zero);
-	__u32 count = now ? *(volatile __u32 *)now : 0;
-
-	if (flow->tick == tick && flow->changes == count && is_same(&flow->key, key))
-		return true;
-	flow->tick = 0;
-	flow->changes = count;
-	flow->key = *key;
-	return false;
+	return !((a->addresses[0] ^ b->addresses[0]) | (a->addresses[1] ^ b->addresses[1]) |
+		 (a->addresses[2] ^ b->addresses[2]) | (a->addresses[3] ^ b->addresses[3]) | (a->ports ^ b->ports) |
+		 (a->line ^ b->line) | (a->macs ^ b->macs));
 }
 
-static __always_inline void cache_fill(struct cached_flow *flow, __be32 address, __be16 port, __u32 tick)
+/* Returns the entry for a packet that is not cached: the CPU's first, which no lookup finds. */
+static __always_inline void *cache_scratch(void *cache)
 {
-	flow->address = address;
-	flow->port = port;
-	flow->tick = tick;
+	__u32 at = bpf_get_smp_processor_id() * known_places;
+	struct cache_head *head = bpf_map_lookup_elem(cache, &at);
+
+	if (head)
+		head->stamp = 0;
+	return head;
+}
+
+/*
+ * Returns a flow's entry. Unless it is valid, the caller fills it and then sets the stamp. A packet that changes the
+ * flow's state gets the scratch entry, and the next packet must miss too.
+ */
+static __always_inline void *cache_entry(void *cache, const struct cache_key *key, __u64 stamp, bool changes_state)
+{
+	__u64 hash = mix(mix(key->addresses[0] + key->addresses[2] * GOLDEN, key->addresses[1] + key->addresses[3] * GOLDEN),
+			 key->ports);
+	__u32 first = bpf_get_smp_processor_id() * known_places + 1;
+	struct cache_head *spare = NULL;
+
+	for (int i = 0; i < CACHE_PROBES; i++) {
+		struct cache_head *head;
+		__u32 at;
+
+		hash = mix(hash, 0);
+		at = first + ((hash >> 32) * (known_places - 1) >> 32);
+		head = bpf_map_lookup_elem(cache, &at);
+		if (!head)
+			return NULL;
+		/* Fetch the entry's second CPU cache line together with the first. */
+		(void)*(volatile __u8 *)(head + 1);
+		if (!is_valid(head, stamp) || (changes_state && is_same(&head->key, key))) {
+			head->stamp = 0;
+			spare = head;
+			break;
+		}
+		if (is_same(&head->key, key))
+			return head;
+		if (head->stamp != stamp)
+			spare = head;
+	}
+	if (!spare || changes_state)
+		return cache_scratch(cache);
+	spare->stamp = 0;
+	spare->key = *key;
+	return spare;
 }
 
 #endif

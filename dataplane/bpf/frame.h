@@ -13,17 +13,18 @@
 #define TAG_LEN 4
 #define TYPE_LEN 2
 #define PPPOE_LEN 8 /* PPPoE header and PPP protocol, RFC 2516 section 4 */
+#define PPPOE_MTU 1492 /* over standard Ethernet */
 #define FRAME_LEN_MAX (sizeof(struct ethhdr) + 2 * TAG_LEN + PPPOE_LEN)
 
 /* Returns the bytes that a session's encapsulation adds to an Ethernet header. */
-static __always_inline __u32 encap_len(const struct down_value *session)
+static __always_inline __u32 encap_len(const struct down_path *session)
 {
 	return (session->outer ? TAG_LEN : 0) + (session->inner ? TAG_LEN : 0) +
 	       (session->sid ? PPPOE_LEN : 0);
 }
 
 /* Writes the headers into space reserved before the packet; false if the buffer is too short. */
-static __always_inline bool put_frame(void *data, void *end, const struct down_value *session,
+static __always_inline bool put_frame(void *data, void *end, const struct down_path *session,
 				      const struct group *group, __be16 type, __u32 bytes)
 {
 	struct ethhdr *eth = data;

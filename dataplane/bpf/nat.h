@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * CGNAT mapping table: endpoint-independent mapping and filtering (RFC 4787, 5382, 5508) within each subscriber's
- * port block.
+ * port block. ESP and GRE are mapped by their remote address.
  *
  * Mappings are keyed by their outside endpoint. The inside port determines a preferred port in the block, so most
  * outbound lookups need no search. If that port was taken, the `moved` map has the actual one. nat_skb.h translates
@@ -17,38 +17,23 @@
 #define NAT_PUBLIC_MAX 4096
 #define EVENT_RING_BYTES (1 << 20)
 
-/* Time is counted in units of 2^30 ns, 1.07 s. src/nat.rs has the same limits. */
-#define TICK_SHIFT 30
+/* Timeouts in ticks. src/nat.rs has the same limits. */
 #define IDLE_UDP 280	     /* RFC 4787 REQ-5 */
 #define IDLE_UDP_BRIEF 28    /* REQ-5a: DNS and NTP, whose clients take a new port each time */
 #define IDLE_TCP 6950	     /* RFC 5382 REQ-5, established */
 #define IDLE_TCP_TRANSIENT 225  /* the same, opening and closing */
 #define IDLE_ICMP 56	     /* RFC 5508 REQ-2 */
-/*
- * In a full block, half-open and closing mappings may be evicted after the first idle time, all others after the
- * second.
- */
+/* In a full block, mappings that are half-open, closed or only used for DNS or NTP may be reused after this. */
 #define IDLE_PRESSURE 10
-#define IDLE_PRESSURE_LONG 280
 /* Number of times that an active mapping is replicated per idle timeout. */
 #define SYNCS_PER_TIMEOUT 4
 #define LONG_AGO 0x8000 /* half the range of `synced`; makes replication due */
 
-/* Ports that one packet may probe. */
-#define SEARCH_PART 64
-
-#define PORT_DNS 53
-#define PORT_NTP 123
-
-#define IP_FRAGMENT_OFFSET 0x1fff
-#define IP_MORE_FRAGMENTS 0x2000
-#define TCP_LEN_MIN 20
-#define TCP_FLAGS_AT 13
-#define TCP_SUM_AT 16
-#define UDP_SUM_AT 6
-#define TCP_FIN 0x01
-#define TCP_SYN 0x02
-#define TCP_RST 0x04
+/* A port search tries this many ports of the same parity first, and settles for a used port after three times as many. */
+#define SEARCH_PARITY 32
+#define SEARCH_CHUNK 256
+/* Ports that a DNS query tries to share in a full block. */
+#define DNS_PROBES 4
 
 /* Flow state of a mapping. TCP uses all three; UDP stays in the first while it has seen only DNS or NTP. */
 enum { FLOW_TRANSIENT, FLOW_OPEN, FLOW_CLOSING };
@@ -56,20 +41,24 @@ enum { FLOW_TRANSIENT, FLOW_OPEN, FLOW_CLOSING };
 /* mapping flags */
 #define M_MOVED 0x01  /* not on its preferred port: `moved` has the actual one */
 #define M_SHARED 0x02 /* used with several remote endpoints, so one FIN does not close it */
-#define M_REPLICATED 0x04  /* replicated from another node, so local conntrack does not know its flows */
+#define M_REPLICATED 0x04 /* from a node of release 0.2.0 or older, which does not replicate its flows */
+#define M_FIN_OUT 0x08
+#define M_FIN_IN 0x10
+#define M_FINS (M_FIN_OUT | M_FIN_IN)
+#define M_HAIRPIN 0x20 /* a local subscriber without NAT has sent to it, so replies to such subscribers are translated */
 
 /* Effects of a packet on its flow. */
 #define EFFECT_BEGIN 0x01 /* SYN, or DNS or NTP over UDP */
 #define EFFECT_END 0x02	/* FIN or RST */
 #define EFFECT_ERROR 0x04 /* RST, or without other flags an ICMP error; never creates a mapping */
-/* Lookup flag: match only flows that the firewall has accepted, and leave others to the stack. */
-#define ONLY_ACCEPTED 0x08
+/* Lookup flag: match only a mapping with M_HAIRPIN, and change nothing. */
+#define ONLY_HAIRPIN 0x08
 
 struct outside {
 	__be32 address;
-	__be16 port; /* or the ICMP echo identifier */
+	__be16 port; /* or the ICMP echo identifier, or tunnel_port() */
 	__u8 protocol;
-	__u8 pad;
+	__u8 is_shared; /* the second user of the port; see claim_shared() */
 };
 
 struct inside {
@@ -165,13 +154,6 @@ struct endpoint {
 	__u32 tick;
 };
 
-static __always_inline bool is_private(__be32 address)
-{
-	struct nat_key key = { .prefix_len = 32, .address = address };
-
-	return bpf_map_lookup_elem(&nat_networks, &key);
-}
-
 /* Returns the group slot for one of our public addresses, otherwise NULL. */
 static __always_inline __u32 *public_slot(__be32 address)
 {
@@ -184,14 +166,25 @@ static __always_inline __u32 *public_slot(__be32 address)
 static __always_inline __u8 packet_effect(__u8 protocol, __u8 flags, __be16 remote_port)
 {
 	if (protocol == IPPROTO_UDP)
-		return remote_port == bpf_htons(PORT_DNS) || remote_port == bpf_htons(PORT_NTP) ? EFFECT_BEGIN : 0;
+		return is_brief(remote_port) ? EFFECT_BEGIN : 0;
 	return (flags & TCP_SYN ? EFFECT_BEGIN : 0) | (flags & (TCP_FIN | TCP_RST) ? EFFECT_END : 0) |
 	       (flags & TCP_RST ? EFFECT_ERROR : 0);
 }
 
-static __always_inline __u32 now_tick(void)
+static __always_inline bool is_dns(const struct endpoint *e)
 {
-	return bpf_ktime_get_coarse_ns() >> TICK_SHIFT;
+	return e->protocol == IPPROTO_UDP && e->remote_port == bpf_htons(PORT_DNS);
+}
+
+/*
+ * Returns what stands for the port of ESP and GRE: a hash of the remote address. Of the subscribers that share a public
+ * address, one at a time can thus have a tunnel to a server.
+ */
+static __always_inline __be16 tunnel_port(__be32 remote)
+{
+	__be16 port = remote ^ remote >> 16;
+
+	return port ? port : 1;
 }
 
 static __always_inline bool has_rules(void)
@@ -213,9 +206,9 @@ static __always_inline __s32 idle_max(const struct mapping *m, __u8 protocol)
 {
 	if (protocol == IPPROTO_TCP)
 		return m->state == FLOW_OPEN ? IDLE_TCP : IDLE_TCP_TRANSIENT;
-	if (protocol == IPPROTO_UDP)
-		return m->state == FLOW_OPEN ? IDLE_UDP : IDLE_UDP_BRIEF;
-	return IDLE_ICMP;
+	if (protocol == IPPROTO_ICMP)
+		return IDLE_ICMP;
+	return m->state == FLOW_OPEN ? IDLE_UDP : IDLE_UDP_BRIEF;
 }
 
 static __always_inline bool is_expired(const struct mapping *m, __u8 protocol, __u32 tick)
@@ -225,14 +218,21 @@ static __always_inline bool is_expired(const struct mapping *m, __u8 protocol, _
 
 static __always_inline bool has_port(const struct block *block, __be16 port)
 {
-	return (__u16)(bpf_ntohs(port) - block->first) < block->size;
+	__u16 number = bpf_ntohs(port);
+
+	if ((__u16)(number - block->first) < block->size)
+		return true;
+	for (int i = 0; i < 3; i++)
+		if (block->extra[i] && (__u16)(number - block->extra[i]) < block->size)
+			return true;
+	return false;
 }
 
 /* Whether a mapping belongs to this session and to its current port block. */
 static __always_inline bool belongs_to(const struct outside *at, const struct mapping *m, const struct block *block)
 {
 	return (__u32)block->session == m->session && at->address == block->public &&
-	       has_port(block, at->port);
+	       (has_port(block, at->port) || is_tunnel(at->protocol));
 }
 
 /* Whether a mapping's session still has its inside address and outside port. */
@@ -248,7 +248,7 @@ static __always_inline void replicate(const struct outside *at, struct mapping *
 	struct mapping_event t = { *at, *m };
 
 	/* If the ring buffer is full, a packet in a later tick retries. */
-	if (!bpf_ringbuf_output(&told, &t, sizeof(t), 0))
+	if (!bpf_ringbuf_output(&told, &t, sizeof(t), BPF_RB_NO_WAKEUP))
 		m->synced = tick;
 }
 
@@ -263,6 +263,7 @@ static __always_inline __u8 first_state(const struct endpoint *e)
 static __always_inline void start_flow(struct mapping *m, const struct endpoint *e)
 {
 	m->state = first_state(e);
+	m->flags &= ~M_FINS;
 	m->remote = e->remote;
 	m->remote_port = e->remote_port;
 }
@@ -286,7 +287,19 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 	if (e->effect & EFFECT_END) {
 		if (!of_latest || (m->flags & M_SHARED) || m->state == FLOW_CLOSING)
 			return false;
+		/* A connection ends with a RST, or with a FIN from each side (RFC 5382 section 5). */
+		if (!(e->effect & EFFECT_ERROR)) {
+			m->flags |= out ? M_FIN_OUT : M_FIN_IN;
+			if ((m->flags & M_FINS) != M_FINS)
+				return false;
+		}
 		m->state = FLOW_CLOSING;
+		return true;
+	}
+	/* Traffic goes on well after a RST, so the endpoint has ignored it (RFC 7857 section 2.2). */
+	if (m->state == FLOW_CLOSING && of_latest && !e->effect && (m->flags & M_FINS) != M_FINS &&
+	    e->tick - m->seen > 1) {
+		m->state = FLOW_OPEN;
 		return true;
 	}
 	if (!out)
@@ -294,7 +307,7 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 	if (of_latest) {
 		if (e->effect & EFFECT_BEGIN) {
 			if (m->state == FLOW_CLOSING)
-				m->state = FLOW_TRANSIENT;
+				start_flow(m, e);
 			return false;
 		}
 		if (m->state != FLOW_TRANSIENT)
@@ -316,7 +329,8 @@ static __always_inline void touch(const struct outside *at, struct mapping *m, c
 {
 	bool needs_sync = update_state(m, e, out);
 
-	if (m->seen != e->tick) {
+	/* While closing, `seen` stays at the last FIN or RST. */
+	if (m->seen != e->tick && (m->state != FLOW_CLOSING || e->effect)) {
 		__u16 since = (__u16)e->tick - m->synced;
 
 		m->seen = e->tick;
@@ -327,160 +341,190 @@ static __always_inline void touch(const struct outside *at, struct mapping *m, c
 }
 
 /* Availability of a port for a new mapping, from worst to best. */
-enum { PORT_BUSY, PORT_IDLE, PORT_TRANSIENT, PORT_FREE };
+enum { PORT_BUSY, PORT_TRANSIENT, PORT_FREE };
 
 static __always_inline __u32 port_rank(const struct outside *at, const struct mapping *m, __u32 tick)
 {
-	__s32 idle = tick - m->seen;
-
 	if (is_expired(m, at->protocol, tick) || !has_session(at, m))
 		return PORT_FREE;
-	if (m->state != FLOW_OPEN && idle > IDLE_PRESSURE)
-		return PORT_TRANSIENT;
-	return idle > IDLE_PRESSURE_LONG ? PORT_IDLE : PORT_BUSY;
+	return m->state != FLOW_OPEN && (__s32)(tick - m->seen) > IDLE_PRESSURE ? PORT_TRANSIENT : PORT_BUSY;
 }
 
-/* Takes a port, evicting its mapping if that is at least as available as `rank`. */
-static __always_inline bool claim(const struct outside *at, const struct mapping *fresh, __u32 rank)
+/* Takes the port of `new`, replacing its mapping if that is at least as available as `rank`. */
+__noinline int claim(const struct mapping_event *new, __u32 rank)
 {
-	struct mapping *m = bpf_map_lookup_elem(&mappings, at);
+	struct mapping_event t; /* Linux 6.1 requires map keys to be on the stack */
+	struct mapping *m;
 
+	if (!new)
+		return false;
+	t = *new;
+	m = bpf_map_lookup_elem(&mappings, &t.outside);
 	if (m) {
 		/* Another CPU has just created the same mapping. */
-		if (m->address == fresh->address && m->port == fresh->port && m->session == fresh->session)
-			return true;
-		if (port_rank(at, m, fresh->seen) < rank)
+		if (m->address == t.mapping.address && m->port == t.mapping.port && m->session == t.mapping.session &&
+		    !is_expired(m, t.outside.protocol, t.mapping.seen))
+			return m->remote == t.mapping.remote || !(t.outside.is_shared || is_tunnel(t.outside.protocol));
+		if (port_rank(&t.outside, m, t.mapping.seen) < rank)
 			return false;
 		if (m->flags & M_MOVED) {
-			struct inside old = { m->address, m->port, at->protocol, 0 };
+			struct inside old = { m->address, m->port, t.outside.protocol, 0 };
 
 			bpf_map_delete_elem(&moved, &old);
 		}
-		bpf_map_delete_elem(&mappings, at);
-	} else if (is_forwarded(at)) {
+		bpf_map_delete_elem(&mappings, &t.outside);
+	} else if (is_forwarded(&t.outside)) {
 		return false;
 	}
-	return !bpf_map_update_elem(&mappings, at, fresh, BPF_NOEXIST);
+	return !bpf_map_update_elem(&mappings, &t.outside, &t.mapping, BPF_NOEXIST);
 }
 
-/* Returns the availability of a port. Global, so that the verifier checks it once instead of at each call. */
-__noinline __u32 port_rank_at(const struct outside *candidate, __u32 tick)
+/* A search for a port. Positions count through the session's blocks in turn. */
+struct search {
+	struct outside at;
+	__u64 firsts; /* the first port of each block, 16 bits each */
+	__u32 tick;
+	__u16 size;
+	__u16 ports; /* of all blocks */
+	__u16 preferred;
+	__u16 cursor;
+	__u16 rank; /* of the best port so far */
+	__u16 best;
+};
+
+static __always_inline __be16 port_at(const struct search *s, __u32 position)
 {
-	struct outside at; /* Linux 6.1 requires map keys to be on the stack */
+	return bpf_htons((__u16)(s->firsts >> position / s->size * 16) + position % s->size);
+}
+
+/*
+ * Tries one port: at first those after the preferred one that have its parity (RFC 4787 REQ-4), then all others,
+ * from where the last search ended. Returns true when the search is over.
+ */
+__noinline int try_port(__u32 step, struct search *s)
+{
+	__u32 position, rank;
+	struct outside at;
 	struct mapping *m;
 
-	if (!candidate)
-		return PORT_BUSY;
-	at = *candidate;
+	if (!s || !s->size || step >= SEARCH_PARITY + (__u32)s->ports)
+		return true;
+	position = step < SEARCH_PARITY ? s->preferred + 2 * (step + 1) : s->cursor + step - SEARCH_PARITY;
+	position %= s->ports;
+	at = s->at;
+	at.port = port_at(s, position);
 	m = bpf_map_lookup_elem(&mappings, &at);
-	if (m)
-		return port_rank(&at, m, tick);
-	return is_forwarded(&at) ? PORT_BUSY : PORT_FREE;
+	rank = m ? port_rank(&at, m, s->tick) : is_forwarded(&at) ? PORT_BUSY : PORT_FREE;
+	if (rank > s->rank) {
+		s->rank = rank;
+		s->best = position;
+	}
+	return s->rank == PORT_FREE || (s->rank == PORT_TRANSIENT && step >= 3 * SEARCH_PARITY);
+}
+
+/* Half of a nested loop, which the verifier checks in a fraction of the time. bpf_loop() would need the JIT compiler. */
+__noinline int try_ports(__u32 first_step, struct search *s)
+{
+	for (__u32 i = 0; i < SEARCH_CHUNK; i++)
+		if (try_port(first_step + i, s))
+			return true;
+	return false;
+}
+
+/* Moves a new mapping to another port. Once all are taken, searching pauses until the next tick or a further block. */
+static __always_inline bool claim_other(struct mapping_event *t, const struct block *block, struct direction *up)
+{
+	__u32 protocol = t->outside.protocol == IPPROTO_TCP ? 0 : t->outside.protocol == IPPROTO_UDP ? 1 : 2;
+	struct inside from = { t->mapping.address, t->mapping.port, t->outside.protocol, 0 };
+	struct search s = {
+		.at = t->outside,
+		.tick = t->mapping.seen,
+		.firsts = block->first | (__u64)block->extra[0] << 16 | (__u64)block->extra[1] << 32 |
+			  (__u64)block->extra[2] << 48,
+		.size = block->size,
+		.ports = block->size * block->count,
+		.preferred = bpf_ntohs(t->outside.port) - block->first,
+		.cursor = up->cursor[protocol],
+	};
+	__u32 full = s.tick * 8 + block->count, to;
+
+	if (up->full[protocol] == full)
+		return false;
+	for (__u32 step = 0; step < 1 << 16 && !try_ports(step, &s); step += SEARCH_CHUNK)
+		;
+	if (s.rank == PORT_BUSY) {
+		up->full[protocol] = full;
+		return false;
+	}
+	up->cursor[protocol] = s.best;
+	to = t->outside.port = port_at(&s, s.best);
+	t->mapping.flags = M_MOVED;
+	if (!claim(t, s.rank))
+		return false;
+	bpf_map_update_elem(&moved, &from, &to, BPF_ANY);
+	return true;
 }
 
 /*
- * Searches one part of a block for the most available port and returns its availability. Starts after the preferred
- * port, with ports of the same parity (RFC 4787 REQ-4).
+ * Lets a DNS query share a port of a full block, so that names still resolve. The reply is recognised by its source.
+ * Ports that are themselves used for DNS are not shared.
  */
-static __always_inline __u32 search(struct block *block, struct outside *at, __u32 preferred, __u32 part,
-				  __u32 tick)
+static __always_inline bool claim_shared(struct mapping_event *t, const struct block *block)
 {
-	__u32 size = block->size ? block->size : 1;
-	__u64 found[4] = {}; /* one port per rank: tracking only the best would multiply verifier states */
+	t->mapping.flags = 0;
+	for (__u32 i = 0; i < DNS_PROBES; i++) {
+		struct mapping *m;
 
-	for (__u32 i = 1; i <= SEARCH_PART; i++) {
-		__u32 step = part * SEARCH_PART + i;
-		__u32 rank;
-
-		barrier_var(step);
-		at->port = bpf_htons(block->first + (preferred + 2 * step + (step >= size / 2)) % size);
-		rank = port_rank_at(at, tick);
-		barrier_var(rank);
-		rank &= 3;
-		found[rank] = at->port;
-		if (rank == PORT_FREE)
-			break;
+		t->outside.port = bpf_htons(block->first + (bpf_ntohs(t->mapping.port) + i) % block->size);
+		t->outside.is_shared = false;
+		m = bpf_map_lookup_elem(&mappings, &t->outside);
+		t->outside.is_shared = true;
+		if (m && m->state == FLOW_OPEN && claim(t, PORT_TRANSIENT))
+			return true;
 	}
-	for (__u32 rank = PORT_FREE; rank > PORT_BUSY; rank--) {
-		at->port = found[rank];
-		if (at->port)
-			return rank;
-	}
-	return PORT_BUSY;
+	return false;
 }
 
-/*
- * Creates a mapping and returns its outside port, or 0 if none is free. Each packet searches one part of the block.
- * Once all parts were full, searching pauses for the rest of the tick.
- */
-__noinline __u32 nat_new(struct block *block, struct endpoint *e, struct flows *flows, __u32 port)
+/* Creates a mapping, preferably on `port`, and returns its outside port, or 0 if none is free. */
+__noinline __u32 nat_new(struct block *block, struct endpoint *e, struct counters *counters, __u32 port)
 {
-	__u32 proto_index, part, to, preferred;
-	struct mapping fresh = {};
 	struct mapping_event t = {};
-	__u32 rank;
 
-	if (!block || !e || !flows || (e->effect & EFFECT_ERROR))
+	if (!block || !e || !counters || (e->effect & EFFECT_ERROR))
 		return 0;
 	t.outside.address = block->public;
 	t.outside.port = port;
 	t.outside.protocol = e->protocol;
-	fresh.address = e->address;
-	fresh.port = e->port;
-	fresh.session = block->session;
-	fresh.seen = e->tick;
-	start_flow(&fresh, e);
-	fresh.synced = fresh.state == FLOW_OPEN ? e->tick : e->tick + LONG_AGO;
-	if (!claim(&t.outside, &fresh, PORT_FREE)) {
-		proto_index = e->protocol == IPPROTO_TCP ? 0 : e->protocol == IPPROTO_UDP ? 1 : 2;
-		if (flows->up.full[proto_index] == e->tick)
-			goto refused;
-		part = flows->up.part[proto_index];
-		preferred = (__u16)(bpf_ntohs(port) - block->first);
-		rank = search(block, &t.outside, preferred, part, e->tick);
-		fresh.flags = M_MOVED;
-		if (rank == PORT_BUSY || !claim(&t.outside, &fresh, rank)) {
-			if (++part * SEARCH_PART >= block->size) {
-				part = 0;
-				flows->up.full[proto_index] = e->tick;
-			}
-			flows->up.part[proto_index] = part;
-			goto refused;
-		}
-		struct inside from = { e->address, e->port, e->protocol, 0 };
-
-		to = t.outside.port;
-		bpf_map_update_elem(&moved, &from, &to, BPF_ANY);
-	}
-	if (fresh.state == FLOW_OPEN) {
-		/* Replicate now: the flow may stay idle for a long time. */
-		t.mapping = fresh;
-		bpf_ringbuf_output(&told, &t, sizeof(t), 0);
-	}
+	t.mapping.address = e->address;
+	t.mapping.port = e->port;
+	t.mapping.session = block->session;
+	t.mapping.seen = e->tick;
+	start_flow(&t.mapping, e);
+	t.mapping.synced = t.mapping.state == FLOW_OPEN ? e->tick : e->tick + LONG_AGO;
+	if (!claim(&t, PORT_FREE) && (is_tunnel(e->protocol) || !claim_other(&t, block, &counters->up)) &&
+	    !(is_dns(e) && claim_shared(&t, block)))
+		return 0;
+	/* Replicate now: the flow may stay idle for a long time. */
+	if (t.mapping.state == FLOW_OPEN)
+		bpf_ringbuf_output(&told, &t, sizeof(t), BPF_RB_NO_WAKEUP);
 	return t.outside.port;
-refused:
-	__sync_fetch_and_add(&flows->up.refused, 1);
-	return 0;
 }
 
-/* Whether a packet continues a TCP connection whose handshake passed the stack, on this or another node. */
-static __always_inline bool is_accepted(const struct mapping *m, const struct endpoint *e)
+/* Returns `port` if it is mapped to this inside endpoint, otherwise 0. */
+__noinline __u32 nat_at(struct block *block, struct endpoint *e, __u32 port)
 {
-	return e->protocol == IPPROTO_TCP && !(e->effect & EFFECT_END) && m->state == FLOW_OPEN &&
-	       !(m->flags & M_SHARED) && m->remote == e->remote && m->remote_port == e->remote_port;
-}
+	struct outside at = { .port = port };
+	struct mapping *m;
 
-/* Returns the outside port if the mapping at `at` is for this inside endpoint, otherwise 0. */
-static __always_inline __be16 nat_at(struct outside *at, struct block *block, struct endpoint *e)
-{
-	struct mapping *m = bpf_map_lookup_elem(&mappings, at);
-
-	if (!m || m->address != e->address || m->port != e->port)
+	if (!block || !e)
 		return 0;
-	if ((e->effect & ONLY_ACCEPTED) && !is_accepted(m, e))
+	at.address = block->public;
+	at.protocol = e->protocol;
+	m = bpf_map_lookup_elem(&mappings, &at);
+	if (!m || m->address != e->address || m->port != e->port || (is_tunnel(e->protocol) && m->remote != e->remote))
 		return 0;
-	if (!belongs_to(at, m, block) || is_expired(m, e->protocol, e->tick)) {
-		if (e->effect & (EFFECT_ERROR | ONLY_ACCEPTED))
+	if (!belongs_to(&at, m, block) || is_expired(m, e->protocol, e->tick)) {
+		if (e->effect & (EFFECT_ERROR | ONLY_HAIRPIN))
 			return 0;
 		/* Reuse the stale mapping: same endpoint, new flows. */
 		m->session = block->session;
@@ -489,43 +533,60 @@ static __always_inline __be16 nat_at(struct outside *at, struct block *block, st
 		m->synced = e->tick + LONG_AGO;
 		start_flow(m, e);
 	}
+	if (e->effect & ONLY_HAIRPIN)
+		return m->flags & M_HAIRPIN ? port : 0;
 	if (e->effect != EFFECT_ERROR)
-		touch(at, m, e, true);
-	return at->port;
+		touch(&at, m, e, true);
+	return port;
 }
 
 /* Returns the outside port for an outbound packet, or 0 if none is available. */
-static __always_inline __be16 nat_out(struct block *block, struct flows *flows, struct endpoint *e)
+static __always_inline __be16 nat_out(struct block *block, struct counters *counters, struct endpoint *e)
 {
-	struct outside at = { block->public, 0, e->protocol, 0 };
 	struct inside from = { e->address, e->port, e->protocol, 0 };
-	__be16 preferred, port;
+	__be16 preferred = e->port, port;
 	__u32 *to;
 
 	if (!block->size)
 		return 0;
-	preferred = bpf_htons(block->first +
-			(__u16)(bpf_ntohs(e->port) - block->first) % block->size);
-	at.port = preferred;
-	port = nat_at(&at, block, e);
+	if (!is_tunnel(e->protocol))
+		preferred = bpf_htons(block->first + (__u16)(bpf_ntohs(e->port) - block->first) % block->size);
+	port = nat_at(block, e, preferred);
 	if (port)
 		return port;
 	to = bpf_map_lookup_elem(&moved, &from);
 	if (to && has_port(block, *to)) {
-		at.port = *to;
-		port = nat_at(&at, block, e);
+		port = nat_at(block, e, *to);
 		if (port)
 			return port;
 	}
-	return e->effect & ONLY_ACCEPTED ? 0 : nat_new(block, e, flows, preferred);
+	return e->effect & ONLY_HAIRPIN ? 0 : nat_new(block, e, counters, preferred);
 }
 
 /* Returns the live mapping for an inbound packet, or NULL. */
-static __always_inline struct mapping *nat_in(const struct outside *at, const struct endpoint *e)
+static __always_inline struct mapping *nat_in(struct outside *at, const struct endpoint *e)
 {
-	struct mapping *m = bpf_map_lookup_elem(&mappings, at);
+	struct mapping *m;
 
-	return m && !is_expired(m, e->protocol, e->tick) ? m : NULL;
+	if (is_forwarded(at))
+		return NULL;
+	if (is_dns(e)) {
+		at->is_shared = true;
+		m = bpf_map_lookup_elem(&mappings, at);
+		if (m && m->remote == e->remote && !is_expired(m, e->protocol, e->tick))
+			return m;
+		at->is_shared = false;
+	}
+	m = bpf_map_lookup_elem(&mappings, at);
+	if (!m || is_expired(m, e->protocol, e->tick))
+		return NULL;
+	return is_tunnel(e->protocol) && m->remote != e->remote ? NULL : m;
+}
+
+/* Whether a session's packet that CGNAT refuses gets an ICMP error. One in each tick does. */
+static __always_inline bool is_error_due(const struct counters *counters, __u32 tick)
+{
+	return counters->up.rejected != (__u16)tick;
 }
 
 #endif

@@ -19,10 +19,10 @@
 #define ICMP_HEADER_LEN 8
 
 /* Translation results. NAT_REWRITE_FAILED means that a rewrite failed partway, so the packet must be dropped. */
-enum { NAT_DONE, NAT_NOT_OURS, NAT_NO_PORT, NAT_MALFORMED, NAT_REWRITE_FAILED };
+enum { NAT_DONE, NAT_NOT_OURS, NAT_NO_PORT, NAT_MALFORMED, NAT_OTHER_PROTOCOL, NAT_REWRITE_FAILED };
 
 /*
- * Key for the non-first fragments of an inbound packet. The stack has reassembled and refragmented it, so they
+ * Key for the non-first fragments of an inbound or hairpinned packet. The stack has reassembled and refragmented it, so they
  * arrive in order and few are in flight at once.
  */
 struct fragment {
@@ -45,7 +45,7 @@ struct view {
 	struct iphdr ip;
 	struct endpoint endpoint;
 	__u32 l4;     /* offset of the transport header */
-	__u32 port_at;
+	__u32 port_at; /* 0 if the protocol has no ports */
 	__u32 quoted; /* offset of the IP header quoted in an ICMP error; otherwise 0 */
 };
 
@@ -70,6 +70,10 @@ static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bo
 	v->endpoint.protocol = ip.protocol;
 	v->endpoint.address = out ? ip.daddr : ip.saddr;
 	v->endpoint.remote = out ? ip.saddr : ip.daddr;
+	if (is_tunnel(ip.protocol)) {
+		v->endpoint.port = tunnel_port(v->endpoint.remote);
+		return NAT_DONE;
+	}
 	if (ip.protocol == IPPROTO_ICMP) {
 		v->port_at = l4 + 4;
 		if (bpf_skb_load_bytes(skb, v->port_at, ports, sizeof(ports[0])))
@@ -98,6 +102,12 @@ static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 	v->endpoint.protocol = v->ip.protocol;
 	v->endpoint.address = out ? v->ip.saddr : v->ip.daddr;
 	v->endpoint.remote = out ? v->ip.daddr : v->ip.saddr;
+	if (is_tunnel(v->ip.protocol)) {
+		v->endpoint.port = tunnel_port(v->endpoint.remote);
+		return NAT_DONE;
+	}
+	if (v->ip.protocol != IPPROTO_TCP && v->ip.protocol != IPPROTO_UDP && v->ip.protocol != IPPROTO_ICMP)
+		return NAT_OTHER_PROTOCOL;
 	if (v->ip.ihl < 5 || bpf_skb_load_bytes(skb, v->l4, head, sizeof(head)))
 		return NAT_MALFORMED;
 	if (v->ip.protocol == IPPROTO_ICMP) {
@@ -110,9 +120,7 @@ static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 	v->port_at = out ? v->l4 : v->l4 + 2;
 	v->endpoint.port = out ? ports[0] : ports[1];
 	v->endpoint.remote_port = out ? ports[1] : ports[0];
-	if (v->ip.protocol != IPPROTO_UDP &&
-	    (v->ip.protocol != IPPROTO_TCP ||
-	     bpf_skb_load_bytes(skb, v->l4 + TCP_FLAGS_AT, &flags, sizeof(flags))))
+	if (v->ip.protocol == IPPROTO_TCP && bpf_skb_load_bytes(skb, v->l4 + TCP_FLAGS_AT, &flags, sizeof(flags)))
 		return NAT_MALFORMED;
 	v->endpoint.effect = packet_effect(v->ip.protocol, flags, v->endpoint.remote_port);
 	return NAT_DONE;
@@ -144,25 +152,24 @@ static __always_inline int put_endpoint(struct __sk_buff *skb, struct view *v, b
 		/* Errors from the node itself or from a router keep their source address. */
 		if (out && outer != v->endpoint.address && !is_private(outer))
 			outer = 0;
-	} else if (v->ip.protocol != IPPROTO_ICMP) {
+	} else if (v->port_at && v->ip.protocol != IPPROTO_ICMP) {
 		sum = v->l4 + (v->ip.protocol == IPPROTO_TCP ? 16 : 6);
 		mangled = v->ip.protocol == IPPROTO_UDP ? BPF_F_MARK_MANGLED_0 : 0;
 		if (bpf_l4_csum_replace(skb, sum, v->endpoint.address, address,
 					BPF_F_PSEUDO_HDR | mangled | sizeof(address)))
 			return NAT_REWRITE_FAILED;
 	}
-	if (bpf_l4_csum_replace(skb, sum, v->endpoint.port, port, mangled | sizeof(port)) ||
-	    bpf_skb_store_bytes(skb, v->port_at, &port, sizeof(port), 0) ||
-	    (outer && put_address(skb, AT_IP, field, outer, address)))
+	if (v->port_at && (bpf_l4_csum_replace(skb, sum, v->endpoint.port, port, mangled | sizeof(port)) ||
+			   bpf_skb_store_bytes(skb, v->port_at, &port, sizeof(port), 0)))
 		return NAT_REWRITE_FAILED;
-	return NAT_DONE;
+	return outer && put_address(skb, AT_IP, field, outer, address) ? NAT_REWRITE_FAILED : NAT_DONE;
 }
 
 /* Translates the inside endpoint of an outbound packet. */
 static __always_inline int translate_out(struct __sk_buff *skb, struct view *v)
 {
 	struct down_value *session;
-	struct flows *flows;
+	struct counters *counters;
 	__be16 port;
 	int verdict;
 
@@ -180,17 +187,20 @@ static __always_inline int translate_out(struct __sk_buff *skb, struct view *v)
 	session = bpf_map_lookup_elem(&sessions_down, &v->endpoint.address);
 	if (!session || !session->block.size)
 		return NAT_NOT_OURS;
-	flows = bpf_map_lookup_elem(&session_flows, &session->index);
-	if (!flows)
+	counters = bpf_map_lookup_elem(&session_flows, &session->path.index);
+	if (!counters)
 		return NAT_NOT_OURS;
-	port = nat_out(&session->block, flows, &v->endpoint);
+	port = nat_out(&session->block, counters, &v->endpoint);
 	if (!port)
 		return NAT_NO_PORT;
 	return put_endpoint(skb, v, true, session->block.public, port);
 }
 
-/* Translates the outside endpoint of an inbound packet and marks it with its session. */
-static __always_inline int translate_in(struct __sk_buff *skb, struct view *v)
+/*
+ * Translates the outside endpoint of an inbound packet and marks it with its session. `flags` are added to the
+ * mapping.
+ */
+static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, __u8 flags)
 {
 	bool is_fragment = v->ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS);
 	struct fragment fragment = { v->ip.saddr, v->ip.daddr, v->ip.id, v->ip.protocol, 0 };
@@ -212,7 +222,7 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v)
 			return NAT_NOT_OURS;
 		if (put_address(skb, AT_IP, IN(iphdr, daddr), v->ip.daddr, to))
 			return NAT_REWRITE_FAILED;
-		skb->mark = MARK_SIGN_FLOW | (session->index & MARK_INDEX_MASK);
+		skb->mark = MARK_SIGN_FLOW | (session->path.index & MARK_INDEX_MASK);
 		return NAT_DONE;
 	}
 	verdict = view(skb, v, false);
@@ -221,8 +231,6 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v)
 	at.address = v->endpoint.address;
 	at.port = v->endpoint.port;
 	at.protocol = v->endpoint.protocol;
-	if (is_forwarded(&at))
-		return NAT_NOT_OURS;
 	m = nat_in(&at, &v->endpoint);
 	if (!m)
 		return NAT_NOT_OURS;
@@ -230,11 +238,15 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v)
 	session = bpf_map_lookup_elem(&sessions_down, &to);
 	if (!session || !belongs_to(&at, m, &session->block))
 		return NAT_NOT_OURS;
-	mark = MARK_SIGN_FLOW | (session->index & MARK_INDEX_MASK);
+	mark = MARK_SIGN_FLOW | (session->path.index & MARK_INDEX_MASK);
 	if ((m->flags & M_REPLICATED) && ((m->flags & M_SHARED) || m->remote == v->endpoint.remote))
 		mark |= MARK_REPLICATED;
 	if (!v->quoted) {
 		touch(&at, m, &v->endpoint, false);
+		if (flags & ~m->flags) {
+			m->flags |= flags;
+			replicate(&at, m, v->endpoint.tick);
+		}
 		if (is_fragment)
 			bpf_map_update_elem(&pieces, &fragment, &to, BPF_ANY);
 	}

@@ -1,7 +1,10 @@
 //! Input and output types of the data plane: ports, groups, sessions, counters and drift.
 
+pub(crate) mod core;
+pub(crate) mod limit;
 pub(crate) mod overhead;
 
+use crate::config::core::Core;
 use crate::config::overhead::Overhead;
 use model::{
     Attachment, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock, NatPool, PortId, Rate,
@@ -16,8 +19,8 @@ use std::path::PathBuf;
 pub struct Config {
     /// Subscriber-facing ports.
     pub access: Vec<AccessPort>,
-    /// The interface towards the core router.
-    pub core: Option<String>,
+    /// The interfaces towards the core.
+    pub core: Core,
     /// The dedicated management interface, if any. Subscribers cannot reach it.
     pub management: Option<String>,
     /// XDP attach mode.
@@ -35,6 +38,18 @@ impl Config {
     pub(crate) fn access_interfaces(&self) -> impl Iterator<Item = &str> {
         let names: BTreeSet<&str> = self.access.iter().map(|port| &*port.interface).collect();
         names.into_iter()
+    }
+
+    /// Returns the access and core interfaces.
+    pub(crate) fn interfaces(&self) -> impl Iterator<Item = &str> {
+        self.access_interfaces().chain(self.core.interfaces())
+    }
+
+    /// Returns the shapers for upload and download. With a class on each of several core interfaces a subscriber would
+    /// get its rate on each, so upload is then policed.
+    pub(crate) fn shapers(&self) -> [Shaper; 2] {
+        let is_spread = self.core.interfaces().count() > 1;
+        [if is_spread { Shaper::Policer } else { self.shaper }, self.shaper]
     }
 }
 
@@ -186,7 +201,7 @@ pub struct SessionEntry {
     pub networks6: Networks6,
     /// PPPoE SESSION_ID, `None` for IPoE.
     pub pppoe_sid: Option<u16>,
-    /// IPv4 MTU in bytes, if PPP negotiated one other than [`PoolRoute::MTU_PPPOE`].
+    /// MTU in bytes, if PPP negotiated one other than [`PoolRoute::MTU_PPPOE`].
     pub mtu: Option<u16>,
     /// Whether the outer tag towards the subscriber has TPID 0x88a8 instead of 0x8100.
     pub s_tag: bool,
@@ -194,17 +209,22 @@ pub struct SessionEntry {
     pub rate: Rate,
     /// CGNAT port block, if the pool has NAT.
     pub nat: Option<NatBlock>,
+    /// First ports of its further blocks, followed by zeros.
+    pub extra_blocks: [u16; model::ExtraBlock::MAX as usize],
     /// Whether traffic is allowed. If not, it is dropped in both directions.
     pub allowed: bool,
+    /// Whether it is in the walled garden.
+    pub is_restricted: bool,
+    /// Peak rates above `rate`.
+    pub burst: Option<model::Burst>,
 }
 
 fn networks6(session: &Session) -> Networks6 {
-    let routed = session.authorisation.iter().flat_map(|given| &given.routes);
-    let mapped = |net: &Ipv4Net| {
+    let mapped = |net: Ipv4Net| {
         Ipv6Net::around(net.address().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
     };
     let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-    ipv6.chain(routed.filter_map(mapped)).collect()
+    ipv6.chain(session.routes().filter_map(mapped)).collect()
 }
 
 impl From<&Session> for SessionEntry {
@@ -225,7 +245,12 @@ impl From<&Session> for SessionEntry {
             s_tag: session.attachment.vlans.has_service_tag(),
             rate: session.rate,
             nat: session.nat,
+            extra_blocks: std::array::from_fn(|i| {
+                session.extra_blocks.get(i).map_or(0, |extra| extra.block.first_port)
+            }),
             allowed: session.kind.is_allowed(),
+            is_restricted: session.policy.restriction.is_some(),
+            burst: session.policy.burst,
         }
     }
 }
@@ -343,6 +368,35 @@ pub struct Services {
     pub ports: BTreeSet<u16>,
     /// The VPN endpoint, if any.
     pub tunnels: Option<VpnEndpoint>,
+    /// What restricted sessions can reach.
+    pub walled_garden: WalledGarden,
+    /// The cluster's address for RADIUS, if it has one.
+    pub nas: Option<NasAddress>,
+}
+
+/// What restricted sessions can reach besides the node's own services.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WalledGarden {
+    /// Networks that they reach with any protocol.
+    pub allowed: BTreeSet<ipnet::IpNet>,
+    /// The DNS servers that they reach; all if empty.
+    pub dns_servers: BTreeSet<ipnet::IpNet>,
+    /// The local TCP port to which their other HTTP connections are redirected.
+    pub redirect_port: Option<u16>,
+}
+
+/// An address that no interface has, and that reaches whichever node is active for the group that it is routed to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NasAddress {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The hosts that may send UDP to it.
+    pub servers: BTreeSet<Ipv4Addr>,
+}
+
+impl NasAddress {
+    /// The address on the loopback interface that stands for it. nftables translates between the two.
+    pub const LOCAL: Ipv4Addr = Ipv4Addr::new(169, 254, 18, 12);
 }
 
 /// The local endpoint of WireGuard and IPsec tunnels.
@@ -356,6 +410,8 @@ pub struct VpnEndpoint {
     pub ports: BTreeSet<u16>,
     /// Networks behind IPsec peers. Their traffic skips the fast path and crosses the core only encrypted.
     pub protected: BTreeSet<ipnet::Ipv4Net>,
+    /// The node's own TCP and UDP ports that peers may reach through the tunnels.
+    pub open_ports: BTreeSet<u16>,
 }
 
 #[cfg(test)]

@@ -2,11 +2,17 @@
 
 #[expect(unsafe_code, reason = "declares the map layouts as plain data for the loader")]
 pub(crate) mod abi;
+#[expect(unsafe_code, reason = "one system call that no dependency wraps")]
+pub(crate) mod batch;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod counters;
 pub(crate) mod fence_view;
+#[expect(unsafe_code, reason = "one system call that no dependency wraps")]
+mod link;
 pub(crate) mod loader;
 pub(crate) mod map;
 pub(crate) mod nat_networks;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
+pub(crate) mod steering;
+pub(crate) mod xdp;

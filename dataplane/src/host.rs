@@ -3,6 +3,8 @@
 use crate::error::DataplaneError;
 use crate::sys::rtnl::STATIC_ROUTE_PROTOCOL;
 use crate::sys::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
+use ipnet::IpNet;
+use nix::sys::socket::SockaddrStorage;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -255,6 +257,27 @@ pub async fn route_prefix_len(address: IpAddr) -> Result<Option<u8>, DataplaneEr
     let text = IP.run(&["-j", family, "route", "show", "match", address.as_str()], "").await?;
     let routes = parse_routes(&text)?;
     Ok(routes.iter().filter_map(|route| prefix_len(&route.destination)).max())
+}
+
+/// Returns the route that this host takes to an address, if it has one.
+pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
+    let text = IP.run(&["-j", "route", "get", &address.to_string()], "").await.ok()?;
+    parse_routes(&text).ok()?.pop()
+}
+
+/// Returns the addresses of all interfaces, with the name of each one's interface.
+#[must_use]
+pub fn addresses() -> Vec<(String, IpNet)> {
+    let ip = |address: SockaddrStorage| {
+        let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+        ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
+    };
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    all.filter_map(|entry| {
+        let network = IpNet::with_netmask(ip(entry.address?)?, ip(entry.netmask?)?).ok()?;
+        Some((entry.interface_name, network))
+    })
+    .collect()
 }
 
 /// Returns the prefix length of a destination as `ip` prints it.

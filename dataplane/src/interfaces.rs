@@ -1,7 +1,6 @@
 //! Network interfaces: VLAN devices, bonds, addresses, offloads and WireGuard devices.
 
 pub(crate) mod devices;
-pub(crate) mod rps;
 pub(crate) mod settings;
 pub(crate) mod setup;
 pub mod wireguard;

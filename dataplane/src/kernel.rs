@@ -6,20 +6,25 @@ mod attach;
 mod cluster;
 pub(crate) mod fast_path;
 mod firewall;
+pub(crate) mod flow_state;
 mod host_routes;
 pub(crate) mod hotplug;
 mod maps_guard;
 pub(crate) mod policy;
 mod reconcile;
 pub(crate) mod repair;
+mod routed_core;
 mod routes6;
 mod slots;
+mod steering;
 
+use crate::config::core::RoutedGroups;
 use crate::config::{
     Config, Counters, Drift, GroupConfig, RemoteSubscribers, Services, SessionChange, SessionEntry,
 };
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, GroupValue, VmacKey};
+use crate::ebpf::batch;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::loader::detach_from_non_ports;
 use crate::ebpf::loader::{self, Fences, Maps, Programs};
@@ -30,25 +35,26 @@ use crate::ebpf::prefixes;
 use crate::error::DataplaneError;
 use crate::fast_path::ports::FastPathPorts;
 use crate::fast_path::route_watcher::RouteWatcher;
+use crate::flows::FlowTable;
 use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Interfaces;
 use crate::interfaces::setup::Links;
-use crate::nat::{Nat, Sweeper};
-use crate::netfilter::conntrack::{self, Flow, FlowCleaner};
-use crate::netfilter::conntrack_limits;
+use crate::nat::Nat;
+use crate::netfilter::conntrack::FlowCleaner;
 use crate::netfilter::nft::{Nft, RuleContext};
-use crate::qos::{self, Htb, Ports};
+use crate::qos::{self, Htb, PortTrees, Ports};
 use crate::routing::pools::{Routes, Via};
 use crate::session_table::{IndexedSession, Step, Table};
 use crate::sys::mutex::lock;
 use attach::{attach_tc_programs, attach_xdp_programs, attachments, open_shaper};
 use firewall::FirewallState;
+use flow_state::Sweeper;
 use maps_guard::MapsGuard;
 use model::{GroupId, Ipv6Net, PortId, SessionId, Tick};
 use slots::{restore_slots, slot_of};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use tracing::warn;
 
 /// The data plane in the kernel.
@@ -63,7 +69,7 @@ pub(crate) struct Kernel {
     pub(crate) maps: Mutex<Maps>,
     /// Locked separately, because fences are renewed every few ms and must not wait.
     fences: Mutex<Fences>,
-    pub(crate) counts: CounterMap,
+    pub(crate) counts: Arc<CounterMap>,
     pub(crate) table: Arc<Mutex<Table>>,
     slots: Mutex<BTreeMap<GroupId, u8>>,
     pub(crate) groups: Mutex<BTreeMap<GroupId, GroupConfig>>,
@@ -79,10 +85,14 @@ pub(crate) struct Kernel {
     pub(crate) nft: Nft,
     pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
+    flows: Arc<FlowTable>,
+    /// Number of CPUs across which sessions are spread.
+    steered_cpus: OnceLock<usize>,
     _sweeper: Sweeper,
     _route_watcher: RouteWatcher,
     conntrack_cleanup: FlowCleaner,
     pub(crate) htb: Option<Htb>,
+    trees: Mutex<PortTrees>,
     pub(crate) programs: Mutex<Programs>,
 }
 
@@ -103,9 +113,9 @@ impl Kernel {
         let links = Links::open()?;
         let interfaces = Interfaces::open()?;
         let present = interfaces.list().await?;
-        let devices = Devices::of(&cfg.access, cfg.core.as_deref(), &present)?;
-        let loader::Loaded { mut programs, mut maps, fences, counts, nat, route_changes } =
-            loader::load(&cfg.pin_dir)?;
+        let devices = Devices::of(&cfg.access, cfg.core.interfaces(), &present)?;
+        let loader::Loaded { mut programs, mut maps, fences, counts, nat, flows, route_changes } =
+            loader::load(&cfg.pin_dir, FlowTable::capacity())?;
         let slots = restore_slots(&maps)?;
         maps.prune_ports(&cfg.access, &devices)?;
         let all = devices.interfaces.keys().cloned().collect();
@@ -117,15 +127,18 @@ impl Kernel {
             services: &Services::default(),
             vpn_slot: None,
             endpoints: &BTreeMap::new(),
+            isolate_nat: false,
         };
         nft.open(&cfg, &BTreeMap::new(), empty, None).await?;
-        let htb = open_shaper(&cfg).await?;
+        let (htb, trees) = open_shaper(&cfg, &mut maps).await?;
 
         let table = restore_table(&maps, &slots)?;
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         let sessions = table.len();
         let table = Arc::new(Mutex::new(table));
         let nat = Nat::open(nat, Arc::clone(&table));
+        let counts = Arc::new(counts);
+        let flows = Arc::new(FlowTable::open(flows, Arc::clone(&table), Arc::clone(&counts)));
 
         let fast_ports = attach_xdp_programs(&cfg, &mut programs, &devices)?;
         tracing::info!(pins = %programs.pins().display(), sessions, "data plane open");
@@ -148,11 +161,14 @@ impl Kernel {
             routes: Routes::open().await?,
             nft,
             firewall: Mutex::default(),
-            _sweeper: nat.spawn_sweeper(),
+            steered_cpus: OnceLock::new(),
+            _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
             _route_watcher: RouteWatcher::follow(route_changes)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,
+            flows,
             htb,
+            trees: Mutex::new(trees),
             programs: Mutex::new(programs),
             cfg,
         })
@@ -197,10 +213,10 @@ impl Kernel {
             self.remove_unused(old).await?;
         }
         self.routes.put(group, &vias).await?;
+        self.put_hairpin_routes().await;
         if old.as_ref().is_some_and(|old| old != group) {
             // Deleting a gateway address also deletes the routes that use it as their source.
-            let (_, present) = self.routes.list().await?;
-            self.repair_host_routes(present).await;
+            self.repair_host_routes().await?;
         }
         self.write_rules().await?;
         let previous = old.as_ref().map_or(&[][..], |old| &old.ipv6);
@@ -223,6 +239,7 @@ impl Kernel {
             self.change_ipv6(&old.ipv6, &[]).await?;
             self.remove_unused(&old).await?;
             self.sync_nat_networks()?;
+            self.put_hairpin_routes().await;
         }
         self.write_rules().await
     }
@@ -323,11 +340,16 @@ impl Kernel {
     }
 
     pub(crate) fn interfaces(&self) -> impl Iterator<Item = &str> {
-        self.cfg.access_interfaces().chain(self.cfg.core.as_deref())
+        self.cfg.interfaces()
     }
 
     pub(crate) fn ports(&self) -> Ports<'_> {
-        Ports { shaper: self.cfg.shaper, access: &self.access, core: self.cfg.core.as_deref() }
+        Ports {
+            shaper: self.cfg.shaper,
+            access: &self.access,
+            core: self.cfg.core.only(),
+            trees: lock(&self.trees).clone(),
+        }
     }
 
     /// Applies the configured or learned outer TPID of the entry's port.
@@ -359,9 +381,9 @@ impl Kernel {
         self.remove_entries(&steps)?;
         let shaped = match self.htb {
             Some(htb) => {
-                let mut script = String::new();
+                let (ports, mut script) = (self.ports(), String::new());
                 for step in &steps {
-                    htb.step(step, &self.ports(), &mut script);
+                    htb.step(step, &ports, &mut script);
                 }
                 Htb::run(&script).await
             }
@@ -417,7 +439,7 @@ impl Kernel {
         for step in steps {
             let Some(after) = step.after else { continue };
             let slot = self.slot(after.entry.group)?;
-            let r = abi::records(&after, slot, self.cfg.shaper, &fast_ports);
+            let r = abi::records(&after, slot, self.cfg.shapers(), &fast_ports);
             let mut maps = self.maps_mut();
             maps.down.insert(r.down_key, r.down, 0).map_err(map_error("sessions_down"))?;
             maps.up.insert(r.up_key, r.up, 0).map_err(map_error("sessions_up"))?;
@@ -455,27 +477,6 @@ impl Kernel {
         refused.filter(|(_, packets)| *packets > 0).collect()
     }
 
-    /// Returns a page of flows. With firewall rules conntrack has all of them; without, NAT mappings are appended.
-    pub(crate) async fn flows(
-        &self,
-        offset: usize,
-        limit: usize,
-    ) -> Result<Vec<Flow>, DataplaneError> {
-        let mut flows = conntrack::flows(offset, limit).await?;
-        for flow in &mut flows {
-            if let Some((address, port)) = self.nat.outside_of(flow) {
-                flow.reply_to = (Some(address), port);
-            }
-        }
-        if self.is_tracked() || flows.len() == limit {
-            return Ok(flows);
-        }
-        let tracked = conntrack_limits::tracked_flows().map_or(0, |(now, _)| now);
-        let skipped = offset.saturating_sub(usize::try_from(tracked).unwrap_or(0));
-        flows.extend(self.nat.flows(skipped, limit - flows.len())?);
-        Ok(flows)
-    }
-
     pub(crate) fn raise_counters(&self, id: SessionId, by: Counters) -> bool {
         let table = lock(&self.table);
         let placed = table.get(id);
@@ -498,8 +499,11 @@ impl Kernel {
         self.access.values().filter_map(|name| self.links.mtu(name)).min()
     }
 
-    pub(crate) fn carrier(&self) -> Vec<(String, bool)> {
-        self.interfaces().map(|name| (name.to_owned(), self.links.carrier(name))).collect()
+    pub(crate) fn without_carrier(&self) -> Vec<String> {
+        let is_down = |name: &str| !self.links.carrier(name);
+        let core = Some(self.cfg.core.interfaces()).filter(|core| core.clone().all(is_down));
+        let access = self.cfg.access_interfaces().filter(|name| is_down(name));
+        access.chain(core.into_iter().flatten()).map(str::to_owned).collect()
     }
 
     pub(crate) async fn purge(self) -> Result<(), DataplaneError> {
@@ -513,6 +517,10 @@ impl Kernel {
             };
             results.push(removed.await);
         }
+        lock(&self.groups).clear();
+        self.put_hairpin_routes().await;
+        results.push(self.routes.set_nas_stand_in(false).await);
+        results.push(self.set_routed_groups(&RoutedGroups::default()).await);
         results.push(self.nft.purge().await);
         let mut script = String::new();
         for name in self.interfaces() {
@@ -541,11 +549,11 @@ fn restore_table(maps: &Maps, slots: &BTreeMap<GroupId, u8>) -> Result<Table, Da
         networks6.entry(address).or_default().push(net);
     }
     let mut found: Vec<IndexedSession> = Vec::new();
-    for item in maps.down.iter() {
-        let (address, down) = item.map_err(map_error("sessions_down"))?;
+    let up: BTreeMap<_, _> = batch::all(&maps.up, "sessions_up")?.into_iter().collect();
+    for (address, down) in batch::all(&maps.down, "sessions_down")? {
         let Some(&group) = groups.get(&down.slot) else { continue };
         let mut placed = abi::placed(address, &down, group);
-        if let Ok(up) = maps.up.get(&abi::up_key(&placed.entry), 0) {
+        if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
             placed.entry.rate.up_bps = up.rate_bps;
         }
         placed.entry.networks6 = networks6.remove(&address).into_iter().flatten().collect();

@@ -9,6 +9,7 @@ mod diff;
 mod ebpf;
 mod error;
 mod fast_path;
+mod flows;
 pub mod host;
 mod interfaces;
 mod kernel;
@@ -20,23 +21,27 @@ mod session_table;
 mod simulated;
 mod sys;
 
+pub use config::core::{Core, Relay, RoutedGroups};
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
-    AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
-    RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, XdpMode,
+    AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, NasAddress, Networks6, PoolRoute,
+    RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden,
+    XdpMode,
 };
 pub use ebpf::fence_view::FenceView;
 pub use ebpf::policing::{ControlKind, ControlLimits, PolicedLine};
 pub use error::DataplaneError;
+pub use fast_path::ports::XdpAttachment;
+pub use flows::FlowEntry;
 pub use interfaces::devices::check_interfaces;
-pub use interfaces::rps::spread_first_queue;
 pub use interfaces::settings::{Bond, Interfaces, InterfacesReport, Link, MasterKind};
 pub use interfaces::wireguard;
 pub use kernel::fast_path::Forwarding;
+pub use kernel::flow_state::{SyncCursor, SyncEntry};
 pub use kernel::hotplug::{LinkChange, LinkEvents};
 pub use kernel::policy::UnknownSource;
 pub use kernel::repair::Repaired;
-pub use nat::{Mapping, MappingCursor};
+pub use nat::Mapping;
 pub use netfilter::cluster::{ClusterEndpoints, ClusterPorts};
 pub use netfilter::conntrack::Flow;
 pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
@@ -381,64 +386,11 @@ impl Dataplane {
     #[must_use]
     pub fn fast_packets(&self) -> [u64; 2] {
         match &self.inner {
-            Inner::Kernel(k) => lock(&k.maps).fast(),
+            Inner::Kernel(k) => {
+                let [up, down, _] = lock(&k.maps).packets();
+                [up, down]
+            }
             Inner::Simulated(_) => [0; 2],
-        }
-    }
-
-    /// Returns a page of this network namespace's IPv4 flows in kernel order: conntrack entries, then untracked NAT
-    /// mappings with their latest remote endpoint. Skipping `offset` flows costs as much as reading them.
-    ///
-    /// # Errors
-    /// [`DataplaneError`] if conntrack or the mappings cannot be read.
-    pub async fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
-        match &self.inner {
-            Inner::Kernel(k) => k.flows(offset, limit).await,
-            Inner::Simulated(_) => Ok(Vec::new()),
-        }
-    }
-
-    /// Returns the number of NAT mappings as of the last sweep, some seconds ago.
-    #[must_use]
-    pub fn mappings_count(&self) -> u64 {
-        match &self.inner {
-            Inner::Kernel(k) => k.nat.count(),
-            Inner::Simulated(_) => 0,
-        }
-    }
-
-    /// Drains a bounded batch of new or changed NAT mappings, for replication to the standby nodes.
-    #[must_use]
-    pub fn take_mappings(&self) -> Vec<Mapping> {
-        match &self.inner {
-            Inner::Kernel(k) => k.nat.take_events(),
-            Inner::Simulated(_) => Vec::new(),
-        }
-    }
-
-    /// Returns a page of a group's NAT mappings and the cursor of the next page, or `None` after the last.
-    ///
-    /// # Errors
-    /// [`DataplaneError::Map`].
-    pub fn mappings(
-        &self,
-        group: GroupId,
-        from: MappingCursor,
-    ) -> Result<(Vec<Mapping>, Option<MappingCursor>), DataplaneError> {
-        match &self.inner {
-            Inner::Kernel(k) => k.nat.page(Some(group), from),
-            Inner::Simulated(_) => Ok((Vec::new(), None)),
-        }
-    }
-
-    /// Installs NAT mappings replicated from another node.
-    ///
-    /// # Errors
-    /// [`DataplaneError::Map`]; mappings before the failed one stay installed.
-    pub fn learn_mappings(&self, mappings: &[Mapping]) -> Result<(), DataplaneError> {
-        match &self.inner {
-            Inner::Kernel(k) => k.nat.learn(mappings, |group| k.fence(group) > boottime_now()),
-            Inner::Simulated(_) => Ok(()),
         }
     }
 
@@ -460,11 +412,12 @@ impl Dataplane {
         }
     }
 
-    /// Returns whether each configured interface is up with carrier. A missing interface counts as down.
+    /// Returns the interfaces whose lack of carrier stops forwarding: any access interface, or all core interfaces. A
+    /// missing interface has no carrier.
     #[must_use]
-    pub fn carrier(&self) -> Vec<(String, bool)> {
+    pub fn without_carrier(&self) -> Vec<String> {
         match &self.inner {
-            Inner::Kernel(k) => k.carrier(),
+            Inner::Kernel(k) => k.without_carrier(),
             Inner::Simulated(_) => Vec::new(),
         }
     }
@@ -496,13 +449,6 @@ impl Dataplane {
     /// changed. Existing sessions follow at the next [`Dataplane::reconcile`].
     pub fn set_service_tag(&self, port: PortId, is_service: bool) -> bool {
         matches!(&self.inner, Inner::Kernel(k) if k.set_service_tag(port, is_service))
-    }
-
-    /// Enables receive packet steering (RPS) for the first queue of each access NIC, where all PPPoE traffic arrives.
-    pub fn enable_rps(&self) {
-        if let Inner::Kernel(k) = &self.inner {
-            k.enable_rps();
-        }
     }
 
     /// Drops the handle and leaves the kernel state in place for the next process.

@@ -1,25 +1,23 @@
 //! CGNAT mappings. The eBPF programs create them (`bpf/nat.h`); this module exports them for replication, installs
 //! replicated ones, lists them and removes expired ones.
 
-#[expect(unsafe_code, reason = "one system call that no dependency wraps")]
-mod batch;
 mod forwards;
 mod sweep;
 
 pub(crate) use forwards::Forwards;
-pub(crate) use sweep::Sweeper;
 
 use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, MappingEvent, MappingValue};
+use crate::ebpf::batch;
 use crate::ebpf::loader::NatMaps;
 use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::netfilter::conntrack::Flow;
 use crate::session_table::Table;
+use crate::sys::clock::{tick, ticks_to_s};
 use crate::sys::mutex::lock;
 use aya::maps::{HashMap, MapData, RingBuf};
 use model::GroupId;
-use nix::time::{ClockId, clock_gettime};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -28,18 +26,13 @@ const ICMP: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
-/// Time is counted in units of 2^30 ns, as the programs do.
-const TICK_SHIFT: u32 = 30;
-const NS_PER_S: u64 = 1_000_000_000;
 /// `FLOW_TRANSIENT` and `FLOW_OPEN` of `bpf/nat.h`.
 const TRANSIENT: u8 = 0;
 const OPEN: u8 = 1;
+/// Last byte of an encoded mapping. It is 0 from release 0.2.0 and older, which replicate only mappings.
+const REPLICATES_FLOWS: u8 = 1;
 /// State names as the connection list shows them.
 const TCP_STATES: [&str; 3] = ["syn_sent", "established", "fin_wait"];
-/// Entries per batch lookup, which takes a few tenths of a millisecond.
-const SLICE: usize = 1024;
-/// Maximum events drained from the ring buffer per call.
-const EVENTS_MAX: usize = 4096;
 
 /// A NAT mapping from an inside to an outside endpoint, with enough flow state for another node to take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +54,7 @@ impl Mapping {
         let mut bytes = [0; Self::OCTETS];
         let idle = u16::try_from(self.idle).unwrap_or(u16::MAX).to_be_bytes();
         let session = v.session.to_be_bytes();
-        let parts: [&[u8]; 11] = [
+        let parts: [&[u8]; 12] = [
             &o.address,
             &o.port,
             &[o.protocol],
@@ -73,6 +66,7 @@ impl Mapping {
             &v.remote,
             &v.remote_port,
             &idle,
+            &[REPLICATES_FLOWS],
         ];
         let all = parts.into_iter().flatten();
         bytes.iter_mut().zip(all).for_each(|(to, from)| *to = *from);
@@ -87,6 +81,8 @@ impl Mapping {
         }
         let [protocol] = part(bytes, 6);
         let [state, flags] = part(bytes, 13);
+        let flags =
+            if part(bytes, 27) == [REPLICATES_FLOWS] { flags } else { flags | M_REPLICATED };
         let outside =
             EndpointKey { address: part(bytes, 0), port: part(bytes, 4), protocol, pad: 0 };
         let value = MappingValue {
@@ -127,8 +123,7 @@ impl Mapping {
             assured: self.value.state == OPEN,
             sent: None,
             received: None,
-            expires_s: u32::try_from((u64::from(left) << TICK_SHIFT) / NS_PER_S)
-                .unwrap_or(u32::MAX),
+            expires_s: ticks_to_s(left),
         }
     }
 }
@@ -138,34 +133,15 @@ fn idle_max(protocol: u8, state: u8) -> u32 {
     match (protocol, state) {
         (TCP, OPEN) => 6950,
         (TCP, _) => 225,
-        (UDP, OPEN) => 280,
-        (UDP, _) => 28,
-        _ => 56,
+        (ICMP, _) => 56,
+        (_, OPEN) => 280,
+        _ => 28,
     }
 }
-
-/// Idle timeouts under pressure. Mirror `IDLE_PRESSURE` and `IDLE_PRESSURE_LONG` in `bpf/nat.h`.
-const IDLE_PRESSURE: u32 = 10;
-const IDLE_PRESSURE_LONG: u32 = 280;
-
-/// Returns the current tick, as the eBPF programs compute it.
-fn tick() -> u32 {
-    let now = clock_gettime(ClockId::CLOCK_MONOTONIC_COARSE);
-    let ns = now.map_or(0, |now| {
-        u64::try_from(now.tv_sec()).unwrap_or(0) * NS_PER_S
-            + u64::try_from(now.tv_nsec()).unwrap_or(0)
-    });
-    u32::try_from(ns >> TICK_SHIFT).unwrap_or(u32::MAX)
-}
-
-/// A cursor into the mapping table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MappingCursor(Option<u32>);
 
 /// The NAT mapping table of one node.
 pub(crate) struct Nat {
     mappings: Mutex<HashMap<MapData, EndpointKey, MappingValue>>,
-    listed: MapData,
     moved: Mutex<HashMap<MapData, EndpointKey, [u8; 4]>>,
     events: Mutex<RingBuf<MapData>>,
     table: Arc<Mutex<Table>>,
@@ -175,10 +151,9 @@ pub(crate) struct Nat {
 
 impl Nat {
     pub(crate) fn open(maps: NatMaps, table: Arc<Mutex<Table>>) -> Arc<Self> {
-        let NatMaps { mappings, listed, moved, events } = maps;
+        let NatMaps { mappings, moved, events } = maps;
         Arc::new(Self {
             mappings: Mutex::new(mappings),
-            listed,
             moved: Mutex::new(moved),
             events: Mutex::new(events),
             table,
@@ -192,13 +167,7 @@ impl Nat {
 
     /// Drains the mapping events that are queued for replication.
     pub(crate) fn take_events(&self) -> Vec<Mapping> {
-        let mut events = lock(&self.events);
-        let mut taken: Vec<MappingEvent> = Vec::new();
-        while taken.len() < EVENTS_MAX {
-            let Some(item) = events.next() else { break };
-            taken.extend(batch::read::<MappingEvent>(&item));
-        }
-        drop(events);
+        let taken: Vec<MappingEvent> = batch::drain(&mut lock(&self.events));
         let (table, now) = (lock(&self.table), tick());
         let if_current = |MappingEvent { outside, mapping }| {
             let holder = table.at(Ipv4Addr::from(mapping.address))?;
@@ -213,8 +182,8 @@ impl Nat {
     pub(crate) fn page(
         &self,
         group: Option<GroupId>,
-        MappingCursor(at): MappingCursor,
-    ) -> Result<(Vec<Mapping>, Option<MappingCursor>), DataplaneError> {
+        at: Option<u32>,
+    ) -> Result<(Vec<Mapping>, Option<u32>), DataplaneError> {
         let (slice, next) = self.slice(at)?;
         let (table, now) = (lock(&self.table), tick());
         let wanted = |mapping: &Mapping| {
@@ -224,17 +193,19 @@ impl Nat {
                     && group.is_none_or(|group| group == holder.entry.group)
             }) && mapping.idle <= idle_max(mapping.outside.protocol, mapping.value.state)
         };
-        let of = |(outside, value): batch::Entry| {
+        let of = |(outside, value): (EndpointKey, MappingValue)| {
             let idle = now.saturating_sub(value.seen);
             Mapping { outside, value, idle }
         };
         let page = slice.into_iter().map(of).filter(wanted).collect();
-        Ok((page, next.map(|at| MappingCursor(Some(at)))))
+        Ok((page, next))
     }
 
-    fn slice(&self, at: Option<u32>) -> Result<(Vec<batch::Entry>, Option<u32>), DataplaneError> {
-        batch::lookup(&self.listed, at, SLICE)
-            .map_err(|e| DataplaneError::Map { map: "mappings", detail: e.to_string() })
+    fn slice(
+        &self,
+        at: Option<u32>,
+    ) -> Result<batch::Slice<EndpointKey, MappingValue>, DataplaneError> {
+        batch::slice(&lock(&self.mappings), "mappings", at)
     }
 
     /// Installs replicated mappings. A live local mapping on the same port wins if this node is active for its group;
@@ -265,7 +236,7 @@ impl Nat {
             }
             let seen = now.saturating_sub(*idle);
             let synced = u16::try_from(now & 0xffff).unwrap_or_default();
-            let value = MappingValue { seen, synced, flags: value.flags | M_REPLICATED, ..*value };
+            let value = MappingValue { seen, synced, ..*value };
             mappings.insert(outside, value, 0).map_err(map_error("mappings"))?;
             if value.flags & M_MOVED != 0 {
                 let [a, b] = outside.port;
@@ -293,22 +264,15 @@ impl Nat {
         Ok(())
     }
 
-    /// Returns a page of mappings as flows. Skipping `offset` entries costs as much as reading them.
-    pub(crate) fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
-        let (mut flows, mut skip) = (Vec::new(), offset);
-        let mut at = Some(MappingCursor::default());
-        while let Some(from) = at.filter(|_| flows.len() < limit) {
-            let (page, next) = self.page(None, from)?;
-            let skipped = skip.min(page.len());
-            skip -= skipped;
-            let room = limit - flows.len();
-            flows.extend(page.iter().skip(skipped).take(room).map(Mapping::flow));
-            at = next;
-        }
-        Ok(flows)
+    /// Returns a page of mappings as flows, and the next cursor.
+    pub(crate) fn flows(
+        &self,
+        at: Option<u32>,
+    ) -> Result<(Vec<Flow>, Option<u32>), DataplaneError> {
+        self.page(None, at).map(|(page, next)| (page.iter().map(Mapping::flow).collect(), next))
     }
 
-    /// Returns the outside endpoint of a conntrack flow, since conntrack sees only inside addresses.
+    /// Returns the outside endpoint of a tracked flow, which is known only by its inside addresses.
     pub(crate) fn outside_of(&self, flow: &Flow) -> Option<(Ipv4Addr, u16)> {
         let (Some(address), port) = flow.source else { return None };
         let block = lock(&self.table).at(address)?.entry.nat?;
@@ -351,6 +315,9 @@ mod tests {
         };
         let mapping = Mapping { outside, value, idle: 77 };
         assert_eq!(Mapping::from_octets(&mapping.to_octets()), mapping);
+        let mut from_older_node = mapping.to_octets();
+        from_older_node[Mapping::OCTETS - 1] = 0;
+        assert_eq!(Mapping::from_octets(&from_older_node).value.flags, M_MOVED | M_REPLICATED);
         let late = Mapping { idle: 1 << 20, ..mapping };
         assert_eq!(Mapping::from_octets(&late.to_octets()).idle, 0xffff);
         let flow = mapping.flow();

@@ -4,4 +4,6 @@ pub(crate) mod cluster;
 pub(crate) mod conntrack;
 pub(crate) mod conntrack_limits;
 pub(crate) mod firewall;
+mod nas_address;
 pub(crate) mod nft;
+mod walled_garden;

@@ -3,11 +3,14 @@
 mod class;
 mod leaf;
 mod shaped;
+mod trees;
 
 pub(crate) use class::{Class, classes};
 pub use shaped::Shaped;
+pub(crate) use trees::Trees;
 
 use crate::config::Shaper;
+use crate::config::limit::Limit;
 use crate::config::overhead::Overhead;
 use crate::ebpf::abi::has_class;
 use crate::error::DataplaneError;
@@ -18,14 +21,13 @@ use leaf::{Leaf, Leaves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// Queue length for unclassified traffic.
-const DIRECT_QUEUE_PACKETS: u32 = 1000;
-/// Start of the `tc qdisc show` line for our root.
-const ROOT: &str = "qdisc htb 1: ";
 /// Minor number of the class that [`Htb::probe`] makes and removes.
 const PROBE_MINOR: u32 = 0xfffe;
 
-/// The HTB trees of one node. Class `1:index` shapes downstream on the access port and upstream on the core port.
+/// The trees of each interface.
+pub(crate) type PortTrees = BTreeMap<String, Trees>;
+
+/// The HTB trees of one node. A session's class shapes downstream on the access port and upstream on the core port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Htb {
     leaves: Leaves,
@@ -47,23 +49,23 @@ pub(crate) async fn is_attached(
     }
 }
 
-/// The interface and minor number of a class.
+/// The interface, tree and minor number of a class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClassKey {
     pub(crate) interface: String,
+    pub(crate) tree: u16,
     pub(crate) index: u32,
 }
 
 impl Htb {
-    /// Installs missing HTB roots and probes which leaf qdiscs the kernel has.
-    pub(crate) async fn open(interfaces: &[&str], shaper: Shaper) -> Result<Self, DataplaneError> {
-        Self::put_roots(interfaces).await?;
+    /// Probes which leaf qdiscs the kernel has.
+    pub(crate) async fn open(trees: &PortTrees, shaper: Shaper) -> Result<Self, DataplaneError> {
         let (wanted, line): (&[Leaf], _) = match shaper {
             Shaper::Cake(line) => (&[Leaf::Cake, Leaf::FqCodel], line),
             Shaper::Htb | Shaper::Policer => (&[Leaf::FqCodel], Overhead::RAW),
         };
-        let has = match interfaces.first() {
-            Some(interface) => Self::probe(interface, wanted).await?,
+        let has = match trees.first_key_value() {
+            Some((interface, trees)) => Self::probe(interface, trees.handle(0), wanted).await?,
             None => Vec::new(),
         };
         let leaves = Leaves::of(&has, leaf::memory_bytes());
@@ -71,44 +73,39 @@ impl Htb {
         Ok(Self { leaves, line })
     }
 
-    /// Installs our HTB root on each interface that lacks it; returns how many did.
-    pub(crate) async fn put_roots(interfaces: &[&str]) -> Result<u64, DataplaneError> {
-        let mut missing = 0;
-        for interface in interfaces {
-            let shown = TC.run(&["qdisc", "show", "dev", interface, "root"], "").await?;
-            if !shown.starts_with(ROOT) {
-                let limit = DIRECT_QUEUE_PACKETS;
-                let script = format!(
-                    "qdisc replace dev {interface} root handle 1: htb direct_qlen {limit}\n"
-                );
-                TC.run(&["-batch", "-"], &script).await?;
-                missing += 1;
-            }
-        }
-        Ok(missing)
-    }
-
-    /// Removes the HTB roots that a previous process left.
-    pub(crate) async fn remove(interfaces: &[&str]) -> Result<(), DataplaneError> {
-        let mut script = String::new();
+    /// Installs trees on each interface that lacks them, and returns all trees and how many interfaces lacked them. A
+    /// single tree is kept only if it is `known` that the interface allows no more.
+    pub(crate) async fn put_trees(
+        interfaces: impl Iterator<Item = &str>,
+        known: &PortTrees,
+    ) -> Result<(PortTrees, u64), DataplaneError> {
+        let (mut all, mut missing) = (PortTrees::new(), 0);
         for interface in BTreeSet::from_iter(interfaces) {
-            let shown = TC.run(&["qdisc", "show", "dev", interface, "root"], "").await?;
-            if shown.starts_with(ROOT) {
-                let _ = writeln!(script, "qdisc del dev {interface} root");
-            }
+            let found = Trees::read(interface).await?;
+            missing += u64::from(found.is_none());
+            let trees = match found {
+                Some(trees) if trees != Trees::ONE || known.get(interface) == Some(&trees) => trees,
+                Some(_) | None => Trees::install(interface).await?,
+            };
+            all.insert(interface.to_owned(), trees);
         }
-        Self::run(&script).await
+        Ok((all, missing))
     }
 
     /// Tries these qdiscs under a temporary class and returns those that the kernel supports.
-    async fn probe(interface: &str, wanted: &[Leaf]) -> Result<Vec<Leaf>, DataplaneError> {
-        let class = format!("dev {interface} classid 1:{PROBE_MINOR:x}");
-        let make = format!("class replace {class} parent 1: htb rate 1mbit\n");
+    async fn probe(
+        interface: &str,
+        tree: u16,
+        wanted: &[Leaf],
+    ) -> Result<Vec<Leaf>, DataplaneError> {
+        let class = format!("dev {interface} classid {tree:x}:{PROBE_MINOR:x}");
+        let make = format!("class replace {class} parent {tree:x}: htb rate 1mbit\n");
         TC.run(&["-batch", "-"], &make).await?;
         let mut has = Vec::new();
         for leaf in wanted {
             let kind = leaf.kind();
-            let put = format!("qdisc replace dev {interface} parent 1:{PROBE_MINOR:x} {kind}\n");
+            let put =
+                format!("qdisc replace dev {interface} parent {tree:x}:{PROBE_MINOR:x} {kind}\n");
             if TC.run(&["-batch", "-"], &put).await.is_ok() {
                 has.push(*leaf);
             }
@@ -125,7 +122,7 @@ impl Htb {
     ) -> BTreeMap<ClassKey, Class> {
         let leaf = self.leaves.leaf(placed.index);
         let rates = ports.rates(placed);
-        rates.map(|(key, rate_bps)| (key, Class::of(leaf, self.line, rate_bps))).collect()
+        rates.map(|(key, limit)| (key, Class::of(leaf, self.line, limit))).collect()
     }
 
     /// Writes the commands that bring the classes of one session from `before` to `after`.
@@ -154,8 +151,8 @@ impl Htb {
 impl ClassKey {
     /// Writes the commands that create or update a class. Queued packets are kept unless the qdisc kind changes.
     pub(crate) fn put(&self, current: Option<&Class>, class: &Class, script: &mut String) {
-        let Self { interface, index } = self;
-        let queue = format!("dev {interface} parent 1:{index:x} handle {:x}:", index + 1);
+        let Self { interface, tree, index } = self;
+        let queue = format!("dev {interface} parent {tree:x}:{index:x} handle {:x}:", index + 1);
         let leaf = class.leaf_tc_args().unwrap_or_default();
         let mut write = |line: String| {
             script.push_str(&line);
@@ -171,7 +168,7 @@ impl ClassKey {
         if old.leaf != class.leaf {
             // The kernel cannot change the kind of a qdisc under the same handle.
             if old.leaf.is_some() {
-                write(format!("qdisc del dev {interface} parent 1:{index:x}"));
+                write(format!("qdisc del dev {interface} parent {tree:x}:{index:x}"));
             }
             write(format!("qdisc replace {queue} {leaf}"));
         } else if old.leaf_tc_args().as_ref() != Some(&leaf) {
@@ -181,9 +178,9 @@ impl ClassKey {
 
     /// Writes the command that removes the class with its queue.
     pub(crate) fn delete(&self, script: &mut String) {
-        let Self { interface, index } = self;
+        let Self { interface, tree, index } = self;
         // Writing to a String cannot fail.
-        let _ = writeln!(script, "class del dev {interface} classid 1:{index:x}");
+        let _ = writeln!(script, "class del dev {interface} classid {tree:x}:{index:x}");
     }
 }
 
@@ -193,18 +190,24 @@ pub(crate) struct Ports<'a> {
     pub(crate) shaper: Shaper,
     pub(crate) access: &'a BTreeMap<u16, String>,
     pub(crate) core: Option<&'a str>,
+    pub(crate) trees: PortTrees,
 }
 
 impl Ports<'_> {
     /// Returns a session's classes with their rates in bits per second.
-    fn rates(&self, placed: &IndexedSession) -> impl Iterator<Item = (ClassKey, u64)> {
+    fn rates(&self, placed: &IndexedSession) -> impl Iterator<Item = (ClassKey, Limit)> {
         let IndexedSession { entry, index } = *placed;
         let access = self.access.get(&entry.attachment.port.0).map(String::as_str);
-        [(access, entry.rate.down_bps), (self.core, entry.rate.up_bps)]
+        [access, self.core]
             .into_iter()
-            .filter(move |&(_, bps)| has_class(self.shaper, index, bps))
-            .filter_map(move |(interface, bps)| {
-                Some((ClassKey { interface: interface?.to_owned(), index }, bps))
+            .zip(entry.limits())
+            .filter(move |&(_, limit)| has_class(self.shaper, index, limit.rate_bps))
+            .filter_map(move |(interface, limit)| {
+                let (interface, trees) = self.trees.get_key_value(interface?)?;
+                Some((
+                    ClassKey { interface: interface.clone(), tree: trees.handle(index), index },
+                    limit,
+                ))
             })
     }
 }
@@ -229,15 +232,23 @@ mod tests {
             s_tag: false,
             rate: Rate { down_bps, up_bps },
             nat: None,
+            extra_blocks: [0; 3],
             allowed: true,
+            burst: None,
+            is_restricted: false,
         };
         IndexedSession { entry, index: 0x1a }
+    }
+
+    fn trees(count: u16) -> PortTrees {
+        ["acc0", "core0"].map(|name| (name.to_owned(), Trees(count))).into()
     }
 
     #[test]
     fn steps_create_change_and_remove_classes() {
         let access = BTreeMap::from([(1, "acc0".to_owned())]);
-        let ports = Ports { shaper: Shaper::Htb, access: &access, core: Some("core0") };
+        let ports =
+            Ports { shaper: Shaper::Htb, access: &access, core: Some("core0"), trees: trees(1) };
         let htb = Htb { leaves: Leaves::of(&[], 0), line: Overhead::RAW };
         let script = |before, after| {
             let mut text = String::new();
@@ -262,7 +273,12 @@ mod tests {
     #[test]
     fn the_class_accounts_for_overhead_and_cake_is_its_leaf() {
         let access = BTreeMap::from([(1, "acc0".to_owned())]);
-        let ports = Ports { shaper: Shaper::Cake(Overhead::RAW), access: &access, core: None };
+        let ports = Ports {
+            shaper: Shaper::Cake(Overhead::RAW),
+            access: &access,
+            core: None,
+            trees: trees(1),
+        };
         let rows = [
             ("raw", "rate 65000000bit burst 81250b cburst 81250b quantum 1514"),
             (
@@ -290,8 +306,8 @@ mod tests {
 
     #[test]
     fn a_queue_is_changed_in_place_and_only_another_kind_replaces_it() {
-        let key = ClassKey { interface: "acc0".into(), index: 0x1a };
-        let class = |leaf, mbps: u64| Class::of(leaf, Overhead::RAW, mbps * 1_000_000);
+        let key = ClassKey { interface: "acc0".into(), tree: 1, index: 0x1a };
+        let class = |leaf, mbps: u64| Class::of(leaf, Overhead::RAW, Limit::flat(mbps * 1_000_000));
         let script = |old, new| {
             let mut text = String::new();
             key.put(Some(&old), &new, &mut text);

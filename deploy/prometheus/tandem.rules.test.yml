@@ -176,6 +176,21 @@ tests:
               summary: "the additional path from bng1 to bng2 is down"
               description: "The cluster uses another path, and a failure of that one can cost the quorum. See the runbook: `TandemPathDown`."
 
+  - name: one of two BGP neighbours is down
+    interval: 5s
+    input_series:
+      - { series: 'tandem_routing_neighbor_up{site="s", instance="bng1", protocol="BGP", neighbor="10.254.1.0"}', values: '1x60' }
+      - { series: 'tandem_routing_neighbor_up{site="s", instance="bng1", protocol="BGP", neighbor="10.254.2.0"}', values: '0x60' }
+    alert_rule_test:
+      - { eval_time: 30s, alertname: TandemNeighborDown }
+      - eval_time: 2m
+        alertname: TandemNeighborDown
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, protocol: BGP, neighbor: 10.254.2.0 }
+            exp_annotations:
+              summary: "BGP neighbour 10.254.2.0 of bng1 is down"
+              description: "The node has fewer ways to the core. See the runbook: `TandemNeighborDown`."
+
   - name: a standby without carrier
     interval: 5s
     input_series:
@@ -313,5 +328,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, site: s, instance: bng1 }
             exp_annotations:
-              summary: "the conntrack table of bng1 is almost full"
-              description: "Once it is full, CGNAT subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."
+              summary: "a connection table of bng1 is almost full"
+              description: "Once it is full, subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."

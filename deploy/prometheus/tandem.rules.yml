@@ -74,6 +74,15 @@ groups:
           summary: "the {{ $labels.kind }} path from {{ $labels.instance }} to {{ $labels.to }} is down"
           description: "The cluster uses another path, and a failure of that one can cost the quorum. See the runbook: `TandemPathDown`."
 
+      - alert: TandemNeighborDown
+        expr: tandem_routing_neighbor_up == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.protocol }} neighbour {{ $labels.neighbor }} of {{ $labels.instance }} is down"
+          description: "The node has fewer ways to the core. See the runbook: `TandemNeighborDown`."
+
       - alert: TandemGroupNotServed
         expr: max by (site, group) (tandem_fence_open) == 0
         for: 5s
@@ -120,13 +129,15 @@ groups:
           description: "The node cannot take over a group until it catches up. Check its daemon log and load."
 
       - alert: TandemFlowsFull
-        expr: tandem_conntrack_flows / tandem_conntrack_flows_max > 0.8
+        expr: >-
+          tandem_conntrack_flows / tandem_conntrack_flows_max > 0.8
+          or tandem_flow_table_entries / tandem_flow_table_entries_max > 0.8
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "the conntrack table of {{ $labels.instance }} is almost full"
-          description: "Once it is full, CGNAT subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."
+          summary: "a connection table of {{ $labels.instance }} is almost full"
+          description: "Once it is full, subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."
 
       - alert: TandemReplicationBehind
         expr: tandem_revision < on (site) group_left max by (site) (tandem_revision) - 5000

@@ -43,6 +43,7 @@ fn link(server_id: &[u8]) -> LinkConfig {
         domain: "isp.example".to_owned(),
         rapid_commit: true,
         signer: None,
+        captive_portal: String::new(),
     }
 }
 

@@ -3,6 +3,7 @@
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
+mod core;
 mod hold;
 pub(crate) mod paths;
 
@@ -10,7 +11,9 @@ pub use access::AccessConfig;
 pub use hold::HoldConfig;
 pub use paths::AdditionalAddressConfig;
 
+use self::core::check_core;
 use access::{RawAccess, check_access};
+use dataplane::Core;
 use dataplane::{Overhead, Shaper};
 use model::NodeRole;
 use raft_store::Engine;
@@ -97,8 +100,8 @@ pub struct DataplaneConfig {
     pub simulated: bool,
     /// Access ports, in file order.
     pub access: Vec<AccessConfig>,
-    /// Core-facing interface.
-    pub core: Option<String>,
+    /// Core-facing interfaces.
+    pub core: Core,
     /// XDP attach mode.
     pub xdp: dataplane::XdpMode,
     /// Whether the XDP fast path is enabled.
@@ -219,6 +222,7 @@ struct RawDataplane {
     #[serde(default)]
     access: Vec<RawAccess>,
     core: Option<String>,
+    routed_core: Option<Spanned<Vec<String>>>,
     #[serde(default)]
     xdp: RawXdp,
     fast_path: Option<bool>,
@@ -382,7 +386,8 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
         let problem = "needs at least one [[dataplane.access]] with interface and group";
         return Err((offset, "dataplane.access", problem.into()));
     }
-    if raw.core.is_none() && !simulated {
+    let core = check_core(raw.core, raw.routed_core)?;
+    if core == Core::None && !simulated {
         let problem = "needs the interface towards the core router, such as core = \"eth2\"";
         return Err((offset, "dataplane.core", problem.into()));
     }
@@ -393,7 +398,7 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
     Ok(DataplaneConfig {
         simulated,
         access,
-        core: raw.core,
+        core,
         fast: raw.fast_path.unwrap_or(true),
         xdp: match raw.xdp {
             RawXdp::Auto => dataplane::XdpMode::Auto,

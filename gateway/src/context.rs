@@ -79,6 +79,18 @@ impl NodeContext {
         self.store.state().is_drained(self.me)
     }
 
+    /// Returns whether this node is active for the first group that has an active node. That node does the work that
+    /// needs one data node for the whole cluster.
+    #[must_use]
+    pub fn is_first_owner(&self, state: &raft_store::State) -> bool {
+        let lease = self.lease.status();
+        let lease = lease.borrow();
+        let is_served =
+            |id: &GroupId| lease.promises.contains_key(id) || lease.open.contains_key(id);
+        let first = state.groups().map(|group| group.id).find(is_served);
+        first.is_some_and(|id| lease.open.contains_key(&id))
+    }
+
     /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up.
     pub async fn candidate(&self, group: GroupId, revision: Revision) -> Candidate {
         let refuse = |programmed, why: &str| Candidate {

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 /// A fault that makes a node ineligible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// An access or core interface has no carrier.
+    /// An access interface has no carrier, or no core interface has.
     Carrier,
     /// An access or core interface is missing, unsuitable, or recreated and not yet attached.
     Interface,
@@ -23,11 +23,13 @@ pub enum Fault {
     Configuration,
     /// This build cannot read the firewall rules, so the node would forward traffic that they block.
     Firewall,
+    /// No BGP or OSPF neighbour is up.
+    Routing,
 }
 
 impl Fault {
     /// All faults, in metric order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Carrier,
         Self::Interface,
         Self::Disk,
@@ -35,6 +37,7 @@ impl Fault {
         Self::Kernel,
         Self::Configuration,
         Self::Firewall,
+        Self::Routing,
     ];
 
     /// Returns the stable name used in metrics and logs.
@@ -48,6 +51,7 @@ impl Fault {
             Self::Kernel => "kernel",
             Self::Configuration => "configuration",
             Self::Firewall => "firewall",
+            Self::Routing => "routing",
         }
     }
 
@@ -60,17 +64,18 @@ impl Fault {
     pub fn prevents_forwarding(self) -> bool {
         match self {
             Self::Carrier | Self::Interface | Self::Firewall => true,
-            Self::Disk | Self::Store | Self::Kernel | Self::Configuration => false,
+            Self::Disk | Self::Store | Self::Kernel | Self::Configuration | Self::Routing => false,
         }
     }
 
     /// Returns whether the node keeps its groups until another node has taken them, rather than releasing them.
     ///
-    /// A released group needs a Raft entry to be served again, and disks that fail together cannot commit one.
+    /// A released group needs a Raft entry to be served again, and disks that fail together cannot commit one. A node
+    /// without neighbours may still forward, by a static route or for packets that the standby relays.
     #[must_use]
     pub fn keeps_groups(self) -> bool {
         match self {
-            Self::Disk | Self::Store => true,
+            Self::Disk | Self::Store | Self::Routing => true,
             Self::Carrier
             | Self::Interface
             | Self::Kernel

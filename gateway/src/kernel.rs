@@ -7,5 +7,7 @@ pub mod intergroup_routes;
 pub mod links;
 pub mod nat_sync;
 pub mod programmer;
+pub mod redirect;
 pub mod repair;
+pub(crate) mod routed_core;
 pub mod vrid_conflicts;

@@ -4,6 +4,7 @@
 //! selection and fencing), `kernel::programmer` (Raft log to kernel), `subscribers::access` (control frames to Raft
 //! log).
 
+mod announced;
 pub mod clock;
 pub mod cluster;
 pub mod config;

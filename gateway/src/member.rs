@@ -298,6 +298,7 @@ impl Member {
                 eligibility: context.eligibility.clone(),
                 resync: member.resync.clone(),
                 last,
+                redirect: Default::default(),
             };
             supervisor::spawn_vital(programmer.run());
             spawn_serving(&member, sockets);
@@ -359,6 +360,7 @@ fn spawn_auxiliary(member: &Member) {
     tokio::spawn(member.nat_sync.clone().run(context()));
     tokio::spawn(nat_sync::exhaustion::watch(context()));
     tokio::spawn(intergroup_routes::run(context()));
+    tokio::spawn(crate::kernel::routed_core::run(context()));
     tokio::spawn(geoip::watch(context().store, member.resync.clone()));
     tokio::spawn(member.firewall_log.clone().run(context()));
     tokio::spawn(member.tunnels.clone().run(context()));
@@ -446,9 +448,8 @@ async fn management(
     let links = Interfaces::open()?.list().await?;
     let has_address = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
     let name = links.into_iter().find(has_address).map(|link| link.name);
-    let is_forwarding = |name: &String| {
-        cfg.core.as_ref() == Some(name) || cfg.access.iter().any(|a| a.interface == *name)
-    };
+    let is_forwarding =
+        |name: &String| cfg.core.has(name) || cfg.access.iter().any(|a| a.interface == *name);
     Ok(name.filter(|name| name != "lo" && !is_forwarding(name)))
 }
 
@@ -471,7 +472,7 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
     let mut groups = GroupSockets::new();
     for port in &cfg.access {
         let socket = PacketSocket::open_access(&port.interface).map_err(failed(&port.interface))?;
-        let core = match &cfg.core {
+        let core = match cfg.core.shared() {
             Some(core) => Some(Arc::new(PacketSocket::open_core(core).map_err(failed(core))?) as _),
             None => None,
         };

@@ -115,6 +115,10 @@ pub enum Request {
     PendingHostsReport(pending_hosts::PendingHostsReport),
     /// Replicates CGNAT port mappings from a data node.
     Mappings(mappings::MappingBatch),
+    /// See [`request::RadiusRelay`].
+    RadiusRelay(request::RadiusRelay),
+    /// See [`request::Assignments`].
+    Assignments(request::Assignments),
     /// See [`request::RuleHits`].
     #[serde(rename = "hits")]
     RuleHits,
@@ -127,6 +131,8 @@ pub enum Request {
     Ipsec,
     /// See [`request::Services`].
     Services,
+    /// See [`request::Routing`].
+    Routing,
     /// See [`request::RestartService`].
     RestartService(request::RestartService),
     /// One of the multi-WAN requests.

@@ -1,4 +1,4 @@
-//! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP) and strongSwan (IPsec).
+//! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP, OSPF, BFD) and strongSwan (IPsec).
 //!
 //! Each data node generates their files from the replicated configuration (`chrony`, `unbound`, `frr`, `strongswan`),
 //! validates them with the daemons' own checkers before a commit, and keeps the daemons running (`manager`). They also
@@ -17,15 +17,17 @@ mod site;
 mod strongswan;
 mod unbound;
 
-pub use blocklist::{is_used, names_key, names_of};
+pub use blocklist::{EXCEPTION, is_used, names_key, names_of};
 pub use chrony::{NtpSource, TIME, Tracking, sources, tracking};
 pub use daemon::{Daemon, has_units};
+pub use frr::routing_errors;
 pub use runner::systemctl;
 pub(crate) use strongswan::socket as charon_socket;
 pub use unbound::{DNS, Statistics};
 
 use crate::context::NodeContext;
 use api::types::Configuration;
+use api::types::routing::Routing;
 use api::types::service::ServiceInfo;
 use daemon::Dirs;
 use dataplane::DataplaneError;
@@ -41,7 +43,8 @@ use std::time::SystemTime;
 use tokio::sync::{Mutex, Notify, watch};
 
 /// All managed daemons.
-pub const DAEMONS: [&Daemon; 5] = [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &strongswan::IPSEC];
+pub const DAEMONS: [&Daemon; 8] =
+    [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &strongswan::IPSEC, &frr::OSPF, &frr::OSPF6, &frr::BFD];
 
 /// Returns whether this node runs managed services, which requires a data node that is not simulated.
 #[must_use]
@@ -59,7 +62,15 @@ pub struct Change {
 /// Returns whether two configurations agree in all sections that managed services depend on.
 fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
     let vpn = |of: &Configuration| (of.vpn.address, of.vpn.group.clone(), of.vpn.ipsec.clone());
-    a.time == b.time && a.dns == b.dns && a.bgp == b.bgp && vpn(a) == vpn(b)
+    let routing = |of: &Configuration| {
+        let router_ids =
+            of.nodes.iter().filter_map(|(name, node)| Some((name.clone(), node.router_id?)));
+        (Vec::from_iter(router_ids), of.radius.nas_address())
+    };
+    (&a.time, &a.dns, &a.ddns.forward_zone) == (&b.time, &b.dns, &b.ddns.forward_zone)
+        && (&a.bgp, &a.ospf, &a.bfd) == (&b.bgp, &b.ospf, &b.bfd)
+        && routing(a) == routing(b)
+        && vpn(a) == vpn(b)
 }
 
 /// Returns the daemons whose settings differ between `before` and `after`, except those that get disabled.
@@ -73,7 +84,7 @@ pub fn changes(
     if has_same_settings(before, after) {
         return Vec::new();
     }
-    let site = Site::of(state, context.me);
+    let site = Site::of(state, context);
     let change = |daemon: &'static Daemon| {
         let dirs = Dirs::of(daemon, &context.config.name);
         let plan = |config| (daemon.plan)(config, &site, &dirs);
@@ -116,6 +127,7 @@ pub fn frr_socket(context: &NodeContext) -> Option<PathBuf> {
 pub struct ManagedServices {
     all: Vec<ManagedService>,
     frr_socket: Option<PathBuf>,
+    routing: watch::Sender<Routing>,
 }
 
 #[derive(Debug)]
@@ -146,12 +158,20 @@ impl ManagedServices {
                 status_tx,
                 restart_requested.clone(),
             );
-            tokio::spawn(manager.run(context.store.clone(), context.me));
+            tokio::spawn(manager.run(context.clone()));
             ManagedService { daemon, log, status, restart_requested, version: Mutex::default() }
         };
         let frr_socket =
             context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
-        Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket }
+        let routing = watch::Sender::default();
+        tokio::spawn(frr::watch(context.clone(), routing.clone()));
+        Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket, routing }
+    }
+
+    /// Returns this node's routing neighbours and announcements.
+    #[must_use]
+    pub fn routing(&self) -> Routing {
+        self.routing.borrow().clone()
     }
 
     fn find(&self, name: &str) -> Option<&ManagedService> {

@@ -1,4 +1,4 @@
-//! DNS blocklists: the leader downloads them and replicates their domain names through the Raft log.
+//! DNS blocklists: one node downloads them and replicates their domain names through the Raft log.
 
 use crate::audit::Journal;
 use crate::outbound::web_client;
@@ -6,10 +6,10 @@ use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
 use gateway::context::NodeContext;
-use gateway::services::{is_used, names_key, names_of};
+use gateway::services::{EXCEPTION, is_used, names_key, names_of};
 use gateway::settings::{document, running, scan};
 use model::Collection;
-use raft_store::{DocKey, DocumentOp, Expect, State};
+use raft_store::{DocKey, DocumentOp, Expect, LEVEL_IPV6_ROUTING, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
@@ -22,10 +22,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const FILE_BYTES_MAX: usize = 32 << 20;
 /// Maximum total size of one list's names: about 200,000 names.
 const NAMES_BYTES_MAX: usize = 4 << 20;
-/// Interval at which the leader checks for lists to refresh.
+/// Interval at which a node checks for lists to refresh.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The leader downloads only if a quorum confirmed it within this time.
-const QUORUM_FRESH: Duration = Duration::from_secs(2);
 /// Delay before a failed download is retried.
 const RETRY_S: u64 = 15 * 60;
 /// Maximum length of a stored error message.
@@ -61,19 +59,29 @@ pub fn state_of(state: &State, id: &str) -> ListState {
     status.and_then(document::read).unwrap_or_default()
 }
 
-/// Refreshes blocklists while this node is the leader. Runs on every node.
+/// Whether this node downloads the lists: the first group's active node, since a witness may have no Internet access,
+/// or else the leader.
+fn is_downloader(context: &NodeContext, state: &State) -> bool {
+    let active = state.groups().find_map(|group| group.owner);
+    context.store.has_leader()
+        && active.or_else(|| context.store.status().borrow().leader) == Some(context.me)
+}
+
+/// Refreshes blocklists until the store stops. Runs on every node.
 pub async fn run(context: NodeContext) {
-    let mut raft = context.store.status();
-    while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
+    while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
-        let dns = running(&state).config.dns.clone();
-        for (id, list) in &dns.blocklists {
-            if is_due(&state_of(&state, id), list, &dns, context.store.now().as_secs()) {
-                // Download errors are stored in the list's status.
-                let _ = refresh(&context, id, list).await;
+        if is_downloader(&context, &state) {
+            let dns = running(&state).config.dns.clone();
+            for (id, list) in &dns.blocklists {
+                if is_due(&state_of(&state, id), list, &dns, context.store.now().as_secs()) {
+                    // Download errors are stored in the list's status.
+                    let _ = refresh(&context, id, list).await;
+                }
             }
+            remove_stale(&context, &state, &dns).await;
         }
-        remove_stale(&context, &state, &dns).await;
+        drop(state);
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }
@@ -115,12 +123,13 @@ pub async fn refresh(
 ) -> Result<ListState, ApiError> {
     let status = ListState { from: source(list), ..state_of(&context.store.state(), id) };
     let now = context.store.now().as_secs();
-    let (new, names) = match fetch(list).await {
+    let (new, names) = match fetch(list, context.store.state().level() >= LEVEL_IPV6_ROUTING).await
+    {
         Ok((names, octets)) => {
             let sha256 = hex::encode(Sha256::digest(&names));
             let is_new = sha256 != status.sha256;
             let updated_at = if is_new { now } else { status.updated_at };
-            let count = names.lines().count();
+            let count = names.lines().filter(|name| !name.starts_with(EXCEPTION)).count();
             let new = ListState {
                 looked_at: now,
                 updated_at,
@@ -155,7 +164,7 @@ pub async fn refresh(
 }
 
 /// Downloads a list; returns its names, one per line, and the file size.
-async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), String> {
+async fn fetch(list: &BlocklistConfig, with_exceptions: bool) -> Result<(String, usize), String> {
     let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(|e| e.to_string())?;
     let response = client.get(&list.url).send().await;
     let mut response = response.map_err(|e| e.without_url().to_string())?;
@@ -172,7 +181,8 @@ async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), String> {
     let (octets, format) = (file.len(), list.format);
     let names = move || names_of(&String::from_utf8_lossy(&file), format);
     let names = scan(names).await.map_err(|e| e.to_string())?;
-    let names = names.into_iter().collect::<Vec<_>>().join("\n");
+    let names = names.into_iter().filter(|name| with_exceptions || !name.starts_with(EXCEPTION));
+    let names = names.collect::<Vec<_>>().join("\n");
     if names.is_empty() {
         return Err("the file has no names in this format".to_owned());
     }

@@ -21,6 +21,7 @@ mod permissions;
 mod running;
 mod secrets;
 mod services;
+mod simulation;
 mod store;
 mod stored;
 #[cfg(test)]

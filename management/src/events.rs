@@ -82,6 +82,14 @@ fn data(
         rate_down: session.rate.down_bps,
         rate_up: session.rate.up_bps,
         reason: reason.map(str::to_owned),
+        mac_address: Some(session.attachment.mac.to_string()),
+        circuit_id: Some(session.agent_ids().circuit_id).filter(|id| !id.is_empty()),
+        assigned: crate::assignments::Resource::all_of(session)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        plan: session.policy.plan.clone(),
+        restricted: session.policy.restriction.map(|why| why.label().to_owned()),
     }
 }
 

@@ -88,11 +88,6 @@ fn ticks(stat: &str) -> (u64, u64) {
     (all - idle, all)
 }
 
-/// Returns the number of conntrack entries; 0 if the module is not loaded.
-pub fn tracked_flows() -> u64 {
-    dataplane::tracked_flows().map_or(0, |(now, _)| now)
-}
-
 /// Returns the current and the peak resident memory of this process, in bytes.
 pub fn process_memory() -> (u64, u64) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

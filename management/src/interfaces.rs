@@ -3,11 +3,11 @@
 use crate::errors::internal;
 use api::ApiError;
 use api::types::config::NodeConfig;
-use api::types::interface::{InterfaceDetail, InterfaceDetailList};
+use api::types::interface::{InterfaceDetail, InterfaceDetailList, XdpStatus};
 use api::types::network::Interface;
 use dataplane::host::{self, HostLink};
 use gateway::config::{AccessConfig, Config};
-
+use gateway::context::NodeContext;
 use model::Ipv4Net;
 use std::net::Ipv4Addr;
 
@@ -17,7 +17,7 @@ pub fn to_info(link: HostLink, own: &Config, settings: &NodeConfig) -> Interface
     let plane = own.dataplane.as_ref();
     let access = plane.iter().flat_map(|p| &p.access).filter(|a| a.interface == link.name);
     let access: Vec<&AccessConfig> = access.collect();
-    let is_core = plane.and_then(|p| p.core.as_ref()) == Some(&link.name);
+    let is_core = own.core().has(&link.name);
     let label = settings.interfaces.get(&link.name).map(|config| config.role).unwrap_or_default();
     let first = |colon: bool| link.addresses.iter().find(|a| a.contains(':') == colon).cloned();
     Interface {
@@ -57,14 +57,26 @@ fn netmask(address: &str) -> Option<String> {
     Ipv4Net::around(Ipv4Addr::BROADCAST, prefix_len).map(|mask| mask.address().to_string())
 }
 
+fn xdp_status(context: &NodeContext, interface: &Interface) -> Option<XdpStatus> {
+    let plane = context.dataplane.as_ref()?;
+    let attachment = plane.xdp_attachment(&interface.name)?;
+    let cpus = plane.steered_cpus().filter(|_| interface.role != "core");
+    Some(XdpStatus {
+        mode: attachment.mode().to_owned(),
+        reason: attachment.reason().to_owned(),
+        cpus,
+    })
+}
+
 /// Returns this host's interfaces.
 ///
 /// # Errors
 /// [`ApiError::Internal`] if the kernel query fails.
 pub async fn interface_details(
-    own: &Config,
+    context: &NodeContext,
     state: &raft_store::State,
 ) -> Result<InterfaceDetailList, ApiError> {
+    let own: &Config = &context.config;
     let (links, routes) = (host::links().await, host::routes().await);
     let (links, routes) = (links.map_err(internal)?, routes.map_err(internal)?);
     let settings = gateway::settings::settings(state).nodes.remove(&own.name).unwrap_or_default();
@@ -90,6 +102,7 @@ pub async fn interface_details(
             vlan_id: vlan.as_ref().map(|vlan| vlan.id),
             vlan_parent: vlan.map(|vlan| vlan.parent),
             description: config.map(|config| config.description.clone()).unwrap_or_default(),
+            xdp: xdp_status(context, &interface),
             interface,
         }
     };

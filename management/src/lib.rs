@@ -1,6 +1,7 @@
 //! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
 //! The `server` crate exposes it over HTTP.
 
+pub mod assignments;
 pub mod audit;
 pub mod blocklists;
 pub mod caller;
@@ -20,9 +21,11 @@ pub mod metrics;
 mod outbound;
 pub mod password;
 pub mod phase;
+mod plans;
 pub mod policy;
 pub mod process;
 pub mod radius;
+pub mod restart;
 pub mod secret;
 pub mod service;
 pub mod switchover;
@@ -50,6 +53,8 @@ pub fn start(member: &Member) {
     tokio::spawn(webhook::run(member.context.clone()));
     tokio::spawn(blocklists::run(member.context.clone()));
     ddns::start(&member.context);
+    tokio::spawn(plans::run(member.context.clone()));
+    assignments::start(&member.context);
     tokio::spawn(machine::power::watch(member.context.clone()));
     tokio::spawn(machine::packages::watch(member.context.clone()));
 }
@@ -75,11 +80,14 @@ async fn handle_request(
             serde_json::to_vec(&tried.await)
         }
         Request::Interfaces => {
-            let list = interface_details(&context.config, &context.store.state()).await;
+            let list = interface_details(context, &context.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
         }
         Request::Rejoin => {
             request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?)
+        }
+        Request::Assignments(query) => {
+            request::Assignments::encode_response(&assignments::search_here(context, query).await?)
         }
         other => return Err(format!("not a management request: {other:?}")),
     };

@@ -236,7 +236,7 @@ impl Sampler {
         let serving = member.map_or(0, |m| m.context.lease.status().borrow().open.len());
         let count = |n: usize| float(u64::try_from(n).unwrap_or(u64::MAX));
         Some([
-            float(host::tracked_flows()),
+            float(daemon.tracked_flows()),
             8.0 * rate(new.bytes_in, old.bytes_in),
             8.0 * rate(new.bytes_out, old.bytes_out),
             rate(new.packets_in, old.packets_in),

@@ -1,5 +1,6 @@
 //! Prometheus exposition for `/metrics`. There are no per-session labels.
 
+mod routing;
 mod store;
 
 use crate::counters::AccessCounts;
@@ -38,6 +39,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         radius(&mut text, member);
         drops(&mut text, member);
         services(&mut text, member);
+        routing::write(&mut text, member);
     }
     text.0
 }
@@ -138,6 +140,10 @@ fn health(text: &mut Text, member: &Member) {
         text.gauge("tandem_conntrack_flows_max", "Capacity of the conntrack table.", one(max));
     }
     if let Some(plane) = &member.context.dataplane {
+        if let Some((now, max)) = plane.flow_table_usage() {
+            text.gauge("tandem_flow_table_entries", "Entries in the flow table.", one(now));
+            text.gauge("tandem_flow_table_entries_max", "Capacity of the flow table.", one(max));
+        }
         text.gauge(
             "tandem_nat_mappings",
             "Active CGNAT port mappings.",

@@ -36,6 +36,14 @@ pub struct Process {
 }
 
 impl Process {
+    /// Returns the number of entries in conntrack and in the flow table.
+    #[must_use]
+    pub fn tracked_flows(&self) -> u64 {
+        let plane = self.member.get().and_then(|member| member.context.dataplane.as_ref());
+        let tables = [dataplane::tracked_flows(), plane.and_then(|plane| plane.flow_table_usage())];
+        tables.into_iter().flatten().map(|(entries, _)| entries).sum()
+    }
+
     /// Returns whether this node is a member, even if its store is not open or is unusable.
     #[must_use]
     pub fn belongs(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Session authorisation attributes and usage counters.
 
-use crate::{Ipv4Net, Session, SessionId, SessionKind, UnixMs};
+use crate::{Burst, Ipv4Net, Quota, Session, SessionId, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -28,9 +28,59 @@ pub struct Authorisation {
     pub dns_v6: Vec<Ipv6Addr>,
     /// A unique NAS-Port. With `None`, NAS-Port is derived from the session's attachment.
     pub nas_port: Option<u32>,
+    /// Identifiers in the operator's format.
+    pub station_ids: Option<Box<StationIds>>,
+    /// Settings for a DHCP client; they override the pool's.
+    pub dhcp: Option<DhcpSettings>,
+}
+
+/// The attributes that name a session's line and host. An empty one has its default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StationIds {
+    /// NAS-Port-Id.
+    pub port_id: String,
+    /// Calling-Station-Id.
+    pub calling: String,
+    /// Called-Station-Id.
+    pub called: String,
+}
+
+/// What RADIUS sets for a DHCP client besides its address and DNS servers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DhcpSettings {
+    /// Default router.
+    pub gateway: Option<Ipv4Addr>,
+    /// Length of the subnet mask.
+    pub prefix_len: Option<u8>,
+    /// Lease time.
+    pub lease_s: Option<u32>,
+}
+
+/// The RADIUS result with which a session was admitted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LoginResult {
+    /// Access-Accept, or a local login.
+    #[default]
+    Accepted,
+    /// Access-Reject: the session is in the walled garden.
+    Rejected,
+    /// No server responded: the session has provisional attributes.
+    Unanswered,
 }
 
 impl Authorisation {
+    /// Returns it without the attributes that release 0.2.0 cannot store.
+    #[must_use]
+    pub fn without_level_9(&self) -> Self {
+        Self { terms: self.terms.without_level_9(), station_ids: None, dhcp: None, ..self.clone() }
+    }
+
+    /// Whether it has an attribute that release 0.2.0 cannot store.
+    #[must_use]
+    pub fn needs_level_9(&self) -> bool {
+        self.terms.needs_level_9() || self.station_ids.is_some() || self.dhcp.is_some()
+    }
+
     /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.
     #[must_use]
     pub fn account<'a>(authorisation: Option<&'a Self>, login: &'a str) -> &'a str {
@@ -41,7 +91,7 @@ impl Authorisation {
     }
 }
 
-/// Timeouts, filters and Class of a session. In an update, `None` or an empty list keeps the current value.
+/// Timeouts, plan, quota, filters and Class of a session. In an update, `None` or an empty list keeps the current value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// Session-Timeout in seconds from the session's start. For a DHCP client, the lease time.
@@ -54,12 +104,49 @@ pub struct Terms {
     pub filters: Vec<String>,
     /// Class attributes: opaque, echoed in every accounting record.
     pub class: Vec<Vec<u8>>,
+    /// Name of the plan.
+    pub plan: Option<String>,
+    /// Limits on the traffic since the session's start.
+    pub quota: Option<Quota>,
+    /// The burst that came with the session's own rates.
+    pub burst: Option<Burst>,
+    /// How the session was admitted.
+    pub result: LoginResult,
 }
 
 impl Terms {
+    /// Returns them without the attributes that release 0.2.0 cannot store.
+    #[must_use]
+    pub fn without_level_9(&self) -> Self {
+        Self { plan: None, quota: None, burst: None, result: LoginResult::Accepted, ..self.clone() }
+    }
+
+    /// Whether they have an attribute that release 0.2.0 cannot store.
+    #[must_use]
+    pub fn needs_level_9(&self) -> bool {
+        self.plan.is_some()
+            || self.quota.is_some()
+            || self.burst.is_some()
+            || self.result != LoginResult::Accepted
+    }
+
     /// Applies the values that are set in `change`.
     pub fn change(&mut self, change: &Self) {
-        let Self { session_timeout_s, idle_timeout_s, interim_s, filters, class } = change;
+        let Self {
+            session_timeout_s,
+            idle_timeout_s,
+            interim_s,
+            filters,
+            class,
+            plan,
+            quota,
+            burst,
+            result,
+        } = change;
+        self.plan = plan.clone().or(self.plan.take());
+        self.quota = quota.or(self.quota);
+        self.burst = burst.or(self.burst);
+        self.result = *result;
         self.session_timeout_s = session_timeout_s.or(self.session_timeout_s);
         self.idle_timeout_s = idle_timeout_s.or(self.idle_timeout_s);
         self.interim_s = interim_s.or(self.interim_s);
@@ -139,6 +226,7 @@ mod tests {
             interim_s: Some(600),
             filters: vec!["a".into()],
             class: vec![vec![1]],
+            ..Terms::default()
         };
         let change = Terms { idle_timeout_s: Some(60), class: vec![vec![2]], ..Terms::default() };
         terms.change(&change);
@@ -148,6 +236,7 @@ mod tests {
             interim_s: Some(600),
             filters: vec!["a".into()],
             class: vec![vec![2]],
+            ..Terms::default()
         };
         assert_eq!(terms, want);
     }

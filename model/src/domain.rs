@@ -2,8 +2,9 @@
 
 use crate::placement::Placement;
 use crate::{
-    Authorisation, Epoch, GroupId, Ipv4Range, MacAddr, NodeId, PoolIpv6, PortId, Relay,
-    Reservation, Revision, Secret, SessionId, SessionIpv6, StaticSession, UnixMs, Vlans,
+    Authorisation, Epoch, ExtraBlock, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock,
+    NatPool, NodeId, PoolIpv6, PoolOptions, PortId, Relay, Reservation, Revision, Secret,
+    SessionId, SessionIpv6, SessionPolicy, StaticSession, UnixMs, Vlans,
 };
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -105,15 +106,6 @@ impl Group {
     }
 }
 
-/// CGNAT settings of a pool: port-block allocation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NatPool {
-    /// Public addresses.
-    pub public: Ipv4Range,
-    /// Ports per block. A block starts at a multiple of this value, at 1024 or above.
-    pub ports_per_block: u16,
-}
-
 /// An address pool for the subscribers of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
@@ -147,6 +139,9 @@ pub struct Pool {
     /// DHCP relay agents of a routed network, keyed by `giaddr`. Empty for a directly attached network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub relays: BTreeMap<Ipv4Addr, Relay>,
+    /// Which subscribers it takes, and their plan.
+    #[serde(skip)]
+    pub options: PoolOptions,
 }
 
 impl Pool {
@@ -167,17 +162,18 @@ impl Pool {
             reservations: _,
             ipv6,
             relays,
+            options,
         } = self;
         (name, group, service, range) == (&other.name, &other.group, &other.service, &other.range)
             && (prefix_len, gateway, dns) == (&other.prefix_len, &other.gateway, &other.dns)
             && (lease_s, nat, rate) == (&other.lease_s, &other.nat, &other.rate)
-            && (ipv6, relays) == (&other.ipv6, &other.relays)
+            && (ipv6, relays, options) == (&other.ipv6, &other.relays, &other.options)
     }
 
     /// Returns the network that contains the range; `None` if the prefix length exceeds 32.
     #[must_use]
-    pub fn network(&self) -> Option<crate::Ipv4Net> {
-        crate::Ipv4Net::around(self.range.first, self.prefix_len)
+    pub fn network(&self) -> Option<Ipv4Net> {
+        Ipv4Net::around(self.range.first, self.prefix_len)
     }
 
     /// Whether the address is in one of the pool's networks, which every data node routes to subscribers.
@@ -217,117 +213,15 @@ pub struct Subscriber {
     pub plan: String,
     /// Operator's note.
     pub note: String,
-}
-
-/// The name of an API role, which grants a set of permissions.
-///
-/// Four roles are built in; custom roles are documents in the `role` collection.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct ApiRole(String);
-
-impl ApiRole {
-    /// Full access.
-    pub const ADMIN: &str = "admin";
-    /// Read-only access to everything.
-    pub const OPERATOR: &str = "operator";
-    /// Read-only access, except to users, settings and the configuration.
-    pub const VIEWER: &str = "viewer";
-    /// Read and write access to subscriber services.
-    pub const ENGINEER: &str = "engineer";
-
-    /// Returns the role with the given name.
-    #[must_use]
-    pub fn new(name: impl Into<String>) -> Self {
-        Self(name.into())
-    }
-
-    /// Returns the admin role. At least one user always has it.
-    #[must_use]
-    pub fn admin() -> Self {
-        Self::new(Self::ADMIN)
-    }
-
-    /// Returns the read-only operator role.
-    #[must_use]
-    pub fn operator() -> Self {
-        Self::new(Self::OPERATOR)
-    }
-
-    /// Whether this is the admin role.
-    #[must_use]
-    pub fn is_admin(&self) -> bool {
-        self.0 == Self::ADMIN
-    }
-
-    /// Returns the role name.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for ApiRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-/// 2FA state of an API user: time-based one-time passwords (RFC 6238).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Totp {
-    /// The shared key, in base32.
-    pub secret: Secret,
-    /// Whether login requires a code. False until the user has confirmed a first code.
-    pub active: bool,
-    /// Time step of the last accepted code, to prevent replay (RFC 6238 §5.2).
-    pub last_step: u64,
-    /// Hex digests of the unused recovery codes.
-    pub recovery: Vec<Secret>,
-}
-
-/// A person or program that may log in to the API.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ApiUser {
-    /// Login name.
-    pub username: String,
-    /// argon2id (`$argon2id$`) or bcrypt (`$2b$`) hash.
-    pub password_hash: Secret,
-    /// The user's role.
-    pub role: ApiRole,
-    /// A disabled user cannot log in, and their tokens and API keys are rejected.
-    pub enabled: bool,
-    /// Incremented when the password or 2FA changes, which invalidates earlier tokens.
-    pub generation: u64,
-    /// 2FA state.
-    pub totp: Option<Totp>,
-    /// Creation time; 0 if unknown.
-    pub created_at: UnixMs,
-    /// Revision of its last conditional change; 0 before the first.
-    pub modified: Revision,
-}
-
-impl ApiUser {
-    /// Creates an enabled user without 2FA.
-    #[must_use]
-    pub fn new(username: impl Into<String>, password_hash: Secret, role: ApiRole) -> Self {
-        Self {
-            username: username.into(),
-            password_hash,
-            role,
-            enabled: true,
-            generation: 0,
-            totp: None,
-            created_at: UnixMs(0),
-            modified: Revision(0),
-        }
-    }
-
-    /// Whether login requires a TOTP code.
-    #[must_use]
-    pub fn has_totp(&self) -> bool {
-        self.totp.as_ref().is_some_and(|totp| totp.active)
-    }
+    /// Whether an operator has put the account in the walled garden.
+    #[serde(default)]
+    pub is_restricted: bool,
+    /// A fixed delegated prefix.
+    #[serde(default)]
+    pub prefix: Option<Ipv6Net>,
+    /// Networks routed to the subscriber.
+    #[serde(default)]
+    pub routes: Vec<Ipv4Net>,
 }
 
 /// The attachment point of a subscriber, which identifies it on the access network.
@@ -459,17 +353,6 @@ impl SessionKind {
     }
 }
 
-/// A CGNAT port block: the public address and port range of one private address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct NatBlock {
-    /// Public address.
-    pub public: Ipv4Addr,
-    /// First port.
-    pub first_port: u16,
-    /// Last port.
-    pub last_port: u16,
-}
-
 /// A subscriber session. It is replicated and survives failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
@@ -491,17 +374,31 @@ pub struct Session {
     pub rate: Rate,
     /// CGNAT port block, if the pool uses NAT.
     pub nat: Option<NatBlock>,
+    /// Further port blocks, which it keeps until it ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_blocks: Vec<ExtraBlock>,
     /// Authorisation attributes, if there are any besides address and rate.
     pub authorisation: Option<Box<Authorisation>>,
     /// IPv6 state, if the pool has IPv6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Box<SessionIpv6>>,
+    /// Plan, burst and walled garden.
+    #[serde(default)]
+    pub policy: SessionPolicy,
     /// Start time.
     pub started_at: UnixMs,
     /// Revision that created the session.
     pub created: Revision,
     /// Revision that last changed it.
     pub modified: Revision,
+}
+
+impl Session {
+    /// Returns all its CGNAT port blocks, each with the time at which it got it.
+    pub fn port_blocks(&self) -> impl Iterator<Item = (NatBlock, UnixMs)> + '_ {
+        let extra = self.extra_blocks.iter().map(|extra| (extra.block, extra.since));
+        self.nat.map(|block| (block, self.started_at)).into_iter().chain(extra)
+    }
 }
 
 /// The reason a session ended.
@@ -526,6 +423,8 @@ pub enum DownReason {
     SessionTimeout,
     /// Idle-Timeout expired.
     IdleTimeout,
+    /// The volume that RADIUS allowed is used up.
+    QuotaUsedUp,
 }
 
 impl DownReason {
@@ -542,6 +441,7 @@ impl DownReason {
             Self::NegotiationFailed => "negotiation_failed",
             Self::SessionTimeout => "session_timeout",
             Self::IdleTimeout => "idle_timeout",
+            Self::QuotaUsedUp => "quota_used_up",
         }
     }
 }

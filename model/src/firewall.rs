@@ -14,8 +14,10 @@ use std::net::IpAddr;
 pub struct Firewall {
     /// Log every blocked packet.
     pub log_blocked: bool,
-    /// Size of the conntrack table; `None` sizes it from the available memory.
+    /// Size of the flow table and of the conntrack table; `None` sizes them from the available memory.
     pub flows_max: Option<u32>,
+    /// Whether other subscribers reach CGNAT subscribers only by their public addresses.
+    pub isolate_nat: bool,
     /// Address and port sets referenced by rules.
     pub sets: BTreeMap<String, NamedSet>,
     /// Filter rules. The first match wins; unmatched packets are accepted.

@@ -1,16 +1,15 @@
 //! Host network configuration of a node: static routes and interface settings.
 
-use crate::Ipv4Net;
 use ipnet::IpNet;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 /// A static route.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StaticRoute {
     /// Destination network.
-    pub destination: Ipv4Net,
+    pub destination: IpNet,
     /// Next hop.
-    pub gateway: Ipv4Addr,
+    pub gateway: IpAddr,
     /// Kernel route metric; the lowest wins.
     pub metric: u32,
     /// Linux interface name; `None` selects the interface that reaches the gateway.
@@ -22,6 +21,8 @@ pub struct StaticRoute {
 impl StaticRoute {
     /// The default routing table: `main` in `/etc/iproute2/rt_tables`.
     pub const MAIN: u32 = 254;
+    /// The metric that the kernel gives an IPv6 route without one.
+    pub const DEFAULT_METRIC6: u32 = 1024;
 }
 
 /// The configured settings of one interface on one node. Unset values are left unchanged.
@@ -46,4 +47,15 @@ pub struct VlanLink {
     pub parent: String,
     /// IEEE 802.1Q VLAN ID.
     pub id: u16,
+}
+
+impl crate::Pool {
+    /// Returns its IPv4 network and its IPv6 ranges.
+    pub fn ip_networks(&self) -> impl Iterator<Item = IpNet> {
+        let ipv4 = self.network().map(|net| IpNet::new(net.address().into(), net.prefix_len()));
+        let ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.networks());
+        ipv4.into_iter()
+            .chain(ipv6.map(|net| IpNet::new(net.address().into(), net.prefix_len())))
+            .flatten()
+    }
 }

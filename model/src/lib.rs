@@ -3,6 +3,7 @@
 //! Nothing here does I/O, reads a clock or depends on another crate of the workspace.
 
 mod addr;
+mod api_user;
 mod authorisation;
 mod document;
 mod domain;
@@ -10,9 +11,11 @@ pub mod firewall;
 mod host;
 mod id;
 mod ipv6;
+mod nat;
 mod net6;
 mod octets;
 mod placement;
+mod plan;
 mod policy;
 mod rate;
 mod relay;
@@ -23,21 +26,25 @@ mod time;
 mod vlans;
 
 pub use addr::{Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local};
-pub use authorisation::{Authorisation, Terms, Usage};
+pub use api_user::{ApiRole, ApiUser, Totp};
+pub use authorisation::{Authorisation, DhcpSettings, LoginResult, StationIds, Terms, Usage};
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
-    AgentIds, ApiRole, ApiUser, Attachment, DhcpSession, DownReason, Fence, Group, GroupService,
-    NatBlock, NatPool, Node, NodeRole, Pool, PppoeSession, Rate, Session, SessionKind, Subscriber,
-    Totp, lease_timers,
+    AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,
+    Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, lease_timers,
 };
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};
 pub use ipv6::{
     Ipv6Binding, Ipv6Lease, Ipv6Request, Ipv6Subnets, Ipv6Use, PoolIpv6, PoolIpv6Error, SessionIpv6,
 };
+pub use nat::{ExtraBlock, NatBlock, NatPool};
 pub use net6::Ipv6Net;
 pub use octets::{octets_of, octets_text, text_octets};
 pub use placement::{Arrival, Placement};
+pub use plan::{
+    Burst, Plan, PlanSet, PoolOptions, PoolSelection, Quota, Restriction, SessionPolicy,
+};
 pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, StaticSession};
 pub use rate::{ParseRateError, RATE_BPS_MAX, parse_rate};
 pub use relay::Relay;

@@ -217,13 +217,20 @@ impl Daemon {
         let router = console::over(own.clone(), instrumented(own))
             .into_make_service_with_connect_info::<std::net::SocketAddr>();
         let handle = axum_server::Handle::new();
-        let server = connections::server(addr, self.tls.config(), self.connections.clone());
-        let server = server.handle(handle.clone()).serve(router);
-        let mut server = tokio::spawn(server);
+        let server_at =
+            |addr| connections::server(addr, self.tls.config(), self.connections.clone());
+        let mut server = tokio::spawn(server_at(addr).handle(handle.clone()).serve(router.clone()));
         tokio::select! {
             // `None` means that binding failed; the server task then ends with the error.
             Some(_) = handle.listening() => {}
             ended = &mut server => return api_ended(addr, ended),
+        }
+        if !addr.ip().is_unspecified() && !addr.ip().is_loopback() {
+            // `bngctl` on this host connects there by default.
+            let local = server_at((std::net::Ipv4Addr::LOCALHOST, addr.port()).into());
+            tokio::spawn(local.handle(handle.clone()).serve(router).inspect_err(|error| {
+                tracing::warn!(%error, "the API does not listen on the loopback address");
+            }));
         }
         let reload = tokio::spawn(self.tls.clone().follow_files());
         let recording = tokio::spawn(record(api));

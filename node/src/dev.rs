@@ -129,7 +129,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
                 outer_tpid: None,
                 vlans: model::VlanSet::default(),
             }],
-            core: None,
+            core: Default::default(),
             xdp: dataplane::XdpMode::Auto,
             fast: true,
             shaper: dataplane::Shaper::Policer,

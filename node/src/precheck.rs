@@ -1,7 +1,7 @@
 //! Warnings about a valid but suspicious `bngd.toml`, reported by `bngd check-config` and at startup.
 //!
-//! They catch mistakes that would leave the node unreachable. None is an error, since the file may be meant for another
-//! machine.
+//! They catch mistakes that would leave the node unreachable or exposed. None is an error, since the file may be meant
+//! for another machine.
 
 use gateway::config::Config;
 use std::net::{IpAddr, UdpSocket};
@@ -14,6 +14,13 @@ pub fn warnings(config: &Config) -> Vec<String> {
     if !is_local(address) {
         warnings.push(format!(
             "cluster.address: {address} is not an address of this machine (`ip address` lists them)"
+        ));
+    }
+    let core = Vec::from_iter(config.core().interfaces()).join(", ");
+    if config.api_listen.ip().is_unspecified() && !core.is_empty() {
+        warnings.push(format!(
+            "api.listen: the API is reachable from the core on {core}; set it to \"{}\", or filter it with a firewall rule",
+            config.api_addr
         ));
     }
     if let Some((cert, key)) = &config.api_tls {
@@ -44,14 +51,14 @@ fn contradictions(config: &Config) -> Vec<String> {
     }
     if !listen.ip().is_unspecified() && listen.ip() != address {
         found.push(format!(
-            "api.listen: other nodes connect to the API at {address}, but it listens only on {}; remove the key, or set it to \"0.0.0.0:{}\"",
+            "api.listen: other nodes connect to the API at {address}, but it listens only on {}; set it to \"{}\"",
             listen.ip(),
-            listen.port()
+            config.api_addr
         ));
     }
     if let Some(plane) = config.dataplane.as_ref().filter(|plane| !plane.simulated)
-        && let Some(core) = &plane.core
-        && plane.access.iter().any(|port| port.interface == *core)
+        && let Some(core) =
+            plane.access.iter().map(|port| &port.interface).find(|name| plane.core.has(name))
     {
         found.push(format!(
             "dataplane.core: {core} is an access port as well; access and core need separate interfaces"
@@ -77,7 +84,7 @@ data_dir = "/tmp/x"
 [cluster]
 address = "127.0.0.1"
 [api]
-listen = "0.0.0.0:8443"
+listen = "127.0.0.1:8443"
 [dataplane]
 core = "eth2"
 [[dataplane.access]]
@@ -91,9 +98,13 @@ group = "g1"
             ("", "", &[]),
             ("\"/tmp/x\"", "\"tmp/x\"", &["node.data_dir: tmp/x"]),
             // TEST-NET-1 is assigned to no host.
-            ("127.0.0.1", "192.0.2.1", &["cluster.address: 192.0.2.1"]),
-            ("0.0.0.0:8443", "0.0.0.0:7400", &["api.listen: TCP port 7400"]),
-            ("0.0.0.0:8443", "127.0.0.2:8443", &["api.listen: other nodes"]),
+            ("127.0.0.1", "192.0.2.1", &["api.listen: other nodes", "cluster.address: 192.0.2.1"]),
+            (":8443", ":7400", &["api.listen: TCP port 7400"]),
+            (
+                "127.0.0.1:8443",
+                "0.0.0.0:8443",
+                &["api.listen: the API is reachable from the core on eth2"],
+            ),
             ("eth2", "eth1", &["dataplane.core: eth1 is an access port"]),
             (
                 "[dataplane]",

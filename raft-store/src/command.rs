@@ -15,19 +15,21 @@ mod ipv6;
 mod level;
 mod limits;
 mod patch;
+mod plan;
 mod policy;
 pub(crate) mod proto;
 mod relay;
 mod reply;
 mod request_id;
 mod reservation;
+mod session_op;
 mod session_start;
 #[cfg(test)]
 mod tests;
 
 use model::{
-    AgentIds, ApiUser, Attachment, BanScope, ClusterId, DownReason, Epoch, Group, GroupId, Ipv4Net,
-    MoveReason, Node, NodeId, NodeRole, Pool, Rate, Revision, Secret, SessionId, Subscriber,
+    ApiUser, BanScope, ClusterId, DownReason, Epoch, Group, GroupId, Ipv4Net, MoveReason, Node,
+    NodeId, NodeRole, PlanSet, Pool, PoolOptions, Rate, Revision, Secret, SessionId, Subscriber,
     UnixMs,
 };
 use prost::Message as _;
@@ -47,6 +49,7 @@ pub use patch::Part;
 pub use policy::{LeaseEdit, PutStatic, StaticEdit};
 pub use reply::{OpReply, Refusal, Reply};
 pub use request_id::RequestId;
+pub use session_op::{SessionBatch, SessionOp};
 pub use session_start::{LeaseGrant, PppoeUp};
 
 /// The initial state of a cluster. Refused if the cluster is already bootstrapped.
@@ -112,11 +115,11 @@ pub enum Command {
     },
     /// Removes a pool; refused while sessions use it.
     RemovePool(String),
-    /// Adds or changes a local subscriber. Running sessions are not affected.
+    /// Adds or changes a local subscriber. Running sessions follow its plan, restriction and routes.
     PutSubscriber(Subscriber),
     /// Adds or changes several local subscribers atomically.
     PutSubscribers(Vec<Subscriber>),
-    /// Removes a local subscriber. Running sessions are not affected.
+    /// Removes a local subscriber. Running sessions continue.
     RemoveSubscriber(String),
     /// Adds or changes an API user.
     PutApiUser(ApiUser),
@@ -151,6 +154,10 @@ pub enum Command {
     EndHold(HoldEnd),
     /// Session operations proposed by a group's owner.
     Sessions(SessionBatch),
+    /// Gives a session that has run out of CGNAT ports a further block.
+    AddPortBlock(SessionId),
+    /// Replaces the plans, and applies them to the running sessions.
+    PutPlans(PlanSet),
     /// Changes a session's rate at an operator's request.
     SetRate {
         /// The session.
@@ -256,143 +263,6 @@ pub enum Command {
     },
 }
 
-/// Session operations of one owner, applied in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionBatch {
-    /// The group of all the sessions.
-    pub group: GroupId,
-    /// The proposing node, which must own the group.
-    pub node: NodeId,
-    /// The epoch of its ownership.
-    pub epoch: Epoch,
-    /// The operations, at most [`SessionBatch::OPS_MAX`].
-    pub ops: Vec<SessionOp>,
-}
-
-impl SessionBatch {
-    /// Maximum operations per batch. Session ids are derived from the position in the batch.
-    pub const OPS_MAX: usize = 1024;
-
-    /// Returns the minimum cluster level for this batch. Operations that need a level are only created once the cluster
-    /// has reached it, so they never hold up the rest of a batch.
-    fn level(&self) -> u32 {
-        let op_level = |op: &SessionOp| match op {
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
-                if auth.nas_port.is_some() =>
-            {
-                LEVEL_CUSTOMERS
-            }
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-                if !auth.dns_v6.is_empty() =>
-            {
-                LEVEL_DNS_V6
-            }
-            SessionOp::PppoeUp(PppoeUp { agent, limits, .. })
-                if *agent != AgentIds::default() || *limits != SessionLimits::default() =>
-            {
-                LEVEL_ACCESS
-            }
-            SessionOp::LeaseGrant(LeaseGrant { router: Some(_), .. }) => LEVEL_ROUTED,
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(_), .. })
-            | SessionOp::PppoeUp(PppoeUp { ipv6: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { rate: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { ipv6: Some(_), .. })
-            | SessionOp::Ipv6Link { .. }
-            | SessionOp::Ipv6Lease(_)
-            | SessionOp::Ipv6Decline { .. }
-            | SessionOp::Down {
-                reason: DownReason::SessionTimeout | DownReason::IdleTimeout,
-                ..
-            } => LEVEL_ACCESS,
-            SessionOp::PppoeUp(_)
-            | SessionOp::LeaseGrant(_)
-            | SessionOp::LeaseRenew { .. }
-            | SessionOp::Down { .. }
-            | SessionOp::Decline { .. } => 0,
-            SessionOp::StaticSeen { .. } => LEVEL_POLICY,
-            SessionOp::HostUp(_) => LEVEL_HOSTS,
-        };
-        self.ops.iter().map(op_level).max().unwrap_or(0)
-    }
-}
-
-/// An operation on one session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SessionOp {
-    /// Starts a session for an authenticated PPPoE client and allocates its address.
-    PppoeUp(PppoeUp),
-    /// Grants a DHCP lease to a new or returning client.
-    LeaseGrant(LeaseGrant),
-    /// Renews a DHCP lease.
-    LeaseRenew {
-        /// The session.
-        session: SessionId,
-        /// Lease time in seconds, counted from this entry. Must not be 0.
-        lease_s: u32,
-    },
-    /// Ends a session.
-    Down {
-        /// The session.
-        session: SessionId,
-        /// The termination cause.
-        reason: DownReason,
-    },
-    /// DHCPDECLINE (RFC 2131 §4.3.3): ends the session and quarantines the address.
-    Decline {
-        /// The address.
-        address: Ipv4Addr,
-        /// Its pool.
-        pool: String,
-    },
-    /// Records the attachment at which a static subscriber was seen, or the new router of a routed DHCP subscriber.
-    StaticSeen {
-        /// Its address.
-        address: Ipv4Addr,
-        /// Where it was seen.
-        attachment: Attachment,
-    },
-    /// Records that IPv6CP opened or closed on a running PPPoE session, or that an IPv6-only host changed its
-    /// link-local address.
-    Ipv6Link {
-        /// The session.
-        session: SessionId,
-        /// The subscriber's interface identifier; `None` if IPv6CP closed.
-        interface_id: Option<u64>,
-    },
-    /// Replaces the DHCPv6 bindings of a session.
-    Ipv6Lease(LeaseIpv6),
-    /// DHCPv6 Decline: the address is in use by another host and stays blocked until the session ends.
-    Ipv6Decline {
-        /// The session.
-        session: SessionId,
-    },
-    /// Starts an IPv6-only session for an IPoE host without a DHCPv4 lease. An existing session is left unchanged.
-    HostUp(HostUp),
-}
-
-impl SessionOp {
-    /// Returns the stable name used in metrics and traces.
-    #[must_use]
-    pub fn label(&self) -> &'static str {
-        match self {
-            Self::PppoeUp(_) => "pppoe_up",
-            Self::LeaseGrant(_) => "lease_grant",
-            Self::LeaseRenew { .. } => "lease_renew",
-            Self::Down { .. } => "down",
-            Self::Decline { .. } => "decline",
-            Self::StaticSeen { .. } => "static_seen",
-            Self::Ipv6Link { .. } => "ipv6_link",
-            Self::Ipv6Lease(_) => "ipv6_lease",
-            Self::Ipv6Decline { .. } => "ipv6_decline",
-            Self::HostUp(_) => "host_up",
-        }
-    }
-}
-
 impl Command {
     /// Returns the stable name used in metrics and traces.
     #[must_use]
@@ -417,6 +287,8 @@ impl Command {
             Self::Hold(_) => "hold",
             Self::EndHold(_) => "end_hold",
             Self::Sessions(_) => "sessions",
+            Self::AddPortBlock(_) => "add_port_block",
+            Self::PutPlans(_) => "put_plans",
             Self::SetRate { .. } => "set_rate",
             Self::Disconnect { .. } => "disconnect",
             Self::Expire => "expire",
@@ -463,6 +335,18 @@ impl Command {
             Self::Hold(_) | Self::EndHold(_) => LEVEL_HOLDS,
             Self::PutGroup(group) if group.placement.is_plain() => 0,
             Self::PutGroup(_) => LEVEL_PREFERRED,
+            Self::PutPlans(_) => LEVEL_PLANS,
+            Self::PutPool(pool) if pool.options != PoolOptions::default() => LEVEL_PLANS,
+            Self::EditPool { pool, .. } if pool.options != PoolOptions::default() => LEVEL_PLANS,
+            Self::PutSubscriber(user) if convert::is_level_9_subscriber(user) => LEVEL_PLANS,
+            Self::PutSubscribers(all) if all.iter().any(convert::is_level_9_subscriber) => {
+                LEVEL_PLANS
+            }
+            Self::ChangeTerms(change) if change.terms.needs_level_9() => LEVEL_PLANS,
+            Self::AddPortBlock(_) => LEVEL_EXTRA_BLOCKS,
+            Self::PutPool(pool) if pool.nat.as_ref().is_some_and(|nat| nat.extra_blocks > 0) => {
+                LEVEL_EXTRA_BLOCKS
+            }
             Self::PutPool(pool) if pool.is_routed() => LEVEL_ROUTED,
             Self::PutPool(pool) if pool.ipv6.is_some() => LEVEL_ACCESS,
             Self::PutPool(pool) if pool.reservations.is_empty() => 0,

@@ -332,7 +332,7 @@ impl Identity {
     /// # Errors
     /// [`IdentityError`] if the key does not match the certificate.
     pub fn rustls_server(&self) -> Result<Arc<rustls::ServerConfig>, IdentityError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let verifier =
             WebPkiClientVerifier::builder_with_provider(self.roots()?, Arc::clone(&provider))
                 .build()
@@ -349,7 +349,7 @@ impl Identity {
     /// # Errors
     /// [`IdentityError`] if the key does not match the certificate.
     pub fn rustls_client(&self) -> Result<Arc<rustls::ClientConfig>, IdentityError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(self.roots()?)
@@ -378,6 +378,12 @@ impl Identity {
     fn tonic_identity(&self) -> tonic::transport::Identity {
         tonic::transport::Identity::from_pem(&self.cert_pem, self.key_pem.expose())
     }
+}
+
+/// Returns the process's provider, which the simulation replaces, or else ring.
+fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
+    let installed = rustls::crypto::CryptoProvider::get_default().cloned();
+    installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
 }
 
 #[cfg(test)]

@@ -22,12 +22,12 @@ pub use command::{
     AccountingUpdate, Bootstrap, ChangeTerms, Command, CommandError, DayNote, DocKey, DocumentBase,
     DocumentBatch, DocumentOp, Entry, Expect, GapNote, HoldEnd, HoldRequest, HostUp, LEVEL_ACCESS,
     LEVEL_API_USERS, LEVEL_AUDIT_KINDS, LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, LEVEL_DNS_V6,
-    LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOLDS, LEVEL_HOSTS, LEVEL_KEPT_PASSWORDS,
-    LEVEL_KEPT_SECTIONS, LEVEL_LEASE_LIMITS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS,
-    LEVEL_OPERATIONS, LEVEL_PARTS, LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED,
-    LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6,
-    OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits,
-    SessionOp, StaticEdit,
+    LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOLDS, LEVEL_HOSTS, LEVEL_IPV6_ROUTING,
+    LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_LEASE_LIMITS, LEVEL_LEASE_POLICY,
+    LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS, LEVEL_PLANS, LEVEL_POLICY, LEVEL_PREFERRED,
+    LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS,
+    LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId,
+    SessionBatch, SessionLimits, SessionOp, StaticEdit,
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{
@@ -42,7 +42,7 @@ pub use raft::logged_holds::LoggedHolds;
 pub use state::{
     AccountingKey, AccountingRecord, DayUsage, Document, Hold, InvariantViolation, Ipv6Usage,
     JoinToken, LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX,
-    Section, SessionEnd, SnapshotError, State, Takeover, UsageMark,
+    Section, SessionEnd, SnapshotError, State, Takeover, UsageMark, hash_name,
 };
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,

@@ -8,6 +8,8 @@ mod apply;
 mod clients;
 mod config;
 mod documents;
+mod expiry;
+mod extra_blocks;
 mod holds;
 mod invariants;
 mod ipv6;
@@ -18,14 +20,17 @@ mod members;
 mod nat;
 mod nat_log;
 mod past_sessions;
+mod plans;
 mod policy;
 mod pool;
+mod pool_choice;
 mod ranges;
 mod read;
 mod recovery;
 mod reservations;
 mod session;
 mod snapshot;
+mod subscribers;
 mod takeovers;
 #[cfg(test)]
 mod tests;
@@ -39,9 +44,9 @@ use imbl::{OrdMap, OrdSet};
 use ipv6::Ipv6Space;
 use lease_policy::LeasePolicies;
 use model::{
-    ApiUser, Attachment, BanScope, ClusterId, Epoch, Group, GroupId, GroupService, Ipv4Net, Node,
-    NodeId, NodeRole, PortId, Revision, Secret, Session, SessionId, SessionKind, Subscriber,
-    UnixMs, Vlans,
+    ApiUser, Attachment, BanScope, ClusterId, Epoch, Group, GroupId, GroupService, Ipv4Net,
+    Ipv6Net, Node, NodeId, NodeRole, PlanSet, PortId, Revision, Secret, Session, SessionId,
+    SessionKind, Subscriber, UnixMs, Vlans,
 };
 use nat::NatSpace;
 use nat_log::NatLog;
@@ -58,7 +63,7 @@ pub use accounting::{AccountingKey, AccountingRecord, SessionEnd};
 pub use documents::Document;
 pub use holds::Hold;
 pub use invariants::InvariantViolation;
-pub use ipv6::Ipv6Usage;
+pub use ipv6::{Ipv6Usage, hash_name};
 pub use lease_policy::{LeaseHolder, LeasePolicy};
 pub use nat::NatUsage;
 pub use nat_log::NatRecord;
@@ -140,6 +145,7 @@ pub struct State {
     api_users: OrdMap<String, Arc<ApiUser>>,
     clients: Clients,
     documents: Documents,
+    plans: Arc<PlanSet>,
 
     pools: OrdMap<String, PoolState>,
     pools_by_use: OrdSet<(GroupId, GroupService, String)>,
@@ -149,6 +155,8 @@ pub struct State {
     gateways: OrdMap<Ipv4Addr, u64>,
     /// Fixed subscriber addresses, with the subscriber's name.
     fixed_addresses: OrdMap<Ipv4Addr, String>,
+    /// Fixed delegated prefixes, with the subscriber's name. They do not overlap.
+    fixed_prefixes: OrdMap<Ipv6Net, String>,
     /// DHCP reservations, with the name of the pool that defines them.
     reservations_by_address: OrdMap<Ipv4Addr, String>,
     /// Addresses quarantined after a DHCPDECLINE, with the end of the quarantine.
@@ -258,7 +266,7 @@ impl State {
 
     /// Adds a session to every index. The caller has checked that its resources are free.
     fn attach(&mut self, session: Arc<Session>) {
-        let Session { id, group, attachment, address, nat, .. } = *session;
+        let Session { id, group, attachment, address, .. } = *session;
         self.by_group.insert((group, id));
         *self.session_counter(&session) += 1;
         self.by_address.insert(address, id);
@@ -282,7 +290,7 @@ impl State {
         if let Some(at) = session.ends_at() {
             self.by_end.insert((at, id));
         }
-        if let Some(block) = nat {
+        for (block, _) in session.port_blocks() {
             self.by_nat.insert((block.public, block.first_port), id);
         }
         if let Some(pool) = self.pools.get_mut(&session.pool) {
@@ -298,7 +306,7 @@ impl State {
     /// Removes a session from every index and frees its resources.
     fn detach(&mut self, id: SessionId) -> Option<Arc<Session>> {
         let session = self.sessions.remove(&id)?;
-        let Session { group, attachment, address, nat, .. } = *session;
+        let Session { group, attachment, address, .. } = *session;
         self.by_group.remove(&(group, id));
         *self.session_counter(&session) -= 1;
         self.by_address.remove(&address);
@@ -322,13 +330,13 @@ impl State {
         if let Some(at) = session.ends_at() {
             self.by_end.remove(&(at, id));
         }
-        if let Some(block) = nat {
+        for (block, since) in session.port_blocks() {
             self.by_nat.remove(&(block.public, block.first_port));
             if let Some(space) = self.nat_space_mut(&session.pool) {
                 space.release(block);
             }
             if self.level >= LEVEL_OPERATIONS {
-                self.nat_log.add(NatRecord::of(&session, block, self.time));
+                self.nat_log.add(NatRecord::of(&session, block, since..self.time));
             }
         }
         if let Some(pool) = self.pools.get_mut(&session.pool) {

@@ -45,7 +45,12 @@ impl Billing {
             if open.any(|(_, plane)| plane.raise_counters(session.id, traffic)) {
                 let is_first = before.get(&session.group) != self.epochs.get(&session.group);
                 let packet = Packet { at: cluster.now, is_first };
-                self.forwarded.entry(session.account().to_owned()).or_default().push(packet);
+                let (account, id) = (session.account(), session.id);
+                tracing::debug!(
+                    "{account} sends in session {id}; billed {:?}",
+                    billed(cluster, account)
+                );
+                self.forwarded.entry(account.to_owned()).or_default().push(packet);
             }
         }
     }

@@ -16,6 +16,7 @@ mod run;
 mod scenario;
 mod site;
 mod subscribers;
+mod tls;
 mod trace;
 mod writes;
 
@@ -71,6 +72,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn main() -> Result<()> {
     let args = Args::parse();
+    tls::install()?;
     let Some(seed) = args.seed else {
         println!("{}", serde_json::json!(bugs::list()));
         return Ok(());

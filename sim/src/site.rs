@@ -177,6 +177,7 @@ fn pool(group: u8, service: GroupService) -> Result<Pool> {
         nat: Some(NatPool {
             public: format!("198.51.100.{n}-198.51.100.{n}").parse()?,
             ports_per_block: 1024,
+            extra_blocks: 0,
         }),
         rate: Rate { down_bps: 100_000_000, up_bps: 100_000_000 },
         reservations: Default::default(),
@@ -188,5 +189,6 @@ fn pool(group: u8, service: GroupService) -> Result<Pool> {
             dns: Vec::new(),
         })),
         relays: Default::default(),
+        options: Default::default(),
     })
 }

@@ -96,7 +96,14 @@ pub(crate) const MANAGED_SERVICES: PackageSet = PackageSet {
 /// sshd, which the host management API configures, and D-Bus and polkit, which authorize the changes.
 pub(crate) const HOST_MANAGEMENT: PackageSet = PackageSet {
     reason: "to test host management",
-    packages: &["dbus", "polkitd", "openssh-server", "openssh-client"],
+    packages: &[
+        "dbus",
+        "polkitd",
+        "openssh-server",
+        "openssh-client",
+        "openssl",
+        "ca-certificates",
+    ],
 };
 
 /// FreeRADIUS and its client tools.
@@ -105,19 +112,27 @@ pub(crate) const RADIUS: PackageSet = PackageSet {
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
+/// Collectors for the assignment log.
+pub(crate) const COLLECTORS: PackageSet =
+    PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
+
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 7] = [
+const SERVICES: [(&str, &str); 9] = [
+    ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
     ("isc-dhcp-relay", "isc-dhcp-relay"),
     ("kea-dhcp4-server", "kea-dhcp4-server"),
     ("knot", "knot"),
+    ("nfdump", "nfdump"),
     ("openssh-server", "ssh"),
     ("unbound", "unbound"),
 ];
-/// FRR, for BGP between the nodes and the core router. Debian does not start `bgpd` by default.
-pub(crate) const ROUTING: PackageSet =
-    PackageSet { reason: "to test with FRR", packages: &["frr"] };
+/// FRR and BIRD, for routing between the nodes and the core. Debian does not start `bgpd` by default.
+pub(crate) const ROUTING: PackageSet = PackageSet {
+    reason: "to test with FRR and BIRD",
+    packages: &["frr", "frr-pythontools", "bird2", "fping"],
+};
 
 /// Installs the missing packages of `sets` and prints why each is needed.
 ///

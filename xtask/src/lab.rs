@@ -75,9 +75,27 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Test a routed core with BIRD and FRR, with BGP and OSPF, and measure the outage of each fault.
+    Routed {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+        /// Number of further routes that the core announces over BGP, up to 1,000,000.
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        routes: u32,
+        /// Use a release build, which takes longer to compile.
+        #[arg(long)]
+        release: bool,
+    },
     /// Test static subscribers, bans and firewall rules with real traffic across a failover.
     Policy {
         /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Test plans, the walled garden, quotas and the assignment log with FreeRADIUS, real clients, rsyslog and nfdump.
+    Billing {
+        /// Print only a final line of JSON.
         #[arg(long)]
         json: bool,
     },
@@ -132,7 +150,19 @@ impl LabTask {
             Self::Core { json } => {
                 scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
+            Self::Routed { json, routes, release } => {
+                let sets = [debian::BUILD, debian::LAB, debian::ROUTING];
+                let mut command =
+                    host::command(build(&sets, Profile::of(*release), LogTarget::for_json(*json))?);
+                command.args(["routed", "--routes", &routes.to_string()]);
+                start(command, *json)
+            }
             Self::Policy { json } => scenario(&["policy"], &[], *json),
+            Self::Billing { json } => scenario(
+                &["billing"],
+                &[debian::DHCP_CLIENTS, debian::RADIUS, debian::COLLECTORS],
+                *json,
+            ),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),
             Self::Storm { json, clients, release } => {
                 let sets = [debian::BUILD, debian::LAB];
@@ -192,7 +222,7 @@ pub(crate) enum Bench {
     },
     /// Measure the per-packet cost, compared with plain kernel routing and nftables NAT.
     Forward {
-        /// Flags of the benchmark: --rounds, --packets, --subscribers, --json.
+        /// Flags of the benchmark: --rounds, --packets, --subscribers, --routes, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },

@@ -15,30 +15,37 @@ const CHECKS: &[Step] = &[
     Step::new("cargo-deny", steps::deny),
 ];
 
-/// Steps that measure rates or fail when they are short of CPU time. They run one at a time.
-const EXCLUSIVE: &[Step] = &[
-    Step::new("unit tests", steps::unit),
-    Step::new("kernel", steps::kernel),
-    Step::new("powercut", steps::powercut),
-    Step::new("lab: demo", steps::demo),
-    Step::new("lab: interrupted", steps::interrupted),
-    Step::new("lab: storm", steps::storm),
-    Step::new("lab: setup", steps::setup),
-    Step::new("lab: aaa", steps::aaa),
-    Step::new("lab: access", steps::access),
-    Step::new("lab: chaos", steps::chaos),
-    Step::new("lab: vm", steps::vm),
-    Step::new("package", steps::package),
-];
-
-/// Labs that spend much of their time waiting for protocol timers. The two lists run side by side, after [`EXCLUSIVE`].
-const PARALLEL: [&[Step]; 2] = [
+/// The steps that have deadlines. Stages run one after the other, and the lists of a stage side by side.
+const STAGES: &[&[&[Step]]] = &[
+    &[&[Step::new("unit tests", steps::unit)]],
+    // A user-mode Linux guest has one CPU.
+    &[&[Step::new("kernel", steps::kernel)], &[Step::new("powercut", steps::powercut)]],
+    // These measure rates, or fail when they are short of CPU time.
+    &[&[
+        Step::new("lab: demo", steps::demo),
+        Step::new("lab: interrupted", steps::interrupted),
+        Step::new("lab: storm", steps::storm),
+        Step::new("lab: setup", steps::setup),
+        Step::new("lab: aaa", steps::aaa),
+        Step::new("lab: access", steps::access),
+        Step::new("lab: chaos", steps::chaos),
+        Step::new("lab: vm", steps::vm),
+        Step::new("package", steps::package),
+    ]],
+    // These spend much of their time waiting for protocol timers.
     &[
-        Step::new("lab: policy", steps::policy),
-        Step::new("lab: radius", steps::radius),
-        Step::new("lab: console", steps::console),
+        &[
+            Step::new("lab: policy", steps::policy),
+            Step::new("lab: radius", steps::radius),
+            Step::new("lab: console", steps::console),
+            Step::new("lab: core", steps::core),
+        ],
+        &[
+            Step::new("lab: billing", steps::billing),
+            Step::new("lab: companions", steps::companions),
+            Step::new("lab: routed", steps::routed),
+        ],
     ],
-    &[Step::new("lab: companions", steps::companions), Step::new("lab: core", steps::core)],
 ];
 
 /// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
@@ -82,7 +89,8 @@ impl Options {
 /// # Errors
 /// When a word on the command line matches no step. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let all = [CHECKS, EXCLUSIVE, PARALLEL[0], PARALLEL[1], BACKGROUND].concat();
+    let after_build = [&STAGES.concat().concat(), BACKGROUND].concat();
+    let all = [CHECKS, &after_build].concat();
     let names: Vec<&str> = all.iter().map(|step| step.name).collect();
     for word in &options.only {
         let is_known = names.iter().any(|name| name.contains(word));
@@ -95,19 +103,21 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let report = Report::start();
     report.run(Step::new("packages", steps::packages));
     report.run_all(&options.select(CHECKS));
-    let [exclusive, first, second, background] =
-        [EXCLUSIVE, PARALLEL[0], PARALLEL[1], BACKGROUND].map(|steps| options.select(steps));
-    let in_order = [&exclusive[..], &first, &second, &background].concat();
+    let in_order = options.select(&after_build);
     if !report.run(Step::new("build", steps::build)) {
         in_order.iter().for_each(|step| report.skip(step.name, "the build failed"));
     } else if options.serial {
         report.run_all(&in_order);
     } else {
         std::thread::scope(|scope| {
-            scope.spawn(|| report.run_all(&background));
-            report.run_all(&exclusive);
-            scope.spawn(|| report.run_all(&first));
-            report.run_all(&second);
+            scope.spawn(|| report.run_all(&options.select(BACKGROUND)));
+            for stage in STAGES {
+                std::thread::scope(|scope| {
+                    for steps in *stage {
+                        scope.spawn(|| report.run_all(&options.select(steps)));
+                    }
+                });
+            }
         });
     }
     println!("{report}");

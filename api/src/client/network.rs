@@ -5,6 +5,7 @@ use crate::ReadLevel;
 use crate::types::dhcp::{DhcpReservation, DhcpReservationRequest};
 use crate::types::network::{BgpStatus, RouteList};
 use crate::types::route::{StaticRouteInfo, StaticRouteList, StaticRouteRequest};
+use crate::types::routing::RoutingStatus;
 use reqwest::Method;
 
 const ROUTES: [&str; 3] = ["api", "v1", "routes"];
@@ -16,6 +17,11 @@ impl Client {
     pub async fn bgp(&self) -> Result<Answer<BgpStatus>, ClientError> {
         let path = ["api", "v1", "routing", "bgp", "summary"];
         self.enveloped(Call::new(Method::GET, &path)).await
+    }
+
+    /// `GET /api/v1/routing/status`.
+    pub async fn routing(&self) -> Result<Answer<RoutingStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "routing", "status"])).await
     }
 
     /// `GET /api/v1/routing/routes`.

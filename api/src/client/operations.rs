@@ -211,10 +211,18 @@ impl Client {
         self.enveloped(call).await
     }
 
+    /// Lists the service plans.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn plans(&self) -> Result<Answer<crate::types::plan::PlanList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "plans"])).await
+    }
+
     /// `GET /api/v1/cgnat/holders/{address}`.
     pub async fn nat_holders(
         &self,
-        address: Ipv4Addr,
+        address: std::net::IpAddr,
         query: NatQuery,
     ) -> Result<Answer<NatHolders>, ClientError> {
         let address = address.to_string();

@@ -100,7 +100,7 @@ pub struct NatQuery {
     pub at: Option<u64>,
 }
 
-/// The assignment of a CGNAT port block to a subscriber.
+/// The assignment of a CGNAT port block, an address or a prefix to a subscriber. Without CGNAT all ports are its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolder {
     /// Session ID.
@@ -122,9 +122,22 @@ pub struct NatHolder {
     pub from: u64,
     /// End of the assignment (Unix seconds); absent while it is active.
     pub until: Option<u64>,
+    /// Whether the assignment may have lasted beyond `until`. Look up a later time to follow it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasted_longer: bool,
+    /// What was assigned: an address, a prefix, or a public address and ports.
+    #[serde(default)]
+    #[schema(example = "203.0.113.7:1024-2047")]
+    pub assigned: String,
+    /// Circuit ID of the access line, if known.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub circuit_id: String,
+    /// Remote ID of the access line, if known.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub remote_id: String,
 }
 
-/// Result of a CGNAT lookup.
+/// Result of an address lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolders {
     /// Assignments, newest first; at most 1000.
@@ -133,6 +146,12 @@ pub struct NatHolders {
     pub count: usize,
     /// Records of sessions that ended before this time (Unix seconds) have been discarded; absent if none have.
     pub known_since: Option<u64>,
+    /// Start of the assignment log (Unix seconds); absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged_since: Option<u64>,
+    /// Whether a node's assignment log covers the requested time without a gap. Always false without a time.
+    #[serde(default)]
+    pub complete: bool,
 }
 
 impl NatHolders {

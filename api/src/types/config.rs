@@ -1,5 +1,6 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
 
+mod assignment_log;
 mod bgp;
 mod change;
 mod check;
@@ -12,16 +13,20 @@ mod node;
 mod ntp;
 mod options;
 mod path;
+mod plan;
 mod policing;
 mod pppoe;
 mod radius;
+mod radius_formats;
 mod relay;
 mod reservation;
 mod route;
+mod routing;
 mod typed;
 mod updates;
 mod uplinks;
 mod vpn;
+mod walled_garden;
 
 pub use change::{
     ArchiveEntry, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
@@ -29,6 +34,7 @@ pub use change::{
     RollbackRequest, SetRequest,
 };
 
+pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport};
 pub use bgp::{BgpConfig, BgpNeighborConfig};
 pub use check::rate_text;
 pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
@@ -42,17 +48,20 @@ pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
+pub use plan::{BurstConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig};
 pub use policing::{LeaseLimits, PolicingConfig};
 pub use pppoe::{
     Beyond, CallLimits, HostLists, PadoDelay, PppAuth, PppoeConfig, SessionBounds, mac_prefix,
 };
 pub use radius::{
     AccountingConfig, AuthenticationConfig, CoaConfig, CoaSenderConfig, DhcpLogin, LoginOrder,
-    RadiusConfig, RadiusServerConfig,
+    OnQuota, OnReject, OnTimeout, RadiusConfig, RadiusServerConfig, RadiusSource,
 };
+pub use radius_formats::{AttributeConfig, AttributeMeaning, RadiusFormats, TemplateValues};
 pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
+pub use routing::{BfdConfig, IpFamily, OspfConfig};
 pub use typed::{Explanation, explain, paths, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
@@ -61,6 +70,7 @@ pub use uplinks::{
     UplinkProtocol, UplinksConfig,
 };
 pub use vpn::{PeerConfig, TunnelConfig, UsedNetwork, VpnConfig, wireguard_key};
+pub use walled_garden::WalledGardenConfig;
 
 use crate::types::FieldError;
 use crate::types::firewall::FirewallConfig;
@@ -87,6 +97,15 @@ pub struct Configuration {
     /// Address pools by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<String, PoolConfig>,
+    /// Service plans by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub plans: BTreeMap<String, PlanConfig>,
+    /// What restricted subscribers can reach.
+    #[serde(skip_serializing_if = "is_default")]
+    pub walled_garden: WalledGardenConfig,
+    /// The record of who had which address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub assignment_log: AssignmentLogConfig,
     /// Static routes on every data node, by destination: `192.0.2.0/24`, or `192.0.2.0/24@100` for kernel routing table
     /// 100.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -133,6 +152,12 @@ pub struct Configuration {
     /// BGP announcement of subscriber networks to the core.
     #[serde(skip_serializing_if = "is_default")]
     pub bgp: BgpConfig,
+    /// OSPF announcement of subscriber networks to a routed core.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ospf: OspfConfig,
+    /// Fast detection of dead routing neighbours.
+    #[serde(skip_serializing_if = "is_default")]
+    pub bfd: BfdConfig,
     /// Multi-WAN: uplink gateways, failover, load balancing and policy routing.
     #[serde(skip_serializing_if = "is_default")]
     pub uplinks: UplinksConfig,
@@ -178,7 +203,8 @@ pub struct GroupConfig {
     /// Virtual router ID (VRID); unique among groups.
     #[schema(minimum = 1, maximum = 255)]
     pub vrid: u8,
-    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover.
+    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover. With a routed
+    /// core, use an address of a /31 that no link has.
     #[schema(example = "10.0.0.1/24")]
     pub core_address: String,
     /// AC-Name in PADO and PADS.
@@ -265,6 +291,30 @@ pub struct PoolConfig {
     /// Trusted DHCP relay agents, by their `giaddr`, for a pool whose network is behind routers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub relays: BTreeMap<String, RelayConfig>,
+    /// The plan of sessions that have none of their own.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plan: Option<String>,
+    /// Take only subscribers for whom RADIUS, a plan or a customer record names this pool or one of its addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_request: bool,
+    /// Put the pool's sessions in the walled garden. Such a pool is never a default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restricted: bool,
+    /// The pool that continues this one when it is full. It is used in no other way, unless it is named or selected.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub next: Option<String>,
+    /// Take only subscribers in these outer VLANs, in preference to the default pools.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(example = "100-199,300", max_length = 1024)]
+    pub vlans: String,
+    /// Take only subscribers who ask for one of these PPPoE service names, in preference to the default pools.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(max_items = 16)]
+    pub service_names: Vec<String>,
+    /// Take only subscribers whose user name ends in `@` and one of these realms, in preference to the default pools.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(max_items = 16)]
+    pub realms: Vec<String>,
 }
 
 fn lease_default_s() -> u32 {
@@ -281,6 +331,10 @@ pub struct NatConfig {
     /// Number of ports in a subscriber's block.
     #[schema(minimum = 16, maximum = 32_768)]
     pub ports_per_block: u16,
+    /// Number of further blocks that a subscriber may get when it runs out of ports.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(maximum = 3, default = 0)]
+    pub extra_blocks: u8,
 }
 
 /// Webhook delivery.

@@ -268,6 +268,8 @@ fn customer(row: &Row, columns: &BTreeMap<Column, usize>) -> Result<CustomerRow,
         state: state.or(columns.contains_key(&Column::State).then_some(UserState::Active)),
         plan: columns.contains_key(&Column::Plan).then(|| cell(Column::Plan).unwrap_or_default()),
         note: columns.contains_key(&Column::Note).then(|| cell(Column::Note).unwrap_or_default()),
+        prefix: None,
+        routes: None,
     };
     if errors.is_empty() {
         Ok(CustomerRow { line: row.line, username, request })

@@ -190,6 +190,22 @@ pub struct EventData {
     /// On `session.down`: session duration in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
+    /// The subscriber's MAC address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mac_address: Option<String>,
+    /// Circuit ID of the access line, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub circuit_id: Option<String>,
+    /// Everything that the session has: its address, prefixes, routed networks and CGNAT port blocks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(example = json!(["100.64.0.7", "203.0.113.7:1024-2047", "2001:db8:100::/56"]))]
+    pub assigned: Vec<String>,
+    /// The plan in effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Why the session is in the walled garden, if it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restricted: Option<String>,
 }
 
 /// Event stream filter; all conditions must match.

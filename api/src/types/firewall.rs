@@ -14,6 +14,7 @@ pub use nat::{NatItem, NatRedirect, NatRedirectRequest, NatRequest};
 pub use observed::{
     LoggedList, LoggedPacket, LoggedQuery, RuleHit, RuleHitList, StateTable, StateTableRequest,
 };
+pub(crate) use plan::parse_schedule;
 pub(crate) use plan::port_range;
 pub use resource::{Item, RuleOrder, RuleStatus, item_id};
 pub use rule::{Rule, RuleMatch, RuleMatchRequest, RuleRequest, StateOptions, StateTracking};
@@ -35,7 +36,11 @@ pub struct FirewallConfig {
     /// Log all blocked packets, not only those of rules with `log`.
     #[serde(skip_serializing_if = "super::config::is_default")]
     pub block_logging: bool,
-    /// Size of the conntrack table on each data node. Default: as many entries as fit into one eighth of its memory.
+    /// Keep subscribers from the private addresses of CGNAT subscribers. These are then seen and reached only by their
+    /// public addresses, as from the Internet.
+    #[serde(skip_serializing_if = "super::config::is_default")]
+    pub isolate_nat: bool,
+    /// Size of the flow table and of the conntrack table on each data node. Default: as many entries as fit into one eighth of its memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1000, maximum = 16_777_216)]
     pub max_states: Option<u32>,

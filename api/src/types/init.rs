@@ -116,6 +116,10 @@ pub struct NatInit {
     pub public: String,
     /// Number of ports in a subscriber's block, 16 to 32768.
     pub ports_per_block: u32,
+    /// Number of further blocks that a subscriber may get when it runs out of ports.
+    #[serde(default, skip_serializing_if = "crate::types::config::is_default")]
+    #[schema(maximum = 3, default = 0)]
+    pub extra_blocks: u8,
 }
 
 /// Bits per second in each direction, 0 for unlimited.

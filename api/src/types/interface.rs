@@ -38,6 +38,21 @@ pub struct InterfaceDetail {
     /// Free-text description.
     #[serde(default)]
     pub description: String,
+    /// How the XDP programs run on it; absent if they do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub xdp: Option<XdpStatus>,
+}
+
+/// How the XDP programs run on an access or core port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct XdpStatus {
+    /// `native` (in the driver) or `generic`.
+    #[schema(example = "native")]
+    pub mode: String,
+    /// Why the port has this mode.
+    pub reason: String,
+    /// Number of CPUs across which PPPoE and QinQ sessions are spread; null if the receiving CPU handles them.
+    pub cpus: Option<usize>,
 }
 
 /// All interfaces of a node.

@@ -2,7 +2,7 @@
 
 use super::init::plan_subscriber;
 use super::{FieldError, RateRequest, SubscriberInit};
-use model::{MacAddr, Pool, Rate, Secret, Subscriber};
+use model::{Ipv4Net, Ipv6Net, MacAddr, Pool, Rate, Secret, Subscriber};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -41,6 +41,8 @@ pub enum UserState {
     Active,
     /// An operator has suspended the customer.
     Suspended,
+    /// The customer may connect, but reaches only the walled garden.
+    Restricted,
 }
 
 impl fmt::Display for UserState {
@@ -48,6 +50,7 @@ impl fmt::Display for UserState {
         f.write_str(match self {
             Self::Active => "active",
             Self::Suspended => "suspended",
+            Self::Restricted => "restricted",
         })
     }
 }
@@ -62,7 +65,8 @@ impl FromStr for UserState {
             "suspended" | "disabled" | "inactive" | "blocked" | "no" | "false" | "off" | "0" => {
                 Ok(Self::Suspended)
             }
-            _ => Err(format!("{text:?} is neither active nor suspended")),
+            "restricted" => Ok(Self::Restricted),
+            _ => Err(format!("{text:?} is neither active nor suspended nor restricted")),
         }
     }
 }
@@ -98,6 +102,12 @@ pub struct LocalUser {
     pub address: Option<Ipv4Addr>,
     /// Address pool; null for any pool of the group.
     pub pool: Option<String>,
+    /// Fixed delegated IPv6 prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// IPv4 networks routed to the customer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<String>,
     /// Account state.
     #[serde(default)]
     pub state: UserState,
@@ -125,7 +135,13 @@ impl From<&Subscriber> for LocalUser {
             rate_up: user.rate.map(|rate| rate.up_bps),
             address: user.address,
             pool: user.pool.clone(),
-            state: if user.is_suspended { UserState::Suspended } else { UserState::Active },
+            state: match (user.is_suspended, user.is_restricted) {
+                (true, _) => UserState::Suspended,
+                (false, true) => UserState::Restricted,
+                (false, false) => UserState::Active,
+            },
+            prefix: user.prefix.map(|prefix| prefix.to_string()),
+            routes: user.routes.iter().map(ToString::to_string).collect(),
             plan: user.plan.clone(),
             note: user.note.clone(),
             batch: None,
@@ -146,7 +162,7 @@ pub struct LocalUserList {
     pub next: Option<String>,
 }
 
-/// Creates or replaces a user. Password, state, plan and note are unchanged if absent.
+/// Creates or replaces a user. Password, prefix, routes, state, plan and note are unchanged if absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserRequest {
@@ -179,6 +195,13 @@ pub struct LocalUserRequest {
     /// A pool other than the group's first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
+    /// A fixed delegated IPv6 prefix, inside a pool or outside all; an empty text removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2001:db8:100::/56")]
+    pub prefix: Option<String>,
+    /// Up to five IPv4 networks to route to the customer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routes: Option<Vec<String>>,
     /// Account state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<UserState>,
@@ -206,6 +229,7 @@ impl LocalUserRequest {
     ) -> Result<Subscriber, Vec<FieldError>> {
         let mut errors = Vec::new();
         let rate = self.rate(&mut errors);
+        let (prefix, routes) = self.networks(existing, &mut errors);
         for (field, text) in [("plan", &self.plan), ("note", &self.note)] {
             if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
                 errors.push(FieldError::new(
@@ -234,14 +258,14 @@ impl LocalUserRequest {
         match plan_subscriber(&user, pools) {
             Ok(user) if errors.is_empty() => {
                 let previous = |field: fn(&Subscriber) -> &String| existing.map(field).cloned();
-                let is_suspended = match self.state {
-                    Some(state) => state == UserState::Suspended,
-                    None => existing.is_some_and(|user| user.is_suspended),
-                };
+                let state = self.state.or(existing.map(|user| LocalUser::from(user).state));
                 Ok(Subscriber {
                     password: if has_no_password { Secret::default() } else { checked },
                     rate,
-                    is_suspended,
+                    is_suspended: state == Some(UserState::Suspended),
+                    is_restricted: state == Some(UserState::Restricted),
+                    prefix,
+                    routes,
                     plan: self.plan.clone().or_else(|| previous(|u| &u.plan)).unwrap_or_default(),
                     note: self.note.clone().or_else(|| previous(|u| &u.note)).unwrap_or_default(),
                     ..user
@@ -256,6 +280,37 @@ impl LocalUserRequest {
                 Err([others, errors].concat())
             }
         }
+    }
+
+    /// Returns the user's fixed prefix and routes.
+    fn networks(
+        &self,
+        existing: Option<&Subscriber>,
+        errors: &mut Vec<FieldError>,
+    ) -> (Option<Ipv6Net>, Vec<Ipv4Net>) {
+        let prefix = match self.prefix.as_deref().map(str::trim) {
+            None => existing.and_then(|user| user.prefix),
+            Some("") => None,
+            Some(text) => text
+                .parse()
+                .ok()
+                .filter(|net: &Ipv6Net| (32..=64).contains(&net.prefix_len()))
+                .or_else(|| {
+                    errors.push(FieldError::new(
+                        "prefix",
+                        "is not an IPv6 prefix of length 32 to 64, such as 2001:db8:100::/56",
+                    ));
+                    None
+                }),
+        };
+        let route = |text: &String| {
+            text.trim()
+                .parse::<Ipv4Net>()
+                .map_err(|error| errors.push(FieldError::new("routes", error.to_string())))
+                .ok()
+        };
+        let routes = self.routes.as_ref().map(|routes| routes.iter().filter_map(route).collect());
+        (prefix, routes.or_else(|| existing.map(|user| user.routes.clone())).unwrap_or_default())
     }
 
     /// Returns the user's own rates, if the request has any.

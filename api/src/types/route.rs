@@ -1,7 +1,7 @@
 //! Static routes of the configuration.
 
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use utoipa::ToSchema;
 
 /// A static route, the same on every data node.
@@ -51,8 +51,8 @@ pub struct StaticRouteRequest {
     #[schema(example = "192.0.2.0/24")]
     pub destination: String,
     /// Next hop, on a network directly connected to the data nodes.
-    #[schema(value_type = String, format = Ipv4)]
-    pub gateway: Ipv4Addr,
+    #[schema(value_type = String)]
+    pub gateway: IpAddr,
     /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
     #[serde(default)]
     pub interface: Option<String>,

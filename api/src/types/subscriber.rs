@@ -199,6 +199,12 @@ pub struct NatBlockInfo {
     pub last_port: u16,
 }
 
+impl From<model::NatBlock> for NatBlockInfo {
+    fn from(model::NatBlock { public, first_port, last_port }: model::NatBlock) -> Self {
+        Self { public, first_port, last_port }
+    }
+}
+
 /// IPv6 assignments of a session. They are kept until the session ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ipv6Info {
@@ -307,6 +313,18 @@ pub struct SubscriberDetail {
     pub router_mac: Option<MacAddr>,
     /// CGNAT port block, if the pool has NAT.
     pub nat: Option<NatBlockInfo>,
+    /// Further port blocks that the session got when it ran out of ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_blocks: Vec<NatBlockInfo>,
+    /// The plan in effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool` or `quota`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restricted: Option<String>,
+    /// Whether its quota is used up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub over_quota: bool,
     /// Authorisation attributes, if the session is accounted or was authorised by RADIUS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorisation: Option<AuthorisationInfo>,
@@ -334,9 +352,9 @@ pub struct AuthorisationInfo {
     pub idle_timeout_s: Option<u32>,
     /// Acct-Interim-Interval in seconds, if the login set one.
     pub interim_s: Option<u32>,
-    /// Filter names; reported but not applied.
+    /// Firewall aliases that the session is in, if they exist.
     pub filters: Vec<String>,
-    /// Networks behind the subscriber; reported but not routed.
+    /// Networks routed to the subscriber.
     pub routes: Vec<String>,
 }
 

@@ -46,6 +46,13 @@ pub fn local_day(zone: &str, at: UnixMs) -> u32 {
     u32::try_from(local(zone, at).as_secs() / DAY_S).unwrap_or(u32::MAX)
 }
 
+/// Returns the first day of the month that contains `day`. Both are counted from 1970-01-01.
+#[must_use]
+pub fn first_of_month(day: u32) -> u32 {
+    let date = DateTime::from_timestamp(i64::from(day) * 86_400, 0);
+    day - date.map_or(0, |date| chrono::Datelike::day0(&date))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

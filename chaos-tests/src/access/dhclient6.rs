@@ -32,7 +32,7 @@ impl Dhclient6 {
     /// # Errors
     /// Fails if the configuration cannot be written or the process does not start.
     pub(super) fn start(ns: &str) -> Result<Self> {
-        let dir = PathBuf::from(WORK_DIR).join("client-dhclient6");
+        let dir = PathBuf::from(WORK_DIR).join(format!("dhclient6-{ns}"));
         std::fs::create_dir_all(&dir)?;
         let log = dir.join("events").display().to_string();
         std::fs::write(&log, "")?;

@@ -34,7 +34,7 @@ pub(crate) fn config(n: u8) -> Ipv6Config {
 }
 
 /// Fails unless each address carried traffic in both directions after `since`.
-fn flows(seen: &Ipv6State, since: Tick) -> Result<()> {
+pub(crate) fn flows(seen: &Ipv6State, since: Tick) -> Result<()> {
     for (n, address) in seen.addresses().into_iter().enumerate() {
         let source = SOURCES[n];
         ensure!(address.is_some(), "no address from {source}");

@@ -77,6 +77,36 @@ impl Site {
         Ok(want)
     }
 
+    /// Checks that a subscriber with too many flows has one further block, and is found by its ports.
+    pub(super) async fn check_extra_block(&self, checks: &mut Checks, when: &str) {
+        let found = self.extra_block().await;
+        checks.note("nat", &format!("a subscriber has a second port block {when}"), found);
+    }
+
+    async fn extra_block(&self) -> Result<String> {
+        let i = PPPOE - 2;
+        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        for first in (10_000..20_000).step_by(100) {
+            let session = self.detail_of(i).await?;
+            if let [extra] = session.extra_blocks[..] {
+                ensure!(
+                    session.nat.is_some_and(|nat| nat.public == extra.public),
+                    "{extra:?} is on another address"
+                );
+                let (address, port) = (extra.public.to_string(), extra.last_port.to_string());
+                let holders = self.bngctl.run(&["nat", "lookup", &address, &port])?;
+                ensure!(
+                    holders.contains(&session.username),
+                    "{address}:{port} is held by {holders:?}"
+                );
+                return Ok(format!("ports {} to {port}", extra.first_port));
+            }
+            self.lab.subscribers.open_flows(i, first..first + 100);
+            pace.tick().await;
+        }
+        Err(anyhow!("no further block after 10,000 flows"))
+    }
+
     /// Sends from the core to a mapped port, an unmapped port and a private address. Only the first may reach a
     /// subscriber, and no packet may loop back.
     pub(super) async fn check_strays(&self, checks: &mut Checks) {

@@ -129,7 +129,7 @@ impl Site {
             interface: None,
             fib: 0,
             destination: STATIC.to_owned(),
-            gateway: ROUTER,
+            gateway: ROUTER.into(),
             metric: 0,
             enabled: true,
             description: String::new(),

@@ -1,6 +1,7 @@
 //! Managed services test: NTP and DNS as a subscriber sees them, before a failover, after it and after the failback,
 //! plus daemon crashes and invalid settings. Also covers dynamic DNS, WireGuard and GeoIP.
 
+pub mod billing;
 pub mod core;
 mod ddns;
 mod dns_stream;
@@ -9,7 +10,7 @@ mod wireguard;
 
 use super::checks::Checks;
 use super::clients::{Program, RealClient, inside, is_installed};
-use crate::lab::cluster::{Cluster, DATA_NODES, NodeName, Settings, eventually};
+use crate::lab::cluster::{Cluster, DATA_NODES, NodeName, Profile, Settings, eventually};
 use crate::lab::faults::Fault;
 use crate::lab::netns::run as run_tool;
 use crate::lab::topology::{Topology, node_ns};
@@ -29,7 +30,7 @@ use std::time::Duration;
 const GATEWAY: &str = "100.65.0.1";
 const LEASE_S: u32 = 600;
 /// General timeout; much longer than a failover.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// System users that the Debian package creates.
 const USERS: [&str; 3] = ["tandem-time", "tandem-dns", "tandem-ipsec"];
 /// Required programs and their Debian packages.
@@ -102,9 +103,11 @@ async fn judge(
 }
 
 impl Site {
-    /// Starts a cluster and one DHCP subscriber.
+    /// Starts a cluster and one DHCP subscriber. These scenarios measure no outage and share the CPUs with other labs,
+    /// so they use the slow timers.
     async fn start(settings: Settings, quiet: bool) -> Result<Self> {
         USERS.into_iter().try_for_each(add_user)?;
+        let settings = Settings { profile: Profile::Wan, ..settings };
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");
@@ -113,6 +116,14 @@ impl Site {
         eventually("the subscriber has an address", TIMEOUT, bound).await?;
         Ok(Self { cluster, client })
     }
+}
+
+/// Sets and commits one value. Returns the warnings.
+async fn commit(cluster: &Cluster, path: &str, value: Value) -> Result<Vec<String>> {
+    let request = SetRequest { path: path.to_owned(), value };
+    cluster.request(async |c| c.config_set(&request).await).await?;
+    let done = cluster.request(async |c| c.config_commit(&CommitRequest::default()).await);
+    Ok(done.await?.warnings.into_iter().map(|warning| warning.message).collect())
 }
 
 async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
@@ -205,10 +216,7 @@ async fn serve_list() -> Result<String> {
 impl Site {
     /// Changes the running configuration; returns the warnings.
     async fn set(&self, path: &str, value: Value) -> Result<Vec<String>> {
-        let request = SetRequest { path: path.to_owned(), value };
-        self.cluster.request(async |c| c.config_set(&request).await).await?;
-        let done = self.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await);
-        Ok(done.await?.warnings.into_iter().map(|warning| warning.message).collect())
+        commit(&self.cluster, path, value).await
     }
 
     async fn enable_services(&self) -> Result<()> {

@@ -1,36 +1,30 @@
-//! Real TCP and UDP connections of CGNAT subscribers: measures how many survive a fault and how long they stall.
+//! Real TCP and UDP connections of subscribers: measures how many survive a fault and how long they stall.
 //!
-//! Each subscriber is a namespace that uses the kernel's TCP; the server is on the core. The receiving end records
-//! arrivals. The UDP server always replies to a flow's first source address, so a flow whose NAT mapping changes counts
-//! as dead.
+//! Each subscriber is a namespace that uses the kernel's TCP. The firewall blocks new inbound flows, except to a port
+//! forward. The receiving end records arrivals. The UDP server always replies to a flow's first source address, and the
+//! client accepts replies only from the address that it sends to, so a flow whose translation changes counts as dead.
 
 mod client;
+mod hosts;
 mod new_flows;
 mod server;
 
+pub(super) use hosts::{FORWARDED, Hosts, with_private_pool, with_public_pool};
 pub(super) use new_flows::{FlowGenerator, Report as NewFlows};
 
-use crate::lab::cluster::{GROUP, eventually, pause};
-use crate::lab::netns::{ip_batch, thread_in};
+use crate::lab::cluster::{eventually, pause};
+use crate::lab::netns::thread_in;
 use crate::lab::probe::{Percentiles, Track};
-use crate::scenario::Lab;
 use anyhow::{Result, anyhow, ensure};
-use api::types::{InitRequest, NatInit, PoolInit};
 use dataplane::boottime_now;
-use model::{MacAddr, Tick};
+use model::Tick;
 use serde::Serialize;
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Number of subscribers that share the connections; each has a large port block.
-const HOSTS: u8 = 8;
-const PORTS_PER_BLOCK: u32 = 32_768;
-/// One public address per subscriber.
-const PUBLIC: &str = "203.0.113.8-203.0.113.15";
 /// Maximum number of connections; leaves room in the port blocks for mappings from earlier runs.
 pub(super) const MAX: usize = 4000;
 /// Total message rate of all connections, and the minimum interval on one connection.
@@ -160,55 +154,6 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Adds a pool of private addresses for the [`Hosts`].
-pub(super) fn with_private_pool(request: &mut InitRequest) {
-    with_public_pool(request);
-    let nat = NatInit { public: PUBLIC.into(), ports_per_block: PORTS_PER_BLOCK };
-    request.pools.last_mut().into_iter().for_each(|pool| pool.nat = Some(nat.clone()));
-}
-
-/// Adds a pool without NAT for the [`Hosts`].
-pub(super) fn with_public_pool(request: &mut InitRequest) {
-    request.pools.push(PoolInit {
-        // DHCP clients use the first pool by name, so this name must sort after `dhcp`.
-        name: "hosts".into(),
-        group: GROUP.into(),
-        service: "dhcp".into(),
-        range: "100.66.0.2-100.66.255.254".into(),
-        prefix_len: 16,
-        gateway: "100.66.0.1".into(),
-        dns: vec![],
-        lease_s: 3600,
-        nat: None,
-        rate: None,
-        ipv6: None,
-    });
-}
-
-/// Static subscribers on the access switch; they last as long as the lab.
-pub(super) struct Hosts(Vec<String>);
-
-impl Hosts {
-    /// Creates the hosts and allows them as static subscribers.
-    ///
-    /// # Errors
-    /// Fails if a namespace cannot be created or an API request fails.
-    pub(super) async fn plug_in(lab: &Lab) -> Result<Self> {
-        let mut namespaces = Vec::new();
-        for n in 1..=HOSTS {
-            let address = Ipv4Addr::new(100, 66, 1, n);
-            lab.cluster.request(async |c| c.allow(address, true).await).await?;
-            let mac = MacAddr([0x02, 0x63, 0, 0, 0, n]);
-            let ns = lab.cluster.topology().add_client(&format!("h{n}"), mac)?;
-            let lines =
-                format!("addr add {address}/16 dev acc\nroute add default via 100.66.0.1\n");
-            ip_batch(Some(&ns), &lines)?;
-            namespaces.push(ns);
-        }
-        Ok(Self(namespaces))
-    }
-}
-
 /// Open connections, closed on drop.
 pub(super) struct Connections {
     shared: Arc<Shared>,
@@ -229,12 +174,14 @@ impl Connections {
             stop: AtomicBool::new(false),
         });
         let (ready, listening) = tokio::sync::oneshot::channel();
-        let at_core = shared.clone();
-        let server = thread_in("tdm-core", "server", move || server::run(at_core, ready))?;
+        let (at_server, servers) = (shared.clone(), hosts.servers());
+        let server =
+            thread_in("tdm-core", "server", move || server::run(at_server, servers, ready))?;
         let mut this = Self { shared: shared.clone(), threads: vec![server] };
         listening.await.map_err(|_| anyhow!("the server failed to start"))?;
-        let namespaces = hosts.0.clone();
-        let clients = thread_in("tdm-sub", "clients", move || client::run(shared, namespaces))?;
+        // Each path has connections of all kinds.
+        let paths = (0..count).map(|at| hosts.path(at / KINDS.len())).collect();
+        let clients = thread_in("tdm-sub", "clients", move || client::run(shared, paths))?;
         this.threads.push(clients);
         let opened = eventually("all connections are open", OPEN_WITHIN, || async {
             let silent = this.silent_since(Tick::ZERO);

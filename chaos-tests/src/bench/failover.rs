@@ -76,10 +76,11 @@ pub struct FailoverArgs {
     /// Repeat the benchmark with this many sessions.
     #[arg(long, value_name = "SESSIONS", default_value_t = 0)]
     pub then: usize,
-    /// TCP downloads, uploads, idle connections and UDP flows, a quarter each, of subscribers behind NAT.
+    /// TCP downloads, uploads, idle connections and UDP flows, a quarter each. They run behind CGNAT, from public
+    /// addresses, over IPv6 and through a port forward, with a firewall that blocks new inbound flows.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub connections: usize,
-    /// New single-packet UDP flows per second from the same subscribers.
+    /// New single-packet UDP flows per second from the subscribers behind CGNAT.
     #[arg(long, value_name = "N", default_value_t = 0, requires = "connections")]
     pub new_flows: u64,
     /// Give those subscribers public addresses instead of NAT.

@@ -5,19 +5,20 @@
 mod frames;
 mod gateway;
 mod programs;
+mod rules;
 mod track;
 
 use crate::lab::netns::{enter, hide, ip_batch};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
-use frames::{Access, Subscriber};
+use frames::{Access, Mix, Subscriber};
 use gateway::{BPF_FS, Direction, Drops, ENDS, Gateway, Kind, Variant};
 use nix::mount::{MsFlags, mount};
 use nix::sched::sched_setaffinity;
 use nix::unistd::Pid;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use track::Track;
+use track::{Track, precise};
 
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
@@ -34,6 +35,12 @@ pub struct ForwardArgs {
     /// Subscribers in the many-subscriber cases, with one flow each.
     #[arg(long, default_value_t = 10_000)]
     pub subscribers: usize,
+    /// Subscribers in the provider cases, with one flow each.
+    #[arg(long, default_value_t = 30_000)]
+    pub provider: usize,
+    /// Also measure the provider cases and new flows with this many routes to the core.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
+    pub routes: u32,
     /// Print a final line of JSON.
     #[arg(long)]
     pub json: bool,
@@ -44,6 +51,8 @@ pub struct ForwardArgs {
 struct Report {
     ns: Ns,
     ratio_vs_plain: Ratio,
+    /// Percentage of the provider case's packets that took the fast path.
+    provider_fast_percent: f64,
 }
 
 /// CPU time per packet in ns, excluding reception.
@@ -59,6 +68,14 @@ struct Ns {
     pppoe_nat_down: f64,
     ipoe_nat_up: f64,
     ipoe_nat_down: f64,
+    provider_up: f64,
+    provider_down: f64,
+    provider_plain_up: f64,
+    provider_plain_down: f64,
+    cake_up: f64,
+    cake_down: f64,
+    new_flow: f64,
+    nft_nat_new_flow: f64,
 }
 
 /// Cost of PPPoE with NAT, relative to plain routing.
@@ -68,10 +85,10 @@ struct Ratio {
     down: f64,
 }
 
-const IPOE: Access = Access { pppoe: false, nat: false };
-const IPOE_NAT: Access = Access { pppoe: false, nat: true };
-const PPPOE: Access = Access { pppoe: true, nat: false };
-const PPPOE_NAT: Access = Access { pppoe: true, nat: true };
+const IPOE: Access = Access { pppoe: false, nat: false, mix: Mix::Udp };
+const IPOE_NAT: Access = Access { pppoe: false, nat: true, mix: Mix::Udp };
+const PPPOE: Access = Access { pppoe: true, nat: false, mix: Mix::Udp };
+const PPPOE_NAT: Access = Access { pppoe: true, nat: true, mix: Mix::Udp };
 
 // Names of the variants that serve as baselines or appear in the report.
 const DROP_PACKETS: &str = "received only, by the stack";
@@ -82,11 +99,18 @@ const NFT_NAT: &str = "kernel, port blocks in nftables";
 const TANDEM_PPPOE: &str = "Tandem, PPPoE";
 const TANDEM_PPPOE_NAT: &str = "Tandem, PPPoE, NAT";
 const TANDEM_IPOE_NAT: &str = "Tandem, IPoE, NAT";
+const CAKE: &str = "Tandem, PPPoE, NAT, cake";
+const PROVIDER_PLAIN: &str = "plain kernel routing, provider";
+const PROVIDER: &str = "Tandem, provider";
+const NFT_NEW_FLOWS: &str = "kernel, port blocks, new flows";
+const NEW_FLOWS: &str = "Tandem, rules, NAT, new flows";
 
-/// Returns all variants to compare; `many` is the subscriber count of the many-subscriber cases.
-fn variants(many: usize) -> Vec<Variant> {
+/// Returns all variants to compare.
+fn variants(
+    &ForwardArgs { subscribers: many, provider, routes, .. }: &ForwardArgs,
+) -> Vec<Variant> {
     let tandem = Kind::Tandem(XdpMode::Auto);
-    [
+    let mut all = [
         (DROP_PACKETS, Kind::DropPackets, IPOE, 1),
         (DROP_FRAMES, Kind::DropFrames, IPOE, 1),
         (DROP_PPPOE_FRAMES, Kind::DropFrames, PPPOE, 1),
@@ -100,9 +124,21 @@ fn variants(many: usize) -> Vec<Variant> {
         ("plain kernel routing, many", Kind::Plain, IPOE, many),
         ("kernel, port blocks, many", Kind::Nftables, IPOE_NAT, many),
         ("Tandem, PPPoE, NAT, many", tandem, PPPOE_NAT, many),
+        (CAKE, Kind::Cake, PPPOE_NAT, 1),
+        (PROVIDER_PLAIN, Kind::Plain, Access { mix: Mix::Provider, ..IPOE }, provider),
+        (PROVIDER, tandem, Access { mix: Mix::Provider, ..PPPOE_NAT }, provider),
+        (NFT_NEW_FLOWS, Kind::Nftables, Access { mix: Mix::NewFlows, ..IPOE_NAT }, many),
+        (NEW_FLOWS, tandem, Access { mix: Mix::NewFlows, ..PPPOE_NAT }, many),
     ]
-    .map(|(name, kind, access, subscribers)| Variant { name, kind, access, subscribers })
-    .to_vec()
+    .map(|(name, kind, access, subscribers)| Variant { name, kind, access, subscribers, routes: 0 })
+    .to_vec();
+    for (base, name) in
+        [(PROVIDER, "Tandem, provider, full table"), (NEW_FLOWS, "Tandem, new flows, full table")]
+    {
+        let base = all.iter().find(|variant| variant.name == base && routes > 0).copied();
+        all.extend(base.map(|base| Variant { name, routes, ..base }));
+    }
+    all
 }
 
 /// Median CPU time per packet in ns, for one variant and direction.
@@ -111,6 +147,8 @@ struct Cost {
     /// Including reception.
     total: f64,
     own: f64,
+    /// Share of the packets on Tandem's fast path.
+    fast: Option<f64>,
 }
 
 type Costs = BTreeMap<(&'static str, Direction), Cost>;
@@ -123,7 +161,8 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "network namespaces and BPF programs need root");
     ensure!(args.rounds > 0 && args.packets > 0, "--rounds and --packets must be at least 1");
     let most = Subscriber::MAX;
-    ensure!((2..=most).contains(&args.subscribers), "--subscribers must be between 2 and {most}");
+    let are_valid = [args.subscribers, args.provider].iter().all(|n| (2..=most).contains(n));
+    ensure!(are_valid, "--subscribers and --provider must be between 2 and {most}");
     let report = measure(args)?;
     if args.json {
         println!("{}", serde_json::to_string(&report)?);
@@ -141,7 +180,7 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     gateway::silence_ipv6()?;
     let mut drops = Drops::load()?;
     let mut gateways = Vec::new();
-    for (n, variant) in variants(args.subscribers).into_iter().enumerate() {
+    for (n, variant) in variants(args).into_iter().enumerate() {
         let gateway = Gateway::build(n, variant, &mut drops)
             .with_context(|| format!("{}, gateway {n}", variant.name))?;
         gateways.push(gateway);
@@ -151,15 +190,16 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     let mut outsides = Vec::new();
     for gateway in &gateways {
         let mut outside = Vec::new();
-        for direction in [Direction::Up, Direction::Down] {
+        let has_replies = gateway.variant.access.mix != Mix::NewFlows;
+        for direction in [Direction::Up].into_iter().chain(has_replies.then_some(Direction::Down)) {
             let track = Track::open(gateway, direction, &mut outside, &mut drops)
                 .with_context(|| format!("{}, {direction:?}", gateway.variant.name))?;
-            tracks.push((gateway.variant.name, track));
+            tracks.push((gateway, track));
         }
         outsides.push(outside);
     }
-    let costs = rounds(args, &tracks)?;
-    print_costs(&gateways, &costs, args.subscribers);
+    let costs = rounds(args, &mut tracks)?;
+    print_costs(&gateways, &costs, args);
     let runs = PROGRAM_RUNS.min(args.packets);
     for (gateway, outside) in gateways.iter().zip(&outsides) {
         if [TANDEM_IPOE_NAT, TANDEM_PPPOE_NAT].contains(&gateway.variant.name) {
@@ -174,30 +214,38 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
 }
 
 /// Measures every track in each round and returns the medians.
-fn rounds(args: &ForwardArgs, tracks: &[(&'static str, Track)]) -> Result<Costs> {
-    let mut times = vec![Vec::new(); tracks.len()];
+fn rounds(args: &ForwardArgs, tracks: &mut [(&Gateway, Track)]) -> Result<Costs> {
+    // For each track: the times, the packets sent, and those on the fast path.
+    let mut results = vec![(Vec::new(), 0, 0); tracks.len()];
     for _ in 0..args.rounds {
-        for ((name, track), times) in tracks.iter().zip(&mut times) {
-            let ns = track.measure(args.packets * track.turn);
-            times.push(ns.with_context(|| format!("{name}, {:?}", track.direction))?);
+        for ((gateway, track), (times, sent, fast)) in tracks.iter_mut().zip(&mut results) {
+            let plane = gateway.dataplane.as_ref();
+            let fast_packets = || plane.map_or(0, |plane| plane.fast_packets().iter().sum::<u64>());
+            // The daemon would replicate these.
+            while plane.is_some_and(|plane| !plane.take_sync_entries().is_empty()) {}
+            let before = fast_packets();
+            let measured = track.measure(args.packets);
+            let (ns, packets) = measured
+                .with_context(|| format!("{}, {:?}", gateway.variant.name, track.direction))?;
+            times.push(ns);
+            *sent += packets;
+            *fast += fast_packets() - before;
         }
     }
-    let total: BTreeMap<_, f64> = tracks
-        .iter()
-        .zip(&mut times)
-        .map(|((name, track), times)| ((*name, track.direction), median(times)))
-        .collect();
-    let cost = |(name, track): &(&'static str, Track)| {
-        let at = (*name, track.direction);
+    let mut costs = Costs::new();
+    // The variants that only receive come first.
+    for ((gateway, track), (times, sent, fast)) in tracks.iter().zip(&mut results) {
         let reception = match (track.native, track.pppoe) {
             (true, false) => DROP_FRAMES,
             (true, true) => DROP_PPPOE_FRAMES,
             (false, _) => DROP_PACKETS,
         };
-        let own = total[&at] - total[&(reception, track.direction)];
-        (at, Cost { total: total[&at], own })
-    };
-    Ok(tracks.iter().map(cost).collect())
+        let total = median(times);
+        let own = costs.get(&(reception, track.direction)).map_or(0.0, |cost| total - cost.total);
+        let fast = gateway.dataplane.is_some().then(|| precise(*fast) / precise(*sent));
+        costs.insert((gateway.variant.name, track.direction), Cost { total, own, fast });
+    }
+    Ok(costs)
 }
 
 /// Returns the median (the upper one for an even count); zero if empty.
@@ -206,25 +254,43 @@ fn median(values: &mut [f64]) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-fn print_costs(gateways: &[Gateway], costs: &Costs, many: usize) {
+fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {
     println!(
         "CPU time per 64-byte packet (excluding reception), and packets per second on one core (including it)"
     );
-    println!("{:<34} {:>9} {:>12} {:>9} {:>12}", "", "UP ns", "1000/s", "DOWN ns", "1000/s");
+    println!(
+        "{:<34} {:>9} {:>9} {:>6} {:>9} {:>9} {:>6}",
+        "", "UP ns", "1000/s", "fast", "DOWN ns", "1000/s", "fast"
+    );
     for gateway in gateways {
         let name = gateway.variant.name;
         let text = |direction| {
-            let Cost { total, own } = costs[&(name, direction)];
-            format!("{own:>9.0} {:>12.0}", 1e6 / total.max(1.0))
+            let Some(Cost { total, own, fast }) = costs.get(&(name, direction)) else {
+                return String::new();
+            };
+            let fast = fast.map(|share| format!("{:.1}%", 100.0 * share)).unwrap_or_default();
+            format!("{own:>9.0} {:>9.0} {fast:>6}", 1e6 / total.max(1.0))
         };
         println!("{name:<34} {} {}", text(Direction::Up), text(Direction::Down));
     }
-    println!("many: {many} subscribers with one flow each; otherwise one subscriber with 64 flows");
+    let ForwardArgs { subscribers, provider, .. } = args;
+    println!(
+        "many, new flows: {subscribers} subscribers; provider: {provider}; otherwise one subscriber with 64 flows"
+    );
+    let shaped = gateways.iter().filter(|gateway| gateway.variant.kind == Kind::Cake);
+    for shaped in
+        shaped.filter_map(|gateway| gateway.dataplane.as_ref()?.shaped(model::SessionId(1)))
+    {
+        if shaped.by != "cake" {
+            println!("cake: this kernel lacks CAKE, so the row uses its fallback, {}", shaped.by);
+        }
+    }
 }
 
 fn report(costs: &Costs) -> Report {
     let ns = |name, direction| (costs[&(name, direction)].own * 10.0).round() / 10.0;
     let (up, down) = (Direction::Up, Direction::Down);
+    let fast = |direction| costs[&(PROVIDER, direction)].fast.unwrap_or_default();
     let ratio = |direction| {
         let ratio = costs[&(TANDEM_PPPOE_NAT, direction)].own / costs[&(PLAIN, direction)].own;
         (ratio * 100.0).round() / 100.0
@@ -241,8 +307,17 @@ fn report(costs: &Costs) -> Report {
             pppoe_nat_down: ns(TANDEM_PPPOE_NAT, down),
             ipoe_nat_up: ns(TANDEM_IPOE_NAT, up),
             ipoe_nat_down: ns(TANDEM_IPOE_NAT, down),
+            provider_up: ns(PROVIDER, up),
+            provider_down: ns(PROVIDER, down),
+            provider_plain_up: ns(PROVIDER_PLAIN, up),
+            provider_plain_down: ns(PROVIDER_PLAIN, down),
+            cake_up: ns(CAKE, up),
+            cake_down: ns(CAKE, down),
+            new_flow: ns(NEW_FLOWS, up),
+            nft_nat_new_flow: ns(NFT_NEW_FLOWS, up),
         },
         ratio_vs_plain: Ratio { up: ratio(up), down: ratio(down) },
+        provider_fast_percent: ((fast(up) + fast(down)) * 500.0).round() / 10.0,
     }
 }
 

@@ -39,7 +39,7 @@ pub struct RestartArgs {
     #[arg(long, default_value_t = 50_000)]
     pub aged: u16,
     /// Raft log entries after that state's snapshot. The default is just below the number that triggers the next one.
-    #[arg(long, default_value_t = 95_000)]
+    #[arg(long, default_value_t = 47_500)]
     pub aged_entries: u64,
     /// Restarts per log size.
     #[arg(long, default_value_t = 3)]

@@ -1,6 +1,7 @@
 //! `bench setup`: PPPoE and DHCP session setup rate, compared with Kea.
 
 mod cost;
+mod plan_change;
 
 use super::api::keep_data_in;
 use super::etcd::Scratch;
@@ -14,6 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use api::types::{InitRequest, PoolInit};
 use cost::{Cost, PerSession, Reading};
 use dataplane::boottime_now;
+use plan_change::PlanChange;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,6 +115,7 @@ struct Report {
     ratio_vs_kea: f64,
     rss_bytes_per_session: cost::Rss,
     sessions: u64,
+    plan_change: PlanChange,
     per_session: BTreeMap<Kind, PerSession>,
     /// Figures per server and offered rate.
     dhcp: BTreeMap<Server, BTreeMap<u32, Figures>>,
@@ -169,7 +172,7 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     let now = bench.lab.cluster.owner().await?;
     let is_same = owner == now || stalls.may_have_cost_a_lease();
     ensure!(is_same, "the group moved from {owner} to {now} in load");
-    let report = bench.report()?;
+    let report = bench.report(plan_change::measure(&bench.lab.cluster).await?)?;
     if !args.json {
         print_table(&report);
     }
@@ -292,7 +295,7 @@ impl Bench {
         Ok(())
     }
 
-    fn report(&self) -> Result<Report> {
+    fn report(&self, plan_change: PlanChange) -> Result<Report> {
         let mut dhcp: BTreeMap<Server, BTreeMap<u32, Figures>> = BTreeMap::new();
         for ((server, offered), turns) in &self.dhcp {
             dhcp.entry(*server).or_default().insert(*offered, Figures::of(turns));
@@ -315,6 +318,7 @@ impl Bench {
             ratio_vs_kea: ratio(kea),
             rss_bytes_per_session: all.per_session().rss_bytes,
             sessions: all.sessions,
+            plan_change,
             per_session: self.costs.iter().map(|(kind, c)| (*kind, c.per_session())).collect(),
             dhcp,
         })
@@ -338,6 +342,8 @@ fn print_table(report: &Report) {
         report.ratio_vs_kea, report.ratio_vs_hot_standby
     );
     println!("PPPoE sessions per second: {}", report.pppoe_per_s);
+    let PlanChange { sessions, ms } = report.plan_change;
+    println!("A plan change reached {sessions} sessions in {ms} ms");
     println!("\nPER SESSION  ACTIVE BYTES STANDBY BYTES  SENT BETWEEN NODES  FLUSHES");
     for (kind, per) in &report.per_session {
         let cost::Rss { owner, standby } = per.rss_bytes;

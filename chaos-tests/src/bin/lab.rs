@@ -39,6 +39,10 @@ enum Task {
     Companions(access::services::ServicesArgs),
     /// Test multi-WAN, BGP and IPsec across a failover.
     Core(access::services::ServicesArgs),
+    /// Test plans, the walled garden, quotas and the assignment log with a billing system's attributes.
+    Billing(access::services::ServicesArgs),
+    /// Test a routed core with BIRD and FRR, with BGP and OSPF, and measure the outage of each fault.
+    Routed(bench::routed::RoutedArgs),
     /// Measure the traffic outage of each fault.
     BenchFailover(bench::FailoverArgs),
     /// Measure API reads and writes, compared with etcd.
@@ -126,6 +130,8 @@ fn run(task: Task) -> Result<()> {
         | Task::Access(_)
         | Task::Companions(_)
         | Task::Core(_)
+        | Task::Billing(_)
+        | Task::Routed(_)
         | Task::BenchFailover(_)
         | Task::BenchApi(_)
         | Task::BenchSetup(_)
@@ -200,7 +206,9 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Demo(args) => return demo::run(args).await,
         Task::Access(args) => access::run(args).await,
         Task::Companions(args) => access::services::run(args).await,
+        Task::Billing(args) => access::services::billing::run(args).await,
         Task::Core(args) => access::services::core::run(args).await,
+        Task::Routed(args) => bench::routed::run(args).await,
         Task::BenchFailover(args) => bench::failover(args).await,
         Task::BenchApi(args) => bench::api::run(args).await,
         Task::BenchSetup(args) => bench::setup::run(args).await,

@@ -182,6 +182,11 @@ mod tests {
             bytes_in: None,
             bytes_out: None,
             seconds: None,
+            plan: None,
+            restricted: None,
+            assigned: Vec::new(),
+            circuit_id: Default::default(),
+            mac_address: Default::default(),
         };
         SubscriberEvent { event: kind, timestamp: String::new(), id: at(id), data }
     }

@@ -11,7 +11,11 @@ use std::fs;
 use std::path::Path;
 
 /// Required programs and their Debian packages.
-const NEEDED: [(&str, &str); 4] = [
+const NEEDED: [(&str, &str); 8] = [
+    ("/usr/sbin/unbound", "unbound"),
+    ("/usr/sbin/chronyd", "chrony"),
+    ("/usr/bin/dig", "bind9-dnsutils"),
+    ("/usr/bin/openssl", "openssl"),
     ("/usr/lib/polkit-1/polkitd", "polkitd"),
     ("/usr/sbin/sshd", "openssh-server"),
     ("/usr/lib/frr/frr-reload.py", "frr-pythontools"),
@@ -24,13 +28,14 @@ for version in 1 2; do
     printf 'Package: probe\nVersion: %s\nArchitecture: all\nMaintainer: nobody\nDescription: empty\n' $version > /tmp/probe/DEBIAN/control
     dpkg-deb --build /tmp/probe .
 done
+rm -f /var/lib/man-db/auto-update
 dpkg --install probe_1_all.deb
 if [ "$1" = both ]; then
     cp /root/tandem.deb .
     dpkg-deb --raw-extract tandem.deb /tmp/newer
     sed -i 's/^Version: .*/&+newer/' /tmp/newer/DEBIAN/control
     dpkg-deb -Znone --build /tmp/newer newer.deb
-    rm -r /tmp/newer /var/lib/man-db/auto-update || true
+    rm -r /tmp/newer
 fi
 dpkg-scanpackages --multiversion . > Packages
 rm -f /etc/apt/sources.list.d/*
@@ -44,13 +49,13 @@ echo "$GRUB_TERMINAL: $GRUB_CMDLINE_LINUX" > /boot/applied
 "#;
 
 /// The API of one machine, as an administrator.
-struct Admin<'a> {
-    machine: &'a Machine,
+pub(super) struct Admin<'a> {
+    pub(super) machine: &'a Machine,
     token: String,
 }
 
 impl<'a> Admin<'a> {
-    fn of(machine: &'a Machine) -> Result<Self> {
+    pub(super) fn of(machine: &'a Machine) -> Result<Self> {
         let login = json!({ "username": "admin", "password": ADMIN_PASSWORD });
         let answer =
             Self { machine, token: String::new() }.request("POST", "auth/login", &login)?;
@@ -69,13 +74,13 @@ impl<'a> Admin<'a> {
     }
 
     /// Sends a request that must succeed and returns its `data`.
-    fn request_ok(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+    pub(super) fn request_ok(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let mut answer = self.request(method, path, body)?;
         ensure!(answer["status"] == "ok", "{method} {path}: {answer}");
         Ok(answer["data"].take())
     }
 
-    fn get(&self, path: &str) -> Result<Value> {
+    pub(super) fn get(&self, path: &str) -> Result<Value> {
         self.request_ok("GET", path, &Value::Null)
     }
 
@@ -173,54 +178,19 @@ impl<'a> Admin<'a> {
         ensure!(self.version("tandem")? == old, "no rollback happened");
         Ok(())
     }
-
-    /// Checks that managed services run as systemd units with the generated configuration.
-    async fn services(&self) -> Result<()> {
-        let bgp = json!({ "enabled": true, "asn": 65001, "neighbors": { "core": { "address": "10.254.0.254", "asn": 65000 } } });
-        for (path, value) in [("bgp", bgp), ("vpn.address", json!("203.0.113.250"))] {
-            self.request_ok("POST", "system/config/set", &json!({ "path": path, "value": value }))?;
-        }
-        self.request_ok("POST", "system/config/commit", &json!({}))?;
-        self.request_ok(
-            "POST",
-            "vpn/ipsec",
-            &json!({ "remote_addr": "198.51.100.1", "remote_networks": ["192.168.7.0/24"] }),
-        )?;
-        until("they run on both data nodes", TIMEOUT, || {
-            let nodes = self.get("services")?["nodes"].take();
-            let all = nodes
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(|node| node["services"].as_array())
-                .flatten();
-            ensure!(
-                all.filter(|one| one["running"] == true && one["name"] != "frr").count() == 6,
-                "{nodes}"
-            );
-            let (bgp, site) = (
-                self.get("routing/bgp/summary")?,
-                self.get("vpn/ipsec")?["tunnels"][0]["state"].take(),
-            );
-            ensure!(bgp["neighbors"][0]["remote_as"] == 65000, "{bgp}");
-            ensure!(site["node"].is_string() && site["problem"].is_null(), "{site}");
-            Ok(())
-        })
-        .await
-    }
 }
 
 impl Site {
+    /// Tests the managed services and host management, and ends with a change to a routed core.
     pub(super) async fn host_management(&mut self, subscribers: &Subscribers) -> Result<()> {
         if let Some((_, package)) = NEEDED.iter().find(|(program, _)| !Path::new(program).exists())
         {
             println!("SKIPPED: host management: package {package} is not installed");
             return Ok(());
         }
+        let peers = self.services(subscribers).await?;
         let all = self.machines.iter().map(Admin::of).collect::<Result<Vec<_>>>()?;
         let [standby, owner, witness] = &all[..] else { anyhow::bail!("a site is three machines") };
-        standby.services().await?;
-        self.print("FRR and strongSwan run as units with the generated configuration");
         witness.ssh()?;
         witness.files()?;
         self.print("sshd, DNS resolvers and serial console match the API settings");
@@ -235,7 +205,16 @@ impl Site {
             "updates/schedule",
             &json!({ "enabled": true, "day_of_week": day, "time": time, "auto_install": true }),
         )?;
-        until("the maintenance window installs the newer package", 2 * TIMEOUT, || {
+        let mut together = false;
+        until("the maintenance window installs the newer package", 8 * TIMEOUT, || {
+            let is_installing = |admin: &Admin<'_>| {
+                admin
+                    .machine
+                    .property("tandem-machine@install", "ActiveState")
+                    .is_ok_and(|state| state == "activating")
+            };
+            // The first is asked again, in case the turn has passed to the second meanwhile.
+            together |= [standby, owner, standby].into_iter().all(is_installing);
             for admin in [standby, owner] {
                 ensure!(
                     admin.get("updates/history")?["jobs"][0]["action"] == "install"
@@ -246,13 +225,17 @@ impl Site {
             Ok(())
         })
         .await?;
+        ensure!(!together, "both data nodes installed packages at the same time");
+        self.wait("both nodes are back in service", |_| true).await?;
+        self.make_active("bng2").await?;
         self.print(
             "packages update on request and in the maintenance window; Tandem updates and rolls back only on request",
         );
         owner.request_ok("POST", "updates/reboot", &Value::Null)?;
         let second = witness.request("POST", "updates/reboot", &Value::Null)?;
         ensure!(second.to_string().contains("node bng2 is restarting"), "{second}");
-        self.reboot(subscribers).await
+        self.reboot(subscribers).await?;
+        self.route_by_ospf(&peers, subscribers).await
     }
 
     /// Checks the reboot of the active node, which the caller has requested.

@@ -1,15 +1,16 @@
 //! Runs one `bngd` process per node namespace and forms a cluster through the API.
 
 mod members;
+mod profile;
 
-use super::topology::{Topology, mgmt, node_name, node_ns};
+use super::topology::{Topology, loopback, mgmt, node_name, node_ns};
 use super::{disk, netns, wall_clock};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::types::{ClusterStatus, FailoverRequest, InitRequest, RaftState};
 pub(crate) use members::pool;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorum_lease::Timing;
+pub use profile::Profile;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -63,44 +64,6 @@ impl std::fmt::Display for NodeName {
     }
 }
 
-/// Timer profile of a lab cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Profile {
-    /// 5 / 30 ms; rejected like `fast`.
-    Fastest,
-    /// 10 / 80 ms; rejected on hosts that cannot meet these timers.
-    Fast,
-    /// 25 / 200 ms.
-    #[default]
-    Default,
-    /// 200 / 1500 ms.
-    Wan,
-}
-
-impl Profile {
-    /// The name in the daemon's configuration.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Fastest => "fastest",
-            Self::Fast => "fast",
-            Self::Default => "default",
-            Self::Wan => "wan",
-        }
-    }
-
-    /// The duration of a quorum lease.
-    #[must_use]
-    pub fn lease(self) -> Duration {
-        match self {
-            Self::Fastest => Timing::FASTEST.lease,
-            Self::Fast => Timing::FAST.lease,
-            Self::Default => Timing::DEFAULT.lease,
-            Self::Wan => Timing::WAN.lease,
-        }
-    }
-}
-
 /// Settings of a lab cluster.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -126,6 +89,8 @@ pub struct Settings {
     pub more_access: &'static str,
     /// Whether each daemon gets a private `/run/wireguard` for the sockets of `wireguard-go`.
     pub own_tunnels: bool,
+    /// Whether the data nodes use the links `core1` and `core2` of a routed core, and their [`loopback`] address.
+    pub is_routed: bool,
     /// Hook that edits the default `cluster init` request (two plain pools and the users).
     pub adjust: fn(&mut InitRequest),
 }
@@ -150,6 +115,7 @@ impl Settings {
             frr_socket: None,
             more_access: "",
             own_tunnels: false,
+            is_routed: false,
             adjust: |_| {},
         })
     }
@@ -173,8 +139,9 @@ impl Cluster {
     /// # Errors
     /// The first failure; the logs stay in the lab directory until the next cleanup.
     pub async fn start(topology: Topology, settings: Settings) -> Result<Self> {
-        let clients =
-            (0..topology.nodes).map(|i| client_of(i, REQUEST_TIMEOUT)).collect::<Result<_>>()?;
+        let clients = (0..topology.nodes)
+            .map(|i| client_of(i, settings.profile.request_timeout()))
+            .collect::<Result<_>>()?;
         let children = (0..topology.nodes).map(|_| None).collect();
         let starts = Arc::new((0..topology.nodes).map(|_| AtomicUsize::new(0)).collect());
         let preferred = AtomicUsize::new(0);
@@ -200,7 +167,7 @@ impl Cluster {
         &self.clients[node.0]
     }
 
-    /// Sends a request to the node that responded last, then to the others. A hung node costs [`REQUEST_TIMEOUT`].
+    /// Sends a request to the node that responded last, then to the others. A hung node costs the request timeout.
     ///
     /// # Errors
     /// The error of each node.
@@ -274,8 +241,14 @@ impl Cluster {
         );
         if let Some(shaper) = self.settings.shapers.get(node.0).filter(|_| !witness) {
             let frr = self.settings.frr_socket.map(|of| format!("frr_socket = {:?}\n", of(node.0)));
+            let core = if self.settings.is_routed {
+                text += &format!("additional_addresses = [\"{}\"]\n", loopback(node.0));
+                "routed_core = [\"core1\", \"core2\"]"
+            } else {
+                "core = \"core\""
+            };
             text += &format!(
-                "\n[dataplane]\ncore = \"core\"\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
+                "\n[dataplane]\n{core}\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
                 frr.unwrap_or_default(),
                 self.settings.more_access
             );
@@ -454,6 +427,22 @@ impl Cluster {
             child.wait()?;
         }
         Ok(())
+    }
+
+    /// Kills a node's daemon, but lets its managed services run on as they do under systemd. They stop when the
+    /// returned pipes are closed.
+    ///
+    /// # Errors
+    /// Fails if the daemon is not running.
+    pub fn kill_without_services(&mut self, node: NodeName) -> Result<Vec<std::fs::File>> {
+        let process = self.children[node.0].as_ref().context("it is not running")?.id();
+        let files = std::fs::read_dir(format!("/proc/{process}/fd"))?.flatten().map(|fd| fd.path());
+        let is_pipe = |path: &PathBuf| {
+            path.read_link().is_ok_and(|target| target.to_string_lossy().starts_with("pipe:"))
+        };
+        let open = |path| std::fs::File::options().read(true).write(true).open(path).ok();
+        let pipes = files.filter(is_pipe).filter_map(open).collect();
+        self.kill(node).map(|()| pipes)
     }
 
     /// Starts a node's daemon. A previous process gets 2 s to exit and is then killed.

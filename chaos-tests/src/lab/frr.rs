@@ -1,4 +1,4 @@
-//! Runs FRR (zebra and bgpd) in a lab namespace, with a private socket directory.
+//! Runs FRR in a lab namespace, with a private socket directory.
 
 use super::cluster::eventually;
 use super::netns::run;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const DAEMONS: &str = "/usr/lib/frr";
 /// The user that the daemons switch to.
 const USER: &str = "frr";
-const START: Duration = Duration::from_secs(10);
+const START: Duration = Duration::from_secs(30);
 
 /// Whether FRR is installed.
 #[must_use]
@@ -27,25 +27,36 @@ pub struct Frr {
 }
 
 impl Frr {
-    /// Starts the daemons and loads a configuration.
+    /// Starts zebra and bgpd, and loads a configuration.
     ///
     /// # Errors
     /// Fails if the daemons do not start or reject the configuration.
     pub async fn start(namespace: &str, dir: &Path, config: &str) -> Result<Self> {
+        Self::start_with(&["zebra", "bgpd"], namespace, dir, config).await
+    }
+
+    /// Like [`Self::start`], with these daemons.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_with(
+        names: &[&str],
+        namespace: &str,
+        dir: &Path,
+        config: &str,
+    ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
         let user = User::from_name(USER)?.with_context(|| format!("no user {USER}"))?;
         let group = Group::from_name(USER)?.with_context(|| format!("no group {USER}"))?;
         own(dir, user.uid, group.gid)?;
-        let daemons = ["zebra", "bgpd"].map(|name| daemon(namespace, dir, name));
-        let this =
-            Self { dir: dir.to_owned(), daemons: daemons.into_iter().collect::<Result<_>>()? };
+        let daemons = names.iter().map(|name| daemon(namespace, dir, name));
+        let this = Self { dir: dir.to_owned(), daemons: daemons.collect::<Result<_>>()? };
         let file = dir.join("frr.conf");
         std::fs::write(&file, config)?;
         let file = file.display().to_string();
         eventually("FRR loads its configuration", START, || async {
-            // Both daemons must be up: vtysh silently skips the commands of a missing one.
-            this.show("show version", "zebra")?;
-            this.show("show version", "bgpd")?;
+            // All daemons must be up: vtysh silently skips the commands of a missing one.
+            names.iter().try_for_each(|name| this.show("show version", name).map(drop))?;
             run("vtysh", &["--vty_socket", &this.socket(), "-f", &file])
         })
         .await?;

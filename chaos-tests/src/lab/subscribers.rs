@@ -241,12 +241,13 @@ impl Shared {
 }
 
 /// A command for the subscriber thread.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum SubscriberCommand {
     Connect(usize),
     Disconnect(usize),
     Vanish(usize),
     Spoof(usize, Ipv6Addr),
+    OpenFlows(usize, std::ops::Range<u16>),
 }
 
 /// Running subscribers. Dropping them stops the threads without disconnecting.
@@ -361,6 +362,11 @@ impl Subscribers {
     /// Sends a packet from subscriber `i` with an arbitrary IPv6 source.
     pub fn spoof(&self, i: usize, source: Ipv6Addr) {
         self.send(SubscriberCommand::Spoof(i, source));
+    }
+
+    /// Sends a datagram from each of these ports of subscriber `i`.
+    pub fn open_flows(&self, i: usize, ports: std::ops::Range<u16>) {
+        self.send(SubscriberCommand::OpenFlows(i, ports));
     }
 
     fn send(&self, command: SubscriberCommand) {

@@ -46,6 +46,12 @@ pub fn mgmt(i: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 255, 0, u8::try_from(i + 1).unwrap_or(u8::MAX))
 }
 
+/// Loopback address of node `i` on a routed core.
+#[must_use]
+pub fn loopback(i: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 254, 255, u8::try_from(i + 1).unwrap_or(u8::MAX))
+}
+
 /// Name of node `i`, from 0.
 #[must_use]
 pub fn node_name(i: usize) -> String {
@@ -177,8 +183,21 @@ impl Topology {
         ip_batch(Some("tdm-ops"), "addr add 10.255.0.254/24 dev mgmt\n")
     }
 
+    /// Connects two interfaces through a switch of their own, whose ports are `NAME-a` and `NAME-b`. One end keeps its
+    /// carrier when the other dies.
+    ///
+    /// # Errors
+    /// Fails on a kernel error.
+    pub fn add_link(&self, name: &str, ends: [(&str, &str); 2]) -> Result<()> {
+        self.add_switch(name)?;
+        let mut ends = ends.into_iter().zip(["a", "b"]);
+        ends.try_for_each(|((ns, inside), end)| {
+            self.plug(ns, inside, name, &format!("{name}-{end}"))
+        })
+    }
+
     /// Connects a namespace to a lab switch with a veth pair.
-    fn plug(&self, ns: &str, inside: &str, bridge: &str, outside: &str) -> Result<()> {
+    pub(crate) fn plug(&self, ns: &str, inside: &str, bridge: &str, outside: &str) -> Result<()> {
         self.cable((ns, inside), ("tdm-sw", outside), &format!("br-{bridge}"))
     }
 

@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::format::time;
 use crate::global::Global;
 use crate::output;
+use api::ClientError;
 use api::model::{ClusterId, Revision, Secret};
 use api::types::operations::{BackupRequest, RecoverRequest};
 use clap::Args;
@@ -108,7 +109,15 @@ pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), C
     let key = Secret::new(read_file(&args.key_file)?.trim());
     let file = File::open(&args.file).map_err(|e| CliError::file(&args.file, e))?;
     let client = global.bootstrap_client()?;
-    let answer = client.restore(file, &key, args.force, &args.bootstrap.token()?).await?;
+    let token = args.bootstrap.token()?;
+    // A node that refuses the caller closes the connection during the upload, which can hide its reason. An empty backup
+    // changes nothing and brings that reason out.
+    let empty = File::open("/dev/null").map_err(|e| CliError::file("/dev/null", e))?;
+    match client.restore(empty, &key, args.force, &token).await {
+        Ok(_) | Err(ClientError::Api { status: 422, .. }) => {}
+        Err(refusal) => return Err(refusal.into()),
+    }
+    let answer = client.restore(file, &key, args.force, &token).await?;
     output::answer(global.json, &answer, |restored| {
         format!(
             "cluster {} restored from a backup of {}, with {} sessions; this is node {}\nfingerprint {}\n\

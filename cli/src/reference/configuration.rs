@@ -208,6 +208,7 @@ fn probe_default(key: &Property) -> Value {
         "core",
         0,
         4,
+        6,
         10,
         56,
         100,

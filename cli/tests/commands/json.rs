@@ -29,7 +29,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 135] = [
+const COMMANDS: [(&str, &str); 140] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -56,6 +56,10 @@ const COMMANDS: [(&str, &str); 135] = [
     ("cluster promote", "bng2"),
     ("cluster transfer-leader", ""),
     ("cluster backup", "DIR/backup --key-file DIR/backup.key"),
+    ("plan list", ""),
+    ("routing neighbors", ""),
+    ("routing announced", ""),
+    ("node ports", "bng1"),
     ("node drain", "bng1"),
     ("node undrain", "bng1"),
     ("group list", ""),
@@ -75,6 +79,7 @@ const COMMANDS: [(&str, &str); 135] = [
     ("subscriber show", "u1"),
     ("subscriber set", "u1 --down 5M --up 5M"),
     ("subscriber disable", "u1"),
+    ("subscriber restrict", "u1"),
     ("subscriber enable", "u1"),
     ("subscriber import", "DIR/customers.csv"),
     ("subscriber export", ""),

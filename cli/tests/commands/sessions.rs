@@ -171,8 +171,8 @@ fn addresses_are_shown_and_their_holders_found(site: &Site) -> [String; 2] {
         (
             &lookup,
             "
-USER  MAC  PRIVATE  PORTS  FROM  UNTIL  SESSION
-user0@dev  02:00:00:00:00:00  100.64.0.2  *  *  -  *",
+USER  MAC  PRIVATE  PORTS  FROM  UNTIL  SESSION  CIRCUIT ID
+user0@dev  02:00:00:00:00:00  100.64.0.2  *  *  -  *  -",
         ),
     ];
     for (args, want) in rows {

@@ -62,12 +62,14 @@ pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
 /// Returns a session's addresses and rate limit.
 pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail> {
     let nat = session.nat.as_ref();
+    let blocks = nat.into_iter().chain(&session.extra_blocks);
+    let ports: Vec<_> = blocks.map(|b| format!("{} to {}", b.first_port, b.last_port)).collect();
     let ipv6 = session.ipv6.as_ref();
     let full = Some(session.refused_packets).filter(|packets| *packets > 0);
     details([
         ("IPv4 address", Some(session.ip_address.to_string())),
         ("Public address", nat.map(|nat| nat.public.to_string())),
-        ("Public ports", nat.map(|nat| format!("{} to {}", nat.first_port, nat.last_port))),
+        ("Public ports", nat.map(|_| ports.join(", "))),
         (
             "Port block exhausted",
             full.map(|packets| format!("{} dropped", text::plural(packets, "packet"))),
@@ -77,6 +79,9 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("IPv6 address", ipv6.and_then(|ipv6| to_text(ipv6.address))),
         ("Gateway", to_text(session.gateway)),
         ("Pool", Some(session.pool.clone())),
+        ("Plan in effect", session.plan.clone()),
+        ("Quota", session.over_quota.then(|| "used up".to_owned())),
+        ("In the walled garden by", session.restricted.clone()),
         ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
         ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
     ])
@@ -92,6 +97,7 @@ pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
         ("Assigned pool", customer.pool.clone()),
         ("Valid through", customer.last_day.clone()),
         ("Suspended", is_suspended.then(|| "yes".to_owned())),
+        ("Restricted", (customer.state == UserState::Restricted).then(|| "yes".to_owned())),
         ("Note", Some(customer.note.clone())),
     ])
 }

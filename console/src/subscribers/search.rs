@@ -64,7 +64,7 @@ impl Matches {
         for customer in &self.customers.users {
             let about = match customer.state {
                 UserState::Active => customer.plan.clone(),
-                UserState::Suspended => "suspended".to_owned(),
+                UserState::Suspended | UserState::Restricted => customer.state.to_string(),
             };
             offline.entry(&customer.username).or_insert(about);
         }

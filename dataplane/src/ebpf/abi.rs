@@ -1,5 +1,6 @@
-//! Rust mirrors of the map layouts in `bpf/common.h`, and conversions to and from session types.
+//! Rust mirrors of the map layouts in `bpf/`, and conversions to and from session types.
 
+use crate::config::core::Core;
 use crate::config::{Networks6, PoolRoute, SessionEntry, Shaper};
 use crate::fast_path::ports::FastPathPorts;
 use crate::session_table::IndexedSession;
@@ -10,43 +11,61 @@ use std::net::Ipv4Addr;
 
 /// Maximum groups per node: the size of the fence array, and the range of the slot field in a packet mark.
 pub(crate) const GROUPS_MAX: usize = 64;
+/// `RULE_WORDS` of `bpf/classifier.h`.
+pub(crate) const RULE_WORDS: usize = 48;
 /// Policer burst size, as time at the full rate.
 const POLICER_BURST_NS: u64 = 100_000_000;
 /// Minimum burst size, so that TCP can send a window at low rates.
 const POLICER_BURST_BYTES_MIN: u64 = 10 * 1514;
 /// MTU of an IPoE session, in bytes.
 const MTU_IPOE: u16 = 1500;
-/// Largest minor number of a session's HTB class. 0xfffe is the probe class and 0xffff is reserved.
-pub(crate) const CLASS_INDEX_MAX: u32 = 0xfffd;
+/// Largest minor number of a session's HTB class. Its qdisc's handle is one more; higher handles are for the trees.
+pub(crate) const CLASS_INDEX_MAX: u32 = 0xffde;
 
 pub(crate) const F_POLICE: u8 = 0x01;
 pub(crate) const F_CLASS: u8 = 0x02;
 pub(crate) const F_S_TAG: u8 = 0x04;
 pub(crate) const F_BLOCK: u8 = 0x08;
-pub(crate) const F_FAST: u8 = 0x10;
+pub(crate) const F_REDIRECT: u8 = 0x10;
+pub(crate) const F_RESTRICT: u8 = 0x20;
 
 // Flags of `struct core`.
 pub(crate) const BY_SOURCE: u32 = 0x01;
-pub(crate) const FIREWALLED: u32 = 0x02;
+pub(crate) const TRACKED: u32 = 0x02;
+pub(crate) const BY_PORTS: u32 = 0x04;
+pub(crate) const FAST: u32 = 0x08;
+pub(crate) const CORE_XDP: u32 = 0x10;
+pub(crate) const ISOLATED: u32 = 0x20;
+pub(crate) const ROUTED: u32 = 0x40;
 
-// Packet mark layout: a two-bit signature, then group slot, class flag and session index.
+// Packet mark layout: a two-bit signature, then group slot, flags and session index.
 pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
 pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
 pub(crate) const MARK_SLOT_SHIFT: u32 = 24;
-/// Signature of inbound packets that CGNAT has translated.
+/// Signature of inbound packets that have a CGNAT mapping or a flow.
 pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
-/// Set on translated packets whose flow began on another node.
+/// Set on translated packets whose mapping comes from a node that replicates no flows.
 pub(crate) const MARK_REPLICATED: u32 = 0x0080_0000;
 /// Mark of inbound fragments that await reassembly.
 pub(crate) const MARK_FRAGMENT: u32 = MARK_SIGN_FLOW;
+/// Set on packets of a flow in the flow table.
+pub(crate) const MARK_ACCEPTED: u32 = 0x0040_0000;
+/// Keeps a packet's flow out of the flow table.
+pub(crate) const MARK_CONNTRACK: u32 = 0x0010_0000;
+/// The packet comes from a session in the walled garden.
+pub(crate) const MARK_RESTRICTED: u32 = 0x0004_0000;
+/// The packet comes from a host that sessions in the walled garden may reach.
+pub(crate) const MARK_GARDEN: u32 = 0x0002_0000;
+/// Mark of packets that CGNAT cannot translate, which get an ICMP error.
+pub(crate) const MARK_REJECT: u32 = 0xc000_0000;
 
 /// Mapping flag: the preferred port was taken, so the mapping uses another one.
 pub(crate) const M_MOVED: u8 = 0x01;
-/// Mapping flag: replicated from another node.
+/// Mapping flag: from a node that replicates no flows.
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
-pub(crate) const DROP_REASONS: [&str; 19] = [
+pub(crate) const DROP_REASONS: [&str; 20] = [
     "no_session",
     "spoofed_source",
     "fence_shut",
@@ -66,6 +85,7 @@ pub(crate) const DROP_REASONS: [&str; 19] = [
     "no_mapping",
     "no_port",
     "cluster_port",
+    "flow_limit",
 ];
 
 macro_rules! layout {
@@ -96,7 +116,15 @@ layout!(
 );
 layout!(
     /// `struct core`.
-    CoreValue, 8, { device: u32, flags: u32 }
+    CoreValue, 40, { devices: [u32; Core::INTERFACES_MAX], flags: u32, flows_max: u32 }
+);
+layout!(
+    /// `struct group_network`.
+    GroupNetworkValue, 4, { slot: u16, is_pool: u16 }
+);
+layout!(
+    /// `struct relay`.
+    RelayValue, 8, { source: [u8; 4], peer: [u8; 4] }
 );
 layout!(
     /// `struct vmac_key`.
@@ -110,18 +138,20 @@ layout!(
 );
 layout!(
     /// `struct up_value`.
-    UpValue, 48, {
+    UpValue, 56, {
         session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
+        nat_extra: [u16; 3], nat_count: u16,
         rate_bps: u64, burst_ns: u64, index: u32, address: [u8; 4],
-        port: u16, slot: u8, flags: u8, pad: [u8; 4],
+        port: u16, slot: u8, flags: u8, mtu: u16, peak: u16,
     }
 );
 layout!(
     /// `struct down_value`.
-    DownValue, 64, {
+    DownValue, 72, {
         session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
+        nat_extra: [u16; 3], nat_count: u16,
         rate_bps: u64, burst_ns: u64, index: u32, port: u16, outer: u16, inner: u16,
-        sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, pad: u16, device: u32, pad2: u32,
+        sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, peak: u16, device: u32, pad2: u32,
     }
 );
 layout!(
@@ -138,6 +168,25 @@ layout!(
 layout!(
     /// `struct mapping_event`.
     MappingEvent, 32, { outside: EndpointKey, mapping: MappingValue }
+);
+layout!(
+    /// `struct tuple`. Ports are in network order, and IPv4 addresses are mapped.
+    FlowKey, 40, {
+        source: [u8; 16], destination: [u8; 16], source_port: [u8; 2], destination_port: [u8; 2],
+        protocol: u8, is_ipv6: u8, pad: u16,
+    }
+);
+layout!(
+    /// `struct flow`.
+    FlowValue, 32, { session: u64, seen: u32, state: u8, roles: u8, port: [u8; 2], address: [u8; 16] }
+);
+layout!(
+    /// `struct flow_event`.
+    FlowEvent, 72, { key: FlowKey, flow: FlowValue }
+);
+layout!(
+    /// `struct field`, without its prefix length.
+    FieldKey, 20, { field: u32, value: [u8; 16] }
 );
 layout!(
     /// `struct control_limit`.
@@ -157,6 +206,9 @@ layout!(
     /// `struct policed_line`.
     PolicedValue, 16, { frames: u64, mac: [u8; 6], pad: u16 }
 );
+
+/// `struct rule_bits`: one bit for each rule.
+pub(crate) type RuleBits = [u64; RULE_WORDS];
 
 /// The upstream and downstream map entries of one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -208,22 +260,28 @@ pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
 pub(crate) fn records(
     placed: &IndexedSession,
     slot: u8,
-    shaper: Shaper,
+    [up_shaper, down_shaper]: [Shaper; 2],
     fast_ports: &FastPathPorts,
 ) -> SessionRecords {
     let IndexedSession { entry, index } = *placed;
     let Attachment { port, vlans, mac } = entry.attachment;
     let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
-    let block = if entry.allowed { 0 } else { F_BLOCK };
+    let block =
+        if entry.allowed { 0 } else { F_BLOCK } | if entry.is_restricted { F_RESTRICT } else { 0 };
+    let [down_limit, up_limit] = entry.limits();
     let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
-    let [up_flags, down_flags] =
-        [entry.rate.up_bps, entry.rate.down_bps].map(|bps| rate_flags(shaper, index, bps));
-    // Shaped traffic must pass through the stack to reach its HTB class.
-    let fast = if up_flags != F_CLASS && fast_ports.up.contains(&port.0) { F_FAST } else { 0 };
+    let nat_count =
+        entry.extra_blocks.iter().fold(1, |count, first| count + u16::from(*first != 0));
+    let up_flags = rate_flags(up_shaper, index, entry.rate.up_bps);
+    let down_flags = rate_flags(down_shaper, index, entry.rate.down_bps);
+    // An XDP redirect would bypass the HTB class.
+    let redirect =
+        if up_flags != F_CLASS && fast_ports.up.contains(&port.0) { F_REDIRECT } else { 0 };
     let device =
         fast_ports.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
     let mtu = if entry.pppoe_sid.is_some() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+    let mtu = entry.mtu.unwrap_or(mtu);
     SessionRecords {
         up_key: up_key(&entry),
         up: UpValue {
@@ -231,20 +289,23 @@ pub(crate) fn records(
             nat_public,
             nat_first,
             nat_size,
+            nat_extra: entry.extra_blocks,
+            nat_count,
             rate_bps: entry.rate.up_bps,
-            burst_ns: burst_ns(entry.rate.up_bps),
+            burst_ns: burst_ns(entry.rate.up_bps) + up_limit.credit_ns(),
             index,
             address: entry.address.octets(),
             port: port.0,
             slot,
-            flags: up_flags | fast | block,
-            pad: [0; 4],
+            flags: up_flags | redirect | block,
+            mtu: if entry.pppoe_sid.is_some() { mtu } else { 0 },
+            peak: up_limit.peak_256ths(),
         },
         down_key: entry.address.octets(),
         down: DownValue {
             session: entry.id.0,
             rate_bps: entry.rate.down_bps,
-            burst_ns: burst_ns(entry.rate.down_bps),
+            burst_ns: burst_ns(entry.rate.down_bps) + down_limit.credit_ns(),
             index,
             port: port.0,
             outer: vlans.outer,
@@ -256,7 +317,10 @@ pub(crate) fn records(
             nat_public,
             nat_first,
             nat_size,
-            mtu: entry.mtu.unwrap_or(mtu),
+            nat_extra: entry.extra_blocks,
+            nat_count,
+            mtu,
+            peak: down_limit.peak_256ths(),
             device,
             ..DownValue::default()
         },
@@ -290,7 +354,10 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
             first_port: down.nat_first,
             last_port: down.nat_first.saturating_add(down.nat_size - 1),
         }),
+        extra_blocks: down.nat_extra,
         allowed: down.flags & F_BLOCK == 0,
+        is_restricted: down.flags & F_RESTRICT != 0,
+        burst: None,
     };
     IndexedSession { entry, index: down.index }
 }
@@ -316,7 +383,10 @@ mod tests {
             s_tag: true,
             rate: Rate { down_bps: 8_000_000, up_bps: 0 },
             nat: None,
+            extra_blocks: [0; 3],
             allowed: true,
+            burst: None,
+            is_restricted: false,
         }
     }
 
@@ -326,10 +396,12 @@ mod tests {
             let public = Ipv4Addr::new(203, 0, 113, 5);
             let block = NatBlock { public, first_port: 1024, last_port: 65_535 };
             let nat = allowed.then_some(block);
-            let wanted =
-                IndexedSession { entry: SessionEntry { allowed, nat, ..entry() }, index: 12 };
+            let wanted = IndexedSession {
+                entry: SessionEntry { allowed, nat, extra_blocks: [4096, 0, 0], ..entry() },
+                index: 12,
+            };
             for shaper in [Shaper::Policer, Shaper::Htb] {
-                let r = records(&wanted, 5, shaper, &FastPathPorts::default());
+                let r = records(&wanted, 5, [shaper; 2], &FastPathPorts::default());
                 assert_eq!(placed(r.down_key, &r.down, GroupId(3)), wanted, "{shaper:?}");
                 for flags in [r.up.flags, r.down.flags] {
                     assert_eq!(flags & F_BLOCK == 0, allowed, "{shaper:?}");

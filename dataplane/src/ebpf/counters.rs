@@ -13,28 +13,30 @@ use std::num::NonZeroUsize;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// `struct flow` of `bpf/common.h`: one direction of a session.
+/// `struct direction` of `bpf/common.h`: one direction of a session.
 #[repr(C)]
-struct Flow {
+struct Direction {
     packets: AtomicU64,
     bytes: AtomicU64,
     dropped: AtomicU64,
     tat_ns: AtomicU64,
     refused: AtomicU64,
-    /// Port search state for TCP, UDP and ICMP: the tick when the block was full, and the part to search next.
-    search: [AtomicU32; 6],
+    /// Entries in the flow table, of flows that began in this direction.
+    flows: AtomicU32,
+    /// State of CGNAT's port search.
+    search: [AtomicU32; 5],
 }
 
-/// `struct flows`.
+/// `struct counters`.
 #[repr(C)]
-struct Flows {
-    up: Flow,
-    down: Flow,
+struct Session {
+    up: Direction,
+    down: Direction,
 }
 
-const _: () = assert!(size_of::<Flows>() == 128);
+const _: () = assert!(size_of::<Session>() == 128);
 const ENTRIES: usize = SESSIONS_MAX as usize;
-const MAP_BYTES: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Flows>()).unwrap();
+const MAP_BYTES: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Session>()).unwrap();
 
 /// The `session_flows` map, indexed by session index.
 pub(crate) struct CounterMap {
@@ -63,19 +65,19 @@ impl CounterMap {
         Ok(Self { at, _map: map })
     }
 
-    fn flows(&self) -> &[Flows] {
+    fn sessions(&self) -> &[Session] {
         // SAFETY: `open` mapped this many entries, page-aligned, and they stay mapped until drop. Any bit pattern is a
         // valid integer.
         unsafe { std::slice::from_raw_parts(self.at.cast().as_ptr(), ENTRIES) }
     }
 
-    fn at(&self, index: u32) -> Option<&Flows> {
-        self.flows().get(usize::try_from(index).ok()?)
+    fn at(&self, index: u32) -> Option<&Session> {
+        self.sessions().get(usize::try_from(index).ok()?)
     }
 
     /// Returns the counters of the session at this index.
     pub(crate) fn get(&self, index: u32) -> Counters {
-        let Some(Flows { up, down }) = self.at(index) else { return Counters::default() };
+        let Some(Session { up, down }) = self.at(index) else { return Counters::default() };
         Counters {
             bytes_up: up.bytes.load(Ordering::Relaxed),
             packets_up: up.packets.load(Ordering::Relaxed),
@@ -88,12 +90,12 @@ impl CounterMap {
 
     /// Returns how many of the session's packets were dropped because its port block was full.
     pub(crate) fn refused(&self, index: u32) -> u64 {
-        self.at(index).map_or(0, |flows| flows.up.refused.load(Ordering::Relaxed))
+        self.at(index).map_or(0, |session| session.up.refused.load(Ordering::Relaxed))
     }
 
     /// Adds traffic counted on other nodes. Concurrent updates by the eBPF programs are not lost.
     pub(crate) fn add(&self, index: u32, by: Counters) {
-        let Some(Flows { up, down }) = self.at(index) else { return };
+        let Some(Session { up, down }) = self.at(index) else { return };
         up.bytes.fetch_add(by.bytes_up, Ordering::Relaxed);
         up.packets.fetch_add(by.packets_up, Ordering::Relaxed);
         up.dropped.fetch_add(by.dropped_up, Ordering::Relaxed);
@@ -102,13 +104,29 @@ impl CounterMap {
         down.dropped.fetch_add(by.dropped_down, Ordering::Relaxed);
     }
 
+    /// Returns the outbound and inbound entries that the session at this index has in the flow table. Index 0 has the
+    /// totals.
+    pub(crate) fn flows(&self, index: u32) -> [u32; 2] {
+        let Some(Session { up, down }) = self.at(index) else { return [0; 2] };
+        [up, down].map(|way| way.flows.load(Ordering::Relaxed))
+    }
+
+    /// Corrects an earlier result of [`Self::flows`], and keeps what the eBPF programs have added since.
+    pub(crate) fn correct_flows(&self, index: u32, earlier: [u32; 2], actual: [u32; 2]) {
+        let Some(Session { up, down }) = self.at(index) else { return };
+        for ((way, earlier), actual) in [up, down].into_iter().zip(earlier).zip(actual) {
+            let correct = |now: u32| Some(now.saturating_sub(earlier).saturating_add(actual));
+            let _ = way.flows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, correct);
+        }
+    }
+
     /// Resets the counters for a new session at this index.
     pub(crate) fn clear(&self, index: u32) {
-        let Some(Flows { up, down }) = self.at(index) else { return };
-        for flow in [up, down] {
-            let words = [&flow.packets, &flow.bytes, &flow.dropped, &flow.tat_ns, &flow.refused];
+        let Some(Session { up, down }) = self.at(index) else { return };
+        for way in [up, down] {
+            let words = [&way.packets, &way.bytes, &way.dropped, &way.tat_ns, &way.refused];
             words.into_iter().for_each(|word| word.store(0, Ordering::Relaxed));
-            flow.search.iter().for_each(|word| word.store(0, Ordering::Relaxed));
+            way.search.iter().chain([&way.flows]).for_each(|word| word.store(0, Ordering::Relaxed));
         }
     }
 }

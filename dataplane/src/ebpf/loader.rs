@@ -1,22 +1,21 @@
-//! Loads the eBPF object, pins its maps and attaches its XDP and tc programs.
+//! Loads the eBPF object, pins its maps and attaches its tc programs.
 
-use crate::config::XdpMode;
 use crate::ebpf::abi::{
-    CoreValue, DROP_REASONS, DownValue, EndpointKey, GroupValue, MappingValue, PortValue,
-    PortVlanKey, UpKey, UpValue, VmacKey,
+    CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
+    GroupNetworkValue, GroupValue, MappingValue, PortValue, PortVlanKey, RelayValue, RuleBits,
+    UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
+use crate::ebpf::xdp::{ACCESS_XDP, CORE_XDP};
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
-use crate::interfaces::devices::{Devices, IngressDevice};
+use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Link;
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
-use aya::programs::links::{FdLink, PinnedLink};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
-use aya::programs::xdp::{XdpLink, XdpMode as AyaXdpMode};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
 use std::collections::BTreeSet;
@@ -27,7 +26,7 @@ use tracing::info;
 
 /// Version of the map layouts. Increment it when a layout or the meaning of a field changes: maps of another version
 /// are recreated instead of reused, with all fences shut.
-const LAYOUT: u32 = 7;
+const LAYOUT: u32 = 9;
 /// Priority of our clsact filters, chosen to avoid the low numbers that other software uses.
 pub(crate) const FILTER_PRIORITY: u16 = 182;
 const FILTER_HANDLE: u16 = 1;
@@ -35,11 +34,6 @@ const FILTER_HANDLE: u16 = 1;
 const BPF_FS_MAGIC: u32 = 0xcafe_4a11;
 const BPF_FS: &str = "/sys/fs/bpf";
 
-/// XDP modes as they appear in pin names.
-const XDP_MODES: [&str; 2] = [NATIVE, "generic"];
-const NATIVE: &str = "native";
-const ACCESS_XDP: &str = "access_xdp";
-const CORE_XDP: &str = "core_xdp";
 const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress", "core_egress"];
 
 /// Flow cache entries per direction (`bpf/flow_cache.h`): the total, and the minimum and maximum per CPU.
@@ -57,15 +51,19 @@ pub(crate) struct Maps {
     pub(crate) port_vlans: HashMap<MapData, PortVlanKey, PortValue>,
     /// Access port number to interface index.
     pub(crate) port_devices: HashMap<MapData, u32, u32>,
+    pub(crate) htb_trees: HashMap<MapData, u32, u32>,
     pub(crate) up: HashMap<MapData, UpKey, UpValue>,
     pub(crate) down: HashMap<MapData, [u8; 4], DownValue>,
     /// IPv6 prefixes, with the IPv4 address of their session.
     pub(crate) networks6: LpmTrie<MapData, [u8; 16], [u8; 4]>,
     pub(crate) drops: PerCpuArray<MapData, u64>,
-    /// Fast path packet counters, upstream and downstream.
+    /// Packet counters: the fast path upstream and downstream, and the relay.
     pub(crate) fast: PerCpuArray<MapData, u64>,
-    /// Core ifindex and flags; the ifindex is 0 while the fast path is off.
+    /// Core interfaces and settings of the node.
     pub(crate) core_device: Array<MapData, CoreValue>,
+    /// The networks that a routed core sends to each group.
+    pub(crate) group_networks: LpmTrie<MapData, [u8; 16], GroupNetworkValue>,
+    pub(crate) relays: Array<MapData, RelayValue>,
     /// Private networks that must be translated. The value is unused.
     pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
     /// Public CGNAT networks, with the slot of their group.
@@ -77,6 +75,8 @@ pub(crate) struct Maps {
     /// Public addresses and ports reserved by the operator's NAT rules.
     pub(crate) forwards: HashMap<MapData, EndpointKey, u32>,
     pub(crate) has_nat_rules: Array<MapData, u32>,
+    /// The rules that allow each value of a packet field (`bpf/classifier.h`).
+    pub(crate) rule_fields: LpmTrie<MapData, FieldKey, RuleBits>,
     pub(crate) bans: LpmTrie<MapData, [u8; 4], u32>,
     pub(crate) has_bans: Array<MapData, u32>,
     /// Generation counter. Incrementing it invalidates the flow cache.
@@ -92,12 +92,12 @@ pub(crate) type Fences = Array<MapData, u64>;
 /// The loaded eBPF object and its pin directory.
 #[derive(Debug)]
 pub(crate) struct Programs {
-    ebpf: Ebpf,
-    pins: PathBuf,
-    attached: Attached,
+    pub(super) ebpf: Ebpf,
+    pub(super) pins: PathBuf,
+    pub(crate) attached: Attached,
 }
 
-fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
+pub(super) fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
     let detail = chain(e);
     if detail.contains("Operation not permitted") {
         return DataplaneError::Privilege { action: format!("load eBPF programs ({detail})") };
@@ -108,10 +108,14 @@ fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
 /// The CGNAT maps that the eBPF programs write (`bpf/nat.h`).
 pub(crate) struct NatMaps {
     pub(crate) mappings: HashMap<MapData, EndpointKey, MappingValue>,
-    /// A second handle to `mappings`, for batch lookups.
-    pub(crate) listed: MapData,
     /// Inside endpoints that did not get their preferred port, with their public port in network order.
     pub(crate) moved: HashMap<MapData, EndpointKey, [u8; 4]>,
+    pub(crate) events: RingBuf<MapData>,
+}
+
+/// The maps of `bpf/flow_table.h`.
+pub(crate) struct FlowMaps {
+    pub(crate) entries: HashMap<MapData, FlowKey, FlowValue>,
     pub(crate) events: RingBuf<MapData>,
 }
 
@@ -122,11 +126,12 @@ pub(crate) struct Loaded {
     pub(crate) fences: Fences,
     pub(crate) counts: CounterMap,
     pub(crate) nat: NatMaps,
+    pub(crate) flows: FlowMaps,
     pub(crate) route_changes: Array<MapData, u32>,
 }
 
-/// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`.
-pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
+/// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`. A new flow table gets room for `flows` entries.
+pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError> {
     let pins = prepare_pins(pin_dir)?;
     let (cpus, entries) = flow_cache_size();
     let total_entries = cpus * entries;
@@ -134,6 +139,8 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         .default_map_pin_directory(&pins)
         .map_max_entries("flows_up", total_entries)
         .map_max_entries("flows_down", total_entries)
+        .map_max_entries("cpu_queues", cpus)
+        .map_max_entries("flow_table", flows)
         .override_global("known_places", &entries, true)
         .load(OBJECT)
         .map_err(|e| load_error(&e))?;
@@ -150,6 +157,7 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         vmacs: take(&mut ebpf, "vmacs")?,
         ports: take(&mut ebpf, "ports")?,
         port_vlans: take(&mut ebpf, "port_vlans")?,
+        htb_trees: take(&mut ebpf, "htb_trees")?,
         port_devices: take(&mut ebpf, "port_devices")?,
         up: take(&mut ebpf, "sessions_up")?,
         down: take(&mut ebpf, "sessions_down")?,
@@ -157,12 +165,15 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         drops: take(&mut ebpf, "drop_counts")?,
         fast: take(&mut ebpf, "fast_counts")?,
         core_device: take(&mut ebpf, "core_device")?,
+        group_networks: take(&mut ebpf, "group_networks")?,
+        relays: take(&mut ebpf, "relays")?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
         protected: take(&mut ebpf, "protected")?,
         cluster_ports: take(&mut ebpf, "cluster_ports")?,
         forwards: take(&mut ebpf, "forwards")?,
         has_nat_rules: take(&mut ebpf, "has_nat_rules")?,
+        rule_fields: take(&mut ebpf, "rule_fields")?,
         bans: take(&mut ebpf, "bans")?,
         has_bans: take(&mut ebpf, "has_bans")?,
         changes: take(&mut ebpf, "changes")?,
@@ -180,13 +191,16 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
     let counts = CounterMap::open(take_map(&mut ebpf, "session_flows")?)?;
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
-        listed: MapData::from_pin(pins.join("mappings")).map_err(map_error("mappings"))?,
         moved: take(&mut ebpf, "moved")?,
         events: take(&mut ebpf, "told")?,
     };
+    let flows = FlowMaps {
+        entries: take(&mut ebpf, "flow_table")?,
+        events: take(&mut ebpf, "flow_events")?,
+    };
     let route_changes = take(&mut ebpf, "route_changes")?;
     let programs = Programs { ebpf, pins, attached: Attached::default() };
-    Ok(Loaded { programs, maps, fences, counts, nat, route_changes })
+    Ok(Loaded { programs, maps, fences, counts, nat, flows, route_changes })
 }
 
 /// Returns the number of possible CPUs and the flow cache entries per CPU and direction. The cache takes 32 MB on most
@@ -194,9 +208,7 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
 fn flow_cache_size() -> (u32, u32) {
     let cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
     let cpus = cpus.unwrap_or(1).max(1);
-    let entries = (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1);
-    // The cache is two-way associative, so the count must be even.
-    (cpus, entries & !1)
+    (cpus, (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1))
 }
 
 /// Opens the fences that another process pinned.
@@ -207,7 +219,7 @@ pub(crate) fn pinned_fences(pin_dir: &Path) -> Result<Fences, DataplaneError> {
 }
 
 /// Returns a program of the object, converted to its program type.
-fn program<'a, P>(ebpf: &'a mut Ebpf, name: &str) -> Result<P, DataplaneError>
+pub(super) fn program<'a, P>(ebpf: &'a mut Ebpf, name: &str) -> Result<P, DataplaneError>
 where
     P: TryFrom<&'a mut Program, Error = ProgramError>,
 {
@@ -323,149 +335,10 @@ impl Programs {
         Ok(())
     }
 
-    /// Attaches an XDP program, or atomically replaces the one from a previous process, and returns the mode. The link
-    /// is pinned so that it outlives the process.
-    fn attach_xdp(
-        &mut self,
-        program: &str,
-        interface: &str,
-        index: u32,
-        mode: XdpMode,
-    ) -> Result<&'static str, DataplaneError> {
-        let pins = self.pins.clone();
-        let xdp: &mut Xdp = self::program(&mut self.ebpf, program)?;
-        let tries: &[(&'static str, AyaXdpMode)] = match mode {
-            XdpMode::Auto => &[("native", AyaXdpMode::Driver), ("generic", AyaXdpMode::Skb)],
-            XdpMode::Native => &[("native", AyaXdpMode::Driver)],
-            XdpMode::Generic => &[("generic", AyaXdpMode::Skb)],
-        };
-        for (name, _) in tries {
-            if replace_xdp(xdp, &pin_path(&pins, name, index)) {
-                return Ok(name);
-            }
-        }
-        for name in XDP_MODES {
-            // Unpinning detaches a link of another mode, or one left by a deleted interface.
-            let _ = fs::remove_file(pin_path(&pins, name, index));
-        }
-        let mut failed = None;
-        for &(name, mode) in tries {
-            match xdp.attach_to_if_index(index, mode) {
-                Ok(id) => {
-                    pin_xdp(xdp, id, &pin_path(&pins, name, index), interface, name)?;
-                    return Ok(name);
-                }
-                Err(e) => {
-                    failed = Some(DataplaneError::Xdp {
-                        interface: interface.to_owned(),
-                        mode: name,
-                        detail: chain(&e),
-                    });
-                }
-            }
-        }
-        Err(failed.expect("at least one mode was tried"))
-    }
-
-    /// Attaches XDP to the ingress devices and to the core interface, if given, and detaches it from all others.
-    pub(crate) fn attach_xdp_programs(
-        &mut self,
-        devices: &Devices,
-        core: Option<&str>,
-        mode: XdpMode,
-        supports_redirect: fn(u32) -> bool,
-    ) -> Result<&Attached, DataplaneError> {
-        let core = core.and_then(|name| Some((name, *devices.interfaces.get(name)?)));
-        let wanted = devices.ingress.keys().copied().chain(core.map(|(_, index)| index)).collect();
-        // Detach first: the kernel rejects XDP on a device whose upper device has it.
-        self.keep_xdp(&wanted)
-            .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
-        let mut attached = Attached::default();
-        // Generic XDP can redirect to any interface, which gains more than native XDP without redirect.
-        let effective_mode = |can_redirect: bool| {
-            if mode == XdpMode::Auto && !can_redirect { XdpMode::Generic } else { mode }
-        };
-        let from_access = effective_mode(core.is_none_or(|(_, index)| supports_redirect(index)));
-        for (index, IngressDevice { name, port }) in &devices.ingress {
-            let mode = self.attach_xdp(ACCESS_XDP, name, *index, from_access)?;
-            tracing::info!(interface = name, port, mode, "access port attached");
-            attached.add(*index, mode == NATIVE);
-        }
-        if let Some((name, index)) = core {
-            // Core XDP is an optimization, so it may fall back or fail.
-            let from_core = match mode {
-                XdpMode::Native => XdpMode::Auto,
-                XdpMode::Auto | XdpMode::Generic => {
-                    effective_mode(devices.ports.values().all(|index| supports_redirect(*index)))
-                }
-            };
-            match self.attach_xdp(CORE_XDP, name, index, from_core) {
-                Ok(mode) => attached.add(index, mode == NATIVE),
-                Err(error) => tracing::warn!(
-                    interface = name, %error,
-                    "cannot attach XDP, downstream fast path is off; check `ip link show {name}` for another program"
-                ),
-            }
-        }
-        self.attached = attached;
-        Ok(&self.attached)
-    }
-
-    fn keep_xdp(&self, wanted: &BTreeSet<u32>) -> io::Result<()> {
-        for entry in fs::read_dir(&self.pins)? {
-            let entry = entry?;
-            let name = entry.file_name().into_string().unwrap_or_default();
-            let index = name.strip_prefix("xdp_").and_then(|name| name.rsplit('_').next());
-            let index = index.and_then(|index| index.parse::<u32>().ok());
-            if index.is_some_and(|index| !wanted.contains(&index)) {
-                fs::remove_file(entry.path())?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns how many devices should have XDP but have no pinned link.
-    pub(crate) fn missing_xdp(&self, devices: &Devices) -> usize {
-        let has_xdp =
-            |index: u32| XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists());
-        let wanted = devices.ingress.keys().chain(self.attached.devices());
-        wanted.collect::<BTreeSet<_>>().into_iter().filter(|index| !has_xdp(**index)).count()
-    }
-
     /// Returns the pin directory.
     pub(crate) fn pins(&self) -> &Path {
         &self.pins
     }
-}
-
-/// Returns the pin path of an XDP link. Uses the ifindex because bpffs rejects the dots in interface names.
-fn pin_path(pins: &Path, mode: &str, index: u32) -> PathBuf {
-    pins.join(format!("xdp_{mode}_{index}"))
-}
-
-fn replace_xdp(xdp: &mut Xdp, path: &Path) -> bool {
-    let Ok(pinned) = PinnedLink::from_pin(path) else { return false };
-    let link: FdLink = pinned.into();
-    let Ok(link) = XdpLink::try_from(link) else { return false };
-    match xdp.attach_to_link(link) {
-        // The pin keeps the link attached, so the handle may be dropped.
-        Ok(id) => xdp.take_link(id).is_ok(),
-        Err(_) => false,
-    }
-}
-
-fn pin_xdp(
-    xdp: &mut Xdp,
-    id: aya::programs::xdp::XdpLinkId,
-    path: &Path,
-    interface: &str,
-    mode: &'static str,
-) -> Result<(), DataplaneError> {
-    let failed = |detail| DataplaneError::Xdp { interface: interface.to_owned(), mode, detail };
-    let link = xdp.take_link(id).map_err(|e| failed(chain(&e)))?;
-    let link = FdLink::try_from(link).map_err(|e| failed(chain(&e)))?;
-    link.pin(path).map_err(|e| failed(chain(&e)))?;
-    Ok(())
 }
 
 impl Maps {
@@ -475,10 +348,9 @@ impl Maps {
         let _ = self.changes.set(0, count.wrapping_add(1), 0);
     }
 
-    /// Returns the fast path packet counts, upstream and downstream.
-    pub(crate) fn fast(&self) -> [u64; 2] {
-        [0, 1]
-            .map(|direction| self.fast.get(&direction, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
+    /// Returns the packet counts of the fast path, upstream and downstream, and of the relay.
+    pub(crate) fn packets(&self) -> [u64; 3] {
+        [0, 1, 2].map(|kind| self.fast.get(&kind, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
     }
 
     /// Returns the drops of all CPUs, by reason.

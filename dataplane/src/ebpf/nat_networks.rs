@@ -80,8 +80,11 @@ mod tests {
             prefix_len: 16,
             port: PortId(1),
             mtu: 1492,
-            nat: public
-                .map(|range| NatPool { public: range.parse().unwrap(), ports_per_block: 64 }),
+            nat: public.map(|range| NatPool {
+                public: range.parse().unwrap(),
+                ports_per_block: 64,
+                extra_blocks: 0,
+            }),
         };
         let group = GroupConfig {
             id: GroupId(7),

@@ -1,40 +1,105 @@
-//! Determines which access ports are eligible for the fast path, from XDP modes and driver support for redirect.
+//! Determines between which ports XDP can redirect frames, from its modes and the drivers' support.
 
-use crate::interfaces::devices::Devices;
+use crate::config::core::Core;
+use crate::interfaces::devices::{Devices, driver_of};
 use crate::sys::netlink::{attribute, find};
 use rtnetlink::sys::{Socket, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Devices with XDP attached, and whether it runs in native mode.
+/// Drivers that take redirected frames while they have a native program. Linux reports this only since 6.3.
+const REDIRECT_DRIVERS: [&str; 12] = [
+    "bnxt_en",
+    "ena",
+    "i40e",
+    "ice",
+    "igb",
+    "igc",
+    "ixgbe",
+    "mlx5_core",
+    "mvneta",
+    "mvpp2",
+    "sfc",
+    "virtio_net",
+];
+
+/// The XDP mode of a device, and the reason for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum XdpAttachment {
+    /// In the driver.
+    Native,
+    /// Generic, as configured.
+    Configured,
+    /// Generic, because the driver refused the program.
+    NoNativeMode,
+    /// Generic, because the other side's driver takes no redirected frames.
+    NoRedirect,
+    /// Generic, as an earlier process chose.
+    Kept,
+}
+
+impl XdpAttachment {
+    /// Returns `native` or `generic`.
+    #[must_use]
+    pub fn mode(self) -> &'static str {
+        if self == Self::Native { "native" } else { "generic" }
+    }
+
+    /// Explains the mode.
+    #[must_use]
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Native => "the driver supports it",
+            Self::Configured => "set by xdp in bngd.toml",
+            Self::NoNativeMode => "the driver has no native XDP, or refuses it with this MTU",
+            Self::NoRedirect => "the driver of the other side's port takes no XDP redirects",
+            Self::Kept => {
+                "native mode or its redirects were unavailable when XDP was first attached"
+            }
+        }
+    }
+}
+
+/// Devices with XDP attached, by index.
 #[derive(Debug, Default)]
-pub(crate) struct Attached(BTreeMap<u32, bool>);
+pub(crate) struct Attached(BTreeMap<u32, (String, XdpAttachment)>);
 
 impl Attached {
-    pub(crate) fn add(&mut self, index: u32, is_native: bool) {
-        self.0.insert(index, is_native);
+    pub(crate) fn add(&mut self, (name, index): (&str, u32), attachment: XdpAttachment) {
+        self.0.insert(index, (name.to_owned(), attachment));
     }
 
     pub(crate) fn devices(&self) -> impl Iterator<Item = &u32> {
         self.0.keys()
     }
 
+    pub(crate) fn modes(&self) -> impl Iterator<Item = (&str, XdpAttachment)> {
+        self.0.values().map(|(name, attachment)| (&**name, *attachment))
+    }
+
     pub(crate) fn has(&self, index: u32) -> bool {
         self.0.contains_key(&index)
     }
 
-    pub(crate) fn is_generic(&self, index: u32) -> bool {
-        self.0.get(&index) == Some(&false)
+    pub(crate) fn is_native(&self, index: u32) -> bool {
+        self.0.get(&index).is_some_and(|(_, attachment)| *attachment == XdpAttachment::Native)
+    }
+
+    fn is_generic(&self, index: u32) -> bool {
+        self.has(index) && !self.is_native(index)
+    }
+
+    /// Whether an interface's driver can now transmit frames that native XDP redirects.
+    pub(crate) fn takes_redirects(&self, index: u32) -> bool {
+        let by_driver = || {
+            let driver = self.0.get(&index).and_then(|(name, _)| driver_of(name));
+            self.is_native(index) && driver.is_some_and(|name| REDIRECT_DRIVERS.contains(&&*name))
+        };
+        features(index).map_or_else(|_| by_driver(), |all| all & NETDEV_XDP_ACT_NDO_XMIT != 0)
     }
 }
 
-impl FromIterator<(u32, bool)> for Attached {
-    fn from_iter<I: IntoIterator<Item = (u32, bool)>>(all: I) -> Self {
-        Self(all.into_iter().collect())
-    }
-}
-
-/// The access ports that are eligible for the fast path, by direction.
+/// The access ports whose packets XDP can redirect, by direction. Those of the others are handed to the tc programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FastPathPorts {
     pub(crate) up: BTreeSet<u16>,
@@ -43,23 +108,26 @@ pub(crate) struct FastPathPorts {
 }
 
 impl FastPathPorts {
-    /// Finds the eligible ports. Native XDP can redirect only to drivers that support it; generic XDP to any interface.
+    /// Finds these ports. Native XDP can redirect only to drivers that support it; generic XDP to any interface.
     pub(crate) fn of(
         devices: &Devices,
-        core: Option<&str>,
+        core: &Core,
         attached: &Attached,
         supports_redirect: impl Fn(u32) -> bool,
     ) -> Self {
-        let Some(core) = core.and_then(|name| devices.interfaces.get(name)) else {
+        let cores = || core.interfaces().filter_map(|name| devices.interfaces.get(name).copied());
+        if cores().next().is_none() {
             return Self::default();
-        };
+        }
         let mut fast_ports = Self::default();
         for (port, device) in &devices.ports {
             let mut ingress = devices.of_port(*port).filter(|i| devices.ingress.contains_key(i));
-            if ingress.all(|index| attached.is_generic(index)) || supports_redirect(*core) {
+            if ingress.all(|index| attached.is_generic(index)) || cores().all(&supports_redirect) {
                 fast_ports.up.insert(*port);
             }
-            if attached.is_generic(*core) || attached.has(*core) && supports_redirect(*device) {
+            if cores().all(|core| {
+                attached.is_generic(core) || attached.has(core) && supports_redirect(*device)
+            }) {
                 fast_ports.down.insert(*port, *device);
             }
         }
@@ -82,12 +150,6 @@ const NETDEV_CMD_DEV_GET: u8 = 1;
 const NETDEV_A_DEV_IFINDEX: u16 = 1;
 const NETDEV_A_DEV_XDP_FEATURES: u16 = 3;
 const NETDEV_XDP_ACT_NDO_XMIT: u64 = 4;
-
-/// Whether an interface's driver can transmit frames redirected by XDP. Always false before Linux 6.3, which does not
-/// report it.
-pub(crate) fn supports_redirect(device: u32) -> bool {
-    features(device).is_ok_and(|features| features & NETDEV_XDP_ACT_NDO_XMIT != 0)
-}
 
 fn features(device: u32) -> io::Result<u64> {
     let mut socket = Socket::new(NETLINK_GENERIC)?;
@@ -139,11 +201,11 @@ mod tests {
             ..Devices::default()
         };
         let of = |generic: &[u32], native: &[u32], redirect_targets: &[u32]| {
-            let attached = Attached::from_iter(
-                generic.iter().map(|i| (*i, false)).chain(native.iter().map(|i| (*i, true))),
-            );
+            let mut attached = Attached::default();
+            generic.iter().for_each(|index| attached.add(("", *index), XdpAttachment::Configured));
+            native.iter().for_each(|index| attached.add(("", *index), XdpAttachment::Native));
             let FastPathPorts { up, down } =
-                FastPathPorts::of(&devices, Some("core"), &attached, |index| {
+                FastPathPorts::of(&devices, &Core::Shared("core".into()), &attached, |index| {
                     redirect_targets.contains(&index)
                 });
             (Vec::from_iter(up), Vec::from_iter(down.into_keys()))
@@ -153,7 +215,7 @@ mod tests {
         assert_eq!(of(&[], &[1, 6, 7, 9], &[9, 5]), (vec![1, 2, 3], vec![2]));
         assert_eq!(of(&[1, 6, 7], &[], &[1, 5]), (vec![1, 2, 3], vec![]));
         assert_eq!(
-            FastPathPorts::of(&devices, None, &Attached::default(), |_| true),
+            FastPathPorts::of(&devices, &Core::None, &Attached::default(), |_| true),
             FastPathPorts::default()
         );
     }

@@ -11,7 +11,7 @@ use rtnetlink::{Handle, IpVersion};
 pub(crate) enum RuleSelector {
     Nothing,
     Source,
-    /// Protocol or ports, which the fast path cannot evaluate.
+    /// Protocol or ports. Routes are then looked up for each flow.
     Ports,
 }
 

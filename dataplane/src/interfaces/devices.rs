@@ -4,9 +4,16 @@
 //! because the kernel strips the outer tag before a frame reaches the bond.
 
 use crate::config::AccessPort;
+use crate::config::core::Core;
 use crate::error::DataplaneError;
 use crate::interfaces::settings::{Interfaces, Link, MasterKind};
 use std::collections::BTreeMap;
+
+/// Returns the driver of a NIC, or `None` for a virtual device.
+pub(crate) fn driver_of(interface: &str) -> Option<String> {
+    let driver = std::fs::read_link(format!("/sys/class/net/{interface}/device/driver")).ok()?;
+    Some(driver.file_name()?.to_str()?.to_owned())
+}
 
 /// The kernel devices that the eBPF programs attach to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,14 +41,14 @@ impl Devices {
     ///
     /// # Errors
     /// [`DataplaneError::InterfaceMissing`], or [`DataplaneError::InterfaceUnsuitable`] with a remedy.
-    pub(crate) fn of(
-        access: &[AccessPort],
-        core: Option<&str>,
+    pub(crate) fn of<'a>(
+        access: &'a [AccessPort],
+        core: impl IntoIterator<Item = &'a str> + Clone,
         links: &[Link],
     ) -> Result<Self, DataplaneError> {
         let mut devices = Self::default();
         let all: Vec<&str> =
-            access.iter().map(|port| port.interface.as_str()).chain(core).collect();
+            access.iter().map(|port| port.interface.as_str()).chain(core.clone()).collect();
         for AccessPort { interface, port, .. } in access {
             let link = devices.add(interface, links)?;
             check_access(link, &all, links)?;
@@ -55,7 +62,7 @@ impl Devices {
                 Some(MasterKind::Bridge) | None => ingress(link),
             }
         }
-        if let Some(core) = core {
+        for core in core {
             devices.add(core, links)?;
         }
         Ok(devices)
@@ -90,7 +97,7 @@ impl Devices {
 /// [`DataplaneError::InterfaceUnsuitable`] with a remedy.
 pub async fn check_interfaces(
     access: &[AccessPort],
-    core: Option<&str>,
+    core: &Core,
 ) -> Result<Vec<String>, DataplaneError> {
     let links = Interfaces::open()?.list().await?;
     let exists = |name: &str| links.iter().any(|link| link.name == name);
@@ -100,8 +107,8 @@ pub async fn check_interfaces(
     // Several ports may share one interface.
     missing.sort_unstable();
     missing.dedup();
-    missing.extend(core.filter(|core| !exists(core)).map(str::to_owned));
-    Devices::of(&access, core.filter(|core| exists(core)), &links)?;
+    missing.extend(core.interfaces().filter(|core| !exists(core)).map(str::to_owned));
+    Devices::of(&access, core.interfaces().filter(|core| exists(core)), &links)?;
     Ok(missing)
 }
 

@@ -51,7 +51,7 @@ impl Links {
         {
             return Err(DataplaneError::InterfaceTwice { name: port.interface.clone() });
         }
-        for name in cfg.access_interfaces().chain(cfg.core.as_deref()) {
+        for name in cfg.interfaces() {
             let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
             if name.is_empty()
                 || name.len() > INTERFACE_NAME_BYTES_MAX
@@ -62,7 +62,11 @@ impl Links {
             }
             Self::index(name)?;
         }
-        match cfg.core.as_deref().filter(|core| cfg.access_interfaces().any(|name| name == *core)) {
+        match cfg
+            .core
+            .interfaces()
+            .find(|core| cfg.interfaces().filter(|name| name == core).count() > 1)
+        {
             Some(core) => Err(DataplaneError::InterfaceTwice { name: core.to_owned() }),
             None => Ok(()),
         }
@@ -113,9 +117,20 @@ impl Links {
         }
     }
 
-    /// Prepares the core interface: promiscuous, and no ARP replies for addresses of other interfaces.
-    pub(crate) fn prepare_core(&self, name: &str) -> Result<(), DataplaneError> {
-        self.prepare(name, libc::IFF_UP | libc::IFF_PROMISC)?;
+    /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
+    pub(crate) fn prepare_core(&self, name: &str, is_routed: bool) -> Result<(), DataplaneError> {
+        self.prepare(name, libc::IFF_UP | if is_routed { 0 } else { libc::IFF_PROMISC })?;
+        if is_routed {
+            // A route with several next hops skips this link as soon as it loses its carrier.
+            for family in ["ipv4", "ipv6"] {
+                sysctl_if_present(
+                    &format!("net/{family}/conf/{name}/ignore_routes_with_linkdown"),
+                    "1",
+                )?;
+            }
+            // BGP unnumbered sends router advertisements, whose default route would hide those of BGP.
+            sysctl_if_present(&format!("net/ipv6/conf/{name}/accept_ra_defrtr"), "0")?;
+        }
         // Standby nodes also have the gateway addresses and must not answer ARP for them.
         sysctl(&format!("net/ipv4/conf/{name}/arp_ignore"), "1")?;
         sysctl(&format!("net/ipv4/conf/{name}/arp_announce"), "2")
@@ -253,7 +268,7 @@ mod tests {
         for name in ["", "a b", "x;drop", "\"", "sixteen-octets-x", "../x"] {
             let cfg = Config {
                 access: vec![],
-                core: Some(name.to_owned()),
+                core: crate::Core::Shared(name.to_owned()),
                 management: None,
                 xdp: XdpMode::Auto,
                 shaper: Shaper::Policer,

@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 const WG: Tool = Tool { program: "wg", package: "wireguard-tools" };
 const IN_USERSPACE: Tool = Tool { program: "wireguard-go", package: "wireguard-go" };
 /// Link group that tags our devices, including those of a previous process.
-const GROUP: &str = "182";
+pub(crate) const GROUP: &str = "182";
 /// Firewall mark of packets that our devices send. It does not overlap the subscriber mark signature.
 pub const MARK: u32 = 0x182;
 

@@ -1,13 +1,18 @@
 //! Attaches the tc and XDP programs and the shaper to the configured interfaces.
 
+use super::Kernel;
+use crate::config::core::Core;
 use crate::config::{Config, Shaper};
+use crate::ebpf::loader::Maps;
 use crate::ebpf::loader::Programs;
+use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::fast_path::ports::{FastPathPorts, supports_redirect};
+use crate::fast_path::ports::FastPathPorts;
 use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Link;
 use crate::interfaces::setup::{self, Links};
-use crate::qos::Htb;
+use crate::qos::{Htb, PortTrees, Trees};
+use crate::sys::mutex::lock;
 use aya::programs::TcAttachType;
 use std::collections::BTreeSet;
 
@@ -17,7 +22,7 @@ pub(crate) fn attachments(cfg: &Config) -> Vec<(&str, &'static str, TcAttachType
         [(interface, egress, TcAttachType::Egress), (interface, ingress, TcAttachType::Ingress)]
     };
     let access = cfg.access_interfaces().map(|name| both(name, "access_egress", "access_ingress"));
-    let core = cfg.core.iter().map(|c| both(&**c, "core_egress", "core_ingress"));
+    let core = cfg.core.interfaces().map(|name| both(name, "core_egress", "core_ingress"));
     access.chain(core).flatten().collect()
 }
 
@@ -40,30 +45,60 @@ pub(crate) fn attach_tc_programs(
     for interface in cfg.access_interfaces().filter(|name| names.contains(*name)) {
         links.prepare_access(interface)?;
     }
-    if let Some(core) = cfg.core.as_ref().filter(|core| names.contains(*core)) {
-        links.prepare_core(core)?;
+    for interface in cfg.core.interfaces().filter(|name| names.contains(*name)) {
+        links.prepare_core(interface, cfg.core.is_routed())?;
     }
     links.prepare_lower_devices(devices, present);
     Ok(())
 }
 
-/// Attaches the XDP programs and returns the ports that are eligible for the fast path.
+/// Attaches the XDP programs and returns the ports whose packets they can redirect.
 pub(crate) fn attach_xdp_programs(
     cfg: &Config,
     programs: &mut Programs,
     devices: &Devices,
 ) -> Result<FastPathPorts, DataplaneError> {
-    let core = cfg.core.as_deref().filter(|_| cfg.fast);
-    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp, supports_redirect)?;
-    let fast_ports = FastPathPorts::of(devices, core, attached, supports_redirect);
-    tracing::info!(up = ?fast_ports.up, down = ?fast_ports.down.keys(), "fast path ports");
+    let core = if cfg.fast || cfg.core.is_routed() { &cfg.core } else { &Core::None };
+    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp)?;
+    let fast_ports =
+        FastPathPorts::of(devices, core, attached, |index| attached.takes_redirects(index));
+    tracing::info!(up = ?fast_ports.up, down = ?fast_ports.down.keys(), "ports with XDP redirect");
     Ok(fast_ports)
 }
 
-pub(crate) async fn open_shaper(cfg: &Config) -> Result<Option<Htb>, DataplaneError> {
-    let interfaces: Vec<&str> = cfg.access_interfaces().chain(cfg.core.as_deref()).collect();
-    match cfg.shaper {
-        Shaper::Htb | Shaper::Cake(_) => Htb::open(&interfaces, cfg.shaper).await.map(Some),
-        Shaper::Policer => Htb::remove(&interfaces).await.map(|()| None),
+/// Installs the HTB trees that the shaper needs, or removes those that a previous process left.
+pub(crate) async fn open_shaper(
+    cfg: &Config,
+    maps: &mut Maps,
+) -> Result<(Option<Htb>, PortTrees), DataplaneError> {
+    if cfg.shaper == Shaper::Policer {
+        for interface in cfg.interfaces() {
+            Trees::remove(interface).await?;
+        }
+        return Ok((None, PortTrees::new()));
+    }
+    let (trees, _) = Htb::put_trees(cfg.interfaces(), &PortTrees::new()).await?;
+    write_trees(maps, &trees)?;
+    Ok((Some(Htb::open(&trees, cfg.shaper).await?), trees))
+}
+
+fn write_trees(maps: &mut Maps, trees: &PortTrees) -> Result<(), DataplaneError> {
+    trees.iter().try_for_each(|(interface, Trees(count))| {
+        let index = Links::index(interface)?;
+        maps.htb_trees.insert(index, u32::from(*count), 0).map_err(map_error("htb_trees"))
+    })
+}
+
+impl Kernel {
+    /// Installs HTB trees on the interfaces that have lost theirs; returns how many had.
+    pub(super) async fn repair_trees(&self) -> Result<u64, DataplaneError> {
+        if self.htb.is_none() {
+            return Ok(0);
+        }
+        let known = lock(&self.trees).clone();
+        let (trees, missing) = Htb::put_trees(self.interfaces(), &known).await?;
+        write_trees(&mut lock(&self.maps), &trees)?;
+        *lock(&self.trees) = trees;
+        Ok(missing)
     }
 }

@@ -1,11 +1,12 @@
 //! Enables the XDP fast path (`bpf/fast_path.h`) and reports which sessions use it.
 
-use crate::ebpf::abi::{BY_SOURCE, CoreValue, DownValue, F_FAST, FIREWALLED, UpValue, up_key};
+use crate::config::core::Core;
+use crate::ebpf::abi::{BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, ROUTED, TRACKED};
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::fast_path::rule_selectors::RuleSelector;
 use crate::kernel::Kernel;
-use crate::session_table::IndexedSession;
+use crate::netfilter::conntrack_limits;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use model::SessionId;
@@ -13,23 +14,10 @@ use model::SessionId;
 /// Forwarding status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forwarding {
-    /// `fast` if eligible packets take the fast path, `connections` if only connections that the firewall has accepted
-    /// do, otherwise `stack`.
+    /// `fast` if eligible packets take the fast path in both directions, otherwise `stack`.
     pub path: &'static str,
     /// Packets dropped because the session's port block was full.
     pub refused: u64,
-}
-
-impl Forwarding {
-    /// Derives the forwarding path from the map entries, as the eBPF programs do.
-    fn path(up: &UpValue, down: &DownValue, core: CoreValue) -> &'static str {
-        let is_fast = core.device != 0 && up.flags & F_FAST != 0 && down.device != 0;
-        match (is_fast, core.flags & FIREWALLED != 0) {
-            (true, false) => "fast",
-            (true, true) if up.nat_size > 0 => "connections",
-            (true, true) | (false, _) => "stack",
-        }
-    }
 }
 
 impl Dataplane {
@@ -55,35 +43,46 @@ impl Dataplane {
 
 impl Kernel {
     fn forwarding(&self, id: SessionId) -> Option<Forwarding> {
-        let IndexedSession { entry, index } = *lock(&self.table).get(id)?;
-        let maps = lock(&self.maps);
-        let up = maps.up.get(&up_key(&entry), 0).ok()?;
-        let down = maps.down.get(&entry.address.octets(), 0).ok()?;
-        let core = maps.core_device.get(&0, 0).unwrap_or_default();
-        Some(Forwarding {
-            path: Forwarding::path(&up, &down, core),
-            refused: self.counts.refused(index),
-        })
+        let index = lock(&self.table).get(id)?.index;
+        let core = lock(&self.maps).core_device.get(&0, 0).unwrap_or_default();
+        let path = if core.flags & (FAST | CORE_XDP) == FAST | CORE_XDP { "fast" } else { "stack" };
+        Some(Forwarding { path, refused: self.counts.refused(index) })
     }
 
-    /// Enables the fast path as far as routing and firewall rules allow. Until the firewall configuration is known, the
-    /// state left by the previous process is kept.
+    /// Writes the settings of the eBPF programs, which follow from the routing and firewall rules. Until the firewall
+    /// configuration is known, the state left by the previous process is kept.
     pub(crate) async fn update_fast_path(&self) -> Result<(), DataplaneError> {
         let selector = RuleSelector::of_all(&self.routes.handle).await?;
-        let core =
-            self.cfg.core.as_deref().filter(|_| self.cfg.fast && selector != RuleSelector::Ports);
-        let device = core.and_then(|name| lock(&self.devices).interfaces.get(name).copied());
-        let has_rules = self.has_rules();
+        let mut devices = [0; Core::INTERFACES_MAX];
+        let index = |name: &str| lock(&self.devices).interfaces.get(name).copied();
+        let found: Vec<u32> = self.cfg.core.interfaces().filter_map(index).collect();
+        devices.iter_mut().zip(&found).for_each(|(device, index)| *device = *index);
+        let has_xdp = found.iter().any(|device| lock(&self.programs).attached.has(*device));
+        let firewall = self.firewall_settings();
         let mut maps = self.maps_mut();
         let previous = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
-        let device = device.filter(|device| has_rules.is_some() || previous.device == *device);
-        let by_source = if selector == RuleSelector::Source { BY_SOURCE } else { 0 };
-        let firewalled = match has_rules {
-            Some(true) => FIREWALLED,
-            Some(false) => 0,
-            None => previous.flags & FIREWALLED,
-        };
-        let value = CoreValue { device: device.unwrap_or(0), flags: by_source | firewalled };
+        let had = |flag| previous.flags & flag != 0;
+        let is_known = firewall.is_some() || (had(FAST) && previous.devices == devices);
+        let is_tracked = firewall.map_or(had(TRACKED), |firewall| firewall.is_tracked);
+        let flows_max = firewall.map_or(previous.flows_max, |firewall| {
+            self.flows.set_limit(if is_tracked {
+                conntrack_limits::flows_max(firewall.flows_max)
+            } else {
+                0
+            })
+        });
+        let flags = [
+            (FAST, self.cfg.fast && !found.is_empty() && is_known),
+            (CORE_XDP, has_xdp),
+            (ROUTED, self.cfg.core.is_routed()),
+            // ECMP hashes on the source too.
+            (BY_SOURCE, selector >= RuleSelector::Source || found.len() > 1),
+            (BY_PORTS, selector == RuleSelector::Ports),
+            (TRACKED, is_tracked),
+            (ISOLATED, firewall.map_or(had(ISOLATED), |firewall| firewall.isolate_nat)),
+        ];
+        let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
+        let value = CoreValue { devices, flags, flows_max };
         maps.core_device.set(0, value, 0).map_err(map_error("core_device"))
     }
 }

@@ -1,7 +1,9 @@
 //! Loads the nftables tables into the kernel and repairs them.
 
 use crate::config::{Drift, RemoteSubscribers, Services};
+use crate::ebpf::loader::Maps;
 use crate::error::DataplaneError;
+use crate::flows::Classifier;
 use crate::kernel::Kernel;
 use crate::nat::Forwards;
 use crate::netfilter::cluster::ClusterEndpoints;
@@ -10,7 +12,7 @@ use crate::netfilter::firewall::{FirewallText, Site, Table, TableChange, table, 
 use crate::netfilter::nft::{Listed, RuleContext, Script};
 use crate::sys::mutex::lock;
 use model::UnixMs;
-use model::firewall::{ClusterAccess, Firewall};
+use model::firewall::{Addresses, ClusterAccess, Firewall};
 use tracing::info;
 
 /// Desired and loaded state of the nftables tables.
@@ -24,6 +26,17 @@ pub(crate) struct FirewallState {
     own: Option<String>,
     /// The members' additional addresses, between which both tables accept cluster traffic.
     pub(super) endpoints: ClusterEndpoints,
+    /// The classifier in the kernel.
+    classifier: Classifier,
+}
+
+/// What the eBPF programs need to know of the firewall, apart from its rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FirewallSettings {
+    /// Whether a rule applies to forwarded traffic, so that flows must be in the flow table.
+    pub(super) is_tracked: bool,
+    pub(super) isolate_nat: bool,
+    pub(super) flows_max: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -48,13 +61,46 @@ impl Kernel {
         at: UnixMs,
     ) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        let wanted = DesiredFirewall { firewall: firewall.clone(), cluster: cluster.clone(), at };
+        let (classifier, settings) = (Classifier::of(firewall), self.firewall_settings());
+        // While the rules change, nftables sees every new flow.
+        self.with_classifier(
+            |own, maps| if *own == classifier { Ok(()) } else { own.suspend(maps) },
+        )?;
+        self.load(DesiredFirewall { firewall: firewall.clone(), cluster: cluster.clone(), at })
+            .await?;
+        if settings != self.firewall_settings() {
+            self.update_fast_path().await?;
+        }
+        self.with_classifier(|own, maps| own.install(&classifier, maps))
+    }
+
+    fn with_classifier<T>(&self, change: impl FnOnce(&mut Classifier, &mut Maps) -> T) -> T {
+        change(&mut lock(&self.firewall).classifier, &mut lock(&self.maps))
+    }
+
+    /// Returns the settings, or `None` before the first `set_firewall`.
+    pub(super) fn firewall_settings(&self) -> Option<FirewallSettings> {
+        let loaded = lock(&self.firewall);
+        let Firewall { rules, nat, isolate_nat, flows_max, .. } = &loaded.wanted.as_ref()?.firewall;
+        let filters =
+            rules.iter().any(|rule| rule.traffic.destination.addresses != Addresses::Node);
+        let is_tracked = filters || !nat.is_empty();
+        Some(FirewallSettings { is_tracked, isolate_nat: *isolate_nat, flows_max: *flows_max })
+    }
+
+    /// Brings the nftables tables to the wanted rules, with as few changes as possible.
+    async fn load(&self, wanted: DesiredFirewall) -> Result<(), DataplaneError> {
         let new = self.table_of(&wanted, self.endpoints());
+        let Firewall { flows_max, isolate_nat, .. } = wanted.firewall;
         let written = {
             let mut loaded = lock(&self.firewall);
-            let before = loaded.wanted.replace(wanted).and_then(|was| was.firewall.flows_max);
-            if before != firewall.flows_max {
-                conntrack_limits::tune(firewall.flows_max);
+            let before = loaded.wanted.replace(wanted).map(|was| was.firewall).unwrap_or_default();
+            if before.flows_max != flows_max {
+                conntrack_limits::tune(flows_max);
+            }
+            // Isolation is in the built-in table, which only a full load writes.
+            if before.isolate_nat != isolate_nat {
+                loaded.written = None;
             }
             // Rewriting an unchanged table would reset its counters.
             if loaded.written.as_ref().is_some_and(|written| written.table == new) {
@@ -128,6 +174,7 @@ impl Kernel {
                 services: &services,
                 vpn_slot: slot,
                 endpoints: &endpoints,
+                isolate_nat: firewall.isolate_nat,
             },
             !firewall.is_empty(),
         );
@@ -183,14 +230,15 @@ impl Kernel {
         self.write_rules().await
     }
 
-    /// Whether subscriber flows need conntrack because firewall rules are configured.
-    pub(crate) fn is_tracked(&self) -> bool {
-        self.has_rules() == Some(true)
+    /// Returns the members' addresses.
+    pub(super) fn member_addresses(&self) -> Vec<std::net::IpAddr> {
+        let loaded = lock(&self.firewall);
+        loaded.wanted.iter().flat_map(|wanted| &wanted.cluster.addresses).copied().collect()
     }
 
-    /// Whether firewall rules are configured, or `None` before the first `set_firewall`.
-    pub(crate) fn has_rules(&self) -> Option<bool> {
-        lock(&self.firewall).wanted.as_ref().map(|wanted| !wanted.firewall.is_empty())
+    /// Whether subscriber flows need conntrack because firewall rules are configured.
+    pub(crate) fn is_tracked(&self) -> bool {
+        lock(&self.firewall).wanted.as_ref().is_some_and(|wanted| !wanted.firewall.is_empty())
     }
 
     /// Writes both tables in one transaction.
@@ -209,8 +257,8 @@ impl Kernel {
             conntrack_limits::tune(
                 lock(&self.firewall).wanted.as_ref().and_then(|w| w.firewall.flows_max),
             );
-            self.update_fast_path().await?;
         }
+        self.routes.set_nas_stand_in(services.nas.is_some()).await?;
         self.put_forwards()?;
         (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
         let context = RuleContext {
@@ -218,6 +266,7 @@ impl Kernel {
             services: &services,
             vpn_slot: slot,
             endpoints: &endpoints,
+            isolate_nat: self.firewall_settings().is_some_and(|settings| settings.isolate_nat),
         };
         self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
         let own = self.nft.own_rules().await?;

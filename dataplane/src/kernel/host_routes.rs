@@ -1,17 +1,20 @@
-//! Keeps the host routes of subscribers in sync with the session table.
+//! Keeps the host routes of subscribers in sync with the session table, and the hairpin routes with the groups.
 
 use super::Kernel;
-use crate::config::Drift;
+use crate::config::{Drift, GroupConfig, PoolRoute, SessionEntry};
 use crate::diff::Difference;
+use crate::ebpf::nat_networks;
 use crate::error::DataplaneError;
 use crate::interfaces::setup::Links;
 use crate::routing::host_routes::{HostRoute, HostRoutes};
 use crate::routing::pools::{contains, source_of};
+use crate::routing::pools6::NEXT_HOP;
 use crate::session_table::{IndexedSession, Step};
 use crate::sys::mutex::lock;
-use model::{PortId, Vlans};
+use ipnet::{IpNet, Ipv4Net};
+use model::{Ipv6Net, PortId, Vlans};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use tracing::warn;
 
 /// PPPoE header and PPP protocol field, in bytes. RFC 2516 §4.
@@ -20,24 +23,102 @@ const PPPOE_BYTES: u16 = 8;
 const TAG_BYTES: u16 = 4;
 /// Minimum MTU. Every host accepts packets of this size (RFC 791 §3.1), and less would cause heavy fragmentation.
 const MTU_MIN: u16 = 576;
+/// Minimum MTU of IPv6, RFC 8200 §5.
+const MTU6_MIN: u16 = 1280;
+const ETHERNET_MTU: u16 = 1500;
+/// The shortest prefixes that get a route outside the pools. A shorter one is more likely a mistake, which would draw the
+/// node's own traffic to a subscriber.
+const EXTERNAL_PREFIX_LEN_MIN: u8 = 20;
+const EXTERNAL_PREFIX_LEN6_MIN: u8 = 32;
+
+/// An address or network of a session.
+struct Destination {
+    net: IpNet,
+    /// Source address of ICMP errors.
+    source: Option<IpAddr>,
+    is_external: bool,
+}
+
+/// Returns the addresses and networks of a session that may get a route.
+fn destinations(entry: &SessionEntry, group: &GroupConfig) -> Vec<Destination> {
+    let ipv4 = |net: Ipv4Net| {
+        let covering = group.pools.iter().filter(|pool| contains(pool, net.addr()));
+        let pool = covering.max_by_key(|pool| pool.prefix_len);
+        let source = pool.map_or(group.gateways.first().copied(), |pool| source_of(group, pool));
+        let to = Destination {
+            net: net.into(),
+            source: source.map(IpAddr::V4),
+            is_external: pool.is_none(),
+        };
+        (to.is_external || net.addr() == entry.address && net.prefix_len() == 32).then_some(to)
+    };
+    let prefix = |net: Ipv6Net| {
+        if let Some(address) = net.address().to_ipv4_mapped() {
+            return ipv4(Ipv4Net::new(address, net.prefix_len().checked_sub(96)?).ok()?);
+        }
+        let pool = group.ipv6.iter().find(|pool| pool.network.overlaps(net));
+        let source = Some(pool.or(group.ipv6.first())?.router.into());
+        let to = IpNet::new(net.address().into(), net.prefix_len()).ok()?;
+        // A route for the whole pool would replace the pool's own.
+        pool.is_none_or(|pool| !net.covers(pool.network)).then_some(Destination {
+            net: to,
+            source,
+            is_external: pool.is_none(),
+        })
+    };
+    ipv4(entry.address.into())
+        .into_iter()
+        .chain(entry.networks6.iter().filter_map(prefix))
+        .collect()
+}
+
+/// Whether a route outside the pools leaves the core network and the members reachable.
+fn is_safe(net: IpNet, group: &GroupConfig, members: &[IpAddr]) -> bool {
+    let core = IpNet::new(group.core_address.into(), group.core_prefix_len);
+    net.prefix_len()
+        >= if net.addr().is_ipv4() { EXTERNAL_PREFIX_LEN_MIN } else { EXTERNAL_PREFIX_LEN6_MIN }
+        && !core.is_ok_and(|core| core.contains(&net) || net.contains(&core))
+        && !members.iter().any(|member| net.contains(member))
+}
 
 impl Kernel {
     /// Returns the routes that these sessions need.
     fn host_routes<'a>(&self, sessions: impl Iterator<Item = &'a IndexedSession>) -> HostRoutes {
+        let members = self.member_addresses();
         let groups = lock(&self.groups);
         let mut ports: BTreeMap<PortId, Option<(u32, u16)>> = BTreeMap::new();
         let mut routes = HostRoutes::new();
         for IndexedSession { entry, .. } in sessions {
-            let Some((group, mtu)) = groups.get(&entry.group).zip(entry.mtu) else { continue };
-            let covering = group.pools.iter().filter(|pool| contains(pool, entry.address));
-            let Some(pool) = covering.max_by_key(|pool| pool.prefix_len) else { continue };
+            let Some(group) = groups.get(&entry.group) else { continue };
+            let mut destinations = destinations(entry, group);
+            // A pool route serves a session with the usual MTU.
+            destinations.retain(|to| {
+                if to.is_external { is_safe(to.net, group, &members) } else { entry.mtu.is_some() }
+            });
+            if destinations.is_empty() {
+                continue;
+            }
             let port = entry.attachment.port;
             let found = ports.entry(port).or_insert_with(|| self.port(port));
             let Some((interface, link)) = *found else { continue };
-            let mtu = mtu.min(pppoe_mtu(link, entry.attachment.vlans)).max(MTU_MIN);
-            let next_hop = self.routes.next_hop(group);
-            let source = source_of(group, pool);
-            routes.insert(entry.address, HostRoute { interface, mtu, next_hop, source });
+            let mtu = match entry.pppoe_sid {
+                Some(_) => entry
+                    .mtu
+                    .unwrap_or(PoolRoute::MTU_PPPOE)
+                    .min(pppoe_mtu(link, entry.attachment.vlans)),
+                None => entry.mtu.unwrap_or(ETHERNET_MTU),
+            };
+            for Destination { net, source, is_external } in destinations {
+                let (mtu, next_hop) = match net {
+                    IpNet::V4(_) => (mtu.max(MTU_MIN), self.routes.next_hop(group).into()),
+                    // FRR tells the group of a route by its next hop.
+                    IpNet::V6(_) if is_external => {
+                        (mtu.max(MTU6_MIN), group.vmac.link_local().into())
+                    }
+                    IpNet::V6(_) => (mtu.max(MTU6_MIN), NEXT_HOP.into()),
+                };
+                routes.insert(net, HostRoute { interface, mtu, next_hop, source, is_external });
+            }
         }
         routes
     }
@@ -62,22 +143,33 @@ impl Kernel {
         (old, self.host_routes(steps.iter().filter_map(|step| step.after.as_ref())))
     }
 
-    /// Repairs the host routes, given those in the kernel, and returns the drift.
-    pub(crate) async fn repair_host_routes(&self, installed: HostRoutes) -> Drift {
+    /// Repairs the host routes and returns the drift.
+    pub(crate) async fn repair_host_routes(&self) -> Result<Drift, DataplaneError> {
+        let installed = self.owned_host_routes(self.routes.list_host_routes().await?);
         let placed: Vec<IndexedSession> = lock(&self.table).iter().copied().collect();
-        let (installed, wanted) =
-            (self.owned_host_routes(installed), self.host_routes(placed.iter()));
+        let wanted = self.host_routes(placed.iter());
         let mut drift = Drift::default();
         Difference::between(&installed, &wanted).count(&mut drift);
         self.change_host_routes(&installed, &wanted).await;
-        drift
+        Ok(drift)
     }
 
     /// Removes all host routes.
     pub(crate) async fn remove_host_routes(&self) -> Result<(), DataplaneError> {
-        let (_, installed) = self.routes.list().await?;
-        let installed = self.owned_host_routes(installed);
+        let installed = self.owned_host_routes(self.routes.list_host_routes().await?);
         self.routes.change_host_routes(&installed, &HostRoutes::new()).await
+    }
+
+    /// Updates the routes of the public CGNAT networks on a shared segment. A failure, such as with the core port down, is left to the
+    /// reconciler.
+    pub(crate) async fn put_hairpin_routes(&self) {
+        let Some(core) = self.cfg.core.shared().and_then(|core| self.attached(core).ok()) else {
+            return;
+        };
+        let public = nat_networks::public(lock(&self.groups).values(), &BTreeMap::new());
+        if let Err(error) = self.routes.put_hairpin(&public.into_keys().collect(), core).await {
+            warn!(%error, "cannot route the public CGNAT networks; hairpinning needs a default route meanwhile");
+        }
     }
 
     fn owned_host_routes(&self, mut installed: HostRoutes) -> HostRoutes {
@@ -85,11 +177,9 @@ impl Kernel {
         let ports: BTreeSet<u32> = ports.collect();
         // Include routes on interfaces that are not ports now: they would shadow the pool route.
         let groups = lock(&self.groups);
-        let is_subscriber = |address: Ipv4Addr| {
-            groups.values().flat_map(|group| &group.pools).any(|pool| contains(pool, address))
-        };
-        installed
-            .retain(|address, route| ports.contains(&route.interface) || is_subscriber(*address));
+        let pools = || groups.values().flat_map(|group| &group.pools);
+        let is_subscriber = |net: &IpNet| matches!(net.addr(), IpAddr::V4(to) if pools().any(|pool| contains(pool, to)));
+        installed.retain(|net, route| ports.contains(&route.interface) || is_subscriber(net));
         installed
     }
 }

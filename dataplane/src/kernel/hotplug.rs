@@ -2,10 +2,9 @@
 
 use crate::ebpf::loader::detach_from_non_ports;
 use crate::error::DataplaneError;
-use crate::interfaces::devices::{Devices, IngressDevice};
-use crate::interfaces::rps::{is_nic, spread_first_queue};
+use crate::interfaces::devices::Devices;
 use crate::kernel::Kernel;
-use crate::kernel::attach::{attach_tc_programs, attach_xdp_programs, open_shaper};
+use crate::kernel::attach::{attach_tc_programs, attach_xdp_programs};
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::failed;
 use futures::StreamExt as _;
@@ -15,7 +14,6 @@ use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::sys::SocketAddr;
 use rtnetlink::{MulticastGroup, new_multicast_connection};
 use std::collections::BTreeSet;
-use tracing::{info, warn};
 
 /// Difference between the current devices and those that the programs are attached to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +68,7 @@ impl Kernel {
     /// Compares the current devices with those that the programs are attached to.
     pub(crate) async fn link_change(&self) -> Result<LinkChange, DataplaneError> {
         let present = self.interfaces.list().await?;
-        let found = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &present);
+        let found = Devices::of(&self.cfg.access, self.cfg.core.interfaces(), &present);
         let mut devices = lock(&self.devices);
         // Forget deleted devices: one recreated under the same name is new even if it reuses the ifindex.
         devices.interfaces.retain(|_, index| present.iter().any(|link| link.index == *index));
@@ -92,7 +90,7 @@ impl Kernel {
     pub(crate) async fn attach_links(&self) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
         let present = self.interfaces.list().await?;
-        let devices = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &present)?;
+        let devices = Devices::of(&self.cfg.access, self.cfg.core.interfaces(), &present)?;
         let recreated = recreated(&lock(&self.devices), &devices);
         attach_tc_programs(
             &self.cfg,
@@ -103,7 +101,7 @@ impl Kernel {
             &recreated,
         )?;
         if !recreated.is_empty() {
-            open_shaper(&self.cfg).await?;
+            self.repair_trees().await?;
         }
         detach_from_non_ports(&devices, &present);
         self.maps_mut().prune_ports(&self.cfg.access, &devices)?;
@@ -115,21 +113,6 @@ impl Kernel {
         *lock(&self.fast_ports) =
             attach_xdp_programs(&self.cfg, &mut lock(&self.programs), &devices)?;
         self.update_fast_path().await
-    }
-
-    pub(crate) fn enable_rps(&self) {
-        let devices = lock(&self.devices).clone();
-        for IngressDevice { name, .. } in
-            devices.ingress.values().filter(|ingress| is_nic(&ingress.name))
-        {
-            match spread_first_queue(name) {
-                Ok(true) => info!(interface = name, "enabled RPS across all CPUs"),
-                Ok(false) => {}
-                Err(error) => {
-                    warn!(interface = name, %error, "cannot enable RPS; one CPU will handle all PPPoE traffic");
-                }
-            }
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::config::{Drift, SessionEntry};
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, DownValue, UpKey, UpValue};
+use crate::ebpf::batch;
 use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::ebpf::prefixes::{self, PrefixMap};
@@ -76,21 +77,24 @@ pub(crate) async fn run(
 
 fn wanted_entries(kernel: &Kernel, placed: &[IndexedSession]) -> Result<Entries, DataplaneError> {
     let fast_ports = lock(&kernel.fast_ports).clone();
-    let mut entries = Entries::default();
-    for p in placed {
-        let r = abi::records(p, kernel.slot(p.entry.group)?, kernel.cfg.shaper, &fast_ports);
-        entries.up.insert(r.up_key, r.up);
-        entries.down.insert(r.down_key, r.down);
-        entries.networks6.extend(prefixes::of(&p.entry));
-    }
-    Ok(entries)
+    let slots = lock(&kernel.slots).clone();
+    let records = placed.iter().map(|p| {
+        let slot = slots.get(&p.entry.group).ok_or(DataplaneError::UnknownGroup(p.entry.group))?;
+        Ok(abi::records(p, *slot, kernel.cfg.shapers(), &fast_ports))
+    });
+    let records = records.collect::<Result<Vec<_>, DataplaneError>>()?;
+    Ok(Entries {
+        up: records.iter().map(|r| (r.up_key, r.up)).collect(),
+        down: records.iter().map(|r| (r.down_key, r.down)).collect(),
+        networks6: placed.iter().flat_map(|p| prefixes::of(&p.entry)).collect(),
+    })
 }
 
 fn actual_entries(kernel: &Kernel) -> Result<Entries, DataplaneError> {
     let maps = lock(&kernel.maps);
     Ok(Entries {
-        up: maps.up.iter().collect::<Result<_, _>>().map_err(map_error("sessions_up"))?,
-        down: maps.down.iter().collect::<Result<_, _>>().map_err(map_error("sessions_down"))?,
+        up: batch::all(&maps.up, "sessions_up")?.into_iter().collect(),
+        down: batch::all(&maps.down, "sessions_down")?.into_iter().collect(),
         networks6: prefixes::installed(&maps)?,
     })
 }
@@ -137,7 +141,7 @@ pub(crate) async fn repair_queues(
     kernel: &Kernel,
     drift: &mut Drift,
 ) -> Result<(), DataplaneError> {
-    drift.missing += kernel.repair_attachments().await?;
+    drift.missing += kernel.repair_attachments().await? + kernel.repair_trees().await?;
     let Some(htb) = kernel.htb else { return Ok(()) };
     let ports = kernel.ports();
     let mut wanted: BTreeMap<ClassKey, Class> = BTreeMap::new();
@@ -145,7 +149,6 @@ pub(crate) async fn repair_queues(
         wanted.append(&mut htb.classes(p, &ports));
     }
     let interfaces: BTreeSet<&str> = kernel.interfaces().collect();
-    drift.missing += Htb::put_roots(&Vec::from_iter(interfaces.iter().copied())).await?;
     let actual = qos::classes(&kernel.routes.handle, &interfaces).await?;
     let difference = Difference::between(&actual, &wanted);
     difference.count(drift);
@@ -166,7 +169,7 @@ pub(crate) async fn repair_routes(
 ) -> Result<(), DataplaneError> {
     let groups: Vec<_> = lock(&kernel.groups).values().cloned().collect();
     let addresses = kernel.routes.addresses().await?;
-    let (installed, hosts) = kernel.routes.list().await?;
+    let installed = kernel.routes.list().await?;
     for group in &groups {
         let vias = kernel.vias(group)?;
         let route_keys = vias.iter().flat_map(Via::route_keys);
@@ -177,6 +180,7 @@ pub(crate) async fn repair_routes(
             kernel.routes.put(group, &vias).await?;
         }
     }
-    *drift = drift.plus(kernel.repair_host_routes(hosts).await);
+    *drift = drift.plus(kernel.repair_host_routes().await?);
+    kernel.put_hairpin_routes().await;
     kernel.update_fast_path().await
 }

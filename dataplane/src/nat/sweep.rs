@@ -1,31 +1,19 @@
 //! Garbage collection of expired NAT mappings. The eBPF programs ignore them, but they occupy the table.
 
-use super::{IDLE_PRESSURE, IDLE_PRESSURE_LONG, Nat, OPEN, idle_max, tick};
+use super::{Nat, OPEN, idle_max};
 use crate::ebpf::abi::{EndpointKey, MappingValue};
 use crate::error::DataplaneError;
-use std::sync::Arc;
+use crate::sys::clock::tick;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-use tokio::task::JoinHandle;
 
-const INTERVAL: Duration = Duration::from_secs(20);
-/// Interval between sweeps while the table is under pressure.
-const INTERVAL_UNDER_PRESSURE: Duration = Duration::from_secs(2);
-/// The table is under pressure above three quarters of `MAPPINGS_MAX`. The short timeouts of a full port block then
-/// apply to all mappings; otherwise a few hundred subscribers using all their ports could starve the rest.
+/// Idle timeouts under pressure, in ticks. The first mirrors `IDLE_PRESSURE` in `bpf/nat.h`.
+const IDLE_PRESSURE: u32 = 10;
+const IDLE_PRESSURE_LONG: u32 = 280;
+/// The table is under pressure above three quarters of `MAPPINGS_MAX`. Shorter timeouts then
+/// apply; otherwise a few hundred subscribers using all their ports could starve the rest.
 const PRESSURE_THRESHOLD: u64 = (1 << 21) / 4 * 3;
 /// Grace period in ticks for a replicated mapping that arrives before its session.
 const ORPHAN_GRACE: u32 = 60;
-
-/// Background task that sweeps until dropped.
-#[derive(Debug)]
-pub(crate) struct Sweeper(JoinHandle<()>);
-
-impl Drop for Sweeper {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
 
 /// Returns the effective idle timeout in ticks.
 fn idle_timeout(protocol: u8, state: u8, under_pressure: bool) -> u32 {
@@ -34,54 +22,29 @@ fn idle_timeout(protocol: u8, state: u8, under_pressure: bool) -> u32 {
 }
 
 impl Nat {
-    pub(crate) fn spawn_sweeper(self: &Arc<Self>) -> Sweeper {
-        let nat = Arc::clone(self);
-        Sweeper(tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(if nat.under_pressure() {
-                    INTERVAL_UNDER_PRESSURE
+    /// Removes the expired mappings, and counts the others. Blocks; `go_on` is asked between slices.
+    pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
+        let (mut at, mut count) = (None, 0);
+        while go_on() {
+            let (slice, next) = self.slice(at)?;
+            let now = tick();
+            for (outside, value) in &slice {
+                if self.is_expired(outside, value, now) {
+                    self.remove(outside, value)?;
                 } else {
-                    INTERVAL
-                })
-                .await;
-                if let Err(error) = nat.sweep().await {
-                    tracing::warn!(%error, "NAT sweep failed; expired mappings stay until the next one");
+                    count += 1;
                 }
             }
-        }))
-    }
-
-    /// Scans the table in slices, yielding between them.
-    pub(crate) async fn sweep(self: &Arc<Self>) -> Result<(), DataplaneError> {
-        let (mut at, mut count) = (None, 0);
-        loop {
-            let nat = Arc::clone(self);
-            let slice = tokio::task::spawn_blocking(move || nat.sweep_slice(at));
-            let (left, next) = slice
-                .await
-                .map_err(|e| DataplaneError::Map { map: "mappings", detail: e.to_string() })??;
-            count += left;
-            let Some(next) = next else { break };
-            at = Some(next);
+            at = next;
+            if at.is_none() {
+                self.count.store(count, Ordering::Relaxed);
+                break;
+            }
         }
-        self.count.store(count, Ordering::Relaxed);
         Ok(())
     }
 
-    fn sweep_slice(&self, at: Option<u32>) -> Result<(u64, Option<u32>), DataplaneError> {
-        let (slice, next) = self.slice(at)?;
-        let (now, mut left) = (tick(), 0);
-        for (outside, value) in &slice {
-            if self.is_expired(outside, value, now) {
-                self.remove(outside, value)?;
-            } else {
-                left += 1;
-            }
-        }
-        Ok((left, next))
-    }
-
-    fn under_pressure(&self) -> bool {
+    pub(crate) fn under_pressure(&self) -> bool {
         self.count() > PRESSURE_THRESHOLD
     }
 

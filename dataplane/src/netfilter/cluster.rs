@@ -15,7 +15,7 @@ pub struct ClusterPorts {
 /// The additional addresses of all members, this node included.
 pub type ClusterEndpoints = BTreeMap<IpAddr, ClusterPorts>;
 
-/// Returns the lines that accept cluster traffic on the core interface.
+/// Returns the lines that accept cluster traffic on the core interfaces, given as an nftables operand.
 ///
 /// They name the ports, because a masquerading rule gives subscribers a member's address too. For the same reason,
 /// a packet from the Raft port cannot open a connection.
@@ -30,7 +30,7 @@ pub(super) fn accept_lines(endpoints: &ClusterEndpoints, core: Option<&str>) -> 
         let members = set(all().map(|(address, _)| address));
         let raft = set(all().map(|(_, ports)| ports.raft));
         let lease = set(all().map(|(_, ports)| ports.lease));
-        let between = format!("iifname \"{core}\" {ip} saddr {members} {ip} daddr {members}");
+        let between = format!("iifname {core} {ip} saddr {members} {ip} daddr {members}");
         lines.extend([
             format!("{between} udp dport {lease} accept"),
             format!("{between} tcp dport {raft} accept"),

@@ -1,5 +1,5 @@
-//! Conntrack access over ctnetlink. The table holds the node's own flows, and subscriber flows only while firewall
-//! rules are configured.
+//! Conntrack access over ctnetlink. The table holds the node's own flows and, while there are firewall rules, the
+//! subscriber flows that the rules have judged.
 
 mod cleanup;
 mod flow;
@@ -7,7 +7,7 @@ pub(crate) mod log;
 mod padding;
 mod wire;
 
-pub(crate) use cleanup::FlowCleaner;
+pub(crate) use cleanup::{FlowCleaner, delete_flows_of};
 pub use flow::Flow;
 
 use crate::error::DataplaneError;
@@ -28,9 +28,13 @@ const ANSWER_TIMEOUT_S: i64 = 2;
 /// Socket receive buffer size.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
-/// Returns one page of the conntrack table.
-pub(crate) async fn flows(offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
-    let listed = tokio::task::spawn_blocking(move || flow::page(offset, limit));
+/// Returns one page of the conntrack entries that `is_listed` accepts, and how many of those were read.
+pub(crate) async fn flows(
+    offset: usize,
+    limit: usize,
+    is_listed: impl Fn(&Flow) -> bool + Send + 'static,
+) -> Result<(Vec<Flow>, usize), DataplaneError> {
+    let listed = tokio::task::spawn_blocking(move || flow::page(offset, limit, is_listed));
     let listed = listed.await.unwrap_or_else(|e| Err(io::Error::other(e)));
     listed.map_err(|e| failed("list the flows", &e))
 }

@@ -23,14 +23,19 @@ const PER_BUCKET: u64 = 4;
 pub(crate) fn tune(exactly: Option<u32>) {
     change("nf_conntrack_tcp_timeout_established", ESTABLISHED_S, |now| now > ESTABLISHED_S);
     change("nf_conntrack_udp_timeout", UDP_S, |now| now < UDP_S);
-    // Most packets of a connection take the fast path, so conntrack sees only its start and end.
+    // The flow table takes over a connection, so conntrack may see only single packets of it.
     for setting in ["nf_conntrack_tcp_be_liberal", "nf_conntrack_tcp_ignore_invalid_rst"] {
         change(setting, 1, |now| now == 0);
     }
-    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let flows = exactly.map_or_else(|| flows_for(&memory), u64::from);
+    let flows = flows_max(exactly);
     change("nf_conntrack_buckets", flows / PER_BUCKET, |now| now < flows / PER_BUCKET);
     change("nf_conntrack_max", flows, |now| now < flows || (exactly.is_some() && now > flows));
+}
+
+/// Returns the configured number of flows, or else what this host has memory for.
+pub(crate) fn flows_max(configured: Option<u32>) -> u64 {
+    let by_memory = || flows_for(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
+    configured.map_or_else(by_memory, u64::from)
 }
 
 /// Returns the table size for a host with this `/proc/meminfo`.

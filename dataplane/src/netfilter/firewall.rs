@@ -10,10 +10,11 @@ pub use hits::{Hits, RuleHits};
 pub(crate) use table::{Table, TableChange};
 
 use crate::config::{Config, GroupConfig};
-use crate::ebpf::abi::{MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
+use crate::ebpf::abi::{MARK_FRAGMENT, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
 use crate::ebpf::nat_networks;
 use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
+use crate::netfilter::nft::in_flow_table;
 use ipnet::IpNet;
 use model::firewall::{
     Addresses, ClusterAccess, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
@@ -31,7 +32,7 @@ const LOG_LIMIT: &str = "limit rate 10/second burst 20 packets";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Site {
     access: BTreeMap<PortId, String>,
-    core: Option<String>,
+    core: Vec<String>,
     /// Private networks that CGNAT translates.
     private: Vec<String>,
     cluster: ClusterAccess,
@@ -54,7 +55,7 @@ pub struct FirewallText {
 pub fn firewall_text(firewall: &Firewall, cluster: &ClusterAccess, at: UnixMs) -> FirewallText {
     let site = Site {
         access: BTreeMap::from([(PortId(1), "access".to_owned())]),
-        core: Some("core".to_owned()),
+        core: vec!["core".to_owned()],
         private: Vec::new(),
         cluster: cluster.clone(),
         endpoints: ClusterEndpoints::new(),
@@ -195,11 +196,15 @@ impl Site {
         let private = nat_networks::private(groups.values());
         Self {
             access: cfg.access.iter().map(|p| (p.port, p.interface.clone())).collect(),
-            core: cfg.core.clone(),
+            core: cfg.core.interfaces().map(str::to_owned).collect(),
             private: private.keys().map(|(len, network)| format!("{network}/{len}")).collect(),
             cluster: cluster.clone(),
             endpoints,
         }
+    }
+
+    fn core_set(&self) -> Option<String> {
+        super::nft::interface_set(self.core.iter().map(String::as_str))
     }
 
     /// Renders the names of the access and core interfaces.
@@ -213,8 +218,11 @@ impl Site {
         let mut lines = vec![format!("iifname != {} accept", self.ports())];
         if with_replies {
             lines.push("ct state established,related accept".to_owned());
+            // The built-in table admits only these to the NAS address and to the walled garden's redirect.
+            lines.push(format!("ip daddr {} accept", crate::config::NasAddress::LOCAL));
+            lines.push(format!("{} ct status dnat accept", super::walled_garden::restricted()));
         }
-        lines.extend(accept_lines(&self.endpoints, self.core.as_deref()));
+        lines.extend(accept_lines(&self.endpoints, self.core_set().as_deref()));
         let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();
         for (ip, family) in [("ip", Family::V4), ("ip6", Family::V6)] {
             let members = self.cluster.addresses.iter().filter(|a| Family::of(**a) == family);
@@ -231,19 +239,23 @@ impl Site {
         lines
     }
 
-    /// Returns the lines that exempt forwarded traffic: packets between other interfaces, and flows already accepted
-    /// here or on the previously active node.
+    /// Returns the lines that exempt forwarded traffic: packets between other interfaces, flows already accepted
+    /// here or on the previously active node, and fragments that return after their reassembly.
     fn forward_exemptions(&self) -> Vec<String> {
         let ports = self.ports();
         let replicated = MARK_SIGN_FLOW | MARK_REPLICATED;
-        vec![
+        let mut lines = vec![
+            format!("{} accept", in_flow_table()),
             format!("iifname != {ports} oifname != {ports} accept"),
             "ct state established,related accept".to_owned(),
             format!(
                 "meta mark and {:#x} == {replicated:#x} accept",
                 MARK_SIGN_MASK | MARK_REPLICATED
             ),
-        ]
+        ];
+        let fragments = |core| format!("meta mark {MARK_FRAGMENT:#x} oifname {core} accept");
+        lines.extend(self.core_set().map(fragments));
+        lines
     }
 
     /// Returns the lines that exempt traffic from source NAT: non-subscriber packets, and private addresses that CGNAT

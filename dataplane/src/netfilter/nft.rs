@@ -1,9 +1,12 @@
 //! The node's built-in nftables table, and access to nftables through `nft`.
 
 use crate::config::{Config, GroupConfig, Ipv6Route, RemoteSubscribers, Services, VpnEndpoint};
-use crate::ebpf::abi::{MARK_FRAGMENT, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
+use crate::ebpf::abi::{
+    MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_REJECT, MARK_SIGN, MARK_SIGN_FLOW,
+    MARK_SIGN_MASK, MARK_SLOT_SHIFT,
+};
 use crate::error::DataplaneError;
-use crate::interfaces::wireguard::MARK;
+use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
 use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::sys::tool::NFT;
 use model::{GroupId, NatPool};
@@ -11,12 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-/// Size of the IPv6 and TCP headers without options: the difference between MTU and MSS. RFC 9293 §3.7.1.
-const TCP6_HEADERS_BYTES: u16 = 60;
 /// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
 const IPSEC_MSS_BYTES: u16 = 1360;
-/// Pools with this MTU or more need no clamping.
-const ETHERNET_MTU_BYTES: u16 = 1500;
+/// A subscriber's packet may return from the core, to a port forward. Conntrack must take it for a new flow then.
+const SECOND_PASS: &str = "ct original zone set 1";
 
 /// The script that loads the firewall table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +72,8 @@ pub(crate) struct RuleContext<'a> {
     /// Slot of the VPN endpoint's group.
     pub(crate) vpn_slot: Option<u8>,
     pub(crate) endpoints: &'a ClusterEndpoints,
+    /// Whether subscribers are kept from private CGNAT addresses.
+    pub(crate) isolate_nat: bool,
 }
 
 /// The daemon's built-in nftables table: protects the node from subscribers and private addresses from the core, clamps
@@ -158,8 +161,9 @@ impl Nft {
         context: RuleContext<'_>,
         tracked: bool,
     ) -> String {
-        let RuleContext { remote, services, vpn_slot, endpoints } = context;
-        let t = &self.table;
+        let RuleContext { remote, services, vpn_slot, endpoints, isolate_nat } = context;
+        let (t, core) = (&self.table, interface_set(cfg.core.interfaces()));
+        let core = core.as_deref();
         let mut s = format!(
             "add table inet {t}\n\
              delete table inet {t}\n\
@@ -168,33 +172,36 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
-        for line in accept_lines(endpoints, cfg.core.as_deref()) {
+        for line in accept_lines(endpoints, core) {
             let _ = writeln!(s, "add rule inet {t} input {line}");
+        }
+        first_rules(&mut s, t, cfg, groups, services);
+        for line in ebpf_lines(tracked) {
+            let _ = writeln!(s, "add rule inet {t} {line}");
         }
         from_access(&mut s, t, cfg, &service_rules(groups, &services.ports));
         if !tracked {
             untrack_replies(&mut s, t, &services.ports);
         }
         if let Some(endpoint) = &services.tunnels {
-            tunnels(&mut s, t, endpoint, cfg.core.as_deref(), vpn_slot);
+            tunnels(&mut s, t, endpoint, core, vpn_slot);
+            from_tunnels(&mut s, t, endpoint, &services.ports);
         }
-        protect_node(&mut s, t, cfg.core.as_deref(), groups, remote);
+        protect_node(&mut s, t, core, groups, remote);
         let pools = || groups.values().flat_map(|g| &g.pools);
         for pool in pools() {
             let net = format!("{}/{}", pool.network, pool.prefix_len);
-            if let (Some(core), Some(nat)) = (&cfg.core, &pool.nat) {
-                guard_private(&mut s, t, core, &net, nat);
+            if let (Some(core), Some(nat)) = (core, &pool.nat) {
+                guard_private(&mut s, t, core, &net, nat, isolate_nat);
+            } else if let Some(core) = core.filter(|_| tracked) {
+                let _ = writeln!(
+                    s,
+                    "add rule inet {t} plain iifname {core} ip saddr {net} {SECOND_PASS}"
+                );
             }
             for field in ["saddr", "daddr"] {
                 if !tracked {
                     let _ = writeln!(s, "add rule inet {t} plain ip {field} {net} notrack");
-                }
-                if pool.mtu < ETHERNET_MTU_BYTES {
-                    // Use the route's MTU: a subscriber may have a host route with a different one.
-                    let _ = writeln!(
-                        s,
-                        "add rule inet {t} forward ip {field} {net} tcp flags syn tcp option maxseg size set rt mtu"
-                    );
                 }
             }
         }
@@ -207,7 +214,7 @@ impl Nft {
             );
         }
         for route in routes6() {
-            rules6(&mut s, t, route, tracked);
+            rules6(&mut s, t, route, core, tracked);
         }
         s
     }
@@ -217,6 +224,75 @@ impl Nft {
         let gone = |t: &str| format!("add table inet {t}\ndelete table inet {t}\n");
         self.run(&(gone(&self.table) + &gone(&self.firewall_table()))).await
     }
+}
+
+/// Adds the rules that must precede the exemptions from conntrack: the NAS address, the walled garden and MSS
+/// clamping.
+fn first_rules(
+    s: &mut String,
+    t: &str,
+    cfg: &Config,
+    groups: &BTreeMap<GroupId, GroupConfig>,
+    services: &Services,
+) {
+    let nas = services.nas.as_ref().zip(interface_set(cfg.core.interfaces()));
+    let nas = nas.map(|(nas, core)| super::nas_address::commands(t, nas, &core, groups.values()));
+    let garden = |access: String| {
+        let mut lines =
+            super::walled_garden::commands(t, &services.walled_garden, &access, groups.values());
+        // Clamp the MSS to the route's MTU, which is the pool's or that of a subscriber's host route.
+        for side in ["iifname", "oifname"] {
+            lines.push(format!("add rule inet {t} forward tcp flags syn {side} {access} tcp option maxseg size set rt mtu"));
+        }
+        lines
+    };
+    for line in nas.into_iter().chain(access_set(cfg).map(garden)).flatten() {
+        let _ = writeln!(s, "{line}");
+    }
+}
+
+/// Returns the operand that matches these interfaces, if there are any. The functions here take `core` in this form.
+pub(super) fn interface_set<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let names: Vec<String> = names.map(|name| format!("\"{name}\"")).collect();
+    match &names[..] {
+        [] => None,
+        [only] => Some(only.clone()),
+        several => Some(format!("{{ {} }}", several.join(", "))),
+    }
+}
+
+/// Returns the access interfaces as a set, if there are any.
+fn access_set(cfg: &Config) -> Option<String> {
+    let access: Vec<String> = cfg.access.iter().map(|p| format!("\"{}\"", p.interface)).collect();
+    (!access.is_empty()).then(|| format!("{{ {} }}", access.join(", ")))
+}
+
+/// Returns the match for packets whose flow is in the flow table.
+pub(crate) fn in_flow_table() -> String {
+    let [mask, up, down] =
+        [MARK_SIGN_MASK, MARK_SIGN, MARK_SIGN_FLOW].map(|sign| sign | MARK_ACCEPTED);
+    format!("meta mark and {mask:#x} {{ {up:#x}, {down:#x} }}")
+}
+
+/// Returns the rules, with their chains, that act on the marks of the eBPF programs or set them.
+fn ebpf_lines(tracked: bool) -> Vec<String> {
+    let rejected = format!("meta mark {MARK_REJECT:#x}");
+    let mut lines = vec![
+        format!("plain {rejected} notrack accept"),
+        // RFC 6888 REQ-11 names the code for a full port block.
+        format!(
+            "forward {rejected} meta l4proto {{ tcp, udp, icmp }} reject with icmp host-unreachable"
+        ),
+        format!("forward {rejected} reject with icmp admin-prohibited"),
+    ];
+    if tracked {
+        lines.push(format!("plain {} notrack accept", in_flow_table()));
+        // No rule has judged these packets. Their flows use source NAT, or belong to a former session.
+        lines.push(format!(
+            "forward ct state established meta mark set meta mark or {MARK_CONNTRACK:#x}"
+        ));
+    }
+    lines
 }
 
 /// Returns the match for services on the gateway addresses, one per IP version in use.
@@ -267,8 +343,27 @@ fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, 
     let _ = writeln!(
         s,
         "add chain inet {t} fenced {{ type filter hook postrouting priority srcnat + 20 ; policy accept ; }}\n\
-         add rule inet {t} fenced meta mark {MARK:#x} oifname \"{core}\" meta mark set {fenced:#x}"
+         add rule inet {t} fenced meta mark {MARK:#x} oifname {core} meta mark set {fenced:#x}"
     );
+}
+
+/// Limits tunnel peers to ping, replies, `services` and the endpoint's open ports on this node.
+fn from_tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, services: &BTreeSet<u16>) {
+    let ports: BTreeSet<u16> = services.union(&endpoint.open_ports).copied().collect();
+    let ipsec = (!endpoint.protected.is_empty()).then(|| "meta ipsec exists".to_owned());
+    for from in ipsec.into_iter().chain([format!("iifgroup {LINK_GROUP}")]) {
+        let rule = format!("add rule inet {t} input {from}");
+        let _ = writeln!(s, "{rule} meta l4proto {{ icmp, ipv6-icmp }} accept");
+        let _ = writeln!(s, "{rule} ct state established,related accept");
+        if !ports.is_empty() {
+            let _ = writeln!(
+                s,
+                "{rule} meta l4proto {{ tcp, udp }} th dport {} accept",
+                port_set(&ports)
+            );
+        }
+        let _ = writeln!(s, "{rule} counter drop");
+    }
 }
 
 /// Accepts decrypted IPsec traffic, which arrives on the core interface and would hit the later rules that protect
@@ -286,9 +381,9 @@ fn protect_ipsec(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&
         }
         let _ = writeln!(
             s,
-            "{rule} iifname \"{core}\" {from} meta ipsec exists accept\n\
-             {rule} iifname \"{core}\" {from} counter drop\n\
-             {rule} oifname \"{core}\" {to} rt ipsec missing counter drop"
+            "{rule} iifname {core} {from} meta ipsec exists accept\n\
+             {rule} iifname {core} {from} counter drop\n\
+             {rule} oifname {core} {to} rt ipsec missing counter drop"
         );
     }
 }
@@ -312,11 +407,8 @@ fn untrack_replies(s: &mut String, t: &str, services: &BTreeSet<u16>) {
 /// Limits subscribers to ping and `services` on this node, and blocks them from the management network. DHCP is
 /// unaffected because it uses a packet socket.
 fn from_access(s: &mut String, t: &str, cfg: &Config, services: &[String]) {
-    let access: Vec<String> = cfg.access.iter().map(|p| format!("\"{}\"", p.interface)).collect();
-    if access.is_empty() {
-        return;
-    }
-    let from = format!("iifname {{ {} }}", access.join(", "));
+    let Some(access) = access_set(cfg) else { return };
+    let from = format!("iifname {access}");
     let _ = writeln!(s, "add rule inet {t} input {from} meta l4proto icmp accept");
     let _ = writeln!(s, "add rule inet {t} input {from} icmpv6 type echo-request accept");
     for service in services {
@@ -356,7 +448,7 @@ fn protect_node(
     for source in networks.chain(public).collect::<BTreeSet<_>>() {
         let _ = writeln!(
             s,
-            "add rule inet {t} input iifname \"{core}\" ip saddr {source} meta l4proto != icmp counter drop"
+            "add rule inet {t} input iifname {core} ip saddr {source} meta l4proto != icmp counter drop"
         );
     }
     let networks6 = groups.values().flat_map(|g| &g.ipv6).map(|route| route.network);
@@ -365,7 +457,7 @@ fn protect_node(
     {
         let _ = writeln!(
             s,
-            "add rule inet {t} input iifname \"{core}\" ip6 saddr {network} meta l4proto != ipv6-icmp counter drop"
+            "add rule inet {t} input iifname {core} ip6 saddr {network} meta l4proto != ipv6-icmp counter drop"
         );
     }
     // Drop packets that would return to the core: traffic for unassigned addresses would loop until its TTL expires.
@@ -373,151 +465,50 @@ fn protect_node(
     for state in ["ct state { invalid, untracked }", "ct status ! dnat"] {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname \"{core}\" oifname \"{core}\" meta mark != {MARK_FRAGMENT:#x} {state} counter drop"
+            "add rule inet {t} forward iifname {core} oifname {core} meta mark != {MARK_FRAGMENT:#x} {state} counter drop"
         );
     }
 }
 
-/// Adds the rules for an IPv6 pool: MSS clamping, and no conntrack unless firewall rules need it.
-fn rules6(s: &mut String, t: &str, route: &Ipv6Route, tracked: bool) {
-    let Ipv6Route { network, mtu, .. } = route;
+/// Adds the rules for an IPv6 pool: no conntrack unless firewall rules need it.
+fn rules6(s: &mut String, t: &str, route: &Ipv6Route, core: Option<&str>, tracked: bool) {
+    let Ipv6Route { network, .. } = route;
+    if let Some(core) = core.filter(|_| tracked) {
+        let _ =
+            writeln!(s, "add rule inet {t} plain iifname {core} ip6 saddr {network} {SECOND_PASS}");
+    }
     for field in ["saddr", "daddr"] {
         if !tracked {
             let _ = writeln!(s, "add rule inet {t} plain ip6 {field} {network} notrack");
         }
-        if *mtu < ETHERNET_MTU_BYTES {
-            let mss = mtu.saturating_sub(TCP6_HEADERS_BYTES);
-            let _ = writeln!(
-                s,
-                "add rule inet {t} forward ip6 {field} {network} tcp flags syn tcp option maxseg size set {mss}"
-            );
-        }
     }
 }
 
-/// Blocks unsolicited traffic to a private network.
-fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool) {
+/// Blocks unsolicited traffic to a private network from the core and, if `is_isolated`, from subscribers.
+fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool, is_isolated: bool) {
     // Packets with a mapping have been translated by now. The rest would loop through the core router until their TTL
     // expires.
     let (first, last) = (nat.public.first, nat.public.last);
     let _ = writeln!(
         s,
-        "add rule inet {t} forward iifname \"{core}\" ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
+        "add rule inet {t} forward iifname {core} ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
     );
     // A private address is reachable only through a NAT mapping or an operator's DNAT rule.
     let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
     for state in ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"] {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname \"{core}\" ip daddr {net} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
+            "add rule inet {t} forward iifname {core} ip daddr {net} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
         );
+        if is_isolated {
+            let mask = mask | MARK_ACCEPTED;
+            let _ = writeln!(
+                s,
+                "add rule inet {t} forward ip daddr {net} meta mark and {mask:#x} == {MARK_SIGN:#x} {state} counter drop"
+            );
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::{AccessPort, PoolRoute, Shaper, XdpMode};
-    use model::{MacAddr, PortId};
-
-    fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
-        static NONE: ClusterEndpoints = ClusterEndpoints::new();
-        RuleContext { remote, services, vpn_slot: None, endpoints: &NONE }
-    }
-
-    fn nft() -> Nft {
-        Nft::new(&config())
-    }
-
-    fn config() -> Config {
-        Config {
-            access: vec![],
-            core: Some("core0".into()),
-            management: Some("mgmt0".into()),
-            xdp: XdpMode::Auto,
-            shaper: Shaper::Policer,
-            fast: true,
-            pin_dir: "/sys/fs/bpf/tandem/Node-1".into(),
-        }
-    }
-
-    #[test]
-    fn conntrack_is_on_only_with_firewall_rules_and_only_small_mtus_are_clamped() {
-        let pool = |n: u8, mtu, nat: Option<model::NatPool>| PoolRoute {
-            network: Ipv4Addr::new(10, n, 0, 0),
-            prefix_len: 16,
-            port: PortId(1),
-            mtu,
-            nat,
-        };
-        let nat = model::NatPool {
-            public: "203.0.113.1-203.0.113.9".parse().unwrap(),
-            ports_per_block: 64,
-        };
-        let group = GroupConfig {
-            id: GroupId(1),
-            vmac: MacAddr::virtual_router(1),
-            core_address: Ipv4Addr::new(192, 0, 2, 1),
-            core_prefix_len: 24,
-            ports: vec![PortId(1), PortId(2)],
-            gateways: vec![Ipv4Addr::new(10, 1, 0, 1)],
-            pools: vec![pool(1, 1492, Some(nat)), pool(2, 1500, None)],
-            ipv6: vec![Ipv6Route {
-                network: "2001:db8:100::/40".parse().unwrap(),
-                router: "2001:db8:100::1".parse().unwrap(),
-                port: PortId(1),
-                mtu: 1492,
-            }],
-        };
-        let remote_subscribers = RemoteSubscribers {
-            networks: BTreeSet::from(["10.9.0.0/16".parse().unwrap()]),
-            ..RemoteSubscribers::default()
-        };
-        let groups = BTreeMap::from([(group.id, group)]);
-        let rules = nft().rules(
-            &config(),
-            &groups,
-            context(&remote_subscribers, &Services::default()),
-            false,
-        );
-        assert!(rules.contains(
-            "forward ip saddr 10.1.0.0/16 tcp flags syn tcp option maxseg size set rt mtu"
-        ));
-        assert!(!rules.contains("forward ip saddr 10.2.0.0/16"));
-        for subscribers in ["10.1.0.0/16", "203.0.113.1-203.0.113.9", "10.9.0.0/16"] {
-            let rule = format!(
-                "input iifname \"core0\" ip saddr {subscribers} meta l4proto != icmp counter drop"
-            );
-            assert!(rules.contains(&rule), "{rule}");
-        }
-        assert!(rules.contains("iifname \"core0\" ip daddr 203.0.113.1-203.0.113.9 meta mark"));
-        assert!(rules.contains("plain ip daddr 10.1.0.0/16 notrack"));
-        assert!(rules.contains("plain ip daddr 10.2.0.0/16 notrack"));
-        assert!(rules.contains("iifname \"core0\" ip daddr 10.1.0.0/16 meta mark"));
-        assert!(!rules.contains("ip daddr 10.2.0.0/16 meta mark"));
-        assert!(rules.contains("plain ip6 saddr 2001:db8:100::/40 notrack"));
-        assert!(rules.contains(
-            "forward ip6 daddr 2001:db8:100::/40 tcp flags syn tcp option maxseg size set 1432"
-        ));
-        assert!(!rules.contains("dport"), "no service is open to subscribers");
-        let (config, services) = (with_port(), Services { ports: [53, 123].into(), tunnels: None });
-        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), false);
-        for rule in [
-            "input iifname { \"acc0\" } ip daddr { 10.1.0.1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
-            "input iifname { \"acc0\" } ip6 daddr { 2001:db8:100::1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
-            "answers meta l4proto { tcp, udp } th sport { 53, 123 } notrack",
-        ] {
-            assert!(rules.contains(rule), "{rule}");
-        }
-        let place = |part: &str| rules.find(part).unwrap_or(usize::MAX);
-        assert!(place("th dport") < place("\"acc0\" } counter drop"), "{rules}");
-        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), true);
-        assert!(!rules.contains("notrack"), "firewall rules need all flows tracked");
-    }
-
-    fn with_port() -> Config {
-        let interface = "acc0".to_owned();
-        let port = AccessPort { port: PortId(1), interface, ..AccessPort::default() };
-        Config { access: vec![port], ..config() }
-    }
-}
+mod tests;

@@ -1,7 +1,8 @@
 //! HTB classes. They are read over netlink because `tc` rounds the rates that it prints.
 
-use super::ClassKey;
 use super::leaf::Leaf;
+use super::{ClassKey, Trees};
+use crate::config::limit::Limit;
 use crate::config::overhead::{Encoding, Overhead};
 use crate::error::DataplaneError;
 use crate::interfaces::setup::Links;
@@ -13,8 +14,6 @@ use rtnetlink::Handle;
 use rtnetlink::packet_core::Nla as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Major number of our root.
-const ROOT: u16 = 1;
 // Attributes of a class, `linux/pkt_sched.h`.
 const TCA_HTB_PARMS: u16 = 1;
 const TCA_HTB_RATE64: u16 = 6;
@@ -22,6 +21,10 @@ const TCA_HTB_CEIL64: u16 = 7;
 /// Offsets of rate and ceil in `tc_htb_opt`: the last word of each `tc_ratespec`.
 const RATE_AT: usize = 8;
 const CEIL_AT: usize = 20;
+/// Offset of the bucket's depth, which is in ticks of the packet scheduler.
+const BUFFER_AT: usize = 24;
+const TICK_NS: u64 = 64;
+const DECISECOND_NS: u64 = 100_000_000;
 // Offsets of the other fields of the first `tc_ratespec`.
 const LINK_LAYER_AT: usize = 1;
 const OVERHEAD_AT: usize = 2;
@@ -38,8 +41,11 @@ const BURST_BYTES_MIN: u64 = 2 * 1600;
 /// A class with its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Class {
-    /// Bits per second; 0 for a class whose ceil differs from its rate, which is never one of ours.
     rate_bps: u64,
+    /// The peak rate of a burst; otherwise equal to the rate.
+    ceil_bps: u64,
+    /// The depth of the bucket of a class with a burst, in tenths of a second at its rate; otherwise 0.
+    depth_ds: u64,
     /// Bytes added to the Ethernet frame length of each packet.
     overhead: u16,
     /// Minimum packet unit, in bytes.
@@ -51,11 +57,22 @@ pub(crate) struct Class {
 
 impl Class {
     /// Returns the class for a session with this rate and line type.
-    pub(super) fn of(leaf: Leaf, line: Overhead, rate_bps: u64) -> Self {
-        let rate_bps = if line.encoding == Encoding::Ptm { rate_bps / 65 * 64 } else { rate_bps };
-        Self {
+    pub(super) fn of(leaf: Leaf, line: Overhead, limit: Limit) -> Self {
+        let [rate_bps, ceil_bps] = [limit.rate_bps, limit.peak_bps].map(|bps| {
+            let bps = if line.encoding == Encoding::Ptm { bps / 65 * 64 } else { bps };
             // The kernel keeps bytes per second.
-            rate_bps: (rate_bps / 8).max(1) * 8,
+            (bps / 8).max(1) * 8
+        });
+        // `tc` takes the bucket's size in 32 bits.
+        let depth_ds_max = u64::from(u32::MAX) / (rate_bps / 80).max(1);
+        Self {
+            rate_bps,
+            ceil_bps,
+            depth_ds: if ceil_bps > rate_bps {
+                (limit.credit_ns() / DECISECOND_NS).min(depth_ds_max).max(1)
+            } else {
+                0
+            },
             // HTB already counts the Ethernet header, but not VLAN tags or PPPoE. The overhead cannot be negative.
             overhead: line.bytes.saturating_sub(Overhead::RAW.bytes),
             mpu: line.mpu,
@@ -71,12 +88,16 @@ impl Class {
 
     /// Returns the `tc` arguments for the class.
     pub(super) fn tc_args(&self, key: &ClassKey) -> String {
-        let ClassKey { interface, index } = key;
-        let Self { rate_bps, overhead, mpu, is_atm, .. } = *self;
-        let burst = (rate_bps / 8 / BURST_PARTS_OF_S).max(BURST_BYTES_MIN);
+        let ClassKey { interface, tree, index } = key;
+        let Self { rate_bps, ceil_bps, depth_ds, overhead, mpu, is_atm, .. } = *self;
+        let cburst = (ceil_bps / 8 / BURST_PARTS_OF_S).max(BURST_BYTES_MIN);
+        let (ceil, burst) = match depth_ds {
+            0 => (String::new(), cburst),
+            _ => (format!("ceil {ceil_bps}bit "), rate_bps / 8 * depth_ds / 10),
+        };
         let mut tc_args = format!(
-            "dev {interface} parent 1: classid 1:{index:x} htb rate {rate_bps}bit \
-             burst {burst}b cburst {burst}b quantum 1514"
+            "dev {interface} parent {tree:x}: classid {tree:x}:{index:x} htb rate {rate_bps}bit \
+             {ceil}burst {burst}b cburst {cburst}b quantum 1514"
         );
         for (word, bytes) in [("overhead", overhead), ("mpu", mpu)] {
             if bytes > 0 {
@@ -110,8 +131,16 @@ pub(crate) async fn classes(
             .await
             .map_err(|e| failed(format!("list the classes of {interface}"), &e))?
         {
-            if let Some((index, class)) = class(&message) {
-                found.insert(ClassKey { interface: (*interface).to_owned(), index }, class);
+            let id = message.header.handle;
+            if let Some(class) = class(&message).filter(|_| Trees::is_handle(id.major)) {
+                found.insert(
+                    ClassKey {
+                        interface: (*interface).to_owned(),
+                        tree: id.major,
+                        index: id.minor.into(),
+                    },
+                    class,
+                );
             }
         }
     }
@@ -132,11 +161,14 @@ async fn add_queues(
         listed.try_next().await.map_err(|e| failed("list queues".to_owned(), &e))?
     {
         let parent = queue.header.parent;
-        let Some(interface) = names.get(&queue.header.index).filter(|_| parent.major == ROOT)
-        else {
+        let Some(interface) = names.get(&queue.header.index) else {
             continue;
         };
-        let key = ClassKey { interface: (*interface).to_owned(), index: parent.minor.into() };
+        let key = ClassKey {
+            interface: (*interface).to_owned(),
+            tree: parent.major,
+            index: parent.minor.into(),
+        };
         if let Some(class) = classes.get_mut(&key) {
             class.leaf = queue.attributes.iter().find_map(|attribute| {
                 let TcAttribute::Kind(kind) = attribute else { return None };
@@ -147,9 +179,8 @@ async fn add_queues(
     Ok(())
 }
 
-/// Parses a class message into the minor number and the class, without its leaf.
-fn class(message: &TcMessage) -> Option<(u32, Class)> {
-    let handle = message.header.handle;
+/// Parses a class message, without the leaf.
+fn class(message: &TcMessage) -> Option<Class> {
     let options = message.attributes.iter().find_map(|attribute| {
         let TcAttribute::Options(options) = attribute else { return None };
         // The netlink library leaves HTB options undecoded.
@@ -168,12 +199,15 @@ fn class(message: &TcMessage) -> Option<(u32, Class)> {
     let short = |at: usize| Some(u16::from_ne_bytes(*parameters.get(at..)?.first_chunk()?));
     let (rate, ceil) =
         (bytes_per_s(RATE_AT, TCA_HTB_RATE64)?, bytes_per_s(CEIL_AT, TCA_HTB_CEIL64)?);
-    let class = Class {
-        rate_bps: if rate == ceil { rate.saturating_mul(8) } else { 0 },
+    let depth_ns =
+        u64::from(u32::from_ne_bytes(*parameters.get(BUFFER_AT..)?.first_chunk()?)) * TICK_NS;
+    Some(Class {
+        rate_bps: rate.saturating_mul(8),
+        ceil_bps: ceil.saturating_mul(8),
+        depth_ds: if rate == ceil { 0 } else { (depth_ns + DECISECOND_NS / 2) / DECISECOND_NS },
         overhead: short(OVERHEAD_AT)?,
         mpu: short(MPU_AT)?,
         is_atm: parameters.get(LINK_LAYER_AT)? & LINK_LAYER_MASK == ATM,
         leaf: None,
-    };
-    (handle.major == ROOT).then_some((handle.minor.into(), class))
+    })
 }

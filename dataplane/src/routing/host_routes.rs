@@ -1,23 +1,28 @@
-//! Host routes for subscribers whose MTU differs from that of their pool route.
+//! Routes to single subscribers: for addresses and prefixes outside the pools, and for those whose MTU differs from that
+//! of their pool route.
 
 use crate::diff::Difference;
 use crate::error::DataplaneError;
-use crate::routing::pools::{RouteKey, Routes, locked_mtu, route_key, via_onlink};
+use crate::routing::pools::{Routes, locked_mtu};
 use crate::sys::rtnl::{failed, ignore_missing};
 use futures::future::join_all;
+use ipnet::IpNet;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
 };
 use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Host routes use `proto kernel`, so that most routing daemons redistribute only the pool routes.
-pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Kernel;
-/// Prefix length of a single address.
-const HOST_LEN: u8 = 32;
+/// Routes inside the pools use `proto kernel`, which most routing daemons ignore.
+const PROTOCOL: RouteProtocol = RouteProtocol::Kernel;
+/// The protocol of routes outside the pools, which are announced.
+const EXTERNAL_PROTOCOL: RouteProtocol = RouteProtocol::Other(180);
+/// The metric of routes outside the pools, so that they never replace one of the host's own.
+const EXTERNAL_METRIC: u32 = 4096;
 /// Netlink requests in flight at once.
 const BATCH_SIZE: usize = 64;
+
 /// A subscriber's host route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HostRoute {
@@ -26,15 +31,33 @@ pub(crate) struct HostRoute {
     /// MTU in bytes.
     pub(crate) mtu: u16,
     /// Same as the pool route's. Unspecified in routes left by older releases.
-    pub(crate) next_hop: Ipv4Addr,
+    pub(crate) next_hop: IpAddr,
     /// Source address of ICMP errors.
-    pub(crate) source: Option<Ipv4Addr>,
+    pub(crate) source: Option<IpAddr>,
+    /// Whether no pool route covers it.
+    pub(crate) is_external: bool,
 }
 
-/// Host routes by subscriber address.
-pub(crate) type HostRoutes = BTreeMap<Ipv4Addr, HostRoute>;
+/// Host routes by destination.
+pub(crate) type HostRoutes = BTreeMap<IpNet, HostRoute>;
 
 impl Routes {
+    /// Lists all routes that look like host routes.
+    pub(crate) async fn list_host_routes(&self) -> Result<HostRoutes, DataplaneError> {
+        let mut routes = Vec::new();
+        for protocol in [PROTOCOL, EXTERNAL_PROTOCOL] {
+            routes.extend(
+                self.dump(RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build())
+                    .await?,
+            );
+            routes.extend(
+                self.dump(RouteMessageBuilder::<Ipv6Addr>::new().protocol(protocol).build())
+                    .await?,
+            );
+        }
+        Ok(routes.iter().filter_map(parse).collect())
+    }
+
     /// Updates the routes from `old` to `new`. Returns the first error, after all changes were attempted.
     pub(crate) async fn change_host_routes(
         &self,
@@ -46,7 +69,13 @@ impl Routes {
         for part in stale.chunks(BATCH_SIZE) {
             let requests: Vec<_> = part
                 .iter()
-                .map(|address| route_to(*address).scope(RouteScope::NoWhere).build())
+                .map(|net| {
+                    route_to(
+                        *net,
+                        RouteScope::NoWhere,
+                        old.get(net).is_some_and(|old| old.is_external),
+                    )
+                })
                 .map(|message| self.handle.route().del(message).execute())
                 .collect();
             for deleted in join_all(requests).await {
@@ -67,37 +96,68 @@ impl Routes {
 }
 
 impl HostRoute {
-    fn message(&self, address: Ipv4Addr) -> RouteMessage {
-        let mut message =
-            via_onlink(route_to(address).output_interface(self.interface), self.next_hop).build();
+    fn message(&self, net: IpNet) -> RouteMessage {
+        let mut message = route_to(net, RouteScope::Universe, self.is_external);
+        if self.next_hop.is_ipv4() {
+            message.header.flags |= RouteFlags::Onlink;
+        }
+        let via =
+            [RouteAttribute::Oif(self.interface), RouteAttribute::Gateway(self.next_hop.into())];
         let source = self.source.map(|source| RouteAttribute::PrefSource(source.into()));
-        message.attributes.extend(source);
-        message.attributes.push(locked_mtu(self.mtu));
+        message.attributes.extend(via.into_iter().chain(source).chain([locked_mtu(self.mtu)]));
         message
     }
 }
 
-fn route_to(address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, HOST_LEN).protocol(PROTOCOL)
+fn route_to(net: IpNet, scope: RouteScope, is_external: bool) -> RouteMessage {
+    let mut message = match net {
+        IpNet::V4(net) => RouteMessageBuilder::<Ipv4Addr>::new()
+            .destination_prefix(net.addr(), net.prefix_len())
+            .build(),
+        IpNet::V6(net) => RouteMessageBuilder::<Ipv6Addr>::new()
+            .destination_prefix(net.addr(), net.prefix_len())
+            .build(),
+    };
+    (message.header.protocol, message.header.scope) =
+        (if is_external { EXTERNAL_PROTOCOL } else { PROTOCOL }, scope);
+    message.attributes.extend(is_external.then_some(RouteAttribute::Priority(EXTERNAL_METRIC)));
+    message
 }
 
-/// Parses one of our host routes. The kernel's own routes are skipped because they have no MTU.
-pub(crate) fn parse(message: &RouteMessage) -> Option<(Ipv4Addr, HostRoute)> {
-    let RouteKey { network: address, prefix_len: len, interface, .. } = route_key(message)?;
-    if message.header.protocol != PROTOCOL || len != HOST_LEN {
-        return None;
+pub(super) fn ip(address: &RouteAddress) -> Option<IpAddr> {
+    if let RouteAddress::Inet(address) = address {
+        return Some((*address).into());
     }
-    let (mut mtu, mut next_hop, mut source) = (None, Ipv4Addr::UNSPECIFIED, None);
+    let RouteAddress::Inet6(address) = address else { return None };
+    Some((*address).into())
+}
+
+/// Parses one of our host routes. The kernel's own routes are skipped: with IPv4 they have no MTU, and with IPv6 no next
+/// hop.
+fn parse(message: &RouteMessage) -> Option<(IpNet, HostRoute)> {
+    let (mut address, mut interface, mut mtu, mut next_hop, mut source) =
+        (None, None, None, None, None);
     for attribute in &message.attributes {
-        if let RouteAttribute::PrefSource(RouteAddress::Inet(address)) = attribute {
-            source = Some(*address);
-        } else if let RouteAttribute::Gateway(RouteAddress::Inet(address)) = attribute {
-            next_hop = *address;
+        if let RouteAttribute::Destination(to) = attribute {
+            address = ip(to);
+        } else if let RouteAttribute::Oif(index) = attribute {
+            interface = Some(*index);
+        } else if let RouteAttribute::PrefSource(from) = attribute {
+            source = ip(from);
+        } else if let RouteAttribute::Gateway(via) = attribute {
+            next_hop = ip(via);
         } else if let RouteAttribute::Metrics(metrics) = attribute {
             mtu = metrics.iter().find_map(mtu_of);
         }
     }
-    Some((address, HostRoute { interface, mtu: mtu?, next_hop, source }))
+    let net = IpNet::new(address?, message.header.destination_prefix_length).ok()?;
+    let is_external = message.attributes.contains(&RouteAttribute::Priority(EXTERNAL_METRIC));
+    let next_hop = match net {
+        IpNet::V4(_) if !is_external && net.prefix_len() < net.max_prefix_len() => return None,
+        IpNet::V4(_) => next_hop.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        IpNet::V6(_) => next_hop?,
+    };
+    Some((net, HostRoute { interface: interface?, mtu: mtu?, next_hop, source, is_external }))
 }
 
 fn mtu_of(metric: &RouteMetric) -> Option<u16> {
@@ -111,12 +171,19 @@ mod tests {
 
     #[test]
     fn a_host_route_round_trips_and_kernel_routes_are_skipped() {
-        let address = Ipv4Addr::new(100, 64, 0, 9);
-        for source in [Some(Ipv4Addr::new(100, 64, 0, 1)), None] {
-            let next_hop = Ipv4Addr::new(192, 0, 2, 1);
-            let route = HostRoute { interface: 7, mtu: 1400, next_hop, source };
-            assert_eq!(parse(&route.message(address)), Some((address, route)));
+        let rows = [
+            ("100.64.0.9/32", "192.0.2.1", Some("100.64.0.1")),
+            ("100.64.0.9/32", "192.0.2.1", None),
+            ("2001:db8:100::/56", "fe80::1", Some("2001:db8::1")),
+        ];
+        for (net, next_hop, source) in rows {
+            let (net, next_hop) = (net.parse().unwrap(), next_hop.parse().unwrap());
+            let source = source.map(|source| source.parse().unwrap());
+            let route = HostRoute { interface: 7, mtu: 1400, next_hop, source, is_external: false };
+            assert_eq!(parse(&route.message(net)), Some((net, route)));
+            let mut of_kernel = route_to(net, RouteScope::Link, false);
+            of_kernel.attributes.push(RouteAttribute::Oif(7));
+            assert_eq!(parse(&of_kernel), None);
         }
-        assert_eq!(parse(&route_to(address).output_interface(7).build()), None);
     }
 }

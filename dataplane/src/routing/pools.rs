@@ -1,12 +1,11 @@
 //! IPv4 pool routes and their gateway addresses.
 
-use crate::config::{GroupConfig, PoolRoute};
+use crate::config::{GroupConfig, NasAddress, PoolRoute};
 use crate::error::DataplaneError;
-use crate::routing::host_routes::{self, HostRoutes};
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
 use futures::TryStreamExt;
-use netlink_packet_route::address::AddressAttribute;
+use netlink_packet_route::address::{AddressAttribute, AddressScope};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
 };
@@ -22,7 +21,7 @@ pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
 const LOCK_MTU: u32 = 1 << 2;
 
 /// Next hop used when the core address is local to this host: the IPv4 dummy address of RFC 7600.
-const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+pub(super) const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 /// Metric of a last-resort route.
 const LAST_METRIC: u32 = u32::MAX;
 
@@ -188,23 +187,44 @@ impl Routes {
         Ok(())
     }
 
-    /// Lists our pool routes, and all host routes that look like ours.
-    pub(crate) async fn list(&self) -> Result<(BTreeSet<RouteKey>, HostRoutes), DataplaneError> {
-        let (mut found, mut own) = (BTreeSet::new(), HostRoutes::new());
-        for protocol in [ROUTE_PROTOCOL, host_routes::PROTOCOL] {
-            let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build();
-            let mut routes = self.handle.route().get(query).execute();
-            while let Some(route) =
-                routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
-            {
-                // Before Linux 4.20 the kernel ignores the dump filter.
-                if route.header.protocol == ROUTE_PROTOCOL {
-                    found.extend(route_key(&route));
-                }
-                own.extend(host_routes::parse(&route));
-            }
+    /// Puts [`NasAddress::LOCAL`] on the loopback interface, or removes it.
+    pub(crate) async fn set_nas_stand_in(&self, is_wanted: bool) -> Result<(), DataplaneError> {
+        if is_wanted == self.addresses().await?.contains(&NasAddress::LOCAL) {
+            return Ok(());
+        } else if !is_wanted {
+            return self.remove(&[NasAddress::LOCAL], &[]).await;
         }
-        Ok((found, own))
+        let mut request =
+            self.handle.address().add(self.loopback, NasAddress::LOCAL.into(), 32).replace();
+        // With this scope the kernel never chooses it as a source.
+        request.message_mut().header.scope = AddressScope::Host;
+        request
+            .execute()
+            .await
+            .map_err(|e| failed(format!("add address {}", NasAddress::LOCAL), &e))
+    }
+
+    /// Lists our pool routes.
+    pub(crate) async fn list(&self) -> Result<BTreeSet<RouteKey>, DataplaneError> {
+        let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL).build();
+        Ok(self.dump(query).await?.iter().filter_map(route_key).collect())
+    }
+
+    /// Lists the routes that have the family, table and protocol of `query`.
+    pub(super) async fn dump(
+        &self,
+        query: RouteMessage,
+    ) -> Result<Vec<RouteMessage>, DataplaneError> {
+        let (table, protocol) = (query.header.table, query.header.protocol);
+        let routes = self.handle.route().get(query).execute().try_collect::<Vec<_>>().await;
+        // A table does not exist before its first route.
+        let mut routes = match routes {
+            Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::ENOENT => Vec::new(),
+            routes => routes.map_err(|e| failed("list routes".to_owned(), &e))?,
+        };
+        // Before Linux 4.20 the kernel ignores the dump filter.
+        routes.retain(|route| (route.header.table, route.header.protocol) == (table, protocol));
+        Ok(routes)
     }
 
     /// Returns the IPv4 addresses of the loopback interface.

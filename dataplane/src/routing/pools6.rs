@@ -4,7 +4,6 @@ use crate::config::Ipv6Route;
 use crate::error::DataplaneError;
 use crate::routing::pools::{ROUTE_PROTOCOL, Routes, locked_mtu};
 use crate::sys::rtnl::{failed, ignore_missing};
-use futures::TryStreamExt as _;
 use model::Ipv6Net;
 use netlink_packet_route::address::AddressHeaderFlags;
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
@@ -14,7 +13,7 @@ use std::net::Ipv6Addr;
 
 /// Dummy next hop for all subscribers; `access_egress` addresses the frame. Without it the kernel would keep a
 /// neighbour entry per destination.
-const NEXT_HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
+pub(crate) const NEXT_HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 impl Routes {
     /// Adds the gateway address to the loopback interface and routes the pool to its access port.
@@ -55,16 +54,7 @@ impl Routes {
     /// Lists our IPv6 routes with their interfaces.
     pub(crate) async fn list_ipv6(&self) -> Result<BTreeSet<(Ipv6Net, u32)>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL).build();
-        let mut routes = self.handle.route().get(query).execute();
-        let mut found = BTreeSet::new();
-        while let Some(route) =
-            routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
-        {
-            if route.header.protocol == ROUTE_PROTOCOL {
-                found.extend(key_of(&route));
-            }
-        }
-        Ok(found)
+        Ok(self.dump(query).await?.iter().filter_map(key_of).collect())
     }
 }
 

@@ -1,26 +1,38 @@
-//! Static routes: the operator's, and inter-group routes to subscribers whose group is active on another node.
+//! Static routes: the operator's, inter-group routes to subscribers whose group is active on another node, and discard
+//! routes for announced networks.
 //!
-//! Both have their own protocol numbers, so routes of other software are never changed. If one of those conflicts, the
+//! Each kind has its own protocol number, so routes of other software are never changed. If one of those conflicts, the
 //! kernel rejects ours.
 
 use crate::config::Drift;
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::Links;
+use crate::routing::hairpin::HOP_MAC;
+use crate::routing::host_routes::ip;
+use crate::routing::pools::DUMMY;
 use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect_strictly, failed, ignore_missing};
 use futures::TryStreamExt as _;
-use model::{Ipv4Net, StaticRoute};
+use ipnet::IpNet;
+use model::StaticRoute;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType,
+    RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteType, RouteVia,
 };
 use netlink_packet_route::rule::{RuleAction, RuleAttribute};
 use netlink_packet_route::{AddressFamily, IpProtocol};
 use nix::net::if_::if_indextoname;
 use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Protocol number of inter-group routes.
 const INTERGROUP_PROTOCOL: u8 = 184;
+/// Protocol number of discard routes.
+const DISCARD_PROTOCOL: u8 = 181;
+/// Metric of the first core interface's discard routes, which lose against all routes to subscribers.
+const DISCARD_METRIC: u32 = 8192;
+/// The next hops of discard routes.
+const DISCARD_HOPS: [IpAddr; 2] =
+    [IpAddr::V4(DUMMY), IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0xc000, 8))];
 /// Routing table for inter-group routes, and the priority of the policy rules that select it for subscriber traffic.
 pub const INTERGROUP_TABLE: u32 = 18_400;
 
@@ -49,7 +61,7 @@ pub struct RoutesReport {
 
 impl StaticRoutes {
     /// Gateway value for a `throw` route, which continues the lookup in the next table.
-    pub const NEXT_TABLE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+    pub const NEXT_TABLE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
     /// Opens a handle for the operator's routes. Must run in a tokio runtime.
     ///
@@ -68,23 +80,60 @@ impl StaticRoutes {
     }
 
     /// Adds policy rules that consult [`INTERGROUP_TABLE`] first for packets from these interfaces and for locally
-    /// generated ICMP.
+    /// generated ICMP. IPv6 gets rules only `with_ipv6`.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
-    pub async fn set_rules(&self, access: &[String]) -> Result<(), DataplaneError> {
-        let from = access.iter().map(|name| (name.as_str(), None));
-        for (name, protocol) in from.chain([("lo", Some(IpProtocol::Icmp))]) {
-            let rule = self.handle.rule().add().v4().input_interface(name);
-            let rule = rule.table_id(INTERGROUP_TABLE).priority(INTERGROUP_TABLE);
-            let mut rule = rule.action(RuleAction::ToTable);
-            rule.message_mut().attributes.extend(protocol.map(RuleAttribute::IpProtocol));
-            match rule.execute().await {
-                Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EEXIST => {}
-                done => done.map_err(|e| failed(format!("add a rule for {name}"), &e))?,
+    pub async fn set_rules(
+        &self,
+        access: &[String],
+        with_ipv6: bool,
+    ) -> Result<(), DataplaneError> {
+        let ipv6 =
+            with_ipv6.then_some((AddressFamily::Inet6, IpProtocol::from(libc::IPPROTO_ICMPV6)));
+        for (family, icmp) in ipv6.into_iter().chain([(AddressFamily::Inet, IpProtocol::Icmp)]) {
+            let from = access.iter().map(|name| (name.as_str(), None));
+            for (name, protocol) in from.chain([("lo", Some(icmp))]) {
+                let rule = self.handle.rule().add().input_interface(name);
+                let rule = rule.table_id(INTERGROUP_TABLE).priority(INTERGROUP_TABLE);
+                let mut rule = rule.action(RuleAction::ToTable);
+                rule.message_mut().header.family = family;
+                rule.message_mut().attributes.extend(protocol.map(RuleAttribute::IpProtocol));
+                match rule.execute().await {
+                    Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EEXIST => {}
+                    done => done.map_err(|e| failed(format!("add a rule for {name}"), &e))?,
+                }
             }
         }
         Ok(())
+    }
+
+    /// Routes exactly these networks to each core interface, so that FRR can redistribute them. As with hairpin routes,
+    /// `core_egress` translates such packets or drops them. An interface that is down is skipped.
+    pub(crate) async fn set_discards(
+        networks: &[IpNet],
+        core: &[&str],
+    ) -> Result<(), DataplaneError> {
+        let this = Self::of(DISCARD_PROTOCOL)?;
+        let mut wanted = BTreeSet::new();
+        for (metric, name) in (DISCARD_METRIC..).zip(core) {
+            for gateway in DISCARD_HOPS {
+                let networks =
+                    networks.iter().filter(|net| net.addr().is_ipv4() == gateway.is_ipv4());
+                let hop = this.handle.neighbours().add(Links::index(name)?, gateway);
+                let hop = hop.link_layer_address(&HOP_MAC).replace();
+                if networks.clone().next().is_some() && hop.execute().await.is_ok() {
+                    wanted.extend(networks.map(|&destination| StaticRoute {
+                        destination,
+                        gateway,
+                        metric,
+                        interface: Some((*name).to_owned()),
+                        table: StaticRoute::MAIN,
+                    }));
+                }
+            }
+        }
+        this.set(&wanted).await.map(drop)
     }
 
     fn of(protocol: u8) -> Result<Self, DataplaneError> {
@@ -132,16 +181,19 @@ impl StaticRoutes {
     /// # Errors
     /// [`DataplaneError::Netlink`].
     pub async fn list(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
-        let query = RouteMessageBuilder::<Ipv4Addr>::new()
-            .table_id(0) // all
-            .protocol(RouteProtocol::Other(self.protocol))
-            .build();
-        let mut routes = self.handle.route().get(query).execute();
         let mut found = BTreeSet::new();
-        while let Some(route) =
-            routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
-        {
-            found.extend(ours(&route, self.protocol));
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let mut query = RouteMessageBuilder::<Ipv4Addr>::new()
+                .table_id(0) // all
+                .protocol(RouteProtocol::Other(self.protocol))
+                .build();
+            query.header.address_family = family;
+            let mut routes = self.handle.route().get(query).execute();
+            while let Some(route) =
+                routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
+            {
+                found.extend(ours(&route, self.protocol));
+            }
         }
         Ok(found)
     }
@@ -154,41 +206,59 @@ fn normalize(installed: StaticRoute, wanted: &BTreeSet<StaticRoute>) -> StaticRo
 }
 
 fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneError> {
-    let message = RouteMessageBuilder::<Ipv4Addr>::new()
-        .destination_prefix(route.destination.address(), route.destination.prefix_len())
+    let mut message = RouteMessageBuilder::<Ipv4Addr>::new()
         .priority(route.metric)
         .table_id(route.table)
-        .protocol(RouteProtocol::Other(protocol));
-    let message = match route.gateway {
-        StaticRoutes::NEXT_TABLE => message.kind(RouteType::Throw),
-        gateway => message.gateway(gateway),
-    };
-    Ok(match &route.interface {
-        Some(name) => message.output_interface(Links::index(name)?).build(),
-        None => message.build(),
-    })
+        .protocol(RouteProtocol::Other(protocol))
+        .build();
+    let (header, attributes) = (&mut message.header, &mut message.attributes);
+    let network = route.destination.addr();
+    header.address_family =
+        if network.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    header.destination_prefix_length = route.destination.prefix_len();
+    attributes.push(RouteAttribute::Destination(network.into()));
+    match route.gateway {
+        StaticRoutes::NEXT_TABLE => header.kind = RouteType::Throw,
+        // RFC 8950.
+        IpAddr::V6(via) if network.is_ipv4() => {
+            attributes.push(RouteAttribute::Via(RouteVia::Inet6(via)))
+        }
+        gateway @ (IpAddr::V4(_) | IpAddr::V6(_)) => {
+            attributes.push(RouteAttribute::Gateway(gateway.into()))
+        }
+    }
+    if route.gateway == DUMMY {
+        header.flags |= RouteFlags::Onlink;
+    }
+    if let Some(name) = &route.interface {
+        attributes.push(RouteAttribute::Oif(Links::index(name)?));
+    }
+    Ok(message)
 }
 
 /// The route, if it is one of ours.
 fn ours(message: &RouteMessage, protocol: u8) -> Option<StaticRoute> {
     let header = &message.header;
-    if header.protocol != RouteProtocol::Other(protocol)
-        || header.address_family != AddressFamily::Inet
-    {
+    if header.protocol != RouteProtocol::Other(protocol) {
         return None;
     }
+    let is_ipv4 = header.address_family == AddressFamily::Inet;
+    let any: IpAddr =
+        if is_ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let mut route = StaticRoute {
-        destination: Ipv4Net::new(Ipv4Addr::UNSPECIFIED, 0)?,
-        gateway: Ipv4Addr::UNSPECIFIED,
+        destination: IpNet::new(any, 0).ok()?,
+        gateway: StaticRoutes::NEXT_TABLE,
         metric: 0,
         interface: None,
         table: header.table.into(),
     };
     for attribute in &message.attributes {
-        if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
-            route.destination = Ipv4Net::new(*address, header.destination_prefix_length)?;
-        } else if let RouteAttribute::Gateway(RouteAddress::Inet(gateway)) = attribute {
-            route.gateway = *gateway;
+        if let RouteAttribute::Destination(address) = attribute {
+            route.destination = IpNet::new(ip(address)?, header.destination_prefix_length).ok()?;
+        } else if let RouteAttribute::Gateway(gateway) = attribute {
+            route.gateway = ip(gateway)?;
+        } else if let RouteAttribute::Via(RouteVia::Inet6(gateway)) = attribute {
+            route.gateway = (*gateway).into();
         } else if let RouteAttribute::Priority(metric) = attribute {
             route.metric = *metric;
         } else if let RouteAttribute::Oif(index) = attribute {

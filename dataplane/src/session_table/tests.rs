@@ -13,7 +13,10 @@ fn session(id: u64, address: [u8; 4]) -> SessionEntry {
         s_tag: false,
         rate: Rate::default(),
         nat: None,
+        extra_blocks: [0; 3],
         allowed: true,
+        burst: None,
+        is_restricted: false,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use model::Tick;
 use nix::time::{ClockId, clock_gettime};
+use std::time::Duration;
 
 /// Returns the current `CLOCK_BOOTTIME`, the clock that fence deadlines are compared with.
 ///
@@ -21,6 +22,22 @@ fn read_clock(clock: ClockId) -> Tick {
     let s = u64::try_from(at.tv_sec()).unwrap_or(0);
     let ns = u64::try_from(at.tv_nsec()).unwrap_or(0);
     Tick::from_ns(s.saturating_mul(1_000_000_000).saturating_add(ns))
+}
+
+/// The eBPF programs count timeouts in ticks of 2^30 ns.
+const TICK_SHIFT: u32 = 30;
+
+/// Returns the current tick, as the eBPF programs compute it.
+pub(crate) fn tick() -> u32 {
+    let now =
+        clock_gettime(ClockId::CLOCK_MONOTONIC_COARSE).map(Duration::from).unwrap_or_default();
+    u32::try_from(now.as_nanos() >> TICK_SHIFT).unwrap_or(u32::MAX)
+}
+
+/// Converts ticks to whole seconds.
+pub(crate) fn ticks_to_s(ticks: u32) -> u32 {
+    u32::try_from(Duration::from_nanos(u64::from(ticks) << TICK_SHIFT).as_secs())
+        .unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

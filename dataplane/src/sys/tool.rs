@@ -84,7 +84,13 @@ impl Tool {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let mut detail = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        // FRR's tools print this for each `vtysh` that they start as an unprivileged user, and may report on stdout.
+        let [stderr, stdout] = [&output.stderr, &output.stdout].map(|bytes| {
+            let text = String::from_utf8_lossy(bytes);
+            Vec::from_iter(text.lines().filter(|line| !line.starts_with("vtysh_pam:"))).join("\n")
+        });
+        let is_frr = self.package.starts_with(VTYSH.package);
+        let mut detail = if is_frr { stderr + "\n" + &stdout } else { stderr }.trim().to_owned();
         let mut cut = detail.len().min(DETAIL_BYTES_MAX);
         while !detail.is_char_boundary(cut) {
             cut -= 1;

@@ -49,7 +49,7 @@ async fn make_bond(lab: &mut Lab, settings: &str) -> Option<PacketSocket> {
     lab.cfg.access =
         vec![AccessPort { port: PORT, interface: "bond0".into(), ..AccessPort::default() }];
     lab.reopen().await;
-    lab.wait("a carrier", || lab.dp().carrier().iter().all(|(_, up)| *up)).await;
+    lab.wait("a carrier", || lab.dp().without_carrier().is_empty()).await;
     lab.open_fence();
     Some(second)
 }
@@ -97,6 +97,17 @@ async fn serve_by_the_active_link(lab: &mut Lab, test: &str) {
     for encap in ENCAPS {
         both_ways(lab, encap).await;
     }
+}
+
+#[test]
+fn a_bond_shapes_each_session_in_its_own_class() {
+    let setup = Setup { shaper: dataplane::Shaper::Htb, ..Setup::default() };
+    run_nft_optional("bond-trees", setup, async |lab| {
+        if make_bond(lab, "mode active-backup miimon 10").await.is_some() {
+            crate::shaping::put_limited_sessions(lab).await;
+            crate::shaping::check_each_class_counts(lab, ["bond0", "core0"]).await;
+        }
+    });
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Firewall and NAT rules in nftables.
 
-use crate::frame::{ACK, Encap, FIN, SYN, read_tcp, read_udp, tcp, udp};
+use crate::frame::{Encap, SYN, read_tcp, read_udp, tcp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, group,
     receive, run, session,
 };
-use crate::nat;
 use dataplane::{DataplaneError, Drift, SessionEntry};
 use model::firewall::{
     Addresses, ClusterAccess, Direction, Endpoint, FilterRule, Firewall, Interface, NamedSet,
@@ -39,7 +38,7 @@ fn to(addresses: Addresses, ports: Ports) -> Traffic {
     Traffic { protocol, destination: Endpoint { addresses, ports }, ..Traffic::default() }
 }
 
-fn port(port: u16) -> Ports {
+pub(crate) fn port(port: u16) -> Ports {
     Ports::Range(PortRange { first: port, last: port })
 }
 
@@ -127,39 +126,6 @@ fn the_first_matching_rule_wins_and_replies_pass() {
     });
 }
 
-/// Once the firewall accepts a connection it takes the fast path. The stack sees only its start and end.
-#[test]
-fn accepted_connections_take_the_fast_path_until_they_end() {
-    run("fw-fast", Setup::default(), async |lab: &mut Lab| {
-        nat::open(lab).await;
-        lab.put(nat::subscriber()).await;
-        let smtp = Traffic { protocol: Protocol::Tcp, ..to(Addresses::Any, port(25)) };
-        set(lab, &filter(vec![rule("smtp", Verdict::Drop, smtp)])).await;
-
-        let (inside, outside) = nat::tcp_established(lab, 4000).await;
-        assert_eq!(lab.fast(), [0, 0], "the handshake passes the firewall");
-        let segment = |to, flags| nat::from_client(&tcp(inside, to, flags, (109, 501), 8));
-        let goes_out = async |flags| {
-            lab.client.send(&segment((SERVER, 80), flags)).unwrap();
-            receive(&lab.core, "segment", |f| read_tcp(f).is_some()).await;
-        };
-        goes_out(ACK).await;
-        let answer = tcp((SERVER, 80), outside, ACK, (501, 117), 8);
-        lab.core.send(&nat::from_router(&answer)).unwrap();
-        receive(&lab.client, "answer", nat::is_data).await;
-        assert_eq!(lab.fast(), [1, 1]);
-
-        // A new remote endpoint and a FIN both go through the firewall.
-        lab.client.send(&segment((SERVER, 25), ACK)).unwrap();
-        lab.wait("a drop", || rule_hits(lab, "smtp") == 1).await;
-        goes_out(ACK | FIN).await;
-        assert_eq!(lab.fast(), [1, 1]);
-        let flows = lab.dp().flows(0, 10).await.unwrap();
-        let flow = flows.iter().find(|flow| flow.destination.1 == 80).unwrap();
-        assert_eq!(flow.tcp, Some("fin_wait"));
-    });
-}
-
 #[test]
 fn a_drop_all_rule_exempts_cluster_traffic() {
     run("fw-node", Setup::default(), async |lab: &mut Lab| {
@@ -225,8 +191,11 @@ fn nat(id: &str, translation: Translation, traffic: Traffic) -> NatRule {
 #[test]
 fn nat_rules_apply_to_subscribers_and_preserve_port_blocks() {
     run("fw-nat", Setup::default(), async |lab: &mut Lab| {
-        let pool =
-            NatPool { public: "203.0.113.1-203.0.113.9".parse().unwrap(), ports_per_block: 64 };
+        let pool = NatPool {
+            public: "203.0.113.1-203.0.113.9".parse().unwrap(),
+            ports_per_block: 64,
+            extra_blocks: 0,
+        };
         lab.dp().put_group(&group(Some(pool))).await.unwrap();
         lab.open_fence();
         let block = NatBlock { public: PUBLIC, first_port: 2048, last_port: 2111 };
@@ -404,7 +373,7 @@ fn incremental_updates_match_a_full_load() {
 }
 
 /// Returns a seeded xorshift generator of numbers below a bound.
-fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
+pub(crate) fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move |below| {
         x ^= x << 13;

@@ -59,9 +59,8 @@ async fn both_ways_as(lab: &Lab, encap: Encap, entry: SessionEntry) {
     assert_eq!(after.packets_down - before.packets_down, 1, "{encap:?}");
     assert_eq!(after.bytes_up - before.bytes_up, 128, "{encap:?}");
     assert_eq!(after.bytes_down - before.bytes_down, 128, "{encap:?}");
-    // In native mode the fast path needs a kernel that reports XDP redirect support.
     let is_fast = lab.dp().forwarding(entry.id).unwrap().path == "fast";
-    assert!(is_fast == lab.cfg.fast || lab.cfg.xdp == XdpMode::Native, "{encap:?}");
+    assert_eq!(is_fast, lab.cfg.fast, "{encap:?}");
     assert_eq!(lab.fast(), fast.map(|packets| packets + u64::from(is_fast)), "{encap:?}");
 }
 
@@ -140,10 +139,21 @@ fn gro_is_disabled_on_nics_below_a_bridge() {
         lab.node_command("ip", "link add corebr type bridge");
         lab.node_command("ip", "link set core0 master corebr");
         lab.node_command("ethtool", "-K core0 gro on");
-        lab.cfg.core = Some("corebr".into());
+        lab.cfg.core = dataplane::Core::Shared("corebr".into());
         lab.reopen().await;
         let features = lab.node_command("ethtool", "-k core0");
         assert!(features.contains("generic-receive-offload: off"), "{features}");
+    });
+}
+
+#[test]
+fn auto_falls_back_to_generic_xdp_if_the_other_port_takes_no_redirects() {
+    let setup = Setup { xdp: XdpMode::Auto, ..Setup::default() };
+    run_nft_optional("auto", setup, async |lab: &mut Lab| {
+        let modes = ["acc0", "core0"].map(|port| lab.dp().xdp_attachment(port));
+        assert_eq!(modes, [Some(dataplane::XdpAttachment::NoRedirect); 2]);
+        lab.open_fence();
+        both_ways(lab, Encap::pppoe(7)).await;
     });
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn icmpv6(src: Ipv6Addr, dst: Ipv6Addr, kind: u8, body: &[u8]) -> Vec
 }
 
 /// RFC 8200 §8.1.
-fn checksum6(next_header: u8, src: Ipv6Addr, dst: Ipv6Addr, payload: &[u8]) -> u16 {
+pub(crate) fn checksum6(next_header: u8, src: Ipv6Addr, dst: Ipv6Addr, payload: &[u8]) -> u16 {
     let len = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let end = [0, 0, 0, next_header];
     checksum(&[&src.octets()[..], &dst.octets(), &len, &end, payload].concat())
@@ -145,6 +145,7 @@ fn checksum6(next_header: u8, src: Ipv6Addr, dst: Ipv6Addr, payload: &[u8]) -> u
 /// Flags of a TCP header, RFC 9293 §3.1.
 pub(crate) const FIN: u8 = 0x01;
 pub(crate) const SYN: u8 = 0x02;
+pub(crate) const RST: u8 = 0x04;
 pub(crate) const ACK: u8 = 0x10;
 
 /// A TCP packet; `numbers` are sequence and acknowledgement, `marker` is its data unless it is a SYN.

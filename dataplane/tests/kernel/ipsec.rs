@@ -20,6 +20,7 @@ async fn protect(lab: &Lab) {
         address: ENDPOINT,
         ports: [500].into(),
         protected: [SERVER.into()].into(),
+        open_ports: Default::default(),
     };
     lab.dp()
         .set_services(&Services { tunnels: Some(endpoint), ..Services::default() })

@@ -26,7 +26,7 @@ fn ip(text: &str) -> Ipv6Addr {
     text.parse().unwrap()
 }
 
-fn group6() -> GroupConfig {
+pub(crate) fn group6() -> GroupConfig {
     let networks = ["2001:db8:100::/40", "2001:db8:0:70::/64", "2001:db8:7000::/40"];
     let route = |network: &str| Ipv6Route {
         network: network.parse().unwrap(),

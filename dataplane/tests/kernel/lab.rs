@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::frame::{Encap, Udp, read_udp};
@@ -36,6 +36,10 @@ const WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+static HAS_NFTABLES: LazyLock<bool> = LazyLock::new(|| {
+    let probe = Command::new("unshare").args(["--net", "nft", "add table inet probe"]).output();
+    probe.is_ok_and(|out| out.status.success())
+});
 
 /// Lab options.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +49,19 @@ pub(crate) struct Setup {
     pub(crate) service_tag: Option<bool>,
     /// Whether the fast path is enabled.
     pub(crate) fast: bool,
+    /// Transmit queues of each of the node's ports.
+    pub(crate) tx_queues: u32,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { xdp: XdpMode::Generic, shaper: Shaper::Policer, service_tag: None, fast: true }
+        Self {
+            xdp: XdpMode::Generic,
+            shaper: Shaper::Policer,
+            service_tag: None,
+            fast: true,
+            tx_queues: 1,
+        }
     }
 }
 
@@ -98,7 +110,7 @@ fn disable_ipv6() {
 }
 
 impl Names {
-    fn make(test: &str) -> Result<Self, String> {
+    fn make(test: &str, tx_queues: u32) -> Result<Self, String> {
         if !nix::unistd::geteuid().is_root() {
             return Err("not root".to_owned());
         }
@@ -115,7 +127,8 @@ impl Names {
         }
         for (ours, theirs, other) in [("acc0", "sub0", client), ("core0", "net0", core)] {
             ip(&format!(
-                "link add {ours} netns {node} type veth peer name {theirs} netns {other}"
+                "link add {ours} netns {node} numtxqueues {tx_queues} type veth \
+                 peer name {theirs} netns {other} numtxqueues 1"
             ))?;
             for (ns, link) in [(node, ours), (other, theirs)] {
                 ip(&format!("-n {ns} link set {link} mtu 1600 up"))?;
@@ -135,15 +148,11 @@ pub(crate) fn run<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFnOnce(&mut Lab) + Send + 'static,
 {
-    run_in_namespaces(test, async move |names| {
-        enter(&names.node);
-        if !has_nftables() {
-            println!("SKIPPED: this kernel has no nftables");
-            return;
-        }
-        let mut lab = Lab::open(names, setup).await;
-        body(&mut lab).await;
-    });
+    if nix::unistd::geteuid().is_root() && !*HAS_NFTABLES {
+        println!("SKIPPED: this kernel has no nftables");
+    } else {
+        run_nft_optional(test, setup, body);
+    }
 }
 
 /// Runs a test with and without the fast path. The observable behaviour must be the same.
@@ -173,19 +182,14 @@ pub(crate) fn run_nft_optional<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFnOnce(&mut Lab) + Send + 'static,
 {
-    run_in_namespaces(test, async move |names| {
+    run_in_namespaces(test, setup.tx_queues, async move |names| {
         enter(&names.node);
-        if !has_nftables() {
+        if !*HAS_NFTABLES {
             stub_nft();
         }
         let mut lab = Lab::open(names, setup).await;
         body(&mut lab).await;
     });
-}
-
-fn has_nftables() -> bool {
-    let nft = |verb: &str| Command::new("nft").args([verb, "table", "inet", "probe"]).output();
-    nft("add").is_ok_and(|out| out.status.success()) && nft("delete").is_ok()
 }
 
 /// Replaces `nft`, for this thread and its children, with a stub that accepts every script and lists nothing.
@@ -210,18 +214,18 @@ pub(crate) fn run_bare<F>(test: &str, body: F)
 where
     F: AsyncFnOnce() + Send + 'static,
 {
-    run_in_namespaces(test, async move |names| {
+    run_in_namespaces(test, 1, async move |names| {
         enter(&names.node);
         body().await;
     });
 }
 
-fn run_in_namespaces<F>(test: &str, body: F)
+fn run_in_namespaces<F>(test: &str, tx_queues: u32, body: F)
 where
     F: AsyncFnOnce(Names) + Send + 'static,
 {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let names = match Names::make(test) {
+    let names = match Names::make(test, tx_queues) {
         Ok(names) => names,
         Err(why) => {
             println!("SKIPPED: {why}");
@@ -253,7 +257,7 @@ impl Lab {
                 service_tag: setup.service_tag,
                 ..AccessPort::default()
             }],
-            core: Some("core0".into()),
+            core: dataplane::Core::Shared("core0".into()),
             management: None,
             xdp: setup.xdp,
             shaper: setup.shaper,
@@ -327,6 +331,28 @@ impl Lab {
         let both = GroupConfig { ports: vec![PORT, port], ..group(None) };
         self.dp().put_group(&both).await.unwrap();
         client
+    }
+
+    /// Makes the core a routed one with a second link and equal-cost default routes; returns that link's far end.
+    pub(crate) async fn make_routed(&mut self) -> PacketSocket {
+        let other = self.names.core.clone();
+        for command in [
+            &format!("link add core1 type veth peer name net1 netns {other}"),
+            &format!("-n {other} link set net1 mtu 1600 up"),
+            "link set core1 mtu 1600 up",
+            "addr add 198.18.0.1/31 dev core1",
+            &format!("neigh add 198.18.0.0 lladdr {ROUTER_MAC} dev core1 nud permanent"),
+            &format!("route replace default nexthop via {ROUTER} nexthop via 198.18.0.0"),
+        ] {
+            self.node_command("ip", command);
+        }
+        enter(&other);
+        let far_end = PacketSocket::open_all("net1").unwrap();
+        enter(&self.names.node);
+        self.cfg.core = dataplane::Core::Routed(vec!["core0".into(), "core1".into()]);
+        self.reopen().await;
+        self.set_empty_firewall().await;
+        far_end
     }
 
     pub(crate) fn dp(&self) -> &Dataplane {
@@ -470,7 +496,10 @@ pub(crate) fn session(encap: Encap) -> SessionEntry {
         s_tag: encap.outer_tpid == 0x88a8,
         rate: Rate::default(),
         nat: None,
+        extra_blocks: [0; 3],
         allowed: true,
+        burst: None,
+        is_restricted: false,
     }
 }
 

@@ -5,20 +5,25 @@ use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain, group, receive, run,
     run_both_paths, run_nft_optional_both_paths, session,
 };
-use dataplane::{Flow, Mapping, MappingCursor, SessionChange, SessionEntry};
+use dataplane::{Flow, FlowEntry, Mapping, SessionChange, SessionEntry, SyncCursor, SyncEntry};
 use model::{NatBlock, NatPool, SessionId, Tick};
 use std::net::Ipv4Addr;
 
 pub(crate) const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 5);
 pub(crate) const ENCAP: Encap = Encap { pppoe_sid: Some(79), ..Encap::PLAIN };
 const GRE: u8 = 47;
+const IPV6: u8 = 41;
 
 pub(crate) fn block(first_port: u16) -> Option<NatBlock> {
     Some(NatBlock { public: PUBLIC, first_port, last_port: first_port + 63 })
 }
 
 pub(crate) fn private() -> NatPool {
-    NatPool { public: "203.0.113.1-203.0.113.9".parse().unwrap(), ports_per_block: 64 }
+    NatPool {
+        public: "203.0.113.1-203.0.113.9".parse().unwrap(),
+        ports_per_block: 64,
+        extra_blocks: 0,
+    }
 }
 
 pub(crate) fn from_router(ip: &[u8]) -> Vec<u8> {
@@ -124,8 +129,8 @@ fn a_private_address_never_leaves_untranslated() {
             ("UDP without a block", without, datagram.clone()),
             ("TCP without a block", without, tcp((ADDRESS, 9), (SERVER, 80), SYN, (1, 0), 0)),
             ("ping without a block", without, ping(ADDRESS, SERVER)),
-            ("GRE without a block", without, gre.clone()),
-            ("GRE with a block", subscriber(), gre),
+            ("GRE without a block", without, gre),
+            ("6in4 with a block", subscriber(), ipv4(IPV6, ADDRESS, SERVER, &[0; 40])),
             ("TCP reset of no flow, with a block", subscriber(), reset),
         ];
         for (before, (what, entry, packet)) in (0..).zip(rows) {
@@ -259,10 +264,15 @@ async fn fail_over(lab: &mut Lab) {
     lab.put(subscriber()).await;
 }
 
-/// Returns the pending mappings as a standby receives them.
-fn replicated(lab: &Lab) -> Vec<Mapping> {
-    let taken = lab.dp().take_mappings();
-    taken.iter().map(|mapping| Mapping::from_octets(&mapping.to_octets())).collect()
+/// Returns the pending entries as a standby receives them.
+pub(crate) fn replicated(lab: &Lab) -> Vec<SyncEntry> {
+    let received = |entry| match entry {
+        SyncEntry::Mapping(mapping) => {
+            SyncEntry::Mapping(Mapping::from_octets(&mapping.to_octets()))
+        }
+        SyncEntry::Flow(flow) => SyncEntry::Flow(FlowEntry::from_bytes(&flow.to_bytes())),
+    };
+    lab.dp().take_sync_entries().into_iter().map(received).collect()
 }
 
 #[test]
@@ -285,7 +295,7 @@ fn replicated_flows_survive_a_takeover() {
         lab.core.send(&from_router(&data)).unwrap();
         lab.wait_dropped("no_mapping", before, 1).await;
 
-        lab.dp().learn_mappings(&mappings).unwrap();
+        lab.dp().learn(&mappings).unwrap();
         // The remote end sends first, as in a download.
         lab.core.send(&from_router(&data)).unwrap();
         receive(&lab.client, "data from the server", is_data).await;
@@ -315,14 +325,14 @@ fn replicated_mappings_replace_local_ones_only_on_a_standby() {
         // On the other node the flows start in the opposite order.
         fail_over(lab).await;
         assert_eq!(public_source_to(lab, (ends[1], 3478), 3).await, first);
-        lab.dp().learn_mappings(&mappings).unwrap();
+        lab.dp().learn(&mappings).unwrap();
         assert_eq!(
             public_source_to(lab, (ends[1], 3478), 4).await,
             first,
             "the active node keeps its mapping"
         );
         lab.dp().set_fence(GROUP, Tick::ZERO).unwrap();
-        lab.dp().learn_mappings(&mappings).unwrap();
+        lab.dp().learn(&mappings).unwrap();
         lab.open_fence();
         for (port, outside) in ends.into_iter().zip([first, second]) {
             assert_eq!(public_source_to(lab, (port, 3478), 5).await, outside);
@@ -339,9 +349,9 @@ fn a_node_that_joins_reads_all_mappings_of_a_group() {
             public_source(lab, 5000 + port, port.into()).await;
         }
         let all = |lab: &Lab| {
-            let (mut all, mut at) = (Vec::new(), Some(MappingCursor::default()));
+            let (mut all, mut at) = (Vec::new(), Some(SyncCursor::default()));
             while let Some(from) = at {
-                let (page, next) = lab.dp().mappings(GROUP, from).unwrap();
+                let (page, next) = lab.dp().sync_entries(GROUP, from).unwrap();
                 all.extend(page);
                 at = next;
             }
@@ -350,11 +360,11 @@ fn a_node_that_joins_reads_all_mappings_of_a_group() {
         let mappings = all(lab);
         assert_eq!(mappings.len(), 40);
         fail_over(lab).await;
-        lab.dp().learn_mappings(&mappings).unwrap();
+        lab.dp().learn(&mappings).unwrap();
         assert_eq!(all(lab).len(), 40);
         // A replicated mapping does not take the port of a local one.
         let taken = public_source(lab, 9000, 1).await;
-        lab.dp().learn_mappings(&mappings).unwrap();
+        lab.dp().learn(&mappings).unwrap();
         assert_eq!(public_source(lab, 9000, 2).await, taken);
     });
 }

@@ -66,7 +66,7 @@ fn networkd_leaves_routes_and_rules_alone_with_the_packaged_drop_in() {
         }
         let entry = SessionEntry { mtu: Some(1400), ..session(Encap::PLAIN) };
         lab.put(entry).await;
-        StaticRoutes::open_intergroup().unwrap().set_rules(&["acc0".into()]).await.unwrap();
+        StaticRoutes::open_intergroup().unwrap().set_rules(&["acc0".into()], false).await.unwrap();
         let all =
             || lab.node_command("ip", "route show dev acc0") + &lab.node_command("ip", "rule");
         let before = all();

@@ -90,7 +90,7 @@ fn reconciliation_repairs_what_was_deleted_and_removes_what_is_stale() {
         let stale = format!(
             "map update pinned {} key 1 2 3 4 value {}",
             lab.pin("sessions_down"),
-            ["0"; 64].join(" ")
+            ["0"; 72].join(" ")
         );
         lab.node_command("bpftool", &stale);
         lab.node_command("tc", "class del dev core0 classid 1:1");
@@ -199,11 +199,14 @@ fn a_pool_that_moves_to_another_group_keeps_its_gateway_and_its_route() {
 fn purge_takes_everything_out_of_the_kernel() {
     let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
     run("purge", setup, async |lab: &mut Lab| {
-        let nat =
-            NatPool { public: "203.0.113.1-203.0.113.9".parse().unwrap(), ports_per_block: 64 };
+        let nat = NatPool {
+            public: "203.0.113.1-203.0.113.9".parse().unwrap(),
+            ports_per_block: 64,
+            extra_blocks: 0,
+        };
         lab.dp().put_group(&group(Some(nat))).await.unwrap();
         lab.put(rich()).await;
-        assert_eq!(lab.dp().carrier(), [("acc0".to_owned(), true), ("core0".to_owned(), true)]);
+        assert_eq!(lab.dp().without_carrier(), [""; 0]);
         lab.dp.take().unwrap().purge().await.unwrap();
         assert_eq!(lab.node_command("nft", "list tables"), "");
         for dev in ["acc0", "core0"] {
@@ -222,7 +225,7 @@ fn purge_takes_everything_out_of_the_kernel() {
 async fn a_missing_interface_is_named() {
     let cfg = dataplane::Config {
         access: vec![],
-        core: Some("nonesuch0".into()),
+        core: dataplane::Core::Shared("nonesuch0".into()),
         management: None,
         xdp: dataplane::XdpMode::Auto,
         fast: true,

@@ -70,7 +70,7 @@ fn subscribers_reach_another_nodes_group_through_the_core() {
         lab.put(session(Encap::PLAIN)).await;
         lab.node_command("ip", "neigh add 192.0.2.7 lladdr 02:00:00:00:07:07 dev core0");
         let routes = StaticRoutes::open_intergroup().unwrap();
-        routes.set_rules(&["acc0".into()]).await.unwrap();
+        routes.set_rules(&["acc0".into()], false).await.unwrap();
         let path = StaticRoute {
             interface: Some("core0".into()),
             table: INTERGROUP_TABLE,
@@ -82,7 +82,7 @@ fn subscribers_reach_another_nodes_group_through_the_core() {
         lab.client.send(&Encap::PLAIN.data(VMAC, CLIENT_MAC, &packet)).unwrap();
         let to_owner = |f: &[u8]| f[..6] == [2, 0, 0, 0, 7, 7] && f.ends_with(&packet[20..]);
         receive(&lab.core, "packet towards the other owner", to_owner).await;
-        routes.set_rules(&["acc0".into()]).await.unwrap();
+        routes.set_rules(&["acc0".into()], false).await.unwrap();
         let rules = lab.node_command("ip", "rule");
         assert_eq!(rules.matches("iif acc0").count(), 1, "{rules}");
         // A throw route for a subnet continues the lookup in the next table.

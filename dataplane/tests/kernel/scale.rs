@@ -5,7 +5,7 @@ use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, SERVER, Setup, VMAC, group, receive, run, session,
 };
 use crate::nat::ENCAP;
-use dataplane::{Mapping, MappingCursor, SessionEntry};
+use dataplane::{Mapping, SessionEntry, SyncCursor, SyncEntry};
 use model::{NatBlock, NatPool, SessionId};
 use std::net::Ipv4Addr;
 
@@ -32,7 +32,7 @@ fn subscriber(n: u32) -> SessionEntry {
 }
 
 /// Returns a replicated mapping for port `at` of a block, with the same port inside and outside.
-fn replicated(subscriber: &SessionEntry, at: u16) -> Mapping {
+fn replicated(subscriber: &SessionEntry, at: u16) -> SyncEntry {
     let block = subscriber.nat.unwrap();
     let session = u32::try_from(subscriber.id.0).unwrap().to_be_bytes();
     let (open, flags) = (1, 0);
@@ -48,13 +48,13 @@ fn replicated(subscriber: &SessionEntry, at: u16) -> Mapping {
         &9u16.to_be_bytes(),
         &[0; 3],
     ];
-    Mapping::from_octets(parts.concat().as_slice().try_into().unwrap())
+    SyncEntry::Mapping(Mapping::from_octets(parts.concat().as_slice().try_into().unwrap()))
 }
 
 fn count(lab: &Lab) -> usize {
-    let (mut count, mut at) = (0, Some(MappingCursor::default()));
+    let (mut count, mut at) = (0, Some(SyncCursor::default()));
     while let Some(from) = at {
-        let (page, next) = lab.dp().mappings(GROUP, from).unwrap();
+        let (page, next) = lab.dp().sync_entries(GROUP, from).unwrap();
         (count, at) = (count + page.len(), next);
     }
     count
@@ -74,14 +74,14 @@ fn mappings_of_sixty_thousand_sessions_are_installed_and_released() {
     run("size", Setup::default(), async |lab: &mut Lab| {
         let last = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + SESSIONS / BLOCKS);
         let public = format!("{FIRST_PUBLIC}-{last}").parse().unwrap();
-        let nat = NatPool { public, ports_per_block: PORTS };
+        let nat = NatPool { public, ports_per_block: PORTS, extra_blocks: 0 };
         lab.dp().put_group(&group(Some(nat))).await.unwrap();
         lab.open_fence();
         let subscribers: Vec<_> = (0..SESSIONS).map(subscriber).collect();
         lab.dp().reconcile(&subscribers).await.unwrap();
         for some in subscribers.chunks(1000) {
             let all = some.iter().flat_map(|s| (0..MAPPINGS_EACH).map(|at| replicated(s, at)));
-            lab.dp().learn_mappings(&all.collect::<Vec<_>>()).unwrap();
+            lab.dp().learn(&all.collect::<Vec<_>>()).unwrap();
         }
         assert_eq!(count(lab), subscribers.len() * usize::from(MAPPINGS_EACH));
 

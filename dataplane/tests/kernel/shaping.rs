@@ -3,7 +3,7 @@
 use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, receive, run_both_paths,
-    run_nft_optional, session,
+    run_nft_optional, run_nft_optional_both_paths, session,
 };
 use dataplane::{SessionEntry, Shaper};
 use model::Rate;
@@ -157,4 +157,70 @@ fn a_class_is_repaired_when_its_rate_differs_and_only_then() {
             }
         },
     );
+}
+
+/// Returns the packets that each HTB class of a device has sent.
+fn sent_by_class(lab: &Lab, device: &str) -> Vec<(String, u32)> {
+    let shown = lab.node_command("tc", &format!("-s class show dev {device}"));
+    let packets = |class: &str| class.split(" bytes ").nth(1)?.split(' ').next()?.parse().ok();
+    let classes = shown.split("class htb ").skip(1);
+    let mut all: Vec<_> = classes
+        .map(|class| (class.split(' ').next().unwrap().to_owned(), packets(class).unwrap()))
+        .collect();
+    all.sort();
+    all
+}
+
+#[test]
+fn each_transmit_queue_has_its_own_tree() {
+    let setup = Setup { shaper: Shaper::Htb, tx_queues: 5, ..Setup::default() };
+    run_nft_optional_both_paths("trees", setup, async |lab: &mut Lab| {
+        let probe = "qdisc replace dev lo root mqprio".split(' ');
+        let probe = std::process::Command::new("tc").args(probe).output().unwrap();
+        if String::from_utf8_lossy(&probe.stderr).contains("kind is unknown") {
+            assert!(
+                lab.node_command("tc", "qdisc show dev acc0 root").starts_with("qdisc htb 1: ")
+            );
+            return println!("SKIPPED: this kernel has no mqprio");
+        }
+        put_limited_sessions(lab).await;
+        for damage in ["qdisc show", "qdisc del dev acc0 parent fff0:2", "qdisc del dev core0 root"]
+        {
+            lab.node_command("tc", damage);
+            lab.dp().repair(&dataplane::ExternalChanges::all()).await.unwrap();
+            for device in ["acc0", "core0"] {
+                let names: Vec<_> =
+                    sent_by_class(lab, device).into_iter().map(|(name, _)| name).collect();
+                assert_eq!(names, ["ffe0:4", "ffe1:1", "ffe1:5", "ffe2:2", "ffe3:3"], "{damage}");
+            }
+            check_each_class_counts(lab, ["acc0", "core0"]).await;
+        }
+    });
+}
+
+fn address_of(sid: u16) -> std::net::Ipv4Addr {
+    (ADDRESS.to_bits() + u32::from(sid)).into()
+}
+
+pub(crate) async fn put_limited_sessions(lab: &Lab) {
+    lab.open_fence();
+    for sid in 1..=5 {
+        let id = model::SessionId(sid.into());
+        lab.put(SessionEntry { id, address: address_of(sid), ..limited(Encap::pppoe(sid)) }).await;
+    }
+}
+
+/// Sends a packet of each of those sessions in each direction, and waits until each class has sent one more.
+pub(crate) async fn check_each_class_counts(lab: &Lab, devices: [&str; 2]) {
+    let sent = || devices.map(|device| sent_by_class(lab, device)).concat();
+    let wanted: Vec<_> = sent().into_iter().map(|(class, packets)| (class, packets + 1)).collect();
+    assert_eq!(wanted.len(), 10);
+    for sid in 1..=5 {
+        let (host, server) = ((address_of(sid), 4000), (SERVER, 443));
+        lab.client
+            .send(&Encap::pppoe(sid).data(VMAC, CLIENT_MAC, &udp(host, server, 0, 100)))
+            .unwrap();
+        lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &udp(server, host, 0, 100))).unwrap();
+    }
+    lab.wait("a packet in each class", || sent() == wanted).await;
 }

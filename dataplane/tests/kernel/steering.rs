@@ -1,48 +1,79 @@
-//! Receive packet steering (RPS) spreads one queue across all CPUs.
+//! Sessions whose frames arrive in one receive queue are spread across CPUs.
 
-use crate::forwarding::both_ways;
-use crate::frame::{Encap, udp};
-use crate::lab::{ADDRESS, CLIENT_MAC, Lab, SERVER, Setup, VMAC, run_nft_optional, session};
-use dataplane::spread_first_queue;
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
+use crate::frame::{Encap, read_udp, udp};
+use crate::lab::{CLIENT_MAC, Lab, SERVER, Setup, VMAC, drain, receive, run_nft_optional, session};
+use dataplane::{SessionChange, SessionEntry, XdpMode};
+use model::SessionId;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
-/// Returns the kernel's count of RPS handoffs to other CPUs.
-fn rps_handoffs() -> u64 {
-    let text = std::fs::read_to_string("/proc/net/softnet_stat").unwrap();
-    let counts = text.lines().filter_map(|line| line.split(' ').nth(9));
-    counts.map(|count| u64::from_str_radix(count, 16).unwrap()).sum()
+const SESSIONS: u8 = 64;
+const FRAMES_EACH: u32 = 8;
+
+/// Returns the upstream packets that each CPU has forwarded on the fast path.
+fn packets_by_cpu(lab: &Lab) -> Vec<u64> {
+    let pin = lab.pin("fast_counts");
+    let shown = lab.node_command("bpftool", &format!("-j map lookup pinned {pin} key 0 0 0 0"));
+    let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
+    let byte =
+        |text: &serde_json::Value| u64::from_str_radix(&text.as_str().unwrap()[2..], 16).unwrap();
+    let count = |cpu: &serde_json::Value| {
+        cpu["value"].as_array().unwrap().iter().rev().fold(0, |sum, text| sum << 8 | byte(text))
+    };
+    shown["values"].as_array().unwrap().iter().map(count).collect()
 }
 
-/// Mounts a sysfs that shows the interfaces of this thread's network namespace.
-fn mount_interfaces() {
-    let none: Option<&str> = None;
-    unshare(CloneFlags::CLONE_NEWNS).unwrap();
-    mount(none, "/", none, MsFlags::MS_SLAVE | MsFlags::MS_REC, none).unwrap();
-    mount(Some("sysfs"), "/sys", Some("sysfs"), MsFlags::empty(), none).unwrap();
+fn address(n: u8) -> Ipv4Addr {
+    Ipv4Addr::new(100, 64, 1, n)
 }
 
 #[test]
-fn pppoe_frames_of_one_queue_are_spread_across_cpus() {
-    run_nft_optional("steer", Setup::default(), async |lab: &mut Lab| {
-        let encap = Encap::pppoe(5);
-        lab.open_fence();
-        both_ways(lab, encap).await;
-        mount_interfaces();
-        if !spread_first_queue("acc0").unwrap() {
-            println!("SKIPPED: only one CPU");
-            return;
-        }
-        assert!(!spread_first_queue("acc0").unwrap(), "an existing mask is kept");
-        let (before, sent) =
-            (rps_handoffs(), lab.dp().counters(session(encap).id).unwrap().packets_up);
-        for port in 4000..4064 {
-            let packet = udp((ADDRESS, port), (SERVER, 53), 1, 100);
-            lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
-        }
-        let all = || lab.dp().counters(session(encap).id).unwrap().packets_up == sent + 64;
-        lab.wait("all packets", all).await;
-        // Half of the flows, give or take.
-        assert!(rps_handoffs() - before >= 8, "{}", rps_handoffs() - before);
-    });
+fn sessions_of_one_queue_are_spread_across_cpus_and_stay_in_order() {
+    if aya::util::online_cpus().unwrap().len() < 2 {
+        println!("SKIPPED: only one CPU");
+        return;
+    }
+    for xdp in [XdpMode::Generic, XdpMode::Native] {
+        run_nft_optional("steer", Setup { xdp, ..Setup::default() }, async move |lab: &mut Lab| {
+            // The frames of a NIC's queue arrive on one CPU.
+            let mut first = nix::sched::CpuSet::new();
+            first.set(0).unwrap();
+            nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &first).unwrap();
+            lab.open_fence();
+            let entry = |n: u8| SessionEntry {
+                id: SessionId(n.into()),
+                address: address(n),
+                ..session(Encap::pppoe(n.into()))
+            };
+            lab.apply(&(1..=SESSIONS).map(entry).map(SessionChange::Put).collect::<Vec<_>>()).await;
+            lab.dp().steer_if_needed();
+            assert_eq!(lab.dp().steered_cpus(), None, "veth is no NIC");
+            lab.dp().steer(&[0, 1]).unwrap();
+            let mut seen: BTreeMap<Ipv4Addr, Vec<u32>> = BTreeMap::new();
+            for n in 1..=SESSIONS {
+                for marker in 0..FRAMES_EACH {
+                    let packet = udp((address(n), 4000), (SERVER, 443), marker, 100);
+                    lab.client
+                        .send(&Encap::pppoe(n.into()).data(VMAC, CLIENT_MAC, &packet))
+                        .unwrap();
+                }
+                lab.wait("the session's frames", || {
+                    for (from, _, marker) in drain(&lab.core).iter().filter_map(|f| read_udp(f)) {
+                        seen.entry(from.0).or_default().push(marker);
+                    }
+                    seen.get(&address(n)).is_some_and(|all| all.iter().copied().eq(0..FRAMES_EACH))
+                })
+                .await;
+            }
+            let half = u64::from(SESSIONS) * u64::from(FRAMES_EACH) / 2;
+            assert_eq!(packets_by_cpu(lab)[..2], [half; 2], "{xdp:?}");
+            // Packets for the stack arrive from both CPUs too.
+            for n in [1, 2] {
+                let ping = crate::frame::ping(address(n), SERVER);
+                lab.client.send(&Encap::pppoe(n.into()).data(VMAC, CLIENT_MAC, &ping)).unwrap();
+                receive(&lab.core, "the ping", |f| f[23] == 1 && f[26..30] == address(n).octets())
+                    .await;
+            }
+        });
+    }
 }

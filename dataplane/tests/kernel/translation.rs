@@ -38,7 +38,7 @@ fn port(bytes: &[u8]) -> u16 {
 }
 
 /// An ICMP error that quotes the start of a packet.
-fn icmp_error(from: Ipv4Addr, to: Ipv4Addr, kind: (u8, u8), about: &[u8]) -> Vec<u8> {
+pub(crate) fn icmp_error(from: Ipv4Addr, to: Ipv4Addr, kind: (u8, u8), about: &[u8]) -> Vec<u8> {
     let mut m = vec![kind.0, kind.1, 0, 0, 0, 0, 0, 0];
     m.extend(&about[..about.len().min(28)]);
     let sum = checksum(&m);

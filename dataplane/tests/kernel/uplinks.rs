@@ -32,7 +32,8 @@ async fn goes_to(lab: &Lab, router: MacAddr) {
 #[test]
 fn a_cached_flow_follows_its_policy_rule_and_table() {
     run_nft_optional_both_paths("uplinks", Setup::default(), async |lab: &mut Lab| {
-        let (access, core) = (lab.cfg.access[0].interface.clone(), lab.cfg.core.clone().unwrap());
+        let (access, core) =
+            (lab.cfg.access[0].interface.clone(), lab.cfg.core.shared().unwrap().to_owned());
         open(lab).await;
         lab.put(subscriber()).await;
         ip(&format!("neigh add {} lladdr {} dev {core}", OTHER.0, OTHER.1)).unwrap();
@@ -69,7 +70,7 @@ fn a_cached_flow_follows_its_policy_rule_and_table() {
 }
 
 #[test]
-fn rules_are_idempotent_and_only_port_selectors_disable_the_fast_path() {
+fn rules_are_idempotent_and_keep_the_fast_path() {
     run_nft_optional("uplink-rules", Setup::default(), async |lab| {
         let access = lab.cfg.access[0].interface.clone();
         open(lab).await;
@@ -77,7 +78,7 @@ fn rules_are_idempotent_and_only_port_selectors_disable_the_fast_path() {
         // Every daemon installs these rules, and one of them matches on ICMP.
         StaticRoutes::open_intergroup()
             .unwrap()
-            .set_rules(std::slice::from_ref(&access))
+            .set_rules(std::slice::from_ref(&access), false)
             .await
             .unwrap();
         let before = lab.node_command("ip", "rule");
@@ -102,15 +103,11 @@ fn rules_are_idempotent_and_only_port_selectors_disable_the_fast_path() {
             table: Some(100),
             ..Rule::default()
         };
-        for (rules, path) in [
-            (vec![stays.clone(), probe.clone()], "fast"),
-            (vec![stays, probe, web], "stack"),
-            (vec![], "fast"),
-        ] {
+        for rules in [vec![stays.clone(), probe.clone()], vec![stays, probe, web], vec![]] {
             assert!(kernel.set_rules(&rules).await.unwrap());
             assert!(!UplinkRoutes::open().unwrap().set_rules(&rules).await.unwrap(), "{rules:?}");
             lab.dp().follow_routing_rules().await.unwrap();
-            assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().path, path, "{rules:?}");
+            assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().path, "fast", "{rules:?}");
         }
         assert_eq!(lab.node_command("ip", "rule"), before);
     });

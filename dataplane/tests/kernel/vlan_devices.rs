@@ -85,7 +85,7 @@ fn the_core_is_reached_by_a_vlan_device() {
         }
         lab.dp = None;
         move_core_to("core0.300");
-        lab.cfg.core = Some("core0.300".into());
+        lab.cfg.core = dataplane::Core::Shared("core0.300".into());
         lab.core = socket_in(&far, "net0.300");
         lab.reopen().await;
         lab.set_empty_firewall().await;
@@ -107,7 +107,7 @@ fn the_core_is_reached_by_a_bridge_and_subscribers_are_not() {
         ip("link set core0 master br0").unwrap();
         ip("link set br0 mtu 1600 up").unwrap();
         move_core_to("br0");
-        lab.cfg.core = Some("br0".into());
+        lab.cfg.core = dataplane::Core::Shared("br0".into());
         lab.reopen().await;
         lab.set_empty_firewall().await;
         lab.open_fence();
@@ -116,7 +116,7 @@ fn the_core_is_reached_by_a_bridge_and_subscribers_are_not() {
         }
 
         ip("link add br1 type bridge").unwrap();
-        let refused = check_interfaces(&access("br1"), None).await;
+        let refused = check_interfaces(&access("br1"), &dataplane::Core::None).await;
         let Err(DataplaneError::InterfaceUnsuitable { name, remedy, .. }) = refused else {
             panic!("{refused:?}");
         };

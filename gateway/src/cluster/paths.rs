@@ -11,7 +11,7 @@ use crate::config::{AdditionalAddressConfig, Config};
 use crate::context::NodeContext;
 use crate::supervisor;
 use api::types::cluster_path::PathStatus;
-use dataplane::{ClusterEndpoints, ClusterPorts, Interfaces};
+use dataplane::{ClusterEndpoints, ClusterPorts, Core, Interfaces};
 use model::{NodeId, Tick};
 use raft_store::files::write_private;
 use raft_store::{AdditionalAddresses, NetworkPath, State};
@@ -46,10 +46,10 @@ pub(crate) fn start(context: &NodeContext) {
     supervisor::spawn_vital(steer_raft(context.clone()));
 }
 
-/// Returns the interface to take this node's additional address from, if any.
-fn core_interface(config: &Config) -> Option<&str> {
+/// Returns the interfaces to take this node's additional address from, if any.
+fn core_interface(config: &Config) -> Option<&Core> {
     let plane = config.dataplane.as_ref().filter(|plane| !plane.simulated)?;
-    plane.core.as_deref().filter(|_| config.additional_addresses == AdditionalAddressConfig::Core)
+    Some(&plane.core).filter(|_| config.additional_addresses == AdditionalAddressConfig::Core)
 }
 
 fn publish(context: &NodeContext, addresses: &AdditionalAddresses) {
@@ -94,7 +94,7 @@ async fn core_addresses(config: &Config) -> Vec<IpAddr> {
     let Some(core) = core_interface(config) else { return Vec::new() };
     let Ok(interfaces) = Interfaces::open() else { return Vec::new() };
     let links = interfaces.list().await.unwrap_or_default();
-    let on_core = links.iter().filter(|link| link.name == core);
+    let on_core = links.iter().filter(|link| core.has(&link.name));
     on_core.flat_map(|link| link.addresses.keys()).map(ipnet::IpNet::addr).collect()
 }
 

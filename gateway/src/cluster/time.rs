@@ -420,6 +420,7 @@ mod tests {
             reservations: Default::default(),
             ipv6: None,
             relays: BTreeMap::new(),
+            options: Default::default(),
         };
         let mut fixture = Fixture(State::new(), 0);
         fixture.run(Command::Bootstrap(Box::new(Bootstrap {

@@ -1,4 +1,4 @@
-//! Carrier monitor: makes the node ineligible while an access or core interface has no link.
+//! Carrier monitor: makes the node ineligible while an access interface has no link, or no core interface has one.
 
 use crate::clock;
 use crate::context::NodeContext;
@@ -11,13 +11,12 @@ pub(crate) async fn watch(context: NodeContext) {
     const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let Some(dataplane) = context.dataplane.clone() else { return };
     loop {
-        let down: Vec<String> =
-            dataplane.carrier().into_iter().filter(|(_, up)| !up).map(|(name, _)| name).collect();
+        let down = dataplane.without_carrier();
         let description =
             (!down.is_empty()).then(|| format!("no carrier on interface {}", down.join(", ")));
         if context.eligibility.set(Fault::Carrier, description) {
             if down.is_empty() {
-                tracing::info!(event = "TANDEM-CARRIER-BACK", "all interfaces have carrier");
+                tracing::info!(event = "TANDEM-CARRIER-BACK", "the interfaces have carrier again");
             } else {
                 tracing::warn!(event = "TANDEM-CARRIER-LOST", ?down, "an interface has no carrier");
             }

@@ -1,18 +1,20 @@
 //! Routes from this node's subscribers to subscribers of groups that are active on another node.
 //!
 //! Every data node has routes to all subscribers so that it can take over immediately, but the fence blocks them on a
-//! standby. Packets from access ports therefore first consult a table that routes through the core to the other group's
-//! virtual address.
+//! standby. Packets from access ports therefore first consult a table that routes through the core: to the other group's
+//! virtual address on a shared segment, and to a router on a routed core.
 
+use crate::announced::Announced;
 use crate::clock;
 use crate::context::NodeContext;
-use crate::routing::interfaces::next_deletion;
+use crate::routing::interfaces::{link_changed, next_deletion};
 use crate::settings::{RUNNING, settings};
-use dataplane::{DataplaneError, INTERGROUP_TABLE, Monitor, StaticRoutes};
-use model::{Collection, Ipv4Net, NodeId, Pool, StaticRoute};
+use dataplane::{DataplaneError, INTERGROUP_TABLE, LinkEvents, Monitor, StaticRoutes, host};
+use ipnet::IpNet;
+use model::{Collection, GroupId, NodeId, Pool, StaticRoute};
 use raft_store::{Change, ChangeBatch, State};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 use tracing::{error, warn};
 
@@ -26,7 +28,6 @@ pub async fn run(context: NodeContext) {
     let Some(plane) = context.config.dataplane.as_ref().filter(|plane| !plane.simulated) else {
         return;
     };
-    let Some(core) = &plane.core else { return };
     let access: BTreeSet<String> = plane.access.iter().map(|port| port.interface.clone()).collect();
     let access = Vec::from_iter(access);
     let routes = match StaticRoutes::open_intergroup() {
@@ -37,9 +38,16 @@ pub async fn run(context: NodeContext) {
         }
     };
     let (mut logged, mut monitor) = (None, Monitor::open().ok());
+    let is_routed = plane.core.is_routed();
+    let mut links = LinkEvents::open().ok().filter(|_| is_routed);
     while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
-        let why = match set(&routes, &access, &desired(&state, context.me, core)).await {
+        let remote = match plane.core.shared() {
+            Some(core) => on_shared_segment(&state, context.me, core),
+            None => on_routed_core(&state, &context).await,
+        };
+        let why = match set(&routes, &access, is_routed, &desired(&state, context.me, remote)).await
+        {
             Ok(refused) => refused,
             Err(error) => Some(error.to_string()),
         };
@@ -54,6 +62,7 @@ pub async fn run(context: NodeContext) {
             () = changed => {}
             // Some tools delete policy rules that they did not create.
             () = next_deletion(&mut monitor) => {}
+            () = link_changed(&mut links) => {}
             () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
         }
         // Let a takeover finish first.
@@ -65,9 +74,10 @@ pub async fn run(context: NodeContext) {
 async fn set(
     routes: &StaticRoutes,
     access: &[String],
+    with_ipv6: bool,
     desired: &BTreeSet<StaticRoute>,
 ) -> Result<Option<String>, DataplaneError> {
-    routes.set_rules(access).await?;
+    routes.set_rules(access, with_ipv6).await?;
     let refused = routes.set(desired).await?.refused.into_iter().next();
     Ok(refused.map(|(route, why)| format!("{} via {}: {why}", route.destination, route.gateway)))
 }
@@ -84,56 +94,99 @@ fn affects_routes(batch: &ChangeBatch) -> bool {
     })
 }
 
-/// Returns routes to the public networks of remotely owned groups and to the networks behind their subscribers. NAT
-/// pools are unreachable from outside and get no route. More specific networks within these routes fall through to the
-/// other tables.
-fn desired(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
-    let owner = |pool: &Pool| state.group(pool.group).and_then(|group| group.owner);
-    let is_remote = |pool: &Pool| owner(pool).is_some_and(|owner| owner != me);
-    let networks: Vec<(&Pool, Ipv4Net)> =
-        state.pools().filter_map(|pool| Some((pool, pool.network()?))).collect();
-    let mut routes = settings(state).static_routes();
-    routes.retain(|route| route.table == StaticRoute::MAIN);
-    let behind = routes.iter().filter_map(|route| {
-        let around = networks.iter().filter(|(_, network)| network.contains(route.gateway));
-        let (pool, _) = around.max_by_key(|(_, network)| network.prefix_len())?;
-        Some((*pool, route.destination))
-    });
-    let public = networks.iter().filter(|(pool, _)| pool.nat.is_none()).copied();
-    let next_hops = public.chain(behind).filter(|(pool, _)| is_remote(pool));
-    let next_hops = next_hops.filter_map(|(pool, destination)| {
-        Some((destination, state.group(pool.group)?.core_address))
-    });
-    let mut next_hops: BTreeMap<Ipv4Net, Ipv4Addr> = next_hops.collect();
-    // This table is consulted first, so a covering route would shadow a more specific one in another table.
-    let own = networks.iter().filter(|(pool, _)| !is_remote(pool)).map(|(_, network)| *network);
-    let others =
-        routes.iter().map(|route| route.destination).filter(|to| !next_hops.contains_key(to));
-    let specific: Vec<Ipv4Net> = own.chain(others).chain(infrastructure_networks(state)).collect();
-    for narrow in specific {
-        if next_hops.keys().any(|wide| wide.covers(narrow)) {
-            next_hops.insert(narrow, StaticRoutes::NEXT_TABLE);
+/// Gateway and interface by destination.
+type NextHops = BTreeMap<IpNet, (IpAddr, Option<String>)>;
+
+fn is_remote(state: &State, me: NodeId, group: GroupId) -> bool {
+    state.group(group).and_then(|group| group.owner).is_some_and(|owner| owner != me)
+}
+
+fn main_routes(state: &State) -> impl Iterator<Item = StaticRoute> {
+    settings(state).static_routes().into_iter().filter(|route| route.table == StaticRoute::MAIN)
+}
+
+/// Returns the destinations of static routes through subscribers, each with its group.
+fn behind_subscribers(state: &State) -> impl Iterator<Item = (IpNet, GroupId)> {
+    main_routes(state).filter_map(|route| {
+        let networks =
+            state.pools().flat_map(|pool| pool.ip_networks().map(|network| (network, pool.group)));
+        let around = networks.filter(|(network, _)| network.contains(&route.gateway));
+        Some((route.destination, around.max_by_key(|(network, _)| network.prefix_len())?.1))
+    })
+}
+
+/// Routes the public IPv4 networks of remotely owned groups, and those behind their subscribers, to the groups' core
+/// addresses. NAT pools are unreachable from outside and get no route.
+fn on_shared_segment(state: &State, me: NodeId, core: &str) -> NextHops {
+    let public = state.pools().filter(|pool| pool.nat.is_none());
+    let public = public.flat_map(|pool| pool.ip_networks().map(|network| (network, pool.group)));
+    let all = public.chain(behind_subscribers(state));
+    let remote =
+        all.filter(|(network, group)| network.addr().is_ipv4() && is_remote(state, me, *group));
+    remote
+        .filter_map(|(network, group)| {
+            Some((network, (state.group(group)?.core_address.into(), Some(core.to_owned()))))
+        })
+        .collect()
+}
+
+/// Routes the networks of remotely owned groups to the router that leads to their active node, or for IPv6 to the
+/// default router. A node that is active for no group needs none.
+async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
+    /// An address of the documentation range, which only a default route reaches.
+    const ANYWHERE6: IpAddr = IpAddr::V6(std::net::Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 1));
+    let mut next_hops = NextHops::new();
+    if !state.groups().any(|group| group.owner == Some(context.me)) {
+        return next_hops;
+    }
+    let (announced, addresses) =
+        (Announced::of(state, context), context.lease.paths().addresses.borrow().clone());
+    let networks = announced
+        .networks(&settings(state))
+        .into_iter()
+        .map(|(network, group)| (network, group.id));
+    let networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
+    for group in state.groups().filter(|group| is_remote(state, context.me, group.id)) {
+        let peer = super::routed_core::peer(group, state, context.me, &addresses).map(IpAddr::V4);
+        for to in peer.into_iter().chain([ANYWHERE6]) {
+            let Some(route) = host::route_to(to).await else { continue };
+            let next_hop = (route.gateway.unwrap_or(to), route.interface);
+            let own = networks.iter().filter(|(network, of)| {
+                *of == group.id && network.addr().is_ipv4() == to.is_ipv4()
+            });
+            next_hops.extend(own.map(|(network, _)| (*network, next_hop.clone())));
         }
     }
-    let route = |(destination, gateway): (Ipv4Net, Ipv4Addr)| StaticRoute {
-        destination,
-        gateway,
-        metric: 0,
-        interface: (gateway != StaticRoutes::NEXT_TABLE).then(|| core.to_owned()),
-        table: INTERGROUP_TABLE,
+    next_hops
+}
+
+/// Returns the routes for `next_hops`. More specific networks within them fall through to the other tables.
+fn desired(state: &State, me: NodeId, mut next_hops: NextHops) -> BTreeSet<StaticRoute> {
+    // This table is consulted first, so a covering route would shadow a more specific one in another table.
+    let own =
+        state.pools().filter(|pool| !is_remote(state, me, pool.group)).flat_map(Pool::ip_networks);
+    let others =
+        main_routes(state).map(|route| route.destination).filter(|to| !next_hops.contains_key(to));
+    let specific: Vec<IpNet> = own.chain(others).chain(infrastructure_networks(state)).collect();
+    for narrow in specific {
+        if next_hops.keys().any(|wide| wide.contains(&narrow)) {
+            next_hops.insert(narrow, (StaticRoutes::NEXT_TABLE, None));
+        }
+    }
+    let route = |(destination, (gateway, interface)): (IpNet, _)| {
+        let metric = if destination.addr().is_ipv4() { 0 } else { StaticRoute::DEFAULT_METRIC6 };
+        StaticRoute { destination, gateway, metric, interface, table: INTERGROUP_TABLE }
     };
     next_hops.into_iter().map(route).collect()
 }
 
 /// Returns the members' addresses and the core subnets.
-fn infrastructure_networks(state: &State) -> impl Iterator<Item = Ipv4Net> + '_ {
+fn infrastructure_networks(state: &State) -> impl Iterator<Item = IpNet> + '_ {
     let nodes = state.nodes().flat_map(|node| [node.raft_addr, node.lease_addr, node.api_addr]);
-    let nodes = nodes.filter_map(|address| match address.ip() {
-        IpAddr::V4(address) => Some(Ipv4Net::host(address)),
-        IpAddr::V6(_) => None,
-    });
-    let cores = state.groups().filter_map(|g| Ipv4Net::around(g.core_address, g.core_prefix_len));
-    nodes.chain(cores)
+    let cores = state
+        .groups()
+        .flat_map(|group| IpNet::new(group.core_address.into(), group.core_prefix_len));
+    nodes.map(|address| address.ip().into()).chain(cores.map(|network| network.trunc()))
 }
 
 #[cfg(test)]
@@ -142,6 +195,7 @@ mod tests {
     use crate::fixtures::{group, node};
     use model::{ClusterId, Epoch, GroupId, GroupService, NatPool, Rate, Revision, Secret, UnixMs};
     use raft_store::{Bootstrap, Command, DocKey, DocumentOp, Entry, Expect, Reply};
+    use std::net::Ipv4Addr;
 
     fn pool(group: u32, range: &str, prefix_len: u8) -> Pool {
         let range: model::Ipv4Range = range.parse().unwrap();
@@ -159,6 +213,7 @@ mod tests {
             reservations: Default::default(),
             ipv6: None,
             relays: Default::default(),
+            options: Default::default(),
         }
     }
 
@@ -211,7 +266,7 @@ mod tests {
     fn remote_public_pools_and_their_routes_go_through_the_core() {
         let public = "203.0.113.250-203.0.113.253".parse().unwrap();
         let private = Pool {
-            nat: Some(NatPool { public, ports_per_block: 64 }),
+            nat: Some(NatPool { public, ports_per_block: 64, extra_blocks: 0 }),
             ..pool(2, "100.67.0.2-100.67.0.9", 16)
         };
         let state = state(vec![
@@ -223,7 +278,9 @@ mod tests {
             private,
         ]);
         let next_hops = |me| {
-            let desired = desired(&state, NodeId(me), "core0").into_iter();
+            let desired =
+                desired(&state, NodeId(me), on_shared_segment(&state, NodeId(me), "core0"))
+                    .into_iter();
             desired
                 .map(|route| format!("{} {}", route.destination, route.gateway))
                 .collect::<Vec<_>>()

@@ -20,7 +20,7 @@ pub async fn run(context: NodeContext, resync: Resync, ports: BTreeMap<String, P
     let Some(dataplane) = context.dataplane.clone().filter(|_| context.has_kernel()) else {
         return;
     };
-    dataplane.enable_rps();
+    dataplane.steer_if_needed();
     let monitor = LinkMonitor { context, resync, ports };
     loop {
         match LinkEvents::open() {
@@ -44,7 +44,7 @@ pub fn check(path: &Path, config: &Config) -> Result<(), ConfigError> {
     };
     let access = plane.access_ports();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let checked = runtime.map(|rt| rt.block_on(check_interfaces(&access, plane.core.as_deref())));
+    let checked = runtime.map(|rt| rt.block_on(check_interfaces(&access, &plane.core)));
     match checked {
         Ok(Ok(missing)) => {
             for name in missing {
@@ -59,7 +59,7 @@ pub fn check(path: &Path, config: &Config) -> Result<(), ConfigError> {
             let quoted = [format!("\"{name}\""), format!("'{name}'")];
             let names_interface = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
             let line = text.lines().position(names_interface).map_or(1, |at| at + 1);
-            let is_core = plane.core.as_ref() == Some(&name);
+            let is_core = plane.core.has(&name);
             let key = if is_core { "dataplane.core" } else { "dataplane.access" };
             let problem = format!("interface {name} {why}; {instead}");
             Err(ConfigError::Value { path: path.to_owned(), line, key, problem })
@@ -101,7 +101,7 @@ impl LinkMonitor {
         if change != LinkChange::Unchanged {
             dataplane.attach_links().await.map_err(|e| e.to_string())?;
             self.ports.values().for_each(Ports::rebind);
-            dataplane.enable_rps();
+            dataplane.steer_if_needed();
         }
         if self.context.eligibility.has(Fault::Interface) {
             // Routes and tc classes disappeared with the old device.

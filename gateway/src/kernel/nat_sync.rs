@@ -1,6 +1,7 @@
-//! CGNAT state sync: replicates port mappings to the other data nodes so that connections survive a failover.
+//! Connection state sync: replicates CGNAT port mappings and flow table entries to the other data nodes, so that
+//! connections survive a failover.
 //!
-//! The eBPF programs report new and changed mappings. These bypass the Raft log, are sent within milliseconds and are
+//! The eBPF programs report new and changed entries. These bypass the Raft log, are sent within milliseconds and are
 //! installed in the peers' kernels on arrival. A peer that missed updates or has just started gets a full sync, page by
 //! page.
 
@@ -11,7 +12,7 @@ use crate::clock;
 use crate::context::NodeContext;
 use crate::peer::RequestError;
 use crate::peer::mappings::MappingBatch;
-use dataplane::{Dataplane, Mapping, MappingCursor};
+use dataplane::{Dataplane, SyncCursor, SyncEntry};
 use model::{GroupId, NodeId, NodeRole};
 use queue::{Pending, Queue};
 use std::collections::BTreeMap;
@@ -64,7 +65,7 @@ impl NatSync {
     pub fn on_batch(&self, context: &NodeContext, batch: &MappingBatch) -> Result<u64, String> {
         let mappings = batch.read().ok_or("malformed NAT mappings")?;
         if let Some(plane) = &context.dataplane {
-            plane.learn_mappings(&mappings).map_err(|e| e.to_string())?;
+            plane.learn(&mappings).map_err(|e| e.to_string())?;
         }
         Ok(self.incarnation)
     }
@@ -85,7 +86,7 @@ impl NatSync {
             clock::until(Some(clock::now() + POLL_INTERVAL)).await;
             self.update_peers(&context, &plane);
             loop {
-                let changed = plane.take_mappings();
+                let changed = plane.take_sync_entries();
                 if changed.is_empty() {
                     break;
                 }
@@ -174,9 +175,9 @@ impl NatSync {
         let groups: Vec<GroupId> = context.lease.status().borrow().open.keys().copied().collect();
         let mut count = 0;
         for group in groups {
-            let mut at = Some(MappingCursor::default());
+            let mut at = Some(SyncCursor::default());
             while let Some(from) = at {
-                let mut page = match plane.mappings(group, from) {
+                let mut page = match plane.sync_entries(group, from) {
                     Ok((page, next)) => {
                         at = next;
                         page
@@ -186,7 +187,7 @@ impl NatSync {
                         return false;
                     }
                 };
-                page.retain(Mapping::needs_replication);
+                page.retain(SyncEntry::needs_replication);
                 if !page.is_empty() && send(context, to, &page).await.is_err() {
                     return false;
                 }
@@ -213,7 +214,7 @@ impl NatSync {
 async fn send(
     context: &NodeContext,
     to: NodeId,
-    mappings: &[Mapping],
+    mappings: &[SyncEntry],
 ) -> Result<u64, RequestError> {
     context.request(to, &MappingBatch::new(mappings), SEND_TIMEOUT).await
 }

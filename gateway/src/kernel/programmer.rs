@@ -1,10 +1,12 @@
 //! Programs the replicated state into the kernel, on the active node and on every standby.
 
 mod alias_members;
+mod plane;
 
 use crate::clock;
 use crate::eligibility::{Eligibility, Fault};
 use crate::kernel::geoip;
+use crate::kernel::redirect::RedirectServer;
 use crate::resync::Resync;
 use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use crate::subscribers::counters::last::LastCounts;
@@ -12,14 +14,12 @@ use crate::vpn::wireguard;
 use alias_members::AliasMembers;
 use api::types::zone;
 use dataplane::{
-    Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute,
-    RemoteSubscribers, Services, SessionChange, SessionEntry,
+    Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, NasAddress, PoolRoute,
+    RemoteSubscribers, Services, SessionChange, SessionEntry, WalledGarden,
 };
 use futures::FutureExt as _;
-use model::firewall::{ClusterAccess, Firewall};
-use model::{
-    Ban, Collection, GroupId, GroupService, Pool, PortId, Revision, SessionId, Tick, UnixMs,
-};
+use model::{Ban, Collection, GroupId, GroupService, Pool, PortId, Revision, Tick};
+pub use plane::Plane;
 use raft_store::{Change, ChangeBatch, State, Store, span_under};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,84 +48,6 @@ const TAKEOVER_AUDIT_DELAY: Duration = Duration::from_secs(2);
 const MTU_IPOE: u16 = 1500;
 /// A quarter of an hour.
 const QUARTER_MS: u64 = 15 * 60 * 1000;
-
-/// The data plane operations that the programmer uses; mocked in tests.
-pub trait Plane: Send + Sync + 'static {
-    /// See [`Dataplane::set_groups`].
-    fn set_groups(
-        &self,
-        groups: &[GroupConfig],
-        foreign: RemoteSubscribers,
-    ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
-    /// See [`Dataplane::apply`].
-    fn apply(
-        &self,
-        changes: &[SessionChange],
-    ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
-    /// See [`Dataplane::reconcile`].
-    fn reconcile(
-        &self,
-        desired: &[SessionEntry],
-    ) -> impl Future<Output = Result<Drift, DataplaneError>> + Send;
-    /// See [`Dataplane::set_bans`].
-    ///
-    /// # Errors
-    /// The kernel rejected the update.
-    fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError>;
-    /// See [`Dataplane::counters`].
-    fn counters(&self, id: SessionId) -> Option<Counters>;
-    /// See [`Dataplane::set_services`].
-    fn set_services(
-        &self,
-        services: &Services,
-    ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
-    /// See [`Dataplane::set_firewall`].
-    fn set_firewall(
-        &self,
-        firewall: &Firewall,
-        cluster: &ClusterAccess,
-        at: UnixMs,
-    ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
-}
-
-impl Plane for Dataplane {
-    async fn set_groups(
-        &self,
-        groups: &[GroupConfig],
-        foreign: RemoteSubscribers,
-    ) -> Result<(), DataplaneError> {
-        Self::set_groups(self, groups, foreign).await
-    }
-
-    async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
-        Self::apply(self, changes).await
-    }
-
-    async fn reconcile(&self, desired: &[SessionEntry]) -> Result<Drift, DataplaneError> {
-        Self::reconcile(self, desired).await
-    }
-
-    fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError> {
-        Self::set_bans(self, bans)
-    }
-
-    fn counters(&self, id: SessionId) -> Option<Counters> {
-        Self::counters(self, id)
-    }
-
-    async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
-        Self::set_services(self, services).await
-    }
-
-    async fn set_firewall(
-        &self,
-        firewall: &Firewall,
-        cluster: &ClusterAccess,
-        at: UnixMs,
-    ) -> Result<(), DataplaneError> {
-        Self::set_firewall(self, firewall, cluster, at).await
-    }
-}
 
 /// State of the installed firewall rules.
 #[derive(Default)]
@@ -158,6 +80,8 @@ pub struct Programmer<P = Dataplane> {
     pub resync: Resync,
     /// Receives a session's final counters before the session is removed from the kernel.
     pub last: LastCounts,
+    /// The walled garden's HTTP server.
+    pub redirect: RedirectServer,
 }
 
 impl<P: Plane> Programmer<P> {
@@ -235,7 +159,7 @@ impl<P: Plane> Programmer<P> {
             let first = tokio::select! {
                 batch = feed.next() => batch,
                 () = clock::until(firewall.until) => {
-                    firewall = self.set_firewall(&self.store.state()).await?;
+                    self.update_firewall(&mut firewall).await?;
                     continue;
                 }
                 () = self.resync.pending() => return Ok(()),
@@ -263,23 +187,7 @@ impl<P: Plane> Programmer<P> {
                     None => break,
                 }
             }
-            // Add alias members before their sessions, so that the first packet already matches their rules. Remove
-            // members after their sessions, so that the rules apply until the end.
-            let members = firewall.members.as_ref();
-            let (mut before, mut after) = (false, false);
-            for change in batches.iter().flat_map(|b| &b.changes) {
-                let is_member = members.is_some_and(|m| m.changed_by(change));
-                let is_down = matches!(change, Change::SessionDown { .. });
-                before |= affects_firewall(change) || (is_member && !is_down);
-                after |= is_member && is_down;
-            }
-            if before {
-                firewall = self.set_firewall(&self.store.state()).await?;
-            }
-            self.apply(&batches, installed).await?;
-            if after && !before {
-                firewall = self.set_firewall(&self.store.state()).await?;
-            }
+            self.apply_with_rules(&batches, &mut firewall, installed).await?;
             let me = self.store.status().borrow().node;
             let is_takeover =
                 |c: &Change| matches!(c, Change::OwnerChanged { owner, .. } if *owner == me);
@@ -287,6 +195,46 @@ impl<P: Plane> Programmer<P> {
                 audit_at = audit_by.min(clock::now() + TAKEOVER_AUDIT_DELAY);
             }
         }
+    }
+
+    /// Applies batches, and the firewall changes that they cause.
+    async fn apply_with_rules(
+        &self,
+        batches: &[Arc<ChangeBatch>],
+        firewall: &mut InstalledFirewall,
+        installed: &mut InstalledGroups,
+    ) -> Result<(), DataplaneError> {
+        // Add alias members before their sessions, so that the first packet already matches their rules. Remove
+        // members after their sessions, so that the rules apply until the end.
+        let members = firewall.members.as_ref();
+        let (mut before, mut after) = (false, false);
+        for change in batches.iter().flat_map(|b| &b.changes) {
+            let is_member = members.is_some_and(|m| m.changed_by(change));
+            let is_down = matches!(change, Change::SessionDown { .. });
+            before |= affects_firewall(change) || (is_member && !is_down);
+            after |= is_member && is_down;
+        }
+        if before {
+            self.update_firewall(firewall).await?;
+        }
+        self.apply(batches, installed).await?;
+        if after && !before {
+            self.update_firewall(firewall).await?;
+        }
+        Ok(())
+    }
+
+    /// Installs the current rules, and has them judge the open flows of sessions whose filters have changed.
+    async fn update_firewall(
+        &self,
+        firewall: &mut InstalledFirewall,
+    ) -> Result<(), DataplaneError> {
+        let state = self.store.state();
+        let old = std::mem::replace(firewall, self.set_firewall(&state).await?).members;
+        let refiltered =
+            old.zip(firewall.members.as_ref()).map(|(old, new)| new.refiltered_since(&old, &state));
+        let refiltered = refiltered.unwrap_or_default();
+        if refiltered.is_empty() { Ok(()) } else { self.dataplane.forget_flows(refiltered).await }
     }
 
     async fn set_groups(
@@ -305,8 +253,18 @@ impl<P: Plane> Programmer<P> {
     /// Installs the currently active firewall rules and opens the node's service ports to subscribers.
     async fn set_firewall(&self, state: &State) -> Result<InstalledFirewall, DataplaneError> {
         let config = &running(state).config;
+        let [allowed, dns_servers] = config.walled_garden.networks();
+        let ipv4 =
+            |host| if let std::net::IpAddr::V4(address) = host { Some(address) } else { None };
+        let servers = config.radius.hosts().filter_map(ipv4).collect();
         let services = Services {
             ports: config.served_ports(),
+            walled_garden: WalledGarden {
+                allowed,
+                dns_servers,
+                redirect_port: self.redirect.port(&self.store).await,
+            },
+            nas: config.radius.nas_address().map(|address| NasAddress { address, servers }),
             tunnels: wireguard::endpoint(&config.vpn, state),
         };
         self.dataplane.set_services(&services).await?;

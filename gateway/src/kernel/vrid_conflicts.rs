@@ -59,7 +59,7 @@ impl VridConflicts {
 
 /// Listens on the core port as long as the node runs.
 pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
-    let core = context.config.dataplane.as_ref().and_then(|cfg| cfg.core.clone());
+    let core = context.config.core().shared().map(str::to_owned);
     let Some(core) = core.filter(|_| context.has_kernel()) else { return };
     let mut frame = vec![0; FRAME_BYTES_MAX];
     loop {

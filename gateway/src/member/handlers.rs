@@ -56,9 +56,11 @@ impl Member {
     ) -> Result<Vec<u8>, String> {
         let (context, history) = (&self.context, &self.line_history);
         match request {
-            Request::DryRun(_) | Request::TryChanges(_) | Request::Interfaces | Request::Rejoin => {
-                management(self, from, request).await
-            }
+            Request::DryRun(_)
+            | Request::TryChanges(_)
+            | Request::Interfaces
+            | Request::Rejoin
+            | Request::Assignments(_) => management(self, from, request).await,
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
             Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
@@ -80,6 +82,7 @@ impl Member {
             Request::Forwarding(r) => respond(&r, &ForwardingStatus::local(context, r.session)),
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
             Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
+            Request::RadiusRelay(r) => respond(&r, &self.radius.relay(&r).await),
             Request::PendingHosts(r) => respond(&r, &self.local_pending_hosts(r.group)?),
             Request::PendingHostsReport(r) => {
                 sync::on_report(context, &self.pending_hosts, &r);
@@ -94,6 +97,7 @@ impl Member {
             Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
             Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
             Request::Services => respond(&request::Services, &self.services.list().await),
+            Request::Routing => respond(&request::Routing, &self.services.routing()),
             Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
             Request::Uplinks { about } => self.handle_uplinks(about).await,
         }

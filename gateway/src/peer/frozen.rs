@@ -228,6 +228,13 @@ fn firewall_and_service_requests_are_frozen() {
         ],
     );
     check(
+        &request::Routing,
+        r#"{"kind":"routing"}"#,
+        &[
+            r#"{"neighbors":[{"protocol":"bgp","name":"192.0.2.1","state":"Established","is_up":true,"uptime_s":9,"remote_as":65000,"prefixes_received":1,"prefixes_sent":2}],"announced":[{"prefix":"203.0.113.0/24","group":"south","metric":16777213}],"rejected_routes":0,"warnings":[]}"#,
+        ],
+    );
+    check(
         &request::RestartService { name: "dns".into() },
         r#"{"kind":"restart_service","name":"dns"}"#,
         &["null", "true"],
@@ -310,5 +317,19 @@ fn hold_requests_are_frozen() {
         &request::ExtendHold { group: GROUP, duration_s: 60, by: "admin".into() },
         r#"{"kind":"extend_hold","group":1,"duration_s":60,"by":"admin"}"#,
         &["null"],
+    );
+}
+
+#[test]
+fn billing_requests_are_frozen() {
+    check(
+        &request::RadiusRelay { server: "192.0.2.10:1812".parse().unwrap(), payload: vec![1, 2] },
+        r#"{"kind":"radius_relay","server":"192.0.2.10:1812","payload":[1,2]}"#,
+        &["[2,2]", "null"],
+    );
+    check(
+        &request::Assignments { address: "192.0.2.7".parse().unwrap(), port: Some(80), at: None },
+        r#"{"kind":"assignments","address":"192.0.2.7","port":80,"at":null}"#,
+        &[r#"{"holders":[],"count":0,"known_since":null,"logged_since":5,"complete":true}"#],
     );
 }

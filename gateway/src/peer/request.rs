@@ -121,6 +121,26 @@ pub struct Echoes {
     pub echoes: Vec<Echo>,
 }
 
+/// Has the node that holds the NAS address send a RADIUS datagram. The response is the server's, if there is one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RadiusRelay {
+    /// The RADIUS server.
+    pub server: std::net::SocketAddr,
+    /// The signed request.
+    pub payload: Vec<u8>,
+}
+
+/// Searches a node's assignment log.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Assignments {
+    /// The address.
+    pub address: std::net::IpAddr,
+    /// The port, if known.
+    pub port: Option<u16>,
+    /// The time, in Unix seconds. Without it, only the newest file is searched.
+    pub at: Option<u64>,
+}
+
 /// Queries a customer's 24-hour line history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Line {
@@ -183,6 +203,10 @@ pub struct Ipsec;
 #[derive(Clone, Copy, Debug)]
 pub struct Services;
 
+/// Queries a node's routing neighbours and announcements.
+#[derive(Clone, Copy, Debug)]
+pub struct Routing;
+
 /// Restarts a managed service. The response is whether it is installed, or `None` if the node does not manage it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RestartService {
@@ -227,6 +251,8 @@ macro_rules! responses {
 }
 
 responses! {
+    RadiusRelay => Option<Vec<u8>>,
+    Assignments => api::types::address::NatHolders,
     Candidate => super::Candidate,
     Failover => super::Failover,
     ReleaseHold => Revision,
@@ -248,6 +274,7 @@ responses! {
     Tunnel => Option<TunnelStatus>,
     Ipsec => BTreeMap<String, IpsecState>,
     Services => Vec<ServiceInfo>,
+    Routing => api::types::routing::Routing,
     RestartService => Option<bool>,
     Frame => Ack,
     PendingHostsReport => (),
@@ -270,6 +297,8 @@ macro_rules! wire_forms {
 }
 
 wire_forms! {
+    RadiusRelay => |request| Request::RadiusRelay(request),
+    Assignments => |request| Request::Assignments(request),
     Candidate => |request| Request::Candidate(request),
     Failover => |request| Request::Failover(request),
     ReleaseHold => |request| Request::ReleaseHold(request),
@@ -298,6 +327,7 @@ wire_forms! {
     Tunnel => |request| Request::Tunnel(request),
     Ipsec => |_| Request::Ipsec,
     Services => |_| Request::Services,
+    Routing => |_| Request::Routing,
     RestartService => |request| Request::RestartService(request),
     UplinkStatus => |_| UplinkQuery::Status.into(),
     UplinkHistory => |request| UplinkQuery::History(request.id, request.window).into(),

@@ -69,7 +69,7 @@ pub(crate) async fn next_deletion(monitor: &mut Option<Monitor>) {
 }
 
 /// Waits for a link event. A recreated interface has lost its settings.
-async fn link_changed(links: &mut Option<LinkEvents>) {
+pub(crate) async fn link_changed(links: &mut Option<LinkEvents>) {
     let is_open = match links {
         Some(links) => links.next().await,
         None => std::future::pending().await,

@@ -89,7 +89,7 @@ fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
     exempt.extend(endpoint.into_iter().flat_map(|endpoint| endpoint.protected).map(IpNet::V4));
     let routes =
         config.static_routes().into_iter().filter(|route| route.table == StaticRoute::MAIN);
-    exempt.extend(routes.filter_map(|route| route.destination.to_string().parse::<IpNet>().ok()));
+    exempt.extend(routes.map(|route| route.destination));
     exempt.retain(|net| net.prefix_len() > 0);
     exempt
 }
@@ -103,19 +103,18 @@ pub fn interface_of(
     context: &NodeContext,
     state: &State,
 ) -> Result<String, String> {
-    let core = context.config.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
-    let name = &gateway.interface;
-    match core {
-        Some(core) if name == core || name == UplinkGatewayConfig::CORE => Ok(core.clone()),
-        Some(core)
-            if gateway.address().is_some_and(|a| a.is_ipv4())
-                && state.pools().any(|pool| pool.nat.is_some()) =>
-        {
-            Err(format!(
-                "NAT applies only on the core interface: connect the gateway to the network of {core}"
-            ))
-        }
-        Some(_) | None => Ok(name.clone()),
+    let (core, name) = (context.config.core(), &gateway.interface);
+    let names = Vec::from_iter(core.interfaces());
+    let needs_nat = gateway.address().is_some_and(|a| a.is_ipv4())
+        && state.pools().any(|pool| pool.nat.is_some());
+    match names[..] {
+        _ if core.has(name) => Ok(name.clone()),
+        [first, ..] if name == UplinkGatewayConfig::CORE => Ok(first.to_owned()),
+        [_, ..] if needs_nat => Err(format!(
+            "NAT applies only on core interfaces: connect the gateway to the network of {}, or add {name} to `routed_core` in bngd.toml",
+            names.join(" or ")
+        )),
+        _ => Ok(name.clone()),
     }
 }
 

@@ -17,18 +17,23 @@ const LOCAL_NAMES: [&str; 6] = [
     "ip6-loopback",
 ];
 
+/// Precedes a name that a list exempts from blocking. Nodes before cluster level 9 do not know it.
+pub const EXCEPTION: char = '@';
+
 /// Returns the key of the document that stores a list's names, one per line.
 #[must_use]
 pub fn names_key(id: &str) -> String {
     format!("blocklist/{id}")
 }
 
-/// Parses a blocklist into sorted, lower-case, unique names.
+/// Parses a blocklist into sorted, lower-case, unique names, with [`EXCEPTION`] before the exempt ones.
 #[must_use]
 pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for line in text.lines() {
-        let line = line.trim();
+        let exception =
+            line.trim().strip_prefix("@@").filter(|_| format == BlocklistFormat::Adblock);
+        let line = exception.unwrap_or(line.trim());
         let found: Vec<&str> = match format {
             BlocklistFormat::Hosts => strip_comment(line).split_whitespace().skip(1).collect(),
             BlocklistFormat::Domains => strip_comment(line).split_whitespace().take(1).collect(),
@@ -38,7 +43,7 @@ pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
         for name in found {
             let name = normalize(name.trim_start_matches("*."));
             if name.contains('.') && !LOCAL_NAMES.contains(&&*name) && is_domain(&name) {
-                names.insert(name);
+                names.insert(if exception.is_some() { format!("{EXCEPTION}{name}") } else { name });
             }
         }
     }
@@ -78,10 +83,18 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     }
     let custom: Vec<String> = dns.customblocks.keys().map(|name| normalize(name)).collect();
     all.extend(custom.iter().map(|name| (name.as_str(), (BlockAction::Nxdomain, None))));
+    let mut allowed: BTreeSet<String> = dns.whitelist.keys().map(|name| normalize(name)).collect();
     for (id, list) in dns.blocklists.iter().filter(|(_, list)| list.enabled) {
         let names = lists.get(id).and_then(|names| std::str::from_utf8(names).ok());
         for name in names.into_iter().flat_map(str::lines) {
-            all.entry(name).or_insert((list.action, list.redirect_ip.as_deref()));
+            match name.strip_prefix(EXCEPTION) {
+                Some(name) => {
+                    allowed.extend((!custom.iter().any(|own| own == name)).then(|| name.to_owned()))
+                }
+                None => {
+                    all.entry(name).or_insert((list.action, list.redirect_ip.as_deref()));
+                }
+            }
         }
     }
     // Locally defined names have their own zones.
@@ -91,8 +104,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     let defined: BTreeSet<String> = hosts.chain(domains).map(|name| normalize(&name)).collect();
     all.retain(|name, _| !defined.contains(*name));
     let mut text = String::new();
-    let allowed = dns.whitelist.keys().map(|name| normalize(name));
-    for name in allowed.filter(|name| !defined.contains(name)) {
+    for name in allowed.difference(&defined) {
         all.remove(name.as_str());
         // It may be a subdomain of a blocked name.
         let _ = writeln!(text, "local-zone: \"{name}.\" always_transparent");
@@ -136,7 +148,7 @@ mod tests {
         for (text, format, want) in [
             (hosts, BlocklistFormat::Hosts, &["ads.example", "www.ads.example"][..]),
             (domains, BlocklistFormat::Domains, &["ads.example", "track.example"]),
-            (adblock, BlocklistFormat::Adblock, &["ads.example"]),
+            (adblock, BlocklistFormat::Adblock, &["@good.example", "ads.example"]),
             (rpz, BlocklistFormat::Rpz, &["ads.example", "drop.example"]),
         ] {
             let want: BTreeSet<String> = want.iter().map(|name| (*name).to_owned()).collect();
@@ -154,10 +166,14 @@ mod tests {
             "hosts": { "1": { "hostname": "WWW", "domain": "isp.example", "value": "192.0.2.1" } },
         } }));
         let lists = BTreeMap::from([
-            ("a".to_owned(), Arc::from(&b"ads.example\nfine.example"[..])),
+            (
+                "a".to_owned(),
+                Arc::from(&b"@cdn.ads.example\n@own.example\nads.example\nfine.example"[..]),
+            ),
             ("b".to_owned(), Arc::from(&b"ads.example\nmalware.example\nwww.isp.example"[..])),
         ]);
         let want = "\
+local-zone: \"cdn.ads.example.\" always_transparent
 local-zone: \"fine.example.\" always_transparent
 local-zone: \"good.ads.example.\" always_transparent
 local-zone: \"ads.example.\" always_nxdomain

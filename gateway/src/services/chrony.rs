@@ -46,7 +46,7 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
         files: BTreeMap::from([(MAIN, text.clone())]),
         options,
         checked: text,
-        restart_settings: String::new(),
+        ..Plan::default()
     })
 }
 
@@ -87,7 +87,8 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
 }
 
 fn server(source: &TimeSourceConfig) -> String {
-    let TimeSourceConfig { address, min_poll, max_poll, .. } = source;
+    let TimeSourceConfig { address, max_poll, .. } = source;
+    let min_poll = source.min_poll.min(*max_poll);
     let nts = if source.nts { " nts" } else { "" };
     format!("server {address} iburst minpoll {min_poll} maxpoll {max_poll}{nts}")
 }
@@ -210,7 +211,7 @@ dumpdir /var/lib/t
 ntsdumpdir /var/lib/t
 pidfile /var/lib/t/pid
 bindcmdaddress /
-server ntp.example.net iburst minpoll 4 maxpoll 10 nts
+server ntp.example.net iburst minpoll 6 maxpoll 10 nts
 server 192.0.2.1 iburst minpoll 6 maxpoll 6
 makestep 0.128 3
 maxchange 1.000 3 2

@@ -45,7 +45,7 @@ pub struct Daemon {
     pub(super) plan: fn(&Configuration, &Site, &Dirs) -> Option<Plan>,
 }
 
-type Arguments = fn(&Dirs) -> Vec<String>;
+type Arguments = fn(&Daemon, &Dirs) -> Vec<String>;
 
 /// How a daemon gets its main configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +70,12 @@ impl Daemon {
     #[must_use]
     pub fn is_enabled(&self, config: &Configuration) -> bool {
         (self.plan)(config, &Site::default(), &Dirs::of(self, "")).is_some()
+    }
+
+    /// Returns whether it is a part of FRR.
+    #[must_use]
+    pub fn is_routing(&self) -> bool {
+        self.tool.package == dataplane::VTYSH.package
     }
 
     /// Returns its program's file name.
@@ -125,6 +131,8 @@ pub(super) struct Plan {
     pub(super) options: Vec<String>,
     /// The text to pass to its checker.
     pub(super) checked: String,
+    /// FRR commands that apply the rest of its file, which is not in `checked`, without a reload.
+    pub(super) commands: Vec<String>,
     /// The settings that only a restart can change.
     pub(super) restart_settings: String,
 }

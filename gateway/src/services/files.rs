@@ -50,6 +50,14 @@ pub(super) fn replace(
     Ok(true)
 }
 
+/// Removes the symlink to the current files, if there is one.
+pub(super) fn withdraw(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(CURRENT_LINK)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 fn is_same(dir: &Path, files: &BTreeMap<&str, String>) -> io::Result<bool> {
     let is_equal = |(name, text): (&&str, &String)| {
         fs::read(dir.join(name)).is_ok_and(|existing| existing == text.as_bytes())

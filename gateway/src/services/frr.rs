@@ -1,130 +1,183 @@
-//! FRR: BGP as set in the `bgp` configuration section. An FRR that the host configures itself is only reported.
+//! FRR: BGP, OSPF and BFD as set in the configuration. An FRR that the host configures itself is only reported.
+//!
+//! Each daemon has its own file and socket directory.
+
+mod bgp;
+mod neighbors;
+mod ospf;
+mod policy;
+#[cfg(test)]
+mod tests;
+mod vty;
+
+pub(super) use neighbors::watch;
+pub(super) use vty::configure;
 
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan, version_in};
 use super::site::Site;
-use api::types::Configuration;
-use api::types::config::BgpNeighborConfig;
+use crate::clock;
+use crate::context::NodeContext;
+use api::types::config::{IpFamily, path};
 use api::types::service::ServiceInfo;
+use api::types::{Configuration, FieldError};
 use dataplane::{DataplaneError, Tool, VTYSH, host};
-use ipnet::Ipv4Net;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
+use vty::Vty;
 
 /// Timeout of a status query, so that it does not delay the other services.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
+const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(10);
+const DEPENDENCY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 const MAIN: &str = "frr.conf";
-/// Applies only the differences, so BGP sessions stay up.
+/// Applies only the differences, so sessions stay up.
 const RELOAD: Tool = Tool { program: "/usr/lib/frr/frr-reload.py", package: "frr-pythontools" };
-/// No VTY port and no configuration file: bgpd is configured by a reload, and zebra needs no settings.
+/// No VTY port and no configuration file: a reload configures the daemon.
 const ARGUMENTS: &[&str] = &["-P", "0", "--log", "stdout", "-f", "/dev/null"];
+const BFD_PROFILE: &str = "tandem";
 
 /// The daemon that installs learned routes in the kernel.
-pub(super) static ZEBRA: Daemon = Daemon {
-    name: "zebra",
-    section: "bgp",
-    tool: Tool { program: "/usr/lib/frr/zebra", package: "frr" },
-    version: Some("--version"),
-    checker: None,
-    unit: "tandem-zebra.service",
-    other_unit: "frr.service",
-    user: "frr",
-    main_file: MAIN,
-    config_source: ConfigSource::Reload,
-    arguments: ARGUMENTS,
-    reload: None,
-    plan: |config, site, dirs| {
-        config.bgp.enabled.then(|| Plan { options: options(site, dirs), ..Plan::default() })
-    },
-};
+pub(super) static ZEBRA: Daemon =
+    daemon(("zebra", "bgp"), "/usr/lib/frr/zebra", "tandem-zebra.service", |config, site, dirs| {
+        config.has_routing().then(|| plan(&ospf::zebra(config, site), &[], site, dirs))
+    });
 
 /// The BGP daemon.
-pub(super) static BGP: Daemon = Daemon {
-    name: "bgp",
-    section: "bgp",
-    tool: Tool { program: "/usr/lib/frr/bgpd", package: "frr" },
-    version: Some("--version"),
-    checker: Some((VTYSH, &["--dryrun", "-f", "/dev/stdin"])),
-    unit: "tandem-bgp.service",
-    other_unit: "frr.service",
-    user: "frr",
-    main_file: MAIN,
-    config_source: ConfigSource::Reload,
-    arguments: ARGUMENTS,
-    reload: Some((RELOAD, reload)),
-    plan,
-};
+pub(super) static BGP: Daemon =
+    daemon(("bgp", "bgp"), "/usr/lib/frr/bgpd", "tandem-bgp.service", |config, site, dirs| {
+        config.bgp.enabled.then(|| plan(&bgp::lines(config, site), &IpFamily::ALL, site, dirs))
+    });
 
-/// Returns the options that locate a daemon's own sockets and zebra's.
-fn options(site: &Site, dirs: &Dirs) -> Vec<String> {
-    let node = site.node.as_ref().map_or("", |(name, _)| name);
-    let (state_dir, zebra) = (dirs.state.display(), Dirs::of(&ZEBRA, node).state);
-    let socket = format!("--socket={}/zserv.api", zebra.display());
-    vec![format!("--vty_socket={state_dir}"), format!("--pid_file={state_dir}/pid"), socket]
+/// The OSPFv2 daemon.
+pub(super) static OSPF: Daemon = daemon(
+    ("ospf", "ospf"),
+    "/usr/lib/frr/ospfd",
+    "tandem-frr@ospf.service",
+    |config, site, dirs| ospf::plan(config, site, dirs, IpFamily::Ipv4),
+);
+
+/// The OSPFv3 daemon.
+pub(super) static OSPF6: Daemon = daemon(
+    ("ospf6", "ospf"),
+    "/usr/lib/frr/ospf6d",
+    "tandem-frr@ospf6.service",
+    |config, site, dirs| ospf::plan(config, site, dirs, IpFamily::Ipv6),
+);
+
+/// The BFD daemon.
+pub(super) static BFD: Daemon = daemon(
+    ("bfd", "bfd"),
+    "/usr/lib/frr/bfdd",
+    "tandem-frr@bfd.service",
+    |config, site, dirs| {
+        let (interval, multiplier) = (config.bfd.interval_ms, config.bfd.multiplier);
+        let text = format!(
+            "bfd\n profile {BFD_PROFILE}\n  detect-multiplier {multiplier}\n  transmit-interval {interval}\n  receive-interval {interval}\n exit\nexit"
+        );
+        (config.bfd.enabled && config.has_routing()).then(|| plan(&[text], &[], site, dirs))
+    },
+);
+
+const fn daemon(
+    (name, section): (&'static str, &'static str),
+    program: &'static str,
+    unit: &'static str,
+    plan: fn(&Configuration, &Site, &Dirs) -> Option<Plan>,
+) -> Daemon {
+    Daemon {
+        name,
+        section,
+        tool: Tool { program, package: VTYSH.package },
+        version: Some("--version"),
+        checker: Some((VTYSH, &["--dryrun", "-f", "/dev/stdin"])),
+        unit,
+        other_unit: "frr.service",
+        user: "frr",
+        main_file: MAIN,
+        config_source: ConfigSource::Reload,
+        arguments: ARGUMENTS,
+        reload: Some((RELOAD, reload)),
+        plan,
+    }
 }
 
-fn reload(dirs: &Dirs) -> Vec<String> {
+fn reload(daemon: &Daemon, dirs: &Dirs) -> Vec<String> {
     let paths =
         [("vty_socket", &dirs.state), ("rundir", &dirs.files), ("confdir", &dirs.current())];
     let paths = paths.map(|(name, dir)| format!("--{name}={}", dir.display()));
-    let fixed = ["--reload", "--stdout", "--log-level=error", "--daemon=bgpd"].map(str::to_owned);
-    [&fixed[..], &paths, &[dirs.main_file(&BGP).display().to_string()]].concat()
+    let fixed = ["--reload", "--stdout", "--log-level=error"].map(str::to_owned);
+    let own =
+        [format!("--daemon={}", daemon.program()), dirs.main_file(daemon).display().to_string()];
+    [&fixed[..], &paths, &own].concat()
 }
 
-fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let text = text(Some(config).filter(|config| config.bgp.enabled)?, site);
-    let files = BTreeMap::from([(MAIN, text.clone()), ("vtysh.conf", String::new())]);
-    Some(Plan {
-        files,
-        options: options(site, dirs),
-        checked: text,
+/// Returns the plan of a daemon that announces `families`. Its lines must be in FRR's canonical form, or each reload
+/// would remove them and add them again.
+fn plan(lines: &[String], families: &[IpFamily], site: &Site, dirs: &Dirs) -> Plan {
+    let checked = format!("! Written by bngd.\n{}\n", lines.join("\n"));
+    let commands = policy::metrics(site, families);
+    let text =
+        format!("{checked}{}", commands.iter().map(|line| format!("{line}\n")).collect::<String>());
+    let (state, zebra) = (dirs.state.display(), Dirs::of(&ZEBRA, site.name()).state);
+    let socket = format!("--socket={}/zserv.api", zebra.display());
+    Plan {
+        files: BTreeMap::from([(MAIN, text), ("vtysh.conf", String::new())]),
+        options: vec![format!("--vty_socket={state}"), format!("--pid_file={state}/pid"), socket],
+        checked,
+        commands,
         restart_settings: String::new(),
-    })
+    }
 }
 
-/// Generates frr.conf in FRR's canonical form. All nodes advertise a group's core address as next hop, so a failover
-/// needs no BGP update.
-fn text(config: &Configuration, site: &Site) -> String {
-    let (bgp, vpn) = (&config.bgp, &config.vpn);
-    let (mut lines, mut all) = (Vec::new(), BTreeSet::new());
-    for (sequence, group) in (1..).zip(&site.groups) {
-        let more = bgp.networks.iter().filter(|(_, name)| **name == group.name);
-        let has_tunnels = vpn.group.as_ref().map_or(sequence == 1, |name| *name == group.name);
-        let mut networks = group.public.clone();
-        networks.extend(more.filter_map(|(network, _)| network.parse::<Ipv4Net>().ok()));
-        networks.extend(vpn.address.filter(|_| has_tunnels).map(Ipv4Net::from));
-        let hop = group.core_address;
-        lines.extend(networks.iter().map(|net| format!("ip prefix-list AT-{hop} permit {net}")));
-        lines.push(format!(
-            "route-map TO-CORE permit {sequence}\n match ip address prefix-list AT-{hop}\n set ip next-hop {hop}\nexit"
+/// Waits for the daemons that this one connects to. It would retry only after 10 s, and lose its BFD sessions.
+pub(super) async fn wait_for_dependencies(daemon: &Daemon, config: &Configuration, node: &str) {
+    let deadline = clock::now() + DEPENDENCY_TIMEOUT;
+    let all = [&ZEBRA].into_iter().chain(config.bfd.enabled.then_some(&BFD));
+    for other in all.take_while(|other| other.name != daemon.name) {
+        let dir = Dirs::of(other, node).state;
+        let responds =
+            async || Vty::connect(&dir, other.program()).await?.run("show version").await;
+        while responds().await.is_err() && clock::now() < deadline {
+            clock::until(Some(clock::now() + DEPENDENCY_POLL_INTERVAL)).await;
+        }
+    }
+}
+
+fn router_id(config: &Configuration, site: &Site) -> Option<Ipv4Addr> {
+    let (name, address) = site.node.as_ref()?;
+    Some(config.nodes.get(name).and_then(|node| node.router_id).unwrap_or(*address))
+}
+
+/// Returns the routing settings that cannot work on this node. FRR's own check covers only the syntax.
+#[must_use]
+pub fn routing_errors(config: &Configuration, context: &NodeContext) -> Vec<FieldError> {
+    let (mut errors, name) = (Vec::new(), &context.config.name);
+    if config.ospf.enabled && !context.config.core().is_routed() {
+        errors.push(FieldError::new(
+            "ospf.enabled",
+            format!("needs `routed_core` in the bngd.toml of node {name}"),
         ));
-        all.extend(networks);
     }
-    let private = site.subscribers.iter().filter_map(|net| net.to_string().parse().ok());
-    for net in all.iter().copied().chain(private).collect::<BTreeSet<Ipv4Net>>() {
-        let within = if net.prefix_len() < 32 { " le 32" } else { "" };
-        lines.push(format!("ip prefix-list OURS permit {net}{within}"));
+    if !config.bgp.enabled {
+        return errors;
     }
-    lines.push("route-map FROM-CORE deny 1\n match ip address prefix-list OURS\nexit".to_owned());
-    lines.push(format!("route-map FROM-CORE permit 2\nexit\nrouter bgp {}", bgp.asn));
-    lines.extend(site.node.iter().map(|(_, address)| format!(" bgp router-id {address}")));
-    lines.push(" no bgp network import-check".to_owned());
-    for BgpNeighborConfig { address, asn, password } in bgp.neighbors.values() {
-        let password = password.iter().map(|key| format!("password {}", key.expose()));
-        let settings =
-            [format!("remote-as {asn}"), "timers 10 30".into(), "timers connect 5".into()];
-        lines.extend(
-            settings.into_iter().chain(password).map(|set| format!(" neighbor {address} {set}")),
-        );
+    let configured = config.links_of(name).into_iter().flat_map(|link| link.addresses);
+    let local = host::addresses().into_iter().map(|(_, network)| network);
+    let own: Vec<_> = configured.chain(local).map(|network| network.addr()).collect();
+    for (id, neighbor) in config.bgp.neighbors.iter().filter(|(_, neighbor)| neighbor.is_for(name))
+    {
+        if neighbor.interface.is_none()
+            && neighbor.address.is_some_and(|address| own.contains(&address))
+        {
+            let why = format!("is an address of node {name} itself");
+            errors.push(FieldError::new(path(&["bgp", "neighbors", id, "address"]), why));
+        }
     }
-    lines.push(" address-family ipv4 unicast".to_owned());
-    lines.extend(all.iter().map(|net| format!("  network {net}")));
-    for BgpNeighborConfig { address, .. } in bgp.neighbors.values() {
-        lines.push(format!("  neighbor {address} route-map FROM-CORE in"));
-        lines.push(format!("  neighbor {address} route-map TO-CORE out"));
-    }
-    lines.join("\n") + "\n exit-address-family\nexit\n"
+    errors
 }
 
 /// Returns the status of the host's own FRR, or `None` if it is not installed. `socket` is its socket directory, if not

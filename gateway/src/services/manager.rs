@@ -8,9 +8,10 @@ use super::log::Log;
 use super::runner::Runner;
 use super::site::Site;
 use crate::clock;
+use crate::context::NodeContext;
 use crate::settings::{Running, replaced, running, version};
-use model::{NodeId, Tick};
-use raft_store::{State, Store};
+use model::Tick;
+use raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -86,15 +87,17 @@ impl ServiceManager {
     }
 
     /// Runs until the store stops. Daemons under systemd outlive this process and keep serving.
-    pub(super) async fn run(mut self, store: Store, me: NodeId) {
+    pub(super) async fn run(mut self, context: NodeContext) {
+        let (store, mut lease) = (&context.store, context.lease.status());
+        let has_metrics = self.daemon.is_routing() && context.config.core().is_routed();
         loop {
             let state = store.state();
             let current = version(&state);
-            let desired_plan = self.desired_plan(&state, me);
+            let desired_plan = self.desired_plan(&state, &context);
             drop(state);
             let enabled = desired_plan.is_some();
             let result = match desired_plan {
-                Some(plan) => self.ensure_running(plan).await,
+                Some(plan) => self.ensure_running(plan, &context).await,
                 None => self.ensure_stopped().await,
             };
             self.publish(enabled, result.err());
@@ -105,13 +108,14 @@ impl ServiceManager {
                 next_check
             };
             tokio::select! {
-                committed = replaced(&store, current) => {
+                committed = replaced(store, current) => {
                     if committed.is_err() {
                         return;
                     }
                     // The new configuration may have fixed the failure.
                     self.not_before = Tick::ZERO;
                 }
+                Ok(()) = lease.changed(), if has_metrics && enabled => {}
                 () = self.runner.ended() => {}
                 () = self.restart_requested.notified() => (self.force_restart, self.not_before) = (true, Tick::ZERO),
                 () = clock::until(Some(next)) => {}
@@ -120,9 +124,15 @@ impl ServiceManager {
     }
 
     /// Returns the daemon's plan. It is regenerated only when its inputs change, because blocklists can be large.
-    fn desired_plan(&mut self, state: &State, me: NodeId) -> Option<Arc<Plan>> {
+    fn desired_plan(&mut self, state: &State, context: &NodeContext) -> Option<Arc<Plan>> {
         let config = running(state);
-        let site = Site::with_blocklists(state, me, &config.config.dns);
+        let site = if !self.daemon.is_routing() {
+            Site::with_blocklists(state, context, &config.config.dns)
+        } else if config.config.has_routing() {
+            Site::for_routing(state, context)
+        } else {
+            return None;
+        };
         let is_current = |cached: &CachedPlan| {
             has_same_settings(&cached.config.config, &config.config) && cached.site == site
         };
@@ -135,7 +145,11 @@ impl ServiceManager {
     }
 
     /// Ensures that the daemon runs with `plan`.
-    async fn ensure_running(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+    async fn ensure_running(
+        &mut self,
+        plan: Arc<Plan>,
+        context: &NodeContext,
+    ) -> Result<(), String> {
         self.is_stopped = false;
         if !self.daemon.is_installed() {
             return Err(self.daemon.missing());
@@ -156,6 +170,15 @@ impl ServiceManager {
         let files_changed = files::replace(dir, &plan.all_files(), secret).map_err(|error| {
             format!("its files in {} cannot be written: {error}", dir.display())
         })?;
+        if is_running && !self.force_restart && self.run_commands(&plan).await {
+            self.plan = Some(plan);
+            return Ok(());
+        }
+        if self.daemon.is_routing() {
+            let settings = running(&context.store.state());
+            super::frr::wait_for_dependencies(self.daemon, &settings.config, &context.config.name)
+                .await;
+        }
         let can_reload =
             self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
         if is_running
@@ -171,6 +194,7 @@ impl ServiceManager {
         // A daemon started by an earlier process keeps running if its files are unchanged.
         if !is_running || (files_changed && !loads_by_reload) || self.force_restart {
             self.force_restart = false;
+            self.status.send_modify(|status| status.running = false);
             let started = self.runner.start(&plan.options).await;
             if started.is_err() {
                 self.not_before = clock::now() + self.backoff.record(clock::now());
@@ -194,6 +218,16 @@ impl ServiceManager {
         Ok(())
     }
 
+    /// Applies a plan that differs from the current one only in its commands. Returns false if it needs a reload.
+    async fn run_commands(&self, plan: &Plan) -> bool {
+        let is_enough = self.plan.as_ref().is_some_and(|old| old.checked == plan.checked)
+            && !plan.commands.is_empty();
+        is_enough
+            && super::frr::configure(&self.dirs.state, self.daemon.program(), &plan.commands)
+                .await
+                .is_ok()
+    }
+
     /// Returns the last failure, which stays reported until the daemon runs.
     fn last_failure(&self) -> Result<(), String> {
         self.status.borrow().problem.clone().map_or(Ok(()), Err)
@@ -204,6 +238,8 @@ impl ServiceManager {
         if self.is_stopped {
             return Ok(());
         }
+        files::withdraw(&self.dirs.files)
+            .map_err(|error| format!("its files cannot be removed: {error}"))?;
         // An earlier process may have started the daemon.
         if self.plan.take().is_some() || self.runner.is_running().await {
             self.runner.stop().await?;
@@ -217,7 +253,13 @@ impl ServiceManager {
         self.plan = None;
         let pause = self.backoff.record(clock::now());
         self.not_before = clock::now() + pause;
-        let last = self.log.lines(1, |_| true).await.unwrap_or_default().pop();
+        // systemd's own lines name the unit, and never the cause.
+        let last = self
+            .log
+            .lines(1, |line| !line.contains(self.daemon.unit))
+            .await
+            .unwrap_or_default()
+            .pop();
         let why = last.unwrap_or_else(|| "no log output".to_owned());
         warn!(
             event = "TANDEM-COMPANION-DIED",

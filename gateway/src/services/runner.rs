@@ -64,12 +64,13 @@ impl Runner {
     /// Makes a running daemon reload its files.
     pub(super) async fn reload(&self) -> Result<(), String> {
         let (tool, arguments) = self.daemon.reload.ok_or("it does not support reloading")?;
-        let arguments = arguments(&self.dirs);
+        let arguments = arguments(self.daemon, &self.dirs);
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
         tool.run(&arguments, "").await.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Stops the daemon, and starts its own package's unit if that is enabled.
+    /// Stops the daemon, and starts its own package's unit if that is enabled. Its files must be gone by now, since they
+    /// keep that unit from starting.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
         match &mut self.mode {
             Mode::Unit => {

@@ -1,14 +1,20 @@
 //! Cluster facts that managed services need in addition to their own settings.
 
 use super::blocklist::{is_used, names_key};
+use crate::announced::{Announced, STANDBY_METRIC};
+use crate::config::{AdditionalAddressConfig, Config};
+use crate::context::NodeContext;
 use crate::settings::cluster_access;
 use api::types::config::DnsConfig;
-use ipnet::{IpNet, Ipv4Subnets};
-use model::{Collection, Group, Ipv4Net, Ipv6Net, NodeId, Pool};
+use ipnet::IpNet;
+use model::Collection;
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+
+/// Prefix lengths, for IPv4 and IPv6, assumed for the network of a member behind a router.
+const REMOTE_PREFIX_LENS: (u8, u8) = (24, 64);
 
 /// The networks and addresses that managed services serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,70 +27,89 @@ pub(super) struct Site {
     pub(super) members: BTreeSet<IpAddr>,
     /// Blocked names, one per line, by blocklist ID.
     pub(super) blocklists: BTreeMap<String, Arc<[u8]>>,
-    /// The groups, in ID order.
-    pub(super) groups: Vec<GroupPrefixes>,
+    /// The groups. Each has the standby's metric unless [`Site::for_routing`] made this.
+    pub(super) announced: Announced,
     /// This node's name and a unique IPv4 address for use as router ID.
     pub(super) node: Option<(String, Ipv4Addr)>,
+    /// The interfaces of a routed core.
+    pub(super) routed_core: Vec<String>,
+    /// This node's listed additional addresses, which a routed core must learn.
+    pub(super) own: Vec<IpAddr>,
+    /// The networks in which it reaches members outside the core. Only [`Site::for_routing`] sets them.
+    pub(super) management: BTreeSet<IpNet>,
 }
 
-/// A group as advertised to the core.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct GroupPrefixes {
-    pub(super) name: String,
-    pub(super) core_address: Ipv4Addr,
-    /// The public prefixes of its subscribers.
-    pub(super) public: BTreeSet<ipnet::Ipv4Net>,
-}
-
-impl GroupPrefixes {
-    fn of(group: &Group, state: &State) -> Self {
-        let range = |pool: &Pool| match &pool.nat {
-            Some(nat) => Some((nat.public.first, nat.public.last)),
-            None => ipnet::Ipv4Net::new(pool.gateway, pool.prefix_len)
-                .ok()
-                .map(|net| (net.network(), net.broadcast())),
-        };
-        let ranges = state.pools().filter(|pool| pool.group == group.id).filter_map(range);
-        let public = ranges.flat_map(|(first, last)| Ipv4Subnets::new(first, last, 0)).collect();
-        Self { name: group.name.clone(), core_address: group.core_address, public }
+/// Returns the networks of the members, given this host's addresses; none if cluster traffic uses the core anyway.
+fn management(
+    config: &Config,
+    members: &BTreeSet<IpAddr>,
+    local: &[(String, IpNet)],
+) -> BTreeSet<IpNet> {
+    let is_core = |name: &str| name == "lo" || config.core().has(name);
+    if local.iter().any(|(name, network)| network.addr() == config.raft_addr.ip() && is_core(name))
+    {
+        return BTreeSet::new();
     }
+    let network_of = |member: &IpAddr| {
+        let connected =
+            local.iter().map(|(_, network)| *network).find(|network| network.contains(member));
+        let len = if member.is_ipv4() { REMOTE_PREFIX_LENS.0 } else { REMOTE_PREFIX_LENS.1 };
+        connected.or(IpNet::new(*member, len).ok()).map(|network| network.trunc())
+    };
+    members.iter().filter_map(network_of).collect()
 }
 
 impl Site {
-    /// Collects the facts from `state`, without blocklists.
-    pub(super) fn of(state: &State, me: NodeId) -> Self {
-        let node = state.node(me).map(|node| match node.raft_addr.ip() {
+    /// Collects the facts that do not change at a failover, without blocklists.
+    pub(super) fn of(state: &State, context: &NodeContext) -> Self {
+        let node = state.node(context.me).map(|node| match node.raft_addr.ip() {
             IpAddr::V4(address) if !address.is_loopback() => (node.name.clone(), address),
             IpAddr::V4(_) | IpAddr::V6(_) => {
-                let [.., a, b, c] = me.0.to_be_bytes();
+                let [.., a, b, c] = context.me.0.to_be_bytes();
                 (node.name.clone(), Ipv4Addr::new(10, a, b, c))
             }
         });
-        let groups = state.groups().map(|group| GroupPrefixes::of(group, state)).collect();
-        let members = cluster_access(state).addresses;
-        let mut site = Self { members, groups, node, ..Self::default() };
-        state.pools().for_each(|pool| site.add(pool));
+        let mut announced = Announced::of(state, context);
+        announced.groups.iter_mut().for_each(|group| group.metric = STANDBY_METRIC);
+        let mut site =
+            Self { members: cluster_access(state).addresses, announced, node, ..Self::default() };
+        if site.announced.is_routed {
+            site.routed_core = context.config.core().interfaces().map(str::to_owned).collect();
+            if let AdditionalAddressConfig::Listed(listed) = &context.config.additional_addresses {
+                site.own.clone_from(listed);
+            }
+        }
+        for pool in state.pools() {
+            site.gateways.extend(pool.own_gateway().map(IpAddr::from));
+            site.gateways
+                .extend(pool.ipv6.as_ref().and_then(|ipv6| ipv6.router()).map(IpAddr::from));
+            site.subscribers.extend(pool.ip_networks());
+        }
         site
     }
 
     /// Like [`Self::of`], but includes the blocklists, which can be large.
-    pub(super) fn with_blocklists(state: &State, me: NodeId, dns: &DnsConfig) -> Self {
+    pub(super) fn with_blocklists(state: &State, context: &NodeContext, dns: &DnsConfig) -> Self {
         let names = |id: &String| {
             let document = state.document(Collection::Config, &names_key(id))?;
             Some((id.clone(), Arc::clone(&document.value)))
         };
         let used = dns.blocklists.iter().filter(|(_, list)| is_used(dns, list));
-        Self { blocklists: used.filter_map(|(id, _)| names(id)).collect(), ..Self::of(state, me) }
+        Self {
+            blocklists: used.filter_map(|(id, _)| names(id)).collect(),
+            ..Self::of(state, context)
+        }
     }
 
-    fn add(&mut self, pool: &Pool) {
-        let net4 = |net: Ipv4Net| IpNet::new(net.address().into(), net.prefix_len()).ok();
-        let net6 = |net: Ipv6Net| IpNet::new(net.address().into(), net.prefix_len()).ok();
-        self.gateways.extend(pool.own_gateway().map(IpAddr::from));
-        self.subscribers.extend(pool.network().and_then(net4));
-        if let Some(ipv6) = &pool.ipv6 {
-            self.gateways.extend(ipv6.router().map(IpAddr::from));
-            self.subscribers.extend(ipv6.networks().filter_map(net6));
-        }
+    /// Like [`Self::of`], but includes the current metrics and the management networks.
+    pub(super) fn for_routing(state: &State, context: &NodeContext) -> Self {
+        let site = Self::of(state, context);
+        let management = management(&context.config, &site.members, &dataplane::host::addresses());
+        Self { announced: Announced::of(state, context), management, ..site }
+    }
+
+    /// Returns this node's name.
+    pub(super) fn name(&self) -> &str {
+        self.node.as_ref().map_or("", |(name, _)| name)
     }
 }

@@ -16,6 +16,8 @@ const MAIN: &str = "unbound.conf";
 const BLOCKED: &str = "blocked.conf";
 /// The root trust anchor, maintained by Debian.
 const ROOT_KEYS: &str = "/usr/share/dns/root.key";
+/// The CAs that Debian trusts.
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// Private ranges that external names must not resolve to (rebinding protection). RFC 1918, RFC 3927, RFC 6598, RFC
 /// 4193, RFC 4291 §2.5.6.
 const PRIVATE: [&str; 7] = [
@@ -48,16 +50,17 @@ pub static DNS: Daemon = Daemon {
     main_file: MAIN,
     config_source: ConfigSource::Argument,
     arguments: &["-d", "-c"],
-    reload: Some((CONTROL, |dirs| {
-        vec!["-c".into(), dirs.main_file(&DNS).display().to_string(), "reload".into()]
+    reload: Some((CONTROL, |daemon, dirs| {
+        vec!["-c".into(), dirs.main_file(daemon).display().to_string(), "reload_keep_cache".into()]
     })),
     plan,
 };
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let dns = Some(&config.dns).filter(|dns| dns.enabled)?;
-    let (listen, rest) = (listen(dns, site), text(dns, site, dirs));
-    let checked = format!("{listen}{rest}");
+    let (listen, rest) = (listen(dns, site), text(dns, &config.ddns.forward_zone, site, dirs));
+    // Names from the lists were validated when they were downloaded.
+    let checked = format!("{listen}{rest}server:\n{}", blocklist::zones(dns, &BTreeMap::new()));
     // The state directory is created at the first start, so the checker must not see these paths.
     let (state, now) = (dirs.state.display(), dirs.current());
     let paths = format!(
@@ -65,13 +68,13 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
         now.display()
     );
     let files = BTreeMap::from([
-        (MAIN, format!("{checked}{paths}")),
+        (MAIN, format!("{listen}{rest}{paths}")),
         (BLOCKED, blocklist::zones(dns, &site.blocklists)),
     ]);
-    Some(Plan { files, options: Vec::new(), checked, restart_settings: listen })
+    Some(Plan { files, checked, restart_settings: listen, ..Plan::default() })
 }
 
-/// Generates the settings that a reload cannot change: sockets and threads.
+/// Generates the settings that a reload cannot change: sockets, threads and CAs.
 fn listen(dns: &DnsConfig, site: &Site) -> String {
     let mut lines = vec![
         "# Written by bngd from the section `dns` of the configuration.".to_owned(),
@@ -82,11 +85,19 @@ fn listen(dns: &DnsConfig, site: &Site) -> String {
     lines.extend(site.gateways.iter().map(|address| format!("  interface: {address}")));
     // The kernel may get a gateway address after Unbound has started.
     lines.push("  ip-freebind: yes".to_owned());
+    if dns
+        .forwarding_servers
+        .iter()
+        .filter_map(|text| text.parse().ok())
+        .any(|server: Upstream| server.tls_name.is_some())
+    {
+        lines.push(format!("  tls-cert-bundle: \"{CA_BUNDLE}\""));
+    }
     lines.join("\n") + "\n"
 }
 
 /// Generates the rest of unbound.conf(5).
-fn text(dns: &DnsConfig, site: &Site, dirs: &Dirs) -> String {
+fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String {
     let state = dirs.state.display();
     let mut lines = vec![
         "  username: \"tandem-dns\"".to_owned(),
@@ -118,6 +129,14 @@ fn text(dns: &DnsConfig, site: &Site, dirs: &Dirs) -> String {
     }
     if dns.rebind_protection {
         lines.extend(PRIVATE.iter().map(|net| format!("  private-address: {net}")));
+        let exempt = dns
+            .rebind_exceptions
+            .iter()
+            .chain(dns.whitelist.keys())
+            .map(String::as_str)
+            .chain([dynamic_zone]);
+        let exempt = exempt.map(|name| name.trim_end_matches('.')).filter(|name| !name.is_empty());
+        lines.extend(exempt.map(|name| format!("  private-domain: \"{name}.\"")));
     }
     lines.extend(allowed(dns, site));
     // Exempt local names from blocked parent domains.
@@ -184,7 +203,7 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
                 })
                 .collect();
             if !ours.is_empty() {
-                return ours;
+                return [vec![format!("  local-zone: \"{name}.\" transparent")], ours].concat();
             }
             // Unbound resolves a local CNAME's target only in a redirect zone.
             vec![format!("  local-zone: \"{name}.\" redirect"), data(&format!("CNAME {value}."))]
@@ -328,6 +347,7 @@ mod tests {
   local-data: \"www.isp.example. 300 A 192.0.2.80\"
   local-data-ptr: \"192.0.2.80 300 www.isp.example.\"
   local-data: \"isp.example. 300 MX 10 www.isp.example.\"
+  local-zone: \"web.isp.example.\" transparent
   local-data: \"web.isp.example. 300 A 192.0.2.80\"
   local-zone: \"out.isp.example.\" redirect
   local-data: \"out.isp.example. 300 CNAME x.example.\"
@@ -344,6 +364,7 @@ forward-zone:
   forward-tls-upstream: yes
   forward-addr: 192.0.2.53@853#dns.example
 ");
+        assert!(plan.restart_settings.contains("tls-cert-bundle"));
         let main = &plan.files[MAIN];
         assert!(
             main.ends_with(
@@ -365,6 +386,16 @@ forward-zone:
             plain
         );
         assert_ne!(restart_settings(json!({ "enabled": true, "num_threads": 4 })), plain);
+    }
+
+    #[test]
+    fn allowed_domains_are_exempt_from_rebinding_protection() {
+        let dns = json!({ "enabled": true, "rebind_protection": true, "rebind_exceptions": ["home.example."], "whitelist": { "mesh.example": "" } });
+        let text = planned(dns).unwrap().checked;
+        assert!(
+            text.contains("private-domain: \"home.example.\"\n  private-domain: \"mesh.example.\""),
+            "{text}"
+        );
     }
 
     #[test]

@@ -48,12 +48,10 @@ fn stored_section(state: &State) -> serde_json::Result<FirewallConfig> {
     Ok(serde_json::from_slice::<Stored>(&document.value)?.config.firewall)
 }
 
-/// Adds each subscriber to the aliases named by its Filter-Id attributes. RFC 2865 §5.11.
+/// Adds each subscriber to the aliases named by its filters. RFC 2865 §5.11.
 fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, state: &State) {
     for session in state.sessions() {
-        let filters =
-            session.authorisation.iter().flat_map(|authorisation| &authorisation.terms.filters);
-        for filter in filters {
+        for filter in session.filters() {
             if let Some(NamedSet::Networks(members)) = sets.get_mut(filter) {
                 members.push(IpAddr::from(session.address).into());
                 let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());

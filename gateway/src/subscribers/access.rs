@@ -39,7 +39,7 @@ use crate::settings::{RUNNING, settings};
 use crate::subscribers::announce::{Announcer, Frames, TaggedVlans};
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::Proposer;
-use crate::subscribers::radius::Radius;
+use crate::subscribers::radius::{Radius, nas_group, nas_source};
 use api::types::config::{Configuration, DhcpConfig, PppoeConfig, RadiusConfig};
 use dataplane::UnknownSource;
 use engine::ClientState;
@@ -487,8 +487,16 @@ impl Access {
     /// Answers ARP and neighbour discovery from the core for the group's next-hop addresses.
     fn on_core_frame(&self, group: &Group, frame: &[u8]) {
         let Some(core) = &self.ports.core else { return };
-        let reply = engine::arp_reply(group, &[group.core_address], frame)
-            .or_else(|| ipv6::core_reply(group, frame, clock::now()));
+        let state = self.context.store.state();
+        let nas = nas_source(&crate::settings::running(&state).config.radius);
+        let nas =
+            nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
+        let reply = engine::arp_reply(
+            group,
+            &[group.core_address, nas.unwrap_or(group.core_address)],
+            frame,
+        )
+        .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply
             && let Err(error) = core.send_batch(&[&reply])
         {

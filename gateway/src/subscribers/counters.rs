@@ -22,7 +22,7 @@ use crate::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
 use crate::peer::{RequestError, request};
 use crate::subscribers::line_history::LineHistory;
 use api::ReadLevel;
-use checkpoint::{checkpoint_of, is_behind};
+use checkpoint::{Inherited, checkpoint_of, is_behind};
 use dataplane::{Counters, Dataplane};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -100,6 +100,7 @@ pub struct Traffic {
     held: watch::Sender<BTreeSet<GroupId>>,
     /// Groups whose final report is being sent.
     finishing: Mutex<BTreeSet<GroupId>>,
+    inherited: Inherited,
     /// Final counters of ended sessions, for accounting.
     last: LastCounts,
     /// Derives rates and history from each report.
@@ -132,6 +133,7 @@ impl Traffic {
             followed: watch::Sender::new(state.applied()),
             held: watch::Sender::default(),
             finishing: Mutex::default(),
+            inherited: Inherited::default(),
             last,
             line_history,
         });
@@ -207,9 +209,18 @@ impl Traffic {
         }
     }
 
-    fn on_owner(self: &Arc<Self>, group: GroupId, next: Ownership, fresh: bool, state: &State) {
+    fn on_owner(
+        self: &Arc<Self>,
+        group: GroupId,
+        next: Ownership,
+        fresh: bool,
+        state: &Arc<State>,
+    ) {
         let mut ledger = self.ledger();
-        ledger.on_owner_change(group, next, fresh, state, &self.plane);
+        let begins = fresh && next.owner == self.context.me && !ledger.is_counting(group);
+        let is_current = state.group(group).is_some_and(|group| group.epoch == next.epoch);
+        self.inherited.replace(group, (begins && is_current).then(|| state.clone()));
+        ledger.on_owner_change(group, next, fresh, state.as_ref(), &self.plane);
         if ledger.has_final_report(group) && self.finishing().insert(group) {
             tokio::spawn(self.clone().finish_group(group));
         }
@@ -379,6 +390,7 @@ impl Traffic {
 
     /// Reads the counters of these groups' sessions, and the revision that receivers need.
     fn read_all(&self, open: &BTreeMap<GroupId, Epoch>) -> (Owned, Revision) {
+        open.keys().for_each(|group| self.inherit(*group));
         let kernel = self.plane.totals();
         let state = self.context.store.state();
         self.ledger().flush_pending(&self.plane);

@@ -2,7 +2,7 @@
 //!
 //! | Task | Runs on |
 //! |---|---|
-//! | Access-Request, Interim-Update, checkpoints, idle timeout | the owner of the session's group |
+//! | Access-Request, Interim-Update, checkpoints, idle timeout, quotas | the owner of the session's group |
 //! | Accounting Start and Stop | one node for the whole cluster, see `accounting.rs` |
 //! | Session-Timeout | the Raft state machine, as for leases |
 //! | CoA and Disconnect-Request | the data node that receives it |
@@ -13,11 +13,15 @@ mod checkpoints;
 mod client;
 mod coa;
 mod daily_usage;
+mod fallback;
 mod login;
+mod nas;
+mod quota;
 mod sender;
 mod sessions;
 mod socket;
 mod status;
+mod table;
 
 use crate::context::NodeContext;
 use crate::settings::{RUNNING, settings};
@@ -31,9 +35,11 @@ use api::types::config::{RadiusConfig, RadiusServerConfig};
 pub use attributes::usage;
 use client::{Client, Purpose};
 use model::{Collection, Revision};
+pub(crate) use nas::{nas_group, nas_source};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+pub use table::table_errors;
 use tokio::sync::watch;
 
 /// Default ports, from RFC 2865 and RFC 2866.
@@ -51,6 +57,9 @@ pub struct Radius {
     logged_attributes: Mutex<BTreeSet<(AttributeId, String)>>,
     /// Client identity for accounting updates in the Raft log.
     client: LogClient,
+    last_replies: Mutex<fallback::LastReplies>,
+    /// Slots for requests that this node sends for others.
+    relayed: tokio::sync::Semaphore,
 }
 
 /// The current RADIUS configuration and its clients.
@@ -72,13 +81,25 @@ impl Radius {
     ) -> Arc<Self> {
         let (setup, logged_attributes) = (watch::Sender::default(), Mutex::default());
         let client = LogClient::new();
-        let this =
-            Arc::new(Self { context, traffic, last, counters, setup, logged_attributes, client });
+        let (last_replies, relayed) =
+            (Mutex::default(), tokio::sync::Semaphore::new(nas::RELAYED_MAX));
+        let this = Arc::new(Self {
+            context,
+            traffic,
+            last,
+            counters,
+            setup,
+            logged_attributes,
+            client,
+            last_replies,
+            relayed,
+        });
         supervisor::spawn_vital(this.clone().follow_settings());
         if this.context.dataplane.is_some() {
             tokio::spawn(accounting::run(this.clone()));
             tokio::spawn(sessions::run(this.clone()));
             tokio::spawn(coa::run(this.clone()));
+            tokio::spawn(fallback::remember(this.clone()));
         }
         this
     }
@@ -107,13 +128,19 @@ impl Radius {
         if old.config == config {
             return;
         }
-        let start = |purpose, config| Client::start(purpose, config, self.counters.clone());
-        let authentication = if old.config.authentication == config.authentication {
-            old.authentication.clone()
-        } else {
-            authentication(&config).map(|config| start(Purpose::Authentication, config))
-        };
-        let accounting = if old.config.accounting == config.accounting {
+        let source = nas_source(&config).filter(|_| self.context.has_kernel());
+        let route = source.map(|address| nas::NasRoute { context: self.context.clone(), address });
+        let start =
+            |purpose, config| Client::start(purpose, config, route.clone(), self.counters.clone());
+        let has_source = nas_source(&old.config) == nas_source(&config);
+        let has_table = old.config.attributes == config.attributes;
+        let authentication =
+            if has_source && has_table && old.config.authentication == config.authentication {
+                old.authentication.clone()
+            } else {
+                authentication(&config).map(|config| start(Purpose::Authentication, config))
+            };
+        let accounting = if has_source && old.config.accounting == config.accounting {
             old.accounting.clone()
         } else {
             accounting(&config).map(|config| start(Purpose::Accounting, config))
@@ -131,12 +158,19 @@ fn servers(all: &BTreeMap<String, RadiusServerConfig>, port: u16) -> Option<Vec<
 }
 
 fn authentication(config: &RadiusConfig) -> Option<Config> {
-    let config = &config.authentication;
+    let (table, config) = (table::mappings(config), &config.authentication);
     let timeout = Duration::from_secs(config.timeout_s.into());
     let servers = servers(&config.servers, AUTHENTICATION_PORT)?;
     let (attempts, status_server, unsigned) =
         (config.tries, config.status_server, config.unsigned_answers);
-    Some(Config { timeout, attempts, status_server, unsigned, ..Config::authentication(servers) })
+    Some(Config {
+        timeout,
+        attempts,
+        status_server,
+        unsigned,
+        table,
+        ..Config::authentication(servers)
+    })
 }
 
 fn accounting(config: &RadiusConfig) -> Option<Config> {

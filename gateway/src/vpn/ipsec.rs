@@ -19,6 +19,14 @@ use tracing::{info, warn};
 /// Timeout for one round of VICI requests.
 const VICI_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// ESP proposals with Diffie-Hellman groups, for peers that require PFS at a rekey, and strongSwan's own without.
+const ESP_PROPOSALS: [&str; 3] = [
+    "aes256gcm16-aes128gcm16-ecp256-ecp384-ecp521-curve25519-modp2048-modp3072-modp4096",
+    "aes256-aes128-sha256-sha384-sha512-sha1-ecp256-ecp384-ecp521-curve25519-modp2048-modp3072-modp4096",
+    "default",
+];
+const NO_CHILD_SA: &str = "IKE is up, but the peer accepts no child SA: compare the networks and ESP proposals of both ends";
+
 /// Tunnels by ID, each with its local address.
 pub(crate) type TunnelMap = BTreeMap<String, (Ipv4Addr, IpsecTunnelConfig)>;
 
@@ -49,10 +57,26 @@ struct ConnectionNames {
     conns: Vec<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 struct IkeSa {
-    #[serde(default, rename = "child-sas")]
+    state: String,
+    #[serde(rename = "child-sas")]
     children: BTreeMap<String, ChildSa>,
+    tasks_active: Vec<String>,
+    tasks_queued: Vec<String>,
+}
+
+impl IkeSa {
+    /// Whether it is established without a child SA, and is not negotiating one.
+    fn is_childless(&self) -> bool {
+        let is_negotiating = self
+            .tasks_active
+            .iter()
+            .chain(&self.tasks_queued)
+            .any(|task| task.starts_with("CHILD_"));
+        self.state == "ESTABLISHED" && self.children.is_empty() && !is_negotiating
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -73,6 +97,7 @@ fn connection(id: &str, own: Ipv4Addr, tunnel: &IpsecTunnelConfig) -> Value {
     let peer = tunnel.remote_addr;
     let child = json!({
         "local_ts": ours, "remote_ts": theirs, "start_action": "start", "dpd_action": "restart", "close_action": "start",
+        "esp_proposals": ESP_PROPOSALS,
     });
     json!({ id: {
         "version": "2", "local_addrs": [own], "remote_addrs": [peer], "mobike": "no", "unique": "replace",
@@ -135,10 +160,13 @@ impl Charon {
         all.try_collect().await.map_err(|error| error.to_string())
     }
 
-    /// Initiates the tunnels that have no SA. strongSwan retries after timeouts, but not after a rejection.
+    /// Initiates the tunnels that have no child SA. strongSwan retries after timeouts, but not after a rejection.
     async fn initiate_missing(&mut self, desired: &TunnelMap) -> Result<(), String> {
         let sessions = self.sessions().await?;
-        for id in desired.keys().filter(|id| !sessions.iter().any(|one| one.contains_key(*id))) {
+        for id in desired
+            .keys()
+            .filter(|id| sessions.iter().filter_map(|one| one.get(*id)).all(IkeSa::is_childless))
+        {
             self.command("initiate", json!({ "ike": id, "child": id, "timeout": "-1" })).await?;
         }
         Ok(())
@@ -198,12 +226,14 @@ impl Ipsec {
             let mut state =
                 IpsecState { node: Some(node.to_owned()), problem, ..IpsecState::default() };
             let own = sessions.iter().flatten().filter_map(|one| one.get(&id));
-            let mut children = own.flat_map(|ike| ike.children.values());
+            let mut children = own.clone().flat_map(|ike| ike.children.values());
             if let Some(child) = children.find(|child| child.state == "INSTALLED") {
                 (state.is_up, state.bytes_in, state.bytes_out) =
                     (true, child.bytes_in, child.bytes_out);
                 state.cipher = Some(format!("{}-{}", child.encr_alg, child.encr_keysize));
                 state.spi = u32::from_str_radix(&child.spi_in, 16).ok();
+            } else if own.clone().any(IkeSa::is_childless) {
+                state.problem.get_or_insert_with(|| NO_CHILD_SA.to_owned());
             }
             (id, state)
         };

@@ -25,6 +25,8 @@ use tracing::{debug, info, warn};
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
 /// WireGuard's default MTU, which fits in 1500 bytes over IPv6.
 const MTU: u16 = 1420;
+/// The key of zeros. Without a key, `wg syncconf` would keep the peer's former one.
+const NO_PRESHARED_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 /// RFC 7296 §2, §2.23.
 const IKE_PORTS: [u16; 2] = [500, 4500];
 
@@ -38,7 +40,8 @@ pub(crate) fn endpoint(vpn: &VpnConfig, state: &State) -> Option<VpnEndpoint> {
         ports.extend(IKE_PORTS);
     }
     let address = vpn.address.filter(|_| !ports.is_empty())?;
-    Some(VpnEndpoint { group: group_of(vpn, state)?, address, ports, protected })
+    let open_ports = vpn.open_ports.iter().copied().collect();
+    Some(VpnEndpoint { group: group_of(vpn, state)?, address, ports, protected, open_ports })
 }
 
 /// Builds the device of a validated tunnel.
@@ -51,9 +54,8 @@ fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Opti
         let (key, networks) = (peer.public_key.trim(), networks.join(", "));
         let _ = writeln!(text, "[Peer]\nPublicKey = {key}\nAllowedIPs = {networks}");
         let _ = writeln!(text, "PersistentKeepalive = {}", peer.keepalive.unwrap_or(0));
-        if let Some(key) = &peer.preshared_key {
-            let _ = writeln!(text, "PresharedKey = {}", key.expose().trim());
-        }
+        let key = peer.preshared_key.as_ref().map_or(NO_PRESHARED_KEY, |key| key.expose().trim());
+        let _ = writeln!(text, "PresharedKey = {key}");
         if let Some(endpoint) = peer.endpoint {
             let _ = writeln!(text, "Endpoint = {endpoint}");
         }

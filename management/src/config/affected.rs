@@ -1,18 +1,121 @@
-//! Commit warnings about established sessions that keep their old pool settings.
+//! Commit warnings about whom a change affects, and when.
 
-use super::commit::{compiled, pool_of};
+use super::commit::compiled;
+use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
-use api::types::FieldError;
+use api::types::config::path;
+use api::types::{Configuration, FieldError};
 use model::{GroupService, Pool, Session};
 use raft_store::{Command, State};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Number of names that a warning lists.
+const NAMES_SHOWN: usize = 5;
 
 /// Validates a tree; returns the warnings about affected sessions, and the errors.
 pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<FieldError>) {
     match compiled(tree, state) {
-        Ok(compiled) => (affected(state, &compiled.commands), Vec::new()),
+        Ok(compiled) => {
+            let mut warnings = affected(state, &compiled.commands);
+            if let Ok(after) = simulate(state, &compiled.commands) {
+                warnings.extend(plan_warnings(state, &after));
+                warnings.extend(default_pool_warnings(state, &after));
+            }
+            warnings.extend(secret_warnings(state, &compiled.config));
+            (warnings, Vec::new())
+        }
         Err(errors) => (Vec::new(), errors),
     }
+}
+
+/// Returns the warnings about short RADIUS secrets that the running configuration does not have.
+pub(super) fn secret_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
+    let known = gateway::settings::running(state).config.radius.warnings();
+    config.radius.warnings().into_iter().filter(|warning| !known.contains(warning)).collect()
+}
+
+/// Says whose rate or access changes at once, and which customers a new plan applies to.
+fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
+    let mut names: BTreeMap<(String, &str), Vec<&str>> = BTreeMap::new();
+    let of_plan = |plan: &str| path(&["plans", plan]);
+    for (old, new) in
+        before.sessions().zip(after.sessions()).filter(|(old, new)| !Arc::ptr_eq(old, new))
+    {
+        let place = new
+            .policy
+            .plan
+            .as_ref()
+            .or(old.policy.plan.as_ref())
+            .map_or("walled_garden".to_owned(), |plan| of_plan(plan));
+        let what = match (old.policy.restriction, new.policy.restriction) {
+            (None, Some(_)) => "sessions put in the walled garden at once",
+            (Some(_), None) => "sessions let out of the walled garden at once",
+            _ if old.rate != new.rate => "sessions whose rate changes at once",
+            _ => "sessions that get the change at once and keep their rate",
+        };
+        names.entry((place, what)).or_default().push(&new.username);
+    }
+    let is_new =
+        |plan: &str| before.plans().get(plan).is_none() && after.plans().get(plan).is_some();
+    for user in after.subscribers().filter(|user| is_new(&user.plan)) {
+        let what = if user.rate.is_some() {
+            "customers who have this plan but keep their own rates"
+        } else {
+            "customers who have this plan"
+        };
+        names.entry((of_plan(&user.plan), what)).or_default().push(&user.username);
+    }
+    let warning = |((place, what), names): ((String, &str), Vec<&str>)| {
+        let more = if names.len() > NAMES_SHOWN { ", …" } else { "" };
+        FieldError::new(
+            place,
+            format!(
+                "{what}: {} ({}{more})",
+                names.len(),
+                names[..names.len().min(NAMES_SHOWN)].join(", ")
+            ),
+        )
+    };
+    names.into_iter().map(warning).collect()
+}
+
+/// Says which pool takes the subscribers for whom none is named, if that changes or is ambiguous.
+fn default_pool_warnings(before: &State, after: &State) -> Vec<FieldError> {
+    let scopes = after
+        .groups()
+        .flat_map(|group| group.services.iter().map(move |service| (group, *service)));
+    let warning = |(group, service): (&model::Group, GroupService)| {
+        let defaults = |state: &State| -> Vec<String> {
+            let pools = state.pools_for((group.id, service), None, Default::default());
+            pools
+                .into_iter()
+                .filter(|pool| !pool.is_routed())
+                .map(|pool| pool.name.clone())
+                .collect()
+        };
+        let (now, who) = (
+            defaults(after),
+            format!(
+                "{} subscribers of group {} for whom no pool is named",
+                service.label(),
+                group.name
+            ),
+        );
+        let text = match &now[..] {
+            _ if now == defaults(before) || after.pools_of(group.id, service).nth(1).is_none() => {
+                return None;
+            }
+            [] => format!("{who} will be refused: every pool is on request or has a selector"),
+            [only] => format!("{who} use pool {only}"),
+            [first, rest @ ..] => format!(
+                "{who} use pool {first}, then {}; set on_request to exclude a pool",
+                rest.join(", ")
+            ),
+        };
+        Some(FieldError::new("pools", text))
+    };
+    scopes.filter_map(warning).collect()
 }
 
 /// Returns a warning for each changed pool setting that affects established sessions.

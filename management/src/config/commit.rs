@@ -6,9 +6,10 @@ use super::compile;
 use super::delta::Delta;
 use super::firewall::firewall_errors;
 use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
-use super::levels::level_errors;
+use super::levels::{ipv6_errors, level_errors};
 use super::permissions;
 use super::services::{missing_daemons, service_errors};
+use super::simulation::{check_member_reachability, simulate};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
@@ -27,10 +28,8 @@ use gateway::peer::request;
 use gateway::settings::RUNNING;
 use gateway::settings::document;
 use gateway::settings::{self, Running};
-use model::{Collection, Node, NodeId, NodeRole, Pool, Revision};
-use raft_store::{
-    Command, DocKey, DocumentBatch, DocumentOp, Entry, Expect, LEVEL_PARTS, Reply, State,
-};
+use model::{Collection, Node, NodeId, NodeRole, Revision};
+use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_PARTS, State};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,12 +118,16 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let delta = Delta::new(tree, &running, state);
     let mut config = Configuration::check(&Value::from(&delta.tree))?;
     let mut errors = level_errors(&delta.tree, &running, state);
+    errors.extend(ipv6_errors(&config, state));
     errors.extend(unknown_nodes(&config, state));
     errors.extend(address_conflicts(&config, state));
+    errors.extend(gateway::subscribers::radius::table_errors(&config.radius));
     if !errors.is_empty() {
         return Err(errors);
     }
-    let commands = compile::commands(&config, &delta.removed_reservations, state)?;
+    let mut commands = compile::commands(&config, &delta.removed_reservations, state)?;
+    let plans = config.plans_at(state.time().max(gateway::clock::wall()));
+    commands.extend((plans != *state.plans()).then_some(Command::PutPlans(plans)));
     check_member_reachability(state, &commands)?;
     simulate(state, &commands)?;
     config.groups.clear();
@@ -134,66 +137,6 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let rules = std::mem::take(&mut config.firewall.rules);
     config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
     Ok(Compiled { config, new_firewall, commands })
-}
-
-/// Rejects a pool whose network newly contains a member's address. Data nodes would route that member's traffic to the
-/// subscribers, and the resulting loss of quorum would prevent a rollback.
-fn check_member_reachability(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
-    let mut errors = Vec::new();
-    for command in commands {
-        let Some(pool) = pool_of(command) else { continue };
-        for node in state.nodes() {
-            let address = node.raft_addr.ip();
-            let contained_before = |old: &Pool| old.name == pool.name && old.leads_to(address);
-            if pool.leads_to(address) && !state.pools().any(contained_before) {
-                let why = format!(
-                    "its network contains {address}, the address of member {:?}",
-                    node.name
-                );
-                errors.push(FieldError::new(path_of(command), why));
-            }
-        }
-    }
-    if errors.is_empty() { Ok(()) } else { Err(errors) }
-}
-
-/// Applies the commands to a copy of the state, as every node will.
-fn simulate(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
-    let mut copy = state.clone();
-    let mut errors = Vec::new();
-    for command in commands {
-        let entry = Entry { at: state.time(), client: None, trace: None, command: command.clone() };
-        let (reply, _) = copy.apply(Revision(state.applied().0 + 1), &entry);
-        if let Reply::Refused(refusal) = reply {
-            errors.push(FieldError::new(path_of(command), refusal.to_string()));
-        }
-    }
-    if errors.is_empty() { Ok(()) } else { Err(errors) }
-}
-
-/// Returns the pool that a command creates or edits.
-pub(super) fn pool_of(command: &Command) -> Option<&Pool> {
-    if let Command::PutPool(pool) = command {
-        Some(pool)
-    } else if let Command::EditPool { pool, .. } = command {
-        Some(pool)
-    } else {
-        None
-    }
-}
-
-/// Returns the configuration path that a command was compiled from.
-fn path_of(command: &Command) -> String {
-    if let Command::PutGroup(group) = command {
-        format!("groups.{}", group.name)
-    } else if let Some(Pool { name, .. }) = pool_of(command) {
-        format!("pools.{name}")
-    } else if let Command::RemovePool(name) = command {
-        format!("pools.{name}")
-    } else {
-        // A removed group has no path in the tree.
-        "groups".to_owned()
-    }
 }
 
 /// A tree to commit, with the details of its Raft log entry.
@@ -342,7 +285,8 @@ impl ConfigStore {
         let (unchecked, missing) = tokio::join!(dry_runs, missing);
         let unchecked = unchecked?;
         // A missing daemon must not block a rollback.
-        let warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
+        let mut warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
+        warnings.extend(super::affected::secret_warnings(state, &compiled.config));
         let Compiled { config, commands, .. } = compiled;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);
@@ -486,7 +430,10 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 
 /// Returns whether `path` is in a section that each host applies on its own, skipping what it cannot support.
 fn is_host_specific(path: &str) -> bool {
-    matches!(path.split('.').next(), Some("nodes" | "routes" | "time" | "dns" | "bgp" | "uplinks"))
+    matches!(
+        path.split('.').next(),
+        Some("nodes" | "routes" | "time" | "dns" | "bgp" | "ospf" | "bfd" | "uplinks")
+    )
 }
 
 pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {

@@ -48,12 +48,24 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
         nat: pool.nat.as_ref().map(|nat| NatConfig {
             public: nat.public.to_string(),
             ports_per_block: nat.ports_per_block,
+            extra_blocks: nat.extra_blocks,
         }),
         rate_down: rate(pool.rate.down_bps),
         rate_up: rate(pool.rate.up_bps),
         reservations: BTreeMap::new(),
         ipv6: pool.ipv6.as_deref().map(Into::into),
         relays: pool.relays.iter().map(|(a, r)| (a.to_string(), r.into())).collect(),
+        plan: pool.options.plan.clone(),
+        on_request: pool.options.is_on_request,
+        restricted: pool.options.is_restricted,
+        next: pool.options.next.clone(),
+        vlans: if pool.options.vlans.is_empty() {
+            String::new()
+        } else {
+            pool.options.vlans.to_string()
+        },
+        service_names: pool.options.service_names.clone(),
+        realms: pool.options.realms.clone(),
     }
 }
 

@@ -26,7 +26,17 @@ pub(super) fn unknown_nodes(config: &Configuration, state: &State) -> Vec<FieldE
         let location = path(&["nodes", name]);
         FieldError::new(location, format!("there is no member named {name:?}"))
     };
-    unknown.map(error).collect()
+    let mut errors: Vec<_> = unknown.map(error).collect();
+    let neighbors = &settings::running(state).config.bgp.neighbors;
+    for (id, neighbor) in
+        config.bgp.neighbors.iter().filter(|(id, new)| neighbors.get(*id) != Some(new))
+    {
+        if let Some(name) = neighbor.node.as_ref().filter(|name| !is_known(name)) {
+            let location = path(&["bgp", "neighbors", id, "node"]);
+            errors.push(FieldError::new(location, format!("there is no member named {name:?}")));
+        }
+    }
+    errors
 }
 
 /// Returns the member other than `node` whose Raft address is `address`.

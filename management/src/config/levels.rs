@@ -4,10 +4,10 @@
 
 use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
-use api::types::FieldError;
 use api::types::config::path;
+use api::types::{Configuration, FieldError};
 use model::Collection;
-use raft_store::State;
+use raft_store::{LEVEL_IPV6_ROUTING, State};
 use serde_json::Value;
 
 /// The level that introduced each key, with everything below it. Keys of level 7 and earlier have no row.
@@ -32,7 +32,44 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("uplinks", 8),
     ("vpn", 8),
     ("dhcp.leases", 9),
+    ("firewall.isolate_nat", 9),
     ("policing", 9),
+    ("pools.*.nat.extra_blocks", 9),
+    ("assignment_log", 9),
+    ("plans", 9),
+    ("pools.*.next", 9),
+    ("pools.*.on_request", 9),
+    ("pools.*.plan", 9),
+    ("pools.*.realms", 9),
+    ("pools.*.restricted", 9),
+    ("pools.*.service_names", 9),
+    ("pools.*.vlans", 9),
+    ("radius.attributes", 9),
+    ("radius.formats", 9),
+    ("radius.on_quota", 9),
+    ("radius.on_reject", 9),
+    ("radius.on_timeout", 9),
+    ("radius.reject_plan", 9),
+    ("radius.retry_s", 9),
+    ("radius.source", 9),
+    ("radius.timeout_plan", 9),
+    ("walled_garden", 9),
+    ("bfd", 9),
+    ("bgp.custom", 9),
+    ("bgp.neighbors.*.bfd", 9),
+    ("bgp.neighbors.*.communities", 9),
+    ("bgp.neighbors.*.families", 9),
+    ("bgp.neighbors.*.hold_s", 9),
+    ("bgp.neighbors.*.interface", 9),
+    ("bgp.neighbors.*.local_preference", 9),
+    ("bgp.neighbors.*.max_prefixes", 9),
+    ("bgp.neighbors.*.multihop", 9),
+    ("bgp.neighbors.*.node", 9),
+    ("bgp.neighbors.*.source", 9),
+    ("dns.rebind_exceptions", 9),
+    ("nodes.*.router_id", 9),
+    ("ospf", 9),
+    ("vpn.open_ports", 9),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as
@@ -54,12 +91,23 @@ pub(super) fn level_errors(tree: &Tree, running: &Tree, state: &State) -> Vec<Fi
             committed.extend(find(&pending.previous, pattern));
         }
         added.retain(|place| !committed.contains(place));
-        let message = format!(
-            "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
-        );
-        errors.extend(added.into_iter().map(|place| FieldError::new(place, message.clone())));
+        errors.extend(added.into_iter().map(|place| too_early(place, level, current)));
     }
     errors
+}
+
+/// Like [`level_errors`], for IPv6 in keys that older nodes read as IPv4.
+pub(super) fn ipv6_errors(config: &Configuration, state: &State) -> Vec<FieldError> {
+    let places =
+        config.ipv6_routing_paths().into_iter().filter(|_| state.level() < LEVEL_IPV6_ROUTING);
+    places.map(|place| too_early(place, LEVEL_IPV6_ROUTING, state.level())).collect()
+}
+
+fn too_early(place: String, level: u32, current: u32) -> FieldError {
+    let message = format!(
+        "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
+    );
+    FieldError::new(place, message)
 }
 
 /// Returns the paths in `tree` that match a pattern of [`KEY_LEVELS`].

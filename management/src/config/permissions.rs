@@ -20,6 +20,8 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("api.freeradius", &[P::UsersWrite, P::RadiusRead, P::RadiusWrite]),
     ("api.purenas", &[P::UsersWrite, P::PolicyRead, P::PolicyWrite]),
     ("archive", &[]),
+    ("assignment_log", &[]),
+    ("bfd", &[]),
     ("bgp", &[]),
     ("ddns", &[]),
     ("dhcp", &[]),
@@ -27,6 +29,8 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("firewall", &[]),
     ("groups", &[]),
     ("nodes", &[]),
+    ("ospf", &[]),
+    ("plans", &[]),
     ("policing", &[]),
     ("pools", &[]),
     ("pppoe", &[]),
@@ -37,6 +41,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("updates", &[P::UpdatesInstall]),
     ("uplinks", &[]),
     ("vpn", &[]),
+    ("walled_garden", &[]),
     ("webhooks", &[]),
 ];
 

@@ -10,7 +10,7 @@ use api::types::{Configuration, FieldError};
 use futures::future::join_all;
 use gateway::context::NodeContext;
 use gateway::peer::request;
-use gateway::services::{Change, DAEMONS, Daemon, changes, has_managed_services};
+use gateway::services::{Change, DAEMONS, Daemon, changes, has_managed_services, routing_errors};
 use gateway::settings;
 use model::{Node, NodeRole};
 use raft_store::State;
@@ -24,9 +24,11 @@ pub(super) async fn service_errors(
     if !has_managed_services(context) {
         return Vec::new();
     }
-    let mut errors = Vec::new();
-    for change in changes(&settings::running(state).config, config, state, context) {
-        let refusal = change.refusal().await;
+    let changes = changes(&settings::running(state).config, config, state, context);
+    let is_routing_changed = changes.iter().any(|change| change.daemon.is_routing());
+    let mut errors = if is_routing_changed { routing_errors(config, context) } else { Vec::new() };
+    let refusals = join_all(changes.iter().map(Change::refusal)).await;
+    for (change, refusal) in changes.iter().zip(refusals) {
         errors.extend(refusal.map(|why| FieldError::new(change.daemon.section, why)));
     }
     errors

@@ -62,8 +62,8 @@ impl Entry {
             (dhcid(self.mac, &name), Record::add(&name, A, ttl, &self.address.octets()));
         let new = [address.clone(), Record::add(&name, DHCID, ttl, &id)];
         let replace = [Record::clear(&name, A), address];
-        let is_ours = server.update(zone, &[Record::lacks(&name, ALL)], &new).await?
-            || server.update(zone, &[Record::has(&name, DHCID, &id)], &replace).await?;
+        let is_ours = server.update_or_skip(zone, &[Record::lacks(&name, ALL)], &new).await?
+            || server.update_or_skip(zone, &[Record::has(&name, DHCID, &id)], &replace).await?;
         if !is_ours {
             tracing::debug!(name, mac = %self.mac, "DNS name not registered: it belongs to another client");
         } else if let Some(ptr_name) = self.reverse(config) {
@@ -71,7 +71,7 @@ impl Entry {
                 Record::clear(&ptr_name, PTR),
                 Record::add(&ptr_name, PTR, ttl, &wire::name(&name)),
             ];
-            server.update(&config.reverse_zone_v4, &[], &pointer).await?;
+            server.update_or_skip(&config.reverse_zone_v4, &[], &pointer).await?;
         }
         Ok(())
     }
@@ -82,13 +82,13 @@ impl Entry {
         let name = format!("{}.{zone}", self.label);
         let ours = Record::has(&name, DHCID, &dhcid(self.mac, &name));
         let address = Record::remove(&name, A, &self.address.octets());
-        if server.update(zone, std::slice::from_ref(&ours), &[address]).await? {
+        if server.update_or_skip(zone, std::slice::from_ref(&ours), &[address]).await? {
             let is_bare = [ours, Record::lacks(&name, A), Record::lacks(&name, AAAA)];
-            server.update(zone, &is_bare, &[Record::clear(&name, ALL)]).await?;
+            server.update_or_skip(zone, &is_bare, &[Record::clear(&name, ALL)]).await?;
         }
         if let Some(ptr_name) = self.reverse(config) {
             let pointer = Record::remove(&ptr_name, PTR, &wire::name(&name));
-            server.update(&config.reverse_zone_v4, &[], &[pointer]).await?;
+            server.update_or_skip(&config.reverse_zone_v4, &[], &[pointer]).await?;
         }
         Ok(())
     }

@@ -19,6 +19,8 @@ pub(super) struct Server {
     /// Source of the time for signatures.
     store: Store,
     stream: Option<TcpStream>,
+    /// Number of updates that the server refused for their name.
+    skipped: u64,
 }
 
 impl Server {
@@ -26,7 +28,13 @@ impl Server {
     pub(super) fn of(config: &DdnsConfig, store: &Store) -> Option<Self> {
         let (name, algorithm) = (config.tsig_key.clone(), config.tsig_algorithm);
         let key = Key { name, algorithm, secret: config.key()? };
-        Some(Self { address: config.server()?, key, store: store.clone(), stream: None })
+        Some(Self {
+            address: config.server()?,
+            key,
+            store: store.clone(),
+            stream: None,
+            skipped: 0,
+        })
     }
 
     pub(super) fn disconnect(&mut self) {
@@ -54,6 +62,35 @@ impl Server {
             Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
         };
         Err(format!("update of {zone} at {} failed: {why}", self.address))
+    }
+
+    /// Like [`Self::update`], but a name that the server refuses is skipped, so that it does not hold up the others.
+    ///
+    /// # Errors
+    /// The server is unreachable, or rejects even an empty update.
+    pub(super) async fn update_or_skip(
+        &mut self,
+        zone: &str,
+        requires: &[Record],
+        changes: &[Record],
+    ) -> Result<bool, String> {
+        let why = match self.update(zone, requires, changes).await {
+            // The connection is kept only if the server has responded.
+            Err(why) if self.stream.is_some() => why,
+            other => return other,
+        };
+        self.update(zone, &[], &[]).await?;
+        self.skipped += 1;
+        if self.skipped.is_power_of_two() {
+            let skipped = self.skipped;
+            tracing::warn!(
+                event = "TANDEM-DDNS-SKIPPED",
+                why,
+                skipped,
+                "the DNS server refuses a client's name; skipping it"
+            );
+        }
+        Ok(false)
     }
 
     async fn exchange(&mut self, update: &Update<'_>) -> Result<u8, Box<dyn Error + Send + Sync>> {

@@ -73,8 +73,8 @@ pub fn needs_reboot() -> bool {
         || std::fs::read_dir("/boot").into_iter().flatten().flatten().any(is_new)
 }
 
-/// Runs the next step of the update window. The job history limits each step to one attempt per window; only the reboot
-/// is retried until it is this node's turn.
+/// Runs the next step of the update window. The job history limits each step to one attempt per window; the upgrade and
+/// the reboot are retried until it is this node's turn.
 async fn step(context: &NodeContext) -> Result<(), ApiError> {
     let running = running(&context.store.state());
     let (set, now) = (&running.config.updates, clock::wall());
@@ -85,9 +85,16 @@ async fn step(context: &NodeContext) -> Result<(), ApiError> {
     let last = |action: &str| {
         history.iter().find(|job| job.action == action && job.at + open_s >= now.as_secs())
     };
-    for (action, is_wanted) in [("check", set.auto_check), ("install", set.auto_install)] {
+    for (action, is_wanted) in [("check", set.auto_check), (power::INSTALL, set.auto_install)] {
         match last(action) {
-            None if is_wanted => return jobs::run(context, action, &[]).await.map(drop),
+            None if is_wanted => {
+                if action == power::INSTALL
+                    && pending().await?.iter().any(|[name, ..]| name != PRODUCT)
+                {
+                    return power::install_drained(context).await;
+                }
+                return jobs::run(context, action, &[]).await.map(drop);
+            }
             Some(job) if !job.is_done => return Ok(()),
             Some(_) | None => {}
         }

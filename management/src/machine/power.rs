@@ -1,5 +1,5 @@
-//! Reboot, shutdown and restart of a node: drained first, and one node at a time. The lock is stored in the Raft log,
-//! so it survives the reboot.
+//! Reboot, shutdown, restart and automatic package upgrade of a node: drained first, and one node at a time. The lock
+//! is stored in the Raft log, so it survives the reboot.
 
 use super::jobs;
 use crate::audit::{Actor, AuditEvent, Journal, Write};
@@ -10,7 +10,7 @@ use gateway::clock;
 use gateway::cluster::ownership::statuses;
 use gateway::context::NodeContext;
 use gateway::settings::document;
-use model::{Collection, NodeId, Revision};
+use model::{Collection, GroupId, NodeId, NodeRole, Revision};
 use raft_store::{Command, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,8 +20,12 @@ use tracing::info;
 
 /// Key of the lock in [`Collection::Config`].
 const KEY: &str = "power";
+/// The job that upgrades packages.
+pub(super) const INSTALL: &str = "install";
 /// Timeout for moving the groups to other nodes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the other nodes may take to respond, and to become able to take over.
+const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node that is still running after this time did not go down, and releases the lock.
 const LOCK_TIMEOUT_S: u64 = 300;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +55,7 @@ async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
     }
     let others: Vec<_> = state.nodes().filter(|node| node.id != context.me).collect();
     let responses =
-        statuses(context, others.iter().map(|node| node.id).collect(), STATUS_TIMEOUT).await;
+        statuses(context, others.iter().map(|node| node.id).collect(), CANDIDATE_TIMEOUT).await;
     if let Some(unresponsive) = others.iter().find(|node| !responses.contains_key(&node.id)) {
         return Some(format!("node {} does not respond", unresponsive.name));
     }
@@ -65,16 +69,41 @@ async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
     if voters.iter().any(|set| set.contains(&context.me) && set.len() < 3) {
         return Some("the other nodes would lose quorum".to_owned());
     }
-    'groups: for group in state.groups().filter(|group| group.owner == Some(context.me)) {
-        for node in &others {
-            let response = context.query_candidate(node.id, group.id, state.applied()).await;
-            if response.is_ok_and(|response| response.refusal.is_none()) {
-                continue 'groups;
-            }
+    for group in state.groups().filter(|group| group.owner == Some(context.me)) {
+        if let Err(why) = wait_for_candidate(context, state, group.id).await {
+            return Some(format!("no other node can take over group {} ({why})", group.name));
         }
-        return Some(format!("no other node can take over group {}", group.name));
     }
     None
+}
+
+/// Waits until another data node can take over a group, since a busy one may refuse for a moment. The error has each
+/// node's reason.
+async fn wait_for_candidate(
+    context: &NodeContext,
+    state: &State,
+    group: GroupId,
+) -> Result<(), String> {
+    let deadline = clock::now() + CANDIDATE_TIMEOUT;
+    loop {
+        let mut reasons = Vec::new();
+        for node in
+            state.nodes().filter(|node| node.id != context.me && node.role == NodeRole::Data)
+        {
+            let response = context.query_candidate(node.id, group, state.applied()).await;
+            match response.map_or_else(|error| Some(error.to_string()), |response| response.refusal)
+            {
+                Some(why) => reasons.push(format!("{}: {why}", node.name)),
+                None => return Ok(()),
+            }
+        }
+        if reasons.is_empty() {
+            return Err("there is no other data node".to_owned());
+        } else if clock::now() >= deadline {
+            return Err(reasons.join("; "));
+        }
+        clock::until(Some(clock::now() + STATUS_TIMEOUT)).await;
+    }
 }
 
 /// Releases the lock and restores the node's earlier drain state.
@@ -96,16 +125,37 @@ pub async fn take_down(
     action: &'static str,
     force: bool,
 ) -> Result<(), ApiError> {
-    jobs::check_available(&context)?;
+    drain_and_run(&context, actor, action, force).await?;
+    info!(event = "TANDEM-MACHINE-POWER", action, "node drained; going down");
+    Ok(())
+}
+
+/// Drains this node, upgrades its packages and returns it to service.
+pub(super) async fn install_drained(context: &NodeContext) -> Result<(), ApiError> {
+    let (lock, at) = drain_and_run(context, Actor::system(), INSTALL, false).await?;
+    while jobs::is_running(INSTALL).await {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+    }
+    release(context, lock, at).await
+}
+
+/// Takes the lock, drains this node and starts a job. The lock stays held unless that fails.
+async fn drain_and_run(
+    context: &NodeContext,
+    actor: Actor,
+    action: &'static str,
+    force: bool,
+) -> Result<(PowerLock, Revision), ApiError> {
+    jobs::check_available(context)?;
     context.store.read_index().await.map_err(|e| propose_error(&e))?;
     let (state, name) = (context.store.state(), &context.config.name);
     let refusal = |why: &str| {
         ApiError::conflict(format!("node {name} stays up: {why}; set `force` to override"))
     };
-    if !force && let Some(why) = blocker(&context, &state).await {
+    if !force && let Some(why) = blocker(context, &state).await {
         return Err(refusal(&why));
     }
-    let before = held_lock(&context, &state);
+    let before = held_lock(context, &state);
     let own = before.filter(|(lock, ..)| lock.node == context.me);
     let was_drained = own.map_or(state.is_drained(context.me), |(lock, ..)| lock.was_drained);
     let lock = PowerLock { node: context.me, process: *PROCESS, was_drained };
@@ -114,7 +164,7 @@ pub async fn take_down(
     let also = vec![Command::DrainNode { node: context.me, drained: true }];
     let audit = AuditEvent::new("machine.power", format!("machine/{name}"))
         .after(json!({ "action": action, "force": force }));
-    let at = match Journal::new(&context)
+    let at = match Journal::new(context)
         .commit(&actor, Write { ops, also, ..Write::default() }, audit)
         .await
     {
@@ -129,16 +179,13 @@ pub async fn take_down(
     let drained = async { context.store.applied().wait_for(|_| is_alone || !owns()).await.is_ok() };
     let done = match tokio::time::timeout(DRAIN_TIMEOUT, drained).await {
         Err(_) if !force => Err(refusal("its groups have not moved")),
-        Ok(_) | Err(_) => jobs::run(&context, action, &[]).await.map(drop),
+        Ok(_) | Err(_) => jobs::run(context, action, &[]).await.map(drop),
     };
-    match &done {
-        Ok(()) => {
-            info!(event = "TANDEM-MACHINE-POWER", action, "node drained; going down")
-        }
+    if done.is_err() {
         // If this fails, `watch` releases the lock later.
-        Err(_) => drop(release(&context, lock, at).await),
+        drop(release(context, lock, at).await);
     }
-    done
+    done.map(|()| (lock, at))
 }
 
 /// Releases this node's lock after its restart. Runs until the store stops.
@@ -148,6 +195,7 @@ pub(crate) async fn watch(context: NodeContext) {
             .filter(|(lock, ..)| lock.node == context.me);
         if let Some((lock, at, age_s)) = own
             && (lock.process != *PROCESS || age_s > LOCK_TIMEOUT_S)
+            && !jobs::is_running(INSTALL).await
         {
             // Fails without a leader or on a stale state; retried at the next poll.
             drop(release(&context, lock, at).await);

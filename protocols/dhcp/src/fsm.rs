@@ -234,6 +234,12 @@ impl Server {
         self.pending.clear();
     }
 
+    /// Returns the address that is on offer to a host.
+    #[must_use]
+    pub fn offered_to(&self, host: Attachment) -> Option<Ipv4Addr> {
+        self.offers.address_at(host)
+    }
+
     /// Returns the number of outstanding offers.
     #[must_use]
     pub fn offers_outstanding(&self) -> usize {

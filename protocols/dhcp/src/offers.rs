@@ -1,7 +1,7 @@
 //! Bounded table of outstanding offers.
 
 use crate::ClientKey;
-use model::Tick;
+use model::{Attachment, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -53,6 +53,13 @@ impl<A: Copy + Ord> Offers<A> {
     /// Returns the address offered to a client.
     pub(crate) fn address_of(&self, client: &ClientKey) -> Option<A> {
         self.by_client.get(client).map(|offer| offer.address)
+    }
+
+    /// Returns the address offered to a host, whichever client identifier it used.
+    pub(crate) fn address_at(&self, attachment: Attachment) -> Option<A> {
+        let (client, offer) =
+            self.by_client.range(ClientKey { attachment, client_id: Vec::new() }..).next()?;
+        (client.attachment == attachment).then_some(offer.address)
     }
 
     /// Iterates over the offered addresses, oldest first.

@@ -31,6 +31,7 @@ fn link() -> LinkConfig {
         domain: "isp.example".to_owned(),
         rapid_commit: true,
         signer: None,
+        captive_portal: String::new(),
     }
 }
 
@@ -131,8 +132,7 @@ prop_compose! {
         let prefixes = prefixes.collect();
         let mac = mac.map(MacAddr);
         Advertisement {
-            hop_limit, managed, other, lifetime_s, mac, mtu_octets, prefixes, dns, dns_lifetime_s,
-        }
+            hop_limit, managed, other, lifetime_s, mac, mtu_octets, prefixes, dns, dns_lifetime_s, captive_portal: String::new(),}
     }
 }
 

@@ -85,6 +85,7 @@ impl Sim {
             domain: String::new(),
             rapid_commit: true,
             signer: None,
+            captive_portal: String::new(),
         };
         let mut sim = Self {
             link: Faults::new(seed),

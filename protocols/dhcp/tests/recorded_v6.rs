@@ -71,6 +71,7 @@ fn setup(case: &Path) -> LinkConfig {
         domain: "isp.example".to_owned(),
         rapid_commit: true,
         signer: None,
+        captive_portal: String::new(),
     };
     let pool =
         |net: &str, len: &str| Some(Pool { net: net.parse().unwrap(), len: len.parse().unwrap() });

@@ -52,7 +52,7 @@ impl From<DownReason> for TerminateCause {
             DownReason::LostCarrier | DownReason::Expired => Self::LostCarrier,
             DownReason::AdminReset => Self::AdminReset,
             DownReason::Declined => Self::UserError,
-            DownReason::Replaced => Self::NasRequest,
+            DownReason::Replaced | DownReason::QuotaUsedUp => Self::NasRequest,
             DownReason::NegotiationFailed => Self::ServiceUnavailable,
             DownReason::SessionTimeout => Self::SessionTimeout,
             DownReason::IdleTimeout => Self::IdleTimeout,
@@ -106,6 +106,7 @@ impl Record {
         attributes.push(attr::ACCT_STATUS_TYPE, &self.status.number());
         self.identity.push_to(&mut attributes);
         self.addresses.push_to(&mut attributes);
+        self.addresses.push_port_blocks(&mut attributes, matches!(self.status, Status::Stop(..)));
         for class in &self.class {
             attributes.push(attr::CLASS, class);
         }

@@ -6,9 +6,9 @@ use crate::dictionary::attr;
 use crate::error::{BadValue, Problem};
 use crate::limits::Limits;
 use crate::session::SERVICE_FRAMED;
+use crate::table::{Mapping, read_configured};
 use crate::wire::{Code, Packet};
 use model::{Ipv4Net, Ipv6Net};
-use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Smallest and largest Framed-MTU. RFC 2865 §5.12.
@@ -30,6 +30,18 @@ const IGNORED: &[AttributeId] = &[
     attr::MS_MPPE_ENCRYPTION_TYPES,
     attr::MS_MPPE_SEND_KEY,
     attr::MS_MPPE_RECV_KEY,
+];
+
+/// The attributes that name an IPv4 DNS server.
+const DNS_SERVERS: [AttributeId; 8] = [
+    attr::MS_PRIMARY_DNS_SERVER,
+    attr::MS_SECONDARY_DNS_SERVER,
+    attr::ERX_PRIMARY_DNS,
+    attr::ERX_SECONDARY_DNS,
+    attr::HUAWEI_PRIMARY_DNS,
+    attr::HUAWEI_SECONDARY_DNS,
+    attr::NETELASTIC_PRIMARY_DNS,
+    attr::NETELASTIC_SECONDARY_DNS,
 ];
 
 /// An interpreted response.
@@ -88,11 +100,11 @@ pub struct Accept {
     pub link_prefix_pool: Option<String>,
     /// Delegated-IPv6-Prefix.
     pub delegated_prefixes: Vec<Ipv6Net>,
-    /// Delegated-IPv6-Prefix-Pool.
+    /// Delegated-IPv6-Prefix-Pool or Mikrotik-Delegated-IPv6-Pool.
     pub delegated_prefix_pool: Option<String>,
     /// Framed-Route.
     pub routes: Vec<Route>,
-    /// MS-Primary-DNS-Server and MS-Secondary-DNS-Server.
+    /// MS-Primary-DNS-Server and MS-Secondary-DNS-Server, or another vendor's.
     pub dns: Vec<Ipv4Addr>,
     /// DNS-Server-IPv6-Address.
     pub dns_v6: Vec<Ipv6Addr>,
@@ -123,7 +135,7 @@ pub struct Reject {
 
 impl Answer {
     /// Interprets a verified packet; `None` if its code is not a response to `request`.
-    pub(crate) fn read(request: Code, packet: &Packet) -> Option<Self> {
+    pub(crate) fn read(request: Code, packet: &Packet, table: &[Mapping]) -> Option<Self> {
         let attributes = &packet.attributes;
         match (request, packet.code) {
             (Code::AccessRequest, Code::AccessAccept) => {
@@ -132,7 +144,7 @@ impl Answer {
                 Some(if other_service.is_some() {
                     Self::Reject(Reject { other_service, ..Reject::default() })
                 } else {
-                    Self::Accept(Box::new(Accept::read(attributes)))
+                    Self::Accept(Box::new(Accept::read_with(attributes, table)))
                 })
             }
             (Code::AccessRequest, Code::AccessReject | Code::AccessChallenge) => {
@@ -152,36 +164,43 @@ impl Answer {
 }
 
 impl Accept {
-    /// Reads the attributes of an Access-Accept.
+    /// Reads the attributes of an Access-Accept by their built-in meanings.
     #[must_use]
     pub fn read(attributes: &Attributes) -> Self {
-        let mut reader = Reader::new(attributes);
+        Self::read_with(attributes, &[])
+    }
+
+    /// Like [`Accept::read`], with configured meanings that come first.
+    #[must_use]
+    pub fn read_with(attributes: &Attributes, table: &[Mapping]) -> Self {
+        let (configured, problems, attributes) = read_configured(attributes, table);
+        let mut reader = Reader::new(&attributes);
+        reader.problems = problems;
         let r = &mut reader;
+        let mut limits = Limits::read(r, configured);
         let accept = Self {
             username: r.one(attr::USER_NAME),
             address: r.one_with(attr::FRAMED_IP_ADDRESS, framed_ip).unwrap_or_default(),
-            pool: r.one(attr::FRAMED_POOL),
+            pool: limits.pool.take(),
             addresses_v6: r.all(attr::FRAMED_IPV6_ADDRESS),
             address_v6_pool: r.one(attr::STATEFUL_IPV6_ADDRESS_POOL),
             link_prefixes: r.all(attr::FRAMED_IPV6_PREFIX),
             link_prefix_pool: r.one(attr::FRAMED_IPV6_POOL),
             delegated_prefixes: r.all(attr::DELEGATED_IPV6_PREFIX),
-            delegated_prefix_pool: r.one(attr::DELEGATED_IPV6_PREFIX_POOL),
+            delegated_prefix_pool: r
+                .one(attr::DELEGATED_IPV6_PREFIX_POOL)
+                .or(r.one(attr::MIKROTIK_DELEGATED_IPV6_POOL)),
             routes: r.all_with(attr::FRAMED_ROUTE, route),
-            dns: [attr::MS_PRIMARY_DNS_SERVER, attr::MS_SECONDARY_DNS_SERVER]
-                .into_iter()
-                .filter_map(|id| r.one(id))
-                .collect(),
+            dns: DNS_SERVERS.into_iter().filter_map(|id| r.one(id)).collect(),
             dns_v6: r.all(attr::DNS_SERVER_IPV6_ADDRESS),
             mtu: r.number(attr::FRAMED_MTU, MTU_RANGE.0, MTU_RANGE.1),
-            limits: Limits::read(r),
+            limits,
             message: r.all::<String>(attr::REPLY_MESSAGE).concat(),
             ms_chap2_success: r.one_with(attr::MS_CHAP2_SUCCESS, after_id),
             problems: vec![],
         };
-        // A /32 netmask is the default, so it is not reported.
-        let is_host_mask = |id, octets: &[u8]| id == attr::FRAMED_IP_NETMASK && octets == [255; 4];
-        r.report_unread(|id, octets| IGNORED.contains(&id) || is_host_mask(id, octets));
+        crate::rates::report_doubtful(r);
+        r.report_unread(|id, _| IGNORED.contains(&id));
         Self { problems: reader.problems, ..accept }
     }
 }
@@ -207,25 +226,39 @@ fn framed_ip(address: Ipv4Addr) -> Result<FramedIp, BadValue> {
     }
 }
 
-/// Appends the classful prefix length to a network that has none. RFC 2865 §5.22.
-fn with_length(word: &str) -> Option<Cow<'_, str>> {
-    if word.contains('/') {
-        return Some(word.into());
-    }
-    let length = match word.parse::<Ipv4Addr>().ok()?.octets()[0] {
-        ..128 => 8,
-        128..192 => 16,
-        192..224 => 24,
-        224.. => return None,
-    };
-    Some(format!("{word}/{length}").into())
+/// Returns the prefix length of a dotted netmask. `0.0.0.0` is none, since it names the subscriber as the gateway.
+fn mask_len(word: &str) -> Option<u32> {
+    let mask = word.parse::<Ipv4Addr>().ok()?.to_bits();
+    (mask.leading_ones() >= 8 && mask.leading_ones() == mask.count_ones())
+        .then(|| mask.count_ones())
 }
 
-/// `NETWORK [GATEWAY [METRIC]]`, RFC 2865 §5.22; the unspecified address means the subscriber.
+/// Returns the classful prefix length of a network. RFC 2865 §5.22.
+fn classful_len(address: &str) -> Option<u32> {
+    match address.parse::<Ipv4Addr>().ok()?.octets()[0] {
+        ..128 => Some(8),
+        128..192 => Some(16),
+        192..224 => Some(24),
+        224.. => None,
+    }
+}
+
+/// `NETWORK [GATEWAY [METRIC]]`, RFC 2865 §5.22; the unspecified address means the subscriber. A dotted
+/// netmask may follow the address, after a slash or a space.
 fn route(text: String) -> Result<Route, BadValue> {
     let parse = || {
-        let mut words = text.split_whitespace();
-        let network = with_length(words.next()?)?.parse().ok()?;
+        let mut words = text.split_whitespace().peekable();
+        let first = words.next()?;
+        let (address, len) = match first.split_once('/') {
+            Some((address, len)) => (address, mask_len(len).or_else(|| len.parse().ok())),
+            None => (
+                first,
+                words
+                    .next_if(|word| mask_len(word).is_some())
+                    .map_or_else(|| classful_len(first), mask_len),
+            ),
+        };
+        let network = format!("{address}/{}", len?).parse().ok()?;
         let gateway = words.next().map(str::parse::<IpAddr>).transpose().ok()?;
         let metric = words.next().map(str::parse).transpose().ok()?;
         Some(Route { network, gateway: gateway.filter(|a| !a.is_unspecified()), metric })

@@ -27,6 +27,24 @@ impl fmt::Display for AttributeId {
     }
 }
 
+impl AttributeId {
+    /// Parses a dictionary name, a number, `26.VENDOR.NUMBER`, or what [`fmt::Display`] writes.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        if let Some(row) = crate::dictionary::by_name(text.trim()) {
+            return Some(row.id);
+        }
+        let numbers: Vec<&str> = text.trim().trim_start_matches("Attr-").split('.').collect();
+        match numbers[..] {
+            [number] => Some(Self { vendor: 0, number: number.parse().ok()? }),
+            ["26", vendor, number] => {
+                Some(Self { vendor: vendor.parse().ok()?, number: number.parse().ok()? })
+            }
+            _ => None,
+        }
+    }
+}
+
 /// A data type of RFC 8044.
 pub trait Value: Sized {
     /// Reads the octets of one attribute.
@@ -154,6 +172,11 @@ impl Attributes {
         self.0.push((id, octets.to_vec()));
     }
 
+    /// Returns the attributes for which `keep` is true.
+    pub(crate) fn filtered(&self, keep: impl Fn(AttributeId, &[u8]) -> bool) -> Self {
+        Self(self.0.iter().filter(|(id, octets)| keep(*id, octets)).cloned().collect())
+    }
+
     /// Adds all of `others` at the end.
     pub fn extend(&mut self, others: &Self) {
         self.0.extend_from_slice(&others.0);
@@ -195,6 +218,16 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(crate) fn new(attributes: &'a Attributes) -> Self {
         Self { attributes, read: BTreeSet::new(), problems: vec![] }
+    }
+
+    /// Returns the first value of an attribute without reading it.
+    pub(crate) fn peek(&self, id: AttributeId) -> Option<&'a [u8]> {
+        self.attributes.get(id)
+    }
+
+    /// Returns all values of an attribute without reading them.
+    pub(crate) fn peek_all(&self, id: AttributeId) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.attributes.all(id)
     }
 
     /// Records a problem with an attribute.

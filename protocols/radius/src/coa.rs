@@ -2,10 +2,12 @@
 
 use crate::attributes::{AttributeId, Attributes, Reader};
 use crate::dictionary::attr;
-use crate::error::{DropReason, EncodeError};
+use crate::error::{BadValue, DropReason, EncodeError};
 use crate::limits::Limits;
+use crate::rates::is_rate;
 use crate::server::Received;
 use crate::session::{Addresses, Identity, Nas, PROTOCOL_PPP, SERVICE_FRAMED};
+use crate::table::{Mapping, has_meaning, read_configured};
 use crate::wire::{Authenticator, Code, Packet};
 use model::{Ipv6Net, MacAddr, Secret, Tick, UnixMs};
 use std::collections::BTreeMap;
@@ -36,6 +38,10 @@ pub struct Config {
     pub senders: Vec<Sender>,
     /// Our NAS identity. Requests for another NAS are rejected.
     pub nas: Nas,
+    /// Further addresses that are accepted as NAS-IP-Address.
+    pub other_addresses: Vec<Ipv4Addr>,
+    /// Configured meanings of attributes.
+    pub table: Vec<Mapping>,
     /// Maximum clock skew of an Event-Timestamp, and the lifetime of the duplicate cache.
     pub window: Duration,
     /// Drop requests without an Event-Timestamp. Such requests can be replayed once their cache entry expires, so
@@ -47,7 +53,14 @@ impl Config {
     /// Returns the defaults: the window of RFC 5176 §6.3, with Event-Timestamp optional.
     #[must_use]
     pub fn new(nas: Nas, senders: Vec<Sender>) -> Self {
-        Self { senders, nas, window: Duration::from_secs(300), needs_timestamp: false }
+        Self {
+            senders,
+            nas,
+            other_addresses: Vec::new(),
+            table: Vec::new(),
+            window: Duration::from_secs(300),
+            needs_timestamp: false,
+        }
     }
 }
 
@@ -284,7 +297,7 @@ impl Server {
         if self.in_progress >= IN_PROGRESS_MAX {
             return Err(DropReason::Busy);
         }
-        let command = read_command(*code, attributes, &cfg.nas);
+        let command = read_command(*code, attributes, cfg);
         self.received += 1;
         let token = Token(self.received);
         let state = State::InProgress { request, from, secret: secret.clone() };
@@ -393,13 +406,8 @@ const INFORMATIONAL: &[AttributeId] = &[
     attr::ADSL_AGENT_REMOTE_ID,
 ];
 
-/// Attributes that a CoA-Request may change, plus Service-Type and Framed-Protocol.
+/// Attributes that a CoA-Request may change besides those of the table, plus Service-Type and Framed-Protocol.
 const CHANGEABLE: &[AttributeId] = &[
-    attr::TANDEM_RATE_DOWN,
-    attr::TANDEM_RATE_UP,
-    attr::MIKROTIK_RATE_LIMIT,
-    attr::WISPR_BANDWIDTH_MAX_DOWN,
-    attr::WISPR_BANDWIDTH_MAX_UP,
     attr::SESSION_TIMEOUT,
     attr::IDLE_TIMEOUT,
     attr::ACCT_INTERIM_INTERVAL,
@@ -410,11 +418,17 @@ const CHANGEABLE: &[AttributeId] = &[
 ];
 
 /// Parses the command. A request is executed completely or not at all (§2.2).
-fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Command, ErrorCause> {
+fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Command, ErrorCause> {
     let is_disconnect = code == Code::DisconnectRequest;
     let others = if is_disconnect { INFORMATIONAL } else { CHANGEABLE };
-    let is_known = |id| COMMON.contains(&id) || others.contains(&id);
-    let mut reader = Reader::new(attributes);
+    let is_known = |id| {
+        COMMON.contains(&id)
+            || others.contains(&id)
+            || (!is_disconnect && (is_rate(id) || has_meaning(id)))
+    };
+    let (configured, problems, attributes) = read_configured(attributes, &cfg.table);
+    let mut reader = Reader::new(&attributes);
+    reader.problems = problems;
     let service = reader.one::<u32>(attr::SERVICE_TYPE).unwrap_or(SERVICE_FRAMED);
     let protocol = reader.one::<u32>(attr::FRAMED_PROTOCOL).unwrap_or(PROTOCOL_PPP);
     if (service, protocol) != (SERVICE_FRAMED, PROTOCOL_PPP) {
@@ -423,11 +437,15 @@ fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Comman
     if !attributes.iter().all(|(id, _)| is_known(id)) {
         return Err(ErrorCause::UnsupportedAttribute);
     }
-    if !matches_nas(nas, &mut reader) {
+    if !matches_nas(cfg, &mut reader) {
         return Err(ErrorCause::NasIdentificationMismatch);
     }
     let selector = Selector::read(&mut reader);
-    let limits = if is_disconnect { Limits::default() } else { Limits::read(&mut reader) };
+    let limits =
+        if is_disconnect { Limits::default() } else { Limits::read(&mut reader, configured) };
+    if reader.problems.iter().any(|problem| problem.why == BadValue::NoEffect) {
+        return Err(ErrorCause::UnsupportedAttribute);
+    }
     if !reader.problems.is_empty() {
         return Err(ErrorCause::InvalidAttributeValue);
     }
@@ -442,11 +460,11 @@ fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Comman
 }
 
 /// Whether the request's NAS identification matches ours.
-fn matches_nas(nas: &Nas, reader: &mut Reader<'_>) -> bool {
+fn matches_nas(Config { nas, other_addresses, .. }: &Config, reader: &mut Reader<'_>) -> bool {
     let address = reader.one(attr::NAS_IP_ADDRESS);
     let address_v6 = reader.one(attr::NAS_IPV6_ADDRESS);
     let identifier = reader.one::<String>(attr::NAS_IDENTIFIER);
-    (address.is_none() || address == nas.address)
+    address.is_none_or(|address| Some(address) == nas.address || other_addresses.contains(&address))
         && (address_v6.is_none() || address_v6 == nas.address_v6)
         && identifier.is_none_or(|name| name == nas.identifier)
 }

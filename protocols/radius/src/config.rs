@@ -46,6 +46,8 @@ pub struct Config {
     /// Accept responses to an Access-Request without Message-Authenticator, which an on-path attacker can forge
     /// (CVE-2024-3596).
     pub unsigned: bool,
+    /// Configured meanings of attributes.
+    pub table: Vec<crate::Mapping>,
 }
 
 impl Config {
@@ -65,6 +67,7 @@ impl Config {
             dead_for: Duration::from_secs(30),
             status_server: false,
             unsigned: false,
+            table: Vec::new(),
         }
     }
 

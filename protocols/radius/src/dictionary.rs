@@ -41,10 +41,18 @@ pub struct Definition {
 
 /// IANA private enterprise numbers.
 pub mod vendor {
+    /// Cisco.
+    pub const CISCO: u32 = 9;
     /// Microsoft: MS-CHAP and DNS servers, RFC 2548.
     pub const MICROSOFT: u32 = 311;
+    /// Huawei.
+    pub const HUAWEI: u32 = 2011;
     /// Broadband Forum (ADSL Forum): access lines, RFC 4679 and TR-101.
     pub const ADSL_FORUM: u32 = 3561;
+    /// Juniper's subscriber management, "ERX".
+    pub const ERX: u32 = 4874;
+    /// Roaring Penguin, the maker of rp-pppoe.
+    pub const ROARING_PENGUIN: u32 = 10055;
     /// Wi-Fi Alliance, "WISPr".
     pub const WISPR: u32 = 14122;
     /// MikroTik.
@@ -52,6 +60,8 @@ pub mod vendor {
     /// Tandem's own attributes. It has no enterprise number yet, so it uses the one reserved for documentation (RFC
     /// 5612), which collides with no equipment.
     pub const TANDEM: u32 = 32473;
+    /// netElastic.
+    pub const NETELASTIC: u32 = 54268;
 }
 
 macro_rules! dictionary {
@@ -141,6 +151,22 @@ dictionary! {
         ROUTE_IPV6_INFORMATION 170 "Route-IPv6-Information" Ipv6Prefix
         DELEGATED_IPV6_PREFIX_POOL 171 "Delegated-IPv6-Prefix-Pool" Text
         STATEFUL_IPV6_ADDRESS_POOL 172 "Stateful-IPv6-Address-Pool" Text
+        // From the range for implementations, as pppd, accel-ppp and ABillS use it.
+        SESSION_OCTETS_LIMIT 227 "Session-Octets-Limit" Integer
+        OCTETS_DIRECTION 228 "Octets-Direction" Integer
+        PPPD_UPSTREAM_SPEED_LIMIT 230 "PPPD-Upstream-Speed-Limit" Integer
+        PPPD_DOWNSTREAM_SPEED_LIMIT 231 "PPPD-Downstream-Speed-Limit" Integer
+        // RFC 6929 gives these numbers to extended attributes. accel-ppp's IPoE dictionary, older, uses them for DHCP.
+        DHCP_ROUTER_IP_ADDRESS 241 "DHCP-Router-IP-Address" Ipv4
+        DHCP_MASK 242 "DHCP-Mask" Integer
+        L4_REDIRECT 243 "L4-Redirect" Integer
+        DHCP_OPTION82 245 "DHCP-Option82" Octets
+        ACCEL_REMOTE_ID 246 "AccelRemoteId" Octets
+        ACCEL_CIRCUIT_ID 247 "AccelCircuitId" Octets
+    }
+    vendor::CISCO => {
+        CISCO_AVPAIR 1 "Cisco-AVPair" Text
+        CISCO_ACCOUNT_INFO 250 "Cisco-Account-Info" Text
     }
     vendor::MICROSOFT => {
         MS_CHAP_RESPONSE 1 "MS-CHAP-Response" Hidden
@@ -155,11 +181,34 @@ dictionary! {
         MS_PRIMARY_DNS_SERVER 28 "MS-Primary-DNS-Server" Ipv4
         MS_SECONDARY_DNS_SERVER 29 "MS-Secondary-DNS-Server" Ipv4
     }
+    vendor::HUAWEI => {
+        HUAWEI_INPUT_AVERAGE_RATE 2 "Huawei-Input-Average-Rate" Integer
+        HUAWEI_INPUT_PEAK_RATE 3 "Huawei-Input-Peak-Rate" Integer
+        HUAWEI_OUTPUT_AVERAGE_RATE 5 "Huawei-Output-Average-Rate" Integer
+        HUAWEI_OUTPUT_PEAK_RATE 6 "Huawei-Output-Peak-Rate" Integer
+        HUAWEI_QOS_PROFILE_NAME 31 "Huawei-Qos-Profile-Name" Text
+        HUAWEI_PRIMARY_DNS 135 "Huawei-Primary-DNS" Ipv4
+        HUAWEI_SECONDARY_DNS 136 "Huawei-Secondary-DNS" Ipv4
+        HUAWEI_DOWN_QOS_PROFILE_NAME 182 "Huawei-Down-QOS-Profile-Name" Text
+    }
     vendor::ADSL_FORUM => {
         ADSL_AGENT_CIRCUIT_ID 1 "ADSL-Agent-Circuit-Id" Octets
         ADSL_AGENT_REMOTE_ID 2 "ADSL-Agent-Remote-Id" Octets
         ACTUAL_DATA_RATE_UPSTREAM 129 "Actual-Data-Rate-Upstream" Integer
         ACTUAL_DATA_RATE_DOWNSTREAM 130 "Actual-Data-Rate-Downstream" Integer
+    }
+    vendor::ERX => {
+        ERX_ADDRESS_POOL_NAME 2 "ERX-Address-Pool-Name" Text
+        ERX_PRIMARY_DNS 4 "ERX-Primary-Dns" Ipv4
+        ERX_SECONDARY_DNS 5 "ERX-Secondary-Dns" Ipv4
+        ERX_INGRESS_POLICY_NAME 10 "ERX-Ingress-Policy-Name" Text
+        ERX_EGRESS_POLICY_NAME 11 "ERX-Egress-Policy-Name" Text
+        ERX_QOS_PROFILE_NAME 26 "ERX-Qos-Profile-Name" Text
+        ERX_SERVICE_ACTIVATE 65 "ERX-Service-Activate" Text
+    }
+    vendor::ROARING_PENGUIN => {
+        RP_UPSTREAM_SPEED_LIMIT 1 "RP-Upstream-Speed-Limit" Integer
+        RP_DOWNSTREAM_SPEED_LIMIT 2 "RP-Downstream-Speed-Limit" Integer
     }
     vendor::WISPR => {
         WISPR_BANDWIDTH_MIN_UP 5 "WISPr-Bandwidth-Min-Up" Integer
@@ -168,11 +217,33 @@ dictionary! {
         WISPR_BANDWIDTH_MAX_DOWN 8 "WISPr-Bandwidth-Max-Down" Integer
     }
     vendor::MIKROTIK => {
+        MIKROTIK_RECV_LIMIT 1 "Mikrotik-Recv-Limit" Integer
+        MIKROTIK_XMIT_LIMIT 2 "Mikrotik-Xmit-Limit" Integer
+        MIKROTIK_GROUP 3 "Mikrotik-Group" Text
         MIKROTIK_RATE_LIMIT 8 "Mikrotik-Rate-Limit" Text
+        MIKROTIK_RECV_LIMIT_GIGAWORDS 14 "Mikrotik-Recv-Limit-Gigawords" Integer
+        MIKROTIK_XMIT_LIMIT_GIGAWORDS 15 "Mikrotik-Xmit-Limit-Gigawords" Integer
+        MIKROTIK_TOTAL_LIMIT 17 "Mikrotik-Total-Limit" Integer
+        MIKROTIK_TOTAL_LIMIT_GIGAWORDS 18 "Mikrotik-Total-Limit-Gigawords" Integer
+        MIKROTIK_ADDRESS_LIST 19 "Mikrotik-Address-List" Text
+        MIKROTIK_DELEGATED_IPV6_POOL 22 "Mikrotik-Delegated-IPv6-Pool" Text
     }
     vendor::TANDEM => {
         TANDEM_RATE_DOWN 1 "Tandem-Rate-Down" Integer64
         TANDEM_RATE_UP 2 "Tandem-Rate-Up" Integer64
+        TANDEM_PLAN 3 "Tandem-Plan" Text
+        TANDEM_QUOTA 4 "Tandem-Quota" Integer64
+        TANDEM_GATEWAY 5 "Tandem-Gateway" Ipv4
+        TANDEM_LEASE_TIME 6 "Tandem-Lease-Time" Integer
+    }
+    vendor::NETELASTIC => {
+        NETELASTIC_INPUT_AVERAGE_RATE 2 "NetElastic-Input-Average-Rate" Integer
+        NETELASTIC_INPUT_PEAK_RATE 3 "NetElastic-Input-Peak-Rate" Integer
+        NETELASTIC_OUTPUT_AVERAGE_RATE 5 "NetElastic-Output-Average-Rate" Integer
+        NETELASTIC_OUTPUT_PEAK_RATE 6 "NetElastic-Output-Peak-Rate" Integer
+        NETELASTIC_QOS_PROFILE_NAME 31 "NetElastic-Qos-Profile-Name" Text
+        NETELASTIC_PRIMARY_DNS 135 "NetElastic-Primary-DNS" Ipv4
+        NETELASTIC_SECONDARY_DNS 136 "NetElastic-Secondary-DNS" Ipv4
     }
 }
 
@@ -188,11 +259,13 @@ pub fn by_name(name: &str) -> Option<&'static Definition> {
     DICTIONARY.iter().find(|row| row.name.eq_ignore_ascii_case(name))
 }
 
-/// Formats a value for display according to its type, or in hexadecimal if it is unknown or invalid. Passwords and
+/// Formats a value for display according to its type, or in hexadecimal if it is invalid, or unknown and not text. Passwords and
 /// password hashes are shown as `***`.
 #[must_use]
 pub fn describe(id: AttributeId, octets: &[u8]) -> String {
-    let text = match definition(id).map_or(ValueType::Octets, |row| row.value) {
+    let is_printable = octets.iter().all(|octet| (b' '..=b'~').contains(octet));
+    let unknown = if is_printable { ValueType::Text } else { ValueType::Octets };
+    let text = match definition(id).map_or(unknown, |row| row.value) {
         ValueType::Integer | ValueType::Time => u32::read(octets).map(|v| v.to_string()),
         ValueType::Integer64 => u64::read(octets).map(|v| v.to_string()),
         ValueType::Text => String::read(octets).map(|v| format!("{v:?}")),
@@ -236,7 +309,8 @@ mod tests {
             (attr::TANDEM_RATE_UP, &[0, 0, 0, 1, 0, 0, 0, 0], "4294967296"),
             (attr::DELEGATED_IPV6_PREFIX, &[0, 32, 0x20, 1, 0xd, 0xb8], "2001:db8::/32"),
             (attr::USER_PASSWORD, &[1; 16], "***"),
-            (AttributeId { vendor: 9, number: 1 }, b"a", "0x61"),
+            (AttributeId { vendor: 8, number: 1 }, b"a", "\"a\""),
+            (AttributeId { vendor: 8, number: 1 }, &[0, 0x61], "0x0061"),
         ] {
             assert_eq!(describe(id, octets), want, "{id}");
         }

@@ -207,6 +207,18 @@ pub enum BadValue {
         "{0} bits per second is implausibly low: the unit of this attribute is bits per second"
     )]
     Slow(u64),
+    /// A filter names no firewall alias.
+    #[error("there is no firewall alias of this name")]
+    NoAlias,
+    /// A pool attribute names no pool.
+    #[error("there is no pool of this name")]
+    NoPool,
+    /// A plan attribute names no plan.
+    #[error("there is no plan of this name")]
+    NoPlan,
+    /// Mikrotik-Rate-Limit has a priority or a guaranteed rate. Its other fields are used.
+    #[error("its priority and guaranteed rates have no effect here")]
+    Priority,
     /// The attribute is not supported.
     #[error("has no effect here")]
     NoEffect,

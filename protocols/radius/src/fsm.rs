@@ -387,7 +387,7 @@ impl Client {
         let code = pending.request.code();
         let require_ma = code == Code::AccessRequest && !self.cfg.unsigned;
         verify_response(octets, request, &self.cfg.servers[server].secret, require_ma)?;
-        Answer::read(code, packet).ok_or(DropReason::UnexpectedCode(packet.code))
+        Answer::read(code, packet, &self.cfg.table).ok_or(DropReason::UnexpectedCode(packet.code))
     }
 
     fn give_up(&mut self, token: Token, why: GiveUp, out: &mut Vec<Action>) {

@@ -29,6 +29,7 @@
 //! };
 //! let mut client = Client::new(Config::authentication(vec![server]));
 //! let identity = Identity {
+//!     has_accel_ids: false,
 //!     nas: Nas { identifier: "bng".into(), ..Nas::default() },
 //!     username: "user1@isp".into(),
 //!     session_id: "00000001000000a7".into(),
@@ -86,9 +87,11 @@ mod health;
 mod identifiers;
 mod limits;
 mod random;
+mod rates;
 mod request;
 pub mod server;
 mod session;
+mod table;
 mod wire;
 
 pub use accounting::{Record, Status, TerminateCause, Usage, accounting_on_off};
@@ -100,7 +103,9 @@ pub use dictionary::{
 };
 pub use error::{BadValue, DropReason, EncodeError, GiveUp, Problem, WireError};
 pub use fsm::{Action, Client, Event, Token};
-pub use limits::{INTERIM_S_MIN, Limits, RateLimit};
+pub use limits::{INTERIM_S_MIN, Limits, Names};
+pub use rates::RateLimit;
 pub use request::{Credentials, Request};
 pub use session::{Addresses, Identity, Nas, PortType};
+pub use table::{Mapping, Meaning};
 pub use wire::{Authenticator, Code, PACKET_OCTETS_MAX, Packet};

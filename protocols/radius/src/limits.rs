@@ -1,103 +1,125 @@
-//! Parses a session's rate limits and timers from RADIUS attributes.
+//! Parses a session's rates, plan, quota, timers and filters from RADIUS attributes.
 
-use crate::attributes::Reader;
+use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
-use crate::error::BadValue;
-use model::parse_rate;
+use crate::error::{BadValue, Problem};
+use crate::rates::{self, RateLimit};
+use crate::table;
+use model::{Burst, DhcpSettings, Quota, parse_rate};
 
 /// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
 pub const INTERIM_S_MIN: u32 = 60;
-
-/// Minimum plausible rate. A smaller value was probably meant in kilobits or megabits.
-const BPS_MIN: u64 = 1000;
-
-/// Bits per second in each direction, if specified; 0 means unlimited.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RateLimit {
-    /// Towards the subscriber.
-    pub down_bps: Option<u64>,
-    /// From the subscriber.
-    pub up_bps: Option<u64>,
-}
-
-impl RateLimit {
-    /// Reads the rates. Each direction uses the first of these that specifies it:
-    ///
-    /// 1. Tandem-Rate-Down and Tandem-Rate-Up, in bits per second;
-    /// 2. Mikrotik-Rate-Limit, `UP/DOWN` with k, M or G; the other fields (bursts, priority, guaranteed rate) are
-    ///    ignored;
-    /// 3. WISPr-Bandwidth-Max-Down and -Up, in bits per second, limited to 4.2 Gbit/s.
-    ///
-    /// Tandem's attributes take precedence because they can only be meant for this NAS.
-    fn read(reader: &mut Reader<'_>) -> Self {
-        let ours = Self {
-            down_bps: reader.one_with(attr::TANDEM_RATE_DOWN, plausible),
-            up_bps: reader.one_with(attr::TANDEM_RATE_UP, plausible),
-        };
-        let mikrotik = reader.one_with(attr::MIKROTIK_RATE_LIMIT, |text: String| mikrotik(&text));
-        let wispr = |bps: u32| plausible(bps.into());
-        let wispr = Self {
-            down_bps: reader.one_with(attr::WISPR_BANDWIDTH_MAX_DOWN, wispr),
-            up_bps: reader.one_with(attr::WISPR_BANDWIDTH_MAX_UP, wispr),
-        };
-        ours.or(mikrotik.unwrap_or_default()).or(wispr)
-    }
-
-    fn or(self, other: Self) -> Self {
-        Self { down_bps: self.down_bps.or(other.down_bps), up_bps: self.up_bps.or(other.up_bps) }
-    }
-}
-
-/// Rejects an implausibly low rate.
-fn plausible(bps: u64) -> Result<u64, BadValue> {
-    if (1..BPS_MIN).contains(&bps) { Err(BadValue::Slow(bps)) } else { Ok(bps) }
-}
-
-/// Parses the leading rates of a Mikrotik-Rate-Limit. "rx" is what the router receives, so upload comes first. A single
-/// rate applies to both directions.
-fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
-    let mut rates = String::new();
-    for word in text.split_whitespace() {
-        // Allow spaces before units and around the slash. A word that starts with a digit begins the next field.
-        let continues = rates.is_empty()
-            || rates.ends_with('/')
-            || word.starts_with(|c: char| c == '/' || c.is_ascii_alphabetic());
-        if !continues {
-            break;
-        }
-        rates.push_str(word);
-    }
-    let (up, down) = rates.split_once('/').unwrap_or((&rates, &rates));
-    Ok(RateLimit { down_bps: Some(parse_rate(down)?), up_bps: Some(parse_rate(up)?) })
-}
 
 /// The attributes that an Access-Accept sets and a CoA-Request changes. `None` or an empty list means absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Rates.
     pub rate: RateLimit,
-    /// Session-Timeout in seconds from the session's start.
+    /// Session-Timeout in seconds from the session's start; 0 is no limit.
     pub session_timeout_s: Option<u32>,
-    /// Idle-Timeout in seconds.
+    /// Idle-Timeout in seconds; 0 is no limit.
     pub idle_timeout_s: Option<u32>,
     /// Acct-Interim-Interval in seconds, [`INTERIM_S_MIN`] at least.
     pub interim_s: Option<u32>,
     /// Filter-Id values, in order.
     pub filters: Vec<String>,
+    /// Filter names from other attributes, such as Mikrotik-Address-List.
+    pub lists: Vec<(AttributeId, String)>,
+    /// Names that may be that of a plan, the preferred one first.
+    pub plans: Vec<(AttributeId, String)>,
+    /// The burst that belongs to the rates.
+    pub burst: Option<Burst>,
+    /// Limits on the session's traffic.
+    pub quota: Option<Quota>,
+    /// Name of the pool for the IPv4 address.
+    pub pool: Option<String>,
+    /// Settings for a DHCP client.
+    pub dhcp: DhcpSettings,
     /// Class attributes: opaque, echoed in all later accounting records.
     pub class: Vec<Vec<u8>>,
 }
 
+/// Tells which names the configuration knows.
+#[derive(Clone, Copy)]
+pub struct Names<'a> {
+    /// Whether a name is a firewall alias or a filter of the walled garden.
+    pub is_filter: &'a dyn Fn(&str) -> bool,
+    /// Whether a name is a plan.
+    pub is_plan: &'a dyn Fn(&str) -> bool,
+}
+
 impl Limits {
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Self {
-        Self {
-            rate: RateLimit::read(reader),
-            session_timeout_s: reader.number(attr::SESSION_TIMEOUT, 1, u32::MAX),
-            idle_timeout_s: reader.number(attr::IDLE_TIMEOUT, 1, u32::MAX),
+    /// Adds the attributes with a built-in meaning to those that the `configured` rows have given.
+    pub(crate) fn read(reader: &mut Reader<'_>, configured: Self) -> Self {
+        let rate = configured.rate.or(RateLimit::read(reader));
+        let mut limits = Self {
+            rate,
+            burst: rates::read_burst(reader, rate),
+            session_timeout_s: reader.one(attr::SESSION_TIMEOUT),
+            idle_timeout_s: reader.one(attr::IDLE_TIMEOUT),
             interim_s: interim(reader),
             filters: reader.all(attr::FILTER_ID),
             class: reader.all(attr::CLASS),
+            ..configured
+        };
+        table::read_built_in(reader, &mut limits);
+        limits
+    }
+
+    /// Returns the name of the plan, after [`Limits::resolve`].
+    #[must_use]
+    pub fn plan(&self) -> Option<&str> {
+        self.plans.first().map(|(_, name)| &**name)
+    }
+
+    /// Interprets the names. A Filter-Id is a filter, else a plan, else a rate. Afterwards all filters are in `filters`.
+    /// Returns the names that mean nothing; they stay, since the configuration may get them later.
+    pub fn resolve(&mut self, Names { is_filter, is_plan }: Names<'_>) -> Vec<Problem> {
+        let mut named = Vec::new();
+        for name in std::mem::take(&mut self.filters) {
+            match rates::filter_id(&name) {
+                _ if is_filter(&name) => named.push((attr::FILTER_ID, name)),
+                _ if is_plan(&name) => self.plans.push((attr::FILTER_ID, name)),
+                Some(rate) => self.rate = self.rate.or(rate),
+                None => named.push((attr::FILTER_ID, name)),
+            }
         }
+        named.append(&mut self.lists);
+        if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)) {
+            self.plans = vec![plan.clone()];
+        } else {
+            self.policy_names_as_rates();
+        }
+        let problem = |(attribute, name): &(AttributeId, String), why| Problem {
+            attribute: *attribute,
+            value: format!("{name:?}"),
+            why,
+        };
+        let filters = named
+            .iter()
+            .filter(|(_, name)| !is_filter(name))
+            .map(|one| problem(one, BadValue::NoAlias));
+        let plans = self
+            .plans
+            .iter()
+            .filter(|(_, name)| !is_plan(name))
+            .map(|one| problem(one, BadValue::NoPlan));
+        let problems = filters.chain(plans).collect();
+        self.filters = named.into_iter().map(|(_, name)| name).collect();
+        problems
+    }
+
+    /// Takes Juniper's policy names for rates if they are written like `20M`.
+    fn policy_names_as_rates(&mut self) {
+        self.plans.retain(|(attribute, name)| {
+            let bps = parse_rate(name).ok().filter(|_| name.ends_with(char::is_alphabetic));
+            let rate = RateLimit {
+                down_bps: bps.filter(|_| *attribute == attr::ERX_EGRESS_POLICY_NAME),
+                up_bps: bps.filter(|_| *attribute == attr::ERX_INGRESS_POLICY_NAME),
+            };
+            self.rate = self.rate.or(rate);
+            rate == RateLimit::default()
+        });
     }
 }
 
@@ -114,31 +136,36 @@ fn interim(reader: &mut Reader<'_>) -> Option<u32> {
 mod tests {
     use super::*;
 
+    fn resolved(filters: &[&str], lists: &[&str]) -> (Limits, Vec<String>) {
+        let owned = |names: &[&str]| -> Vec<String> {
+            names.iter().map(|name| (*name).to_owned()).collect()
+        };
+        let mut limits = Limits {
+            filters: owned(filters),
+            lists: owned(lists)
+                .into_iter()
+                .map(|name| (attr::MIKROTIK_ADDRESS_LIST, name))
+                .collect(),
+            ..Limits::default()
+        };
+        let problems = limits.resolve(Names {
+            is_filter: &|name| ["debtors", "100"].contains(&name),
+            is_plan: &|_| false,
+        });
+        (
+            limits,
+            problems
+                .iter()
+                .map(|problem| format!("{} {}", problem.attribute, problem.value))
+                .collect(),
+        )
+    }
+
     #[test]
-    fn mikrotik_rate_has_the_upload_first() {
-        let rate = |down, up| Some(RateLimit { down_bps: Some(down), up_bps: Some(up) });
-        let billing = "206848k/206848k 0k/0k 0k/0k 0/0 8 103424k/103424k";
-        for (text, want) in [
-            ("10M/50M", rate(50_000_000, 10_000_000)),
-            ("512k", rate(512_000, 512_000)),
-            ("1000000/2G", rate(2_000_000_000, 1_000_000)),
-            ("10M/50M 20M/100M 10M/50M 8/8 5", rate(50_000_000, 10_000_000)),
-            ("0/0", rate(0, 0)),
-            ("", None),
-            ("/", None),
-            ("10M/", None),
-            ("+5/5", None),
-            ("10M/5M 20M/10M 8M/4M 16/16 8", rate(5_000_000, 10_000_000)),
-            (billing, rate(206_848_000, 206_848_000)),
-            ("10 M/5 M", rate(5_000_000, 10_000_000)),
-            ("10 M / 5 M 20 M/10 M", rate(5_000_000, 10_000_000)),
-            ("10Mbps/5Mbps", rate(5_000_000, 10_000_000)),
-            ("10,5M/5M", rate(5_000_000, 10_500_000)),
-            ("10/5", None),
-            ("10MB/5MB", None),
-            ("18446744073709551615k", None),
-        ] {
-            assert_eq!(mikrotik(text).ok(), want, "{text:?}");
-        }
+    fn a_filter_id_is_an_alias_before_it_is_a_rate() {
+        let (limits, problems) = resolved(&["100", "2000/500", "gold"], &["debtors", "10M"]);
+        assert_eq!(limits.rate, RateLimit { down_bps: Some(2_000_000), up_bps: Some(500_000) });
+        assert_eq!(limits.filters, ["100", "gold", "debtors", "10M"]);
+        assert_eq!(problems, [r#"Filter-Id "gold""#, r#"Mikrotik-Address-List "10M""#]);
     }
 }

@@ -1,8 +1,8 @@
 //! Attributes that identify the NAS and a session.
 
-use crate::attributes::Attributes;
+use crate::attributes::{AttributeId, Attributes};
 use crate::dictionary::attr;
-use model::Ipv6Net;
+use model::{Ipv6Net, NatBlock};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Service-Type Framed. RFC 2865 §5.6.
@@ -10,6 +10,15 @@ pub(crate) const SERVICE_FRAMED: u32 = 2;
 
 /// Framed-Protocol: PPP. RFC 2865 §5.7.
 pub(crate) const PROTOCOL_PPP: u32 = 1;
+
+/// The first attribute with an extended type. RFC 6929 §3.1.
+const EXTENDED_TYPE_1: AttributeId = AttributeId { vendor: 0, number: 241 };
+// The extended type IP-Port-Range and its TLVs. RFC 8045 §7.
+const IP_PORT_RANGE: u8 = 6;
+const PORT_EXT_IPV4_ADDR: u8 = 3;
+const PORT_ALLOC: u8 = 8;
+const PORT_RANGE_START: u8 = 9;
+const PORT_RANGE_END: u8 = 10;
 
 /// The NAS identity, shared by all nodes. Servers use it to look up sessions, and reject packets from an unknown NAS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,6 +72,8 @@ pub struct Identity {
     pub circuit_id: Vec<u8>,
     /// ADSL-Agent-Remote-Id, likewise.
     pub remote_id: Vec<u8>,
+    /// Whether the two are also sent as AccelCircuitId and AccelRemoteId.
+    pub has_accel_ids: bool,
 }
 
 impl Identity {
@@ -83,6 +94,10 @@ impl Identity {
         attributes.push(attr::ACCT_SESSION_ID, &self.session_id);
         attributes.push(attr::ADSL_AGENT_CIRCUIT_ID, &self.circuit_id);
         attributes.push(attr::ADSL_AGENT_REMOTE_ID, &self.remote_id);
+        if self.has_accel_ids {
+            attributes.push(attr::ACCEL_CIRCUIT_ID, &self.circuit_id);
+            attributes.push(attr::ACCEL_REMOTE_ID, &self.remote_id);
+        }
     }
 }
 
@@ -97,6 +112,8 @@ pub struct Addresses {
     pub link_prefix: Option<Ipv6Net>,
     /// Delegated-IPv6-Prefix.
     pub delegated_prefix: Option<Ipv6Net>,
+    /// CGNAT port blocks.
+    pub port_blocks: Vec<NatBlock>,
 }
 
 impl Addresses {
@@ -105,5 +122,22 @@ impl Addresses {
         attributes.push_some(attr::FRAMED_IPV6_ADDRESS, self.ipv6.as_ref());
         attributes.push_some(attr::FRAMED_IPV6_PREFIX, self.link_prefix.as_ref());
         attributes.push_some(attr::DELEGATED_IPV6_PREFIX, self.delegated_prefix.as_ref());
+    }
+
+    /// Adds an IP-Port-Range for each port block. RFC 8045 §3.1.2.
+    pub(crate) fn push_port_blocks(&self, attributes: &mut Attributes, is_released: bool) {
+        for block in &self.port_blocks {
+            let fields = [
+                (PORT_ALLOC, 1 + u32::from(is_released)),
+                (PORT_RANGE_START, block.first_port.into()),
+                (PORT_RANGE_END, block.last_port.into()),
+                (PORT_EXT_IPV4_ADDR, block.public.into()),
+            ];
+            let tlv =
+                |(number, value): (u8, u32)| [number, 6].into_iter().chain(value.to_be_bytes());
+            let value: Vec<u8> =
+                [IP_PORT_RANGE].into_iter().chain(fields.into_iter().flat_map(tlv)).collect();
+            attributes.push(EXTENDED_TYPE_1, &value);
+        }
     }
 }

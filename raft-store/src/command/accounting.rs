@@ -53,8 +53,9 @@ pub struct ChangeTerms {
 
 message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
+    station_ids, dhcp,
 });
-message!(Terms = Terms, "terms" { session_timeout_s, idle_timeout_s, interim_s, filters, class, });
+message!(Terms = Terms, "terms" { session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, });
 message!(Usage = Usage, "usage" { octets_up, packets_up, octets_down, packets_down, });
 message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, });
 message!(AccountingUpdate = AccountingUpdate, "accounting_update" { delivered, counted, day, checkpoints, });

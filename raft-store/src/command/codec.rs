@@ -118,6 +118,8 @@ impl From<&Command> for proto::Command {
             Command::NoteGap(note) => Kind::NoteGap(note.into()),
             Command::Hold(request) => Kind::Hold(request.into()),
             Command::EndHold(end) => Kind::EndHold(end.into()),
+            Command::AddPortBlock(session) => Kind::AddPortBlock(session.0),
+            Command::PutPlans(plans) => Kind::PutPlans(plans.into()),
             Command::Sessions(batch) => Kind::Sessions(batch.into()),
             Command::SetRate { session, rate } => {
                 Kind::SetRate(proto::SetRate { session: session.0, rate: Some(rate.into()) })
@@ -207,6 +209,8 @@ impl TryFrom<proto::Command> for Command {
             Kind::NoteGap(note) => Self::NoteGap(note.try_into()?),
             Kind::Hold(request) => Self::Hold(request.try_into()?),
             Kind::EndHold(end) => Self::EndHold(end.try_into()?),
+            Kind::AddPortBlock(session) => Self::AddPortBlock(SessionId(session)),
+            Kind::PutPlans(plans) => Self::PutPlans(plans.try_into()?),
             Kind::Sessions(batch) => Self::Sessions(batch.try_into()?),
             Kind::SetRate(proto::SetRate { session, rate }) => Self::SetRate {
                 session: SessionId(session),
@@ -276,4 +280,6 @@ one_of!(SessionOp = session_op, "session_op" {
     Ipv6Lease(lease),
     Ipv6Decline "ipv6_decline" { session },
     HostUp(host),
+    MarkQuota "mark_quota" { session, is_used_up },
+    Reauthorise "reauthorise" { session, rate, authorisation },
 });

@@ -4,23 +4,26 @@ use super::field::{Field, message, nested_message, required};
 use super::{CommandError, proto};
 use crate::state::{JoinToken, NatRecord};
 use model::{
-    ApiRole, ApiUser, Attachment, DhcpSession, Group, Ipv4Range, NatBlock, NatPool, Node, NodeRole,
-    Placement, Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, Totp, UnixMs, Vlans,
+    ApiRole, ApiUser, Attachment, DhcpSession, ExtraBlock, Group, Ipv4Range, NatBlock, NatPool,
+    Node, NodeRole, Placement, Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, Totp,
+    UnixMs, Vlans,
 };
 
 message!(Node = Node, "node" { id, name, role, raft_addr, lease_addr, api_addr, });
 message!(Rate = Rate, "rate" { down_bps, up_bps, });
 message!(Pool = Pool, "pool" {
     name, group, service, range, prefix_len, gateway, dns, lease_s, nat, rate, reservations, ipv6, relays,
+    options,
 });
-message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, });
+message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, extra_blocks, });
 message!(Subscriber = Subscriber, "subscriber" {
-    username, password, rate, address, pool, is_suspended = suspended, plan, note,
+    username, password, rate, address, pool, is_suspended = suspended, plan, note, is_restricted = restricted, prefix,
+    routes,
 });
 message!(Totp = Totp, "totp" { secret, active, last_step, recovery, });
 message!(Session = Session, "session" {
     id, group, attachment, kind, username, address, pool, rate, nat, authorisation, ipv6,
-    started_at = started_at_ms, created, modified,
+    started_at = started_at_ms, created, modified, extra_blocks, policy,
 });
 message!(PppoeSession = PppoeSession, "pppoe_session" {
     sid, local_magic, peer_magic, mtu, mru, agent,
@@ -29,6 +32,7 @@ message!(DhcpSession = DhcpSession, "dhcp_session" {
     client_id, hostname, relay_info, expires_at = expires_at_ms, router, disallowed,
 });
 message!(NatBlock = NatBlock, "nat_block" { public, first_port, last_port, });
+message!(ExtraBlock = ExtraBlock, "extra_block" { block, since = since_ms, });
 message!(NatRecord = SnapshotNatRecord, "nat_record" {
     session, block, address, mac, username, from = from_ms, until = until_ms,
 });
@@ -102,6 +106,11 @@ nested_message!(Group = Group);
 /// Returns whether the subscriber uses only fields that exist at level 1.
 pub(super) fn is_level_1_subscriber(user: &Subscriber) -> bool {
     !user.is_suspended && user.plan.is_empty() && user.note.is_empty()
+}
+
+/// Returns whether the subscriber uses a field that level 9 added.
+pub(super) fn is_level_9_subscriber(user: &Subscriber) -> bool {
+    user.is_restricted || user.prefix.is_some() || !user.routes.is_empty()
 }
 
 /// Returns whether the API user uses only fields and roles that exist at level 1.

@@ -2,8 +2,8 @@
 
 use super::CommandError;
 use model::{
-    Arrival, BanScope, ClusterId, DownReason, Epoch, GroupId, GroupService, MacAddr, MoveReason,
-    NodeId, NodeRole, PortId, Revision, Secret, SessionId, UnixMs,
+    Arrival, BanScope, ClusterId, DownReason, Epoch, GroupId, GroupService, LoginResult, MacAddr,
+    MoveReason, NodeId, NodeRole, PortId, Restriction, Revision, Secret, SessionId, UnixMs,
 };
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -215,13 +215,15 @@ enumeration! {
     BanScope { All, Icmp }
     DownReason {
         UserRequest, LostCarrier, Expired, AdminReset, Declined, Replaced, NegotiationFailed, SessionTimeout,
-        IdleTimeout
+        IdleTimeout, QuotaUsedUp
     }
     GroupService { Pppoe, Dhcp }
     MoveReason {
         Operator, NoOwner, OwnerLost, GivenUp, Drained, Stopping, BetterFound, Preferred
     }
     NodeRole { Data, Witness }
+    LoginResult { Accepted, Rejected, Unanswered }
+    Restriction { Reject, Customer, Filter, Plan, Pool, Quota }
 }
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {

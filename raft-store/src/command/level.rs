@@ -80,5 +80,17 @@ pub const LEVEL_CHECKPOINTS: u32 = 9;
 /// Level that adds the settings of the lease limits. Their default waits for it, so that it can be turned off.
 pub const LEVEL_LEASE_LIMITS: u32 = 9;
 
+/// A released CGNAT port block is not reused for two minutes while others are free.
+pub(crate) const LEVEL_BLOCK_REUSE: u32 = 9;
+
+/// Level that adds further CGNAT port blocks for a session.
+pub(crate) const LEVEL_EXTRA_BLOCKS: u32 = 9;
+
 /// Level that adds holds, which let an active node forward without a quorum.
 pub const LEVEL_HOLDS: u32 = 9;
+
+/// Level that adds plans, quotas, bursts, the walled garden, pool selectors and addresses outside the pools.
+pub const LEVEL_PLANS: u32 = 9;
+
+/// IPv6 neighbours, networks and static routes in the configuration, and exceptions in stored blocklists.
+pub const LEVEL_IPV6_ROUTING: u32 = 9;

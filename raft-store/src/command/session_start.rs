@@ -26,7 +26,8 @@ pub struct PppoeUp {
     pub rate: Option<Rate>,
     /// Required address. `None` uses the subscriber's fixed address or allocates from the pool.
     pub address: Option<Ipv4Addr>,
-    /// Required pool. `None` uses the subscriber's pool, or else the group's pools in name order.
+    /// Required pool. `None` uses the subscriber's pool, then its plan's, then the pools that
+    /// select it, then the group's default pools in name order.
     pub pool: Option<String>,
     /// Circuit ID and remote ID of the access line.
     pub agent: AgentIds,
@@ -36,6 +37,8 @@ pub struct PppoeUp {
     pub authorisation: Option<Box<Authorisation>>,
     /// Requested IPv6 prefixes. `None` allocates them from the pool.
     pub ipv6: Option<Box<Ipv6Request>>,
+    /// The PPPoE service name, if a pool selects by it.
+    pub service_name: String,
 }
 
 impl PppoeUp {
@@ -57,6 +60,7 @@ impl PppoeUp {
             limits: SessionLimits::default(),
             authorisation: None,
             ipv6: None,
+            service_name: String::new(),
         }
     }
 }
@@ -110,6 +114,7 @@ impl LeaseGrant {
 
 message!(PppoeUp = PppoeUp, "pppoe_up" {
     attachment, sid, username, local_magic, peer_magic, mtu, mru, rate, address, pool, agent, limits, authorisation, ipv6,
+    service_name,
 });
 message!(LeaseGrant = LeaseGrant, "lease_grant" {
     attachment, client_id, hostname, relay_info, address, lease_s, pool, rate, authorisation, ipv6, router,

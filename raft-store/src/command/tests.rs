@@ -1,6 +1,7 @@
 //! Golden tests for the encoding of commands and replies: a log written by any build must stay readable.
 
 use super::*;
+use model::{AgentIds, Attachment};
 use model::{
     ApiRole, Collection, DhcpSession, GroupService, Line, MacAddr, NatBlock, NatPool, Placement,
     PortId, PppoeSession, Reservation, ReservationKey, Revision, Session, SessionKind,
@@ -13,6 +14,7 @@ mod history;
 mod hold;
 mod ipv6;
 mod malformed;
+mod plan;
 mod policy;
 mod routed;
 mod subscribers;
@@ -69,11 +71,13 @@ fn pool() -> Pool {
         nat: Some(NatPool {
             public: "198.51.100.1-198.51.100.4".parse().unwrap(),
             ports_per_block: 1024,
+            extra_blocks: 0,
         }),
         rate: Rate { down_bps: 100_000_000, up_bps: 20_000_000 },
         reservations: imbl::OrdMap::new(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
+        options: Default::default(),
     }
 }
 
@@ -145,6 +149,8 @@ fn put_static() -> PutStatic {
 
 fn session(kind: SessionKind) -> Session {
     Session {
+        extra_blocks: Vec::new(),
+
         id: SessionId(8193),
         group: GroupId(1),
         attachment: attachment(),
@@ -163,6 +169,7 @@ fn session(kind: SessionKind) -> Session {
         started_at: UnixMs(1_700_000_000_000),
         created: Revision(2),
         modified: Revision(3),
+        policy: Default::default(),
     }
 }
 
@@ -233,9 +240,9 @@ fn commands() -> Vec<Command> {
         Command::CheckSession { session: SessionId(8193), revision: Revision(300) },
     ];
     commands.extend(ops().into_iter().map(batch));
-    commands.extend(documents());
-    commands.extend(history::commands().into_iter().chain(hold::commands()));
-    commands.push(change_api_user());
+    commands.extend(documents().into_iter().chain(history::commands()));
+    commands.extend(hold::commands().into_iter().chain(plan::commands()));
+    commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);
     commands
 }
 
@@ -330,6 +337,8 @@ fn variant_index(command: &Command) -> usize {
             SessionOp::Ipv6Lease(_) => 35,
             SessionOp::Ipv6Decline { .. } => 36,
             SessionOp::HostUp(_) => 39,
+            SessionOp::MarkQuota { .. } => 52,
+            SessionOp::Reauthorise { .. } => 53,
         },
         Command::Documents(batch) => match batch.ops[0] {
             DocumentOp::Put { .. } => 23,
@@ -353,6 +362,8 @@ fn variant_index(command: &Command) -> usize {
         Command::NoteGap(_) => 47,
         Command::Hold(_) => 48,
         Command::EndHold(_) => 49,
+        Command::AddPortBlock(_) => 50,
+        Command::PutPlans(_) => 51,
     }
 }
 
@@ -480,7 +491,7 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..50).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..54).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

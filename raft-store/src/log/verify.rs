@@ -80,8 +80,12 @@ pub(crate) fn open(
     let (last, memberships) = scan(engine.as_ref(), purged)?;
     let (last, marked) = (last.or(purged), mark.is_some());
     let mark = mark.unwrap_or_default();
-    let opened = Opened { engine, mark_file, mark, vote, committed, purged, last, memberships };
+    let mut opened = Opened { engine, mark_file, mark, vote, committed, purged, last, memberships };
     check_mark(&opened, marked)?;
+    if !marked {
+        // The log is new. Its first write reaches the disk before that write's mark, and must not look like a lost mark.
+        opened.mark_file.write(&mark, true)?;
+    }
     Ok(opened)
 }
 

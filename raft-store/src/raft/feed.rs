@@ -246,6 +246,7 @@ mod tests {
             pool: "p".to_owned(),
             rate: model::Rate::default(),
             nat: None,
+            extra_blocks: Vec::new(),
             authorisation: Some(Box::new(model::Authorisation {
                 terms: model::Terms { class: vec![vec![7; class]], ..Default::default() },
                 ..Default::default()
@@ -254,6 +255,7 @@ mod tests {
             started_at: UnixMs(0),
             created: Revision(1),
             modified: Revision(1),
+            policy: Default::default(),
         };
         let of = |class| change_size(&Change::SessionUp(Arc::new(session(class))));
         assert_eq!(of(10_000) - of(0), 10_000);

@@ -211,12 +211,22 @@ impl State {
         let mut new = Session::clone(&session);
         // A session without authorisation attributes has no terms to change.
         let auth = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
+        let has_rate = change.down_bps.or(change.up_bps).is_some();
+        // New rates or a new plan replace the session's own rates, and the burst that came with them.
+        if has_rate || change.terms.plan.is_some() {
+            (auth.terms.burst, new.policy.own_rate) = (None, None);
+        }
         auth.terms.change(&change.terms);
         check_authorisation(Some(&**auth))?;
-        new.rate.down_bps = change.down_bps.unwrap_or(new.rate.down_bps);
-        new.rate.up_bps = change.up_bps.unwrap_or(new.rate.up_bps);
+        if has_rate {
+            let old = session.policy.own_rate.unwrap_or(session.rate);
+            let down_bps = change.down_bps.unwrap_or(old.down_bps);
+            let rate = model::Rate { down_bps, up_bps: change.up_bps.unwrap_or(old.up_bps) };
+            Self::set_own_rate(self.level, &mut new, rate);
+        }
+        self.derive_policy(&mut new);
         if new != *session {
-            self.change(&session, effects, |session| *session = new);
+            self.store_version(new, effects);
         }
         Ok(())
     }

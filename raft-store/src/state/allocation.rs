@@ -1,9 +1,13 @@
-//! IPv4 address allocation for new sessions.
+//! Allocation of IPv4 addresses and CGNAT port blocks for new sessions.
 
 use super::State;
 use super::pool::PoolState;
-use crate::command::Refusal;
-use model::{DhcpClient, GroupId, GroupService, Pool, Session, Subscriber};
+use super::session::NewSession;
+use crate::command::{LEVEL_BLOCK_REUSE, LEVEL_SPREAD_BLOCKS, Refusal};
+use model::{
+    DhcpClient, GroupId, GroupService, NatBlock, Pool, PoolSelection, Session, SessionId,
+    Subscriber,
+};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -18,6 +22,10 @@ pub(super) struct AddressRequest<'a> {
     pub(super) address: Option<Ipv4Addr>,
     /// Required pool.
     pub(super) pool: Option<&'a str>,
+    /// What selects a pool if none is required.
+    pub(super) selection: PoolSelection<'a>,
+    /// Whether the required address comes from RADIUS, and may thus lie outside all pools.
+    pub(super) is_framed: bool,
     /// Sessions that the new one replaces. Their resources count as free.
     pub(super) replaced: &'a [Arc<Session>],
     /// The replaced session whose address is reused if possible.
@@ -41,20 +49,19 @@ impl State {
         &self,
         request: &AddressRequest<'_>,
     ) -> Result<(Arc<model::Pool>, Ipv4Addr), Refusal> {
-        let mut pools: Vec<&PoolState> =
-            self.pool_states_of(request.group, request.service).collect();
-        if let Some(name) = request.pool {
-            pools.retain(|pool| pool.pool.name == name);
-        }
-        let Some(first) = pools.first() else { return Err(Refusal::UnknownPool) };
+        let scope = (request.group, request.service);
+        let pools = self.pools_for(scope, request.pool, request.selection);
+        let pools: Vec<&PoolState> =
+            pools.iter().filter_map(|pool| self.pools.get(&pool.name)).collect();
         if let Some(address) = request.address {
-            let pool = self.pool_for(&pools, address).ok_or(Refusal::AddressOutsidePool)?;
+            let pool = self.pool_of_fixed(request, &pools, address)?;
             return if self.is_assignable(request, address) {
                 Ok((Arc::clone(&pool.pool), address))
             } else {
                 Err(Refusal::AddressTaken)
             };
         }
+        let Some(first) = pools.first() else { return Err(Refusal::UnknownPool) };
         let reuse_address = |session: &Session| {
             let pool = pools.iter().find(|pool| pool.pool.name == session.pool)?;
             let fits = pool.admits(session.address) && self.is_assignable(request, session.address);
@@ -69,6 +76,52 @@ impl State {
             .ok_or_else(|| Refusal::PoolExhausted { pool: first.pool.name.clone() })
     }
 
+    /// Returns the pool of a session with a required address. `pools` are those that it would otherwise draw from.
+    fn pool_of_fixed<'a>(
+        &'a self,
+        request: &AddressRequest<'_>,
+        pools: &[&'a PoolState],
+        address: Ipv4Addr,
+    ) -> Result<&'a PoolState, Refusal> {
+        let all: Vec<&PoolState> = self.pool_states_of(request.group, request.service).collect();
+        let searched = if request.pool.is_some() { pools } else { &all };
+        let first = *pools.first().or(searched.first()).ok_or(Refusal::UnknownPool)?;
+        let external = || (request.is_framed && self.is_external(address)).then_some(first);
+        self.pool_for(searched, address).or_else(external).ok_or(Refusal::AddressOutsidePool)
+    }
+
+    /// Returns the constraints on the address of a new session of this customer.
+    pub(super) fn address_request<'a>(
+        &'a self,
+        draft: &'a NewSession<'_>,
+        user: Option<&'a Subscriber>,
+    ) -> AddressRequest<'a> {
+        let (group, service) = (draft.group, draft.kind.service());
+        let address = draft.address.or_else(|| user.and_then(|user| user.address));
+        // A fixed address decides the pool, whatever the plan says.
+        let named = || match address {
+            Some(_) => user?.pool.as_deref(),
+            None => self.named_pool((group, service), draft.authorisation, user),
+        };
+        AddressRequest {
+            group,
+            service,
+            // Use the stored name: a MAC address may be spelled differently in the subscriber record.
+            username: user.map_or(draft.username, |user| &user.username),
+            client: DhcpClient::at(*draft.attachment, &draft.kind),
+            address,
+            pool: draft.pool.or_else(named),
+            selection: PoolSelection {
+                vlan: draft.attachment.vlans.outer,
+                service_name: draft.service_name,
+                username: draft.username,
+            },
+            is_framed: draft.address.is_some() && draft.authorisation.is_some(),
+            replaced: draft.replaced,
+            predecessor: draft.predecessor,
+        }
+    }
+
     /// Returns a subscriber's fixed address if a DHCP client with that name could get it from `pool` now.
     #[must_use]
     pub fn fixed_address(&self, pool: &Pool, user: &Subscriber) -> Option<Ipv4Addr> {
@@ -79,10 +132,13 @@ impl State {
             client: None,
             address: Some(user.address?),
             pool: Some(&pool.name),
+            selection: PoolSelection::default(),
+            is_framed: false,
             replaced: &[],
             predecessor: None,
         };
-        self.select_address(&request).ok().map(|(_, address)| address)
+        let (chosen, address) = self.select_address(&request).ok()?;
+        (chosen.name == pool.name).then_some(address)
     }
 
     /// Returns the pool of a fixed address, matching by range first and then by subnet.
@@ -111,6 +167,15 @@ impl State {
             && !self.gateways.contains_key(&address)
     }
 
+    /// Allocates a port block for a new session, if its pool has CGNAT. Avoids blocks that were just released, since
+    /// packets for them may still arrive.
+    pub(super) fn allocate_block(&mut self, pool: &Pool, id: SessionId) -> Option<NatBlock> {
+        let start = if self.level >= LEVEL_SPREAD_BLOCKS { spread(id) } else { 0 };
+        let log = Some(&self.nat_log).filter(|_| self.level >= LEVEL_BLOCK_REUSE);
+        let space = self.nat.get_mut(&pool.nat.as_ref()?.public.first)?;
+        space.allocate(start, self.time, |block| log?.released_at(block))
+    }
+
     /// Refuses if no CGNAT port block would be free for a session in this pool.
     pub(super) fn check_blocks(
         &self,
@@ -125,4 +190,10 @@ impl State {
         }
         Err(Refusal::NatExhausted { pool: pool.name.clone() })
     }
+}
+
+/// Hashes a session id, so that consecutive ids give distant port blocks.
+fn spread(id: SessionId) -> u64 {
+    // 2^64 divided by the golden ratio.
+    id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16
 }

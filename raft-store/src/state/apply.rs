@@ -3,6 +3,7 @@
 
 use super::State;
 use super::clients::Lookup;
+use super::plans::Outdated;
 use crate::change::Change;
 use crate::command::{Command, Entry, Refusal, Reply, RequestId};
 use model::{GroupId, Revision};
@@ -14,17 +15,25 @@ pub(super) struct Effects {
     pub(super) changes: Vec<Change>,
     /// Groups whose sessions or settings changed.
     touched: BTreeSet<GroupId>,
+    pub(super) outdated: Outdated,
 }
 
 impl Effects {
     pub(super) fn new(revision: Revision) -> Self {
-        Self { revision, changes: Vec::new(), touched: BTreeSet::new() }
+        Self {
+            revision,
+            changes: Vec::new(),
+            touched: BTreeSet::new(),
+            outdated: Outdated::default(),
+        }
     }
 
     /// Merges the effects of a part of the entry that was applied to a trial copy.
     pub(super) fn join(&mut self, part: Self) {
         self.changes.extend(part.changes);
         self.touched.extend(part.touched);
+        self.outdated.is_all |= part.outdated.is_all;
+        self.outdated.customers.extend(part.outdated.customers);
     }
 
     pub(super) fn push(&mut self, change: Change) {
@@ -52,6 +61,7 @@ impl State {
         }
         let mut effects = Effects::new(revision);
         let reply = self.run(&entry.command, &mut effects).unwrap_or_else(Reply::Refused);
+        self.update_policies(&mut effects);
         for id in effects.touched {
             if let Some(group) = self.groups.get_mut(&id) {
                 debug_assert!(group.revision <= revision, "the revision of group {id} decreased");
@@ -111,6 +121,8 @@ impl State {
             Command::Hold(request) => self.put_hold(*request, effects.revision)?,
             Command::EndHold(end) => self.end_hold(*end)?,
             Command::Sessions(batch) => return self.session_batch(batch, effects),
+            Command::AddPortBlock(session) => self.add_port_block(*session, effects)?,
+            Command::PutPlans(plans) => self.put_plans(plans, effects)?,
             Command::SetRate { session, rate } => self.set_rate(*session, *rate, effects)?,
             Command::Disconnect { session, reason } => {
                 self.disconnect(*session, *reason, effects)?;

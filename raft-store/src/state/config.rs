@@ -1,4 +1,4 @@
-//! Validates and applies changes to groups, pools and local subscribers.
+//! Validates and applies changes to groups and pools.
 
 use super::apply::Effects;
 use super::nat::{NatSpace, blocks_per_address};
@@ -7,19 +7,14 @@ use super::pool::PoolState;
 use super::ranges::RangeSet;
 use super::{SID_MAX, State, reservations};
 use crate::change::Change;
-use crate::command::{LEVEL_KEPT_PASSWORDS, Refusal};
-use model::{
-    Group, GroupId, GroupService, Ipv4Range, Ipv6Net, NatPool, Placement, Pool, Session, Subscriber,
-};
+use crate::command::Refusal;
+use model::{Group, GroupId, GroupService, Ipv4Range, Ipv6Net, NatPool, Placement, Pool, Session};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 const POOLS_MAX: usize = 4096;
-const SUBSCRIBERS_MAX: usize = 1 << 20;
 /// Maximum length of a name in bytes. It fits a PPP user name (RFC 1334 §2.2.1 allows 255).
 const NAME_MAX: usize = 255;
-/// Maximum length of a subscriber's plan or note in bytes.
-const TEXT_MAX: usize = 1024;
 /// Maximum length of a list in a group or pool.
 const LIST_MAX: usize = 64;
 /// Maximum public addresses per CGNAT pool.
@@ -71,6 +66,9 @@ fn check_nat(nat: &NatPool) -> Result<(), Refusal> {
     }
     if blocks_per_address(nat.ports_per_block) == 0 {
         return invalid(format!("a block of {} ports fits nowhere", nat.ports_per_block));
+    }
+    if nat.extra_blocks > model::ExtraBlock::MAX {
+        return invalid(format!("a session has at most {} extra blocks", model::ExtraBlock::MAX));
     }
     Ok(())
 }
@@ -143,7 +141,7 @@ fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     // owner.
     if let (Some(a), Some(b)) = (&pool.nat, &other.nat)
         && overlap(a.public, b.public)
-        && (a != b || pool.group != other.group)
+        && (!a.has_blocks_of(b) || pool.group != other.group)
     {
         return clash("the public range overlaps that");
     }
@@ -229,6 +227,7 @@ impl State {
         trial.attach_pool(pool, old.as_ref())?;
         *self = trial;
         if let Some(old) = old {
+            effects.outdated.is_all |= old.pool.options != pool.options;
             effects.touch(old.pool.group);
         }
         effects.touch(pool.group);
@@ -317,11 +316,12 @@ impl State {
             Some(_) => self.sessions.values().filter(of_pool).map(Arc::clone).collect(),
         };
         for session in &sessions {
-            if session.group != pool.group
-                || session.kind.service() != pool.service
-                || !state.admits(session.address)
-                || session.nat.is_some() != pool.nat.is_some()
-            {
+            let was_external = old.is_some_and(|old| !old.admits(session.address));
+            let fits = match state.admits(session.address) {
+                true => session.nat.is_some() == pool.nat.is_some(),
+                false => was_external,
+            };
+            if session.group != pool.group || session.kind.service() != pool.service || !fits {
                 return Err(Refusal::InUse(format!("session {} would fall out of it", session.id)));
             }
         }
@@ -341,8 +341,9 @@ impl State {
         space_existed: bool,
     ) -> Result<(), Refusal> {
         let Some(space) = self.nat_space_mut(&pool.name) else { return Ok(()) };
-        for session in sessions {
-            let Some(block) = session.nat else { continue };
+        for (session, (block, _)) in
+            sessions.iter().flat_map(|s| s.port_blocks().map(move |block| (s, block)))
+        {
             let kept = if space_existed { space.is_allocated(block) } else { space.take(block) };
             if !kept {
                 return Err(Refusal::InUse(format!("session {} would lose its ports", session.id)));
@@ -361,96 +362,5 @@ impl State {
         let declined = self.declined.range(all.clone()).map(|(address, _)| *address);
         let gateways = self.gateways.range(all).map(|(address, _)| *address);
         held.chain(fixed).chain(reservations_by_address).chain(declined).chain(gateways).collect()
-    }
-
-    pub(super) fn put_subscriber(
-        &mut self,
-        subscriber: &Subscriber,
-        effects: &mut Effects,
-    ) -> Result<(), Refusal> {
-        let username = &subscriber.username;
-        check_name(username, "the user name")?;
-        for (text, what) in [(&subscriber.plan, "a plan"), (&subscriber.note, "a note")] {
-            if text.len() > TEXT_MAX {
-                return invalid(format!("{what} has at most {TEXT_MAX} octets"));
-            }
-        }
-        let old = self.subscribers.get(username).and_then(|old| old.address);
-        let known = self.subscribers.contains_key(username);
-        limit(self.subscribers.len(), known, SUBSCRIBERS_MAX, "subscribers")?;
-        if let Some(pool) = &subscriber.pool
-            && !self.pools.contains_key(pool)
-        {
-            return Err(Refusal::UnknownPool);
-        }
-        if let Some(address) = subscriber.address
-            && (self.fixed_addresses.get(&address).is_some_and(|holder| holder != username)
-                || self.reservations_by_address.contains_key(&address))
-        {
-            return Err(Refusal::AddressTaken);
-        }
-        let mut new = subscriber.clone();
-        if new.password.expose().is_empty()
-            && self.level >= LEVEL_KEPT_PASSWORDS
-            && let Some(known) = self.subscribers.get(username)
-        {
-            new.password = known.password.clone();
-        }
-        self.reserve(username, old, subscriber.address);
-        self.subscribers.insert(username.clone(), Arc::new(new));
-        effects.push(Change::SubscriberChanged(username.clone()));
-        Ok(())
-    }
-
-    /// Adds or changes several subscribers atomically.
-    pub(super) fn put_subscribers(
-        &mut self,
-        all: &[Subscriber],
-        effects: &mut Effects,
-    ) -> Result<(), Refusal> {
-        let (mut trial, mut done) = (self.clone(), Effects::new(effects.revision));
-        // Release their fixed addresses first, so that addresses can move between them.
-        for user in all {
-            let old = trial.subscribers.get(&user.username).filter(|old| old.address.is_some());
-            if let Some(old) = old.map(|old| Subscriber::clone(old)) {
-                trial.reserve(&user.username, old.address, None);
-                let without = Arc::new(Subscriber { address: None, ..old });
-                trial.subscribers.insert(user.username.clone(), without);
-            }
-        }
-        for user in all {
-            trial
-                .put_subscriber(user, &mut done)
-                .map_err(|refusal| Refusal::Invalid(format!("{:?}: {refusal}", user.username)))?;
-        }
-        *self = trial;
-        effects.join(done);
-        Ok(())
-    }
-
-    pub(super) fn remove_subscriber(
-        &mut self,
-        username: &str,
-        effects: &mut Effects,
-    ) -> Result<(), Refusal> {
-        let old = self.subscribers.remove(username).ok_or(Refusal::UnknownSubscriber)?;
-        self.reserve(username, old.address, None);
-        effects.push(Change::SubscriberChanged(username.to_owned()));
-        Ok(())
-    }
-
-    /// Changes a subscriber's fixed address.
-    fn reserve(&mut self, username: &str, old: Option<Ipv4Addr>, new: Option<Ipv4Addr>) {
-        if old == new {
-            return;
-        }
-        if let Some(address) = old {
-            self.fixed_addresses.remove(&address);
-            self.refresh_address(address);
-        }
-        if let Some(address) = new {
-            self.fixed_addresses.insert(address, username.to_owned());
-            self.refresh_address(address);
-        }
     }
 }

@@ -53,8 +53,8 @@ impl State {
         check_disjoint("IPv4 address", self.per_session(|s| [s.address..=s.address]))?;
         let addresses = |net: Ipv6Net| net.address()..=net.last();
         check_disjoint("IPv6 prefix", self.per_session(|s| prefixes(s).map(addresses)))?;
-        let ports = |b: NatBlock| (b.public, b.first_port)..=(b.public, b.last_port);
-        check_disjoint("port block", self.per_session(|s| s.nat.map(ports)))?;
+        let ports = |(b, _): (NatBlock, _)| (b.public, b.first_port)..=(b.public, b.last_port);
+        check_disjoint("port block", self.per_session(|s| s.port_blocks().map(ports)))?;
         let sids = self.per_session(|s| sid(s).map(|sid| (s.group, sid)..=(s.group, sid)));
         check_disjoint("PPPoE session id", sids)
     }
@@ -67,7 +67,7 @@ impl State {
         let free = [
             ("IPv4 address", self.pool_containing(address).is_some_and(|p| p.is_free(address))),
             ("IPv6 prefix", prefixes(session).any(|net| self.is_free_prefix(net))),
-            ("port block", !session.nat.is_none_or(is_allocated)),
+            ("port block", !session.port_blocks().all(|(block, _)| is_allocated(block))),
             ("PPPoE session id", sid(session).is_some_and(|sid| self.sid_free(group, sid))),
         ];
         match free.into_iter().find(|(_, is_free)| *is_free) {
@@ -82,7 +82,8 @@ impl State {
         check_map("by_address", &self.by_address, self.per_session(|s| [s.address]))?;
         let first_addresses = self.per_session(|s| prefixes(s).map(|net| net.address()));
         check_map("by_ipv6", &self.by_ipv6, first_addresses)?;
-        let first_ports = self.per_session(|s| s.nat.map(|b| (b.public, b.first_port)));
+        let first_ports =
+            self.per_session(|s| s.port_blocks().map(|(b, _)| (b.public, b.first_port)));
         check_map("by_nat", &self.by_nat, first_ports)?;
         check_map("by_sid", &self.by_sid, self.per_session(|s| Some((s.group, sid(s)?))))?;
         let is_static = |s: &Session| matches!(s.kind, SessionKind::Static(_));

@@ -1,7 +1,7 @@
 //! IPv6 allocation: link prefixes, addresses and delegated prefixes of sessions.
 //!
 //! A session gets its link prefix when it starts. Its address and delegated prefix are assigned on a DHCPv6 request:
-//! the owner's server picks free ones, starting at an offset derived from the client's identifier, and this module
+//! the owner's server picks free ones, starting at an offset derived from the customer's name, and this module
 //! checks them. Either way, a returning subscriber gets the same prefix unless it has been reassigned.
 //!
 //! A session keeps its prefixes until it ends, so a client that releases its lease or lets it expire gets the same
@@ -16,7 +16,7 @@ use super::session::{NewSession, OPTION_MAX};
 use crate::command::{HostUp, LeaseIpv6, OpReply, Refusal};
 use model::{
     DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Request, Ipv6Subnets, Ipv6Use, Pool,
-    Session, SessionId, SessionIpv6, SessionKind,
+    Session, SessionId, SessionIpv6, SessionKind, Subscriber,
 };
 use std::net::Ipv6Addr;
 use std::sync::Arc;
@@ -63,7 +63,8 @@ fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Subnets)> + '_ {
 }
 
 /// Hashes a name with 64-bit FNV-1a, which is the same on every node and in every build.
-fn hash_name(name: &str) -> u64 {
+#[must_use]
+pub fn hash_name(name: &str) -> u64 {
     name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
@@ -87,7 +88,10 @@ impl State {
     pub fn free_ipv6(&self, pool: &str, purpose: Ipv6Use, wanted: Ipv6Net) -> Option<Ipv6Net> {
         let parts = self.pool(pool)?.ipv6.as_ref()?.parts(purpose)?;
         let free = &self.ipv6_spaces.get(&parts.net.address())?.free;
-        free.at_or_above(parts.position(wanted)).or_else(|| free.first()).map(|n| parts.nth(n))
+        let next = |from: u64| free.at_or_above(from).or_else(|| free.first());
+        let candidates = std::iter::successors(next(parts.position(wanted)), |n| next(n + 1));
+        let mut candidates = candidates.take(self.fixed_prefixes.len() + 1).map(|n| parts.nth(n));
+        candidates.find(|net| self.prefix_owner(*net).is_none())
     }
 
     /// Returns the utilisation of a pool's IPv6 networks.
@@ -102,7 +106,14 @@ impl State {
 
     /// Returns whether all the prefixes in `ipv6` are unassigned.
     pub(super) fn is_free_ipv6(&self, ipv6: &SessionIpv6) -> bool {
-        ipv6.held().all(|net| self.is_free_prefix(net))
+        let is_external = |net| !self.overlaps_pool(net) && self.holders_of(net).next().is_none();
+        ipv6.held().all(|net| self.is_free_prefix(net) || is_external(net))
+    }
+
+    /// Returns the sessions that hold a part of `net`.
+    fn holders_of(&self, net: Ipv6Net) -> impl Iterator<Item = SessionId> + '_ {
+        let inside = self.by_ipv6.range(net.address()..=net.last()).map(|(_, id)| *id);
+        inside.chain(self.session_by_ipv6(net.address()).map(|session| session.id))
     }
 
     /// Returns whether `net` belongs to a pool and is unassigned.
@@ -166,6 +177,19 @@ impl State {
         old: Option<&Pool>,
     ) -> Result<(), Refusal> {
         for (_, parts) in parts_of(pool) {
+            let was_own = |net: Ipv6Net| {
+                old.iter().flat_map(|old| parts_of(old)).any(|(_, own)| own.net.covers(net))
+            };
+            let sessions = self.holders_of(parts.net).filter_map(|id| self.session(id));
+            let mut held =
+                sessions.flat_map(|session| session.ipv6.iter().flat_map(|ipv6| ipv6.held()));
+            if let Some(net) = held.find(|net| net.overlaps(parts.net) && !was_own(*net)) {
+                return Err(Refusal::InUse(format!(
+                    "a session has {net}, which lies in {}",
+                    parts.net
+                )));
+            }
+            drop(held);
             self.ipv6_spaces.insert(parts.net.address(), Ipv6Space::new(parts));
         }
         for (purpose, previous) in old.into_iter().flat_map(parts_of) {
@@ -203,12 +227,49 @@ impl State {
         }
     }
 
+    /// Like [`State::check_ipv6`], for a prefix from RADIUS or a customer's record. It may lie in another pool of the
+    /// group, or in none. `own` has the session's other prefixes.
+    fn check_assigned(
+        &self,
+        pool: &Pool,
+        own: &SessionIpv6,
+        (purpose, net): (Ipv6Use, Ipv6Net),
+        user: Option<&Subscriber>,
+        replaced: &[Arc<Session>],
+    ) -> Result<(), Refusal> {
+        if self
+            .prefix_owner(net)
+            .is_some_and(|owner| user.is_none_or(|user| user.username != owner))
+        {
+            return Err(Refusal::AddressTaken);
+        }
+        let fits_purpose = match purpose {
+            Ipv6Use::Link => net.prefix_len() == 64,
+            Ipv6Use::Address => true,
+            Ipv6Use::Delegated => net.prefix_len() <= 64,
+        };
+        if !fits_purpose || !self.is_external_prefix(net) {
+            let has = |other: &&Pool| {
+                other.group == pool.group
+                    && parts_of(other).any(|(of, parts)| of == purpose && parts.contains(net))
+            };
+            let other =
+                self.pools().find(has).filter(|_| self.level >= crate::command::LEVEL_PLANS);
+            return self.check_ipv6(other.unwrap_or(pool), purpose, net, replaced);
+        }
+        let is_replaced = |id: SessionId| replaced.iter().any(|session| session.id == id);
+        let is_free =
+            self.holders_of(net).all(is_replaced) && !own.held().any(|held| held.overlaps(net));
+        if is_free { Ok(()) } else { Err(Refusal::AddressTaken) }
+    }
+
     /// Returns the IPv6 state of a new session with only its requested prefixes, or `None` if the pool has no IPv6. An
     /// unavailable prefix is skipped and the session starts without it.
     pub(super) fn requested_ipv6(
         &self,
         pool: &Pool,
         wish: Option<&Ipv6Request>,
+        user: Option<&Subscriber>,
         replaced: &[Arc<Session>],
     ) -> Result<Option<Box<SessionIpv6>>, Refusal> {
         // Lower levels refuse the session instead.
@@ -222,8 +283,9 @@ impl State {
         };
         let mut new = SessionIpv6::new(&*pool.name);
         for purpose in Ipv6Use::ALL {
-            let Some(net) = wish.and_then(|wish| wish.get(purpose)) else { continue };
-            match self.check_ipv6(pool, purpose, net, replaced) {
+            let fixed = user.and_then(|user| user.prefix).filter(|_| purpose == Ipv6Use::Delegated);
+            let Some(net) = wish.and_then(|wish| wish.get(purpose)).or(fixed) else { continue };
+            match self.check_assigned(pool, &new, (purpose, net), user, replaced) {
                 Ok(()) => new.set(purpose, net),
                 Err(_) if skip_unavailable => {}
                 Err(refusal) => return Err(refusal),
@@ -245,6 +307,7 @@ impl State {
             if new.get(purpose).is_none()
                 && let Some(net) = previous.and_then(|previous| previous.get(purpose))
                 && self.check_ipv6(pool, purpose, net, &[]).is_ok()
+                && self.prefix_owner(net).is_none()
             {
                 new.set(purpose, net);
             }
@@ -297,6 +360,7 @@ impl State {
             replaced: &[],
             predecessor: None,
             interface_id: Some(host.interface_id),
+            service_name: "",
         };
         self.bring_up(id, draft, effects)
     }

@@ -256,6 +256,9 @@ impl State {
     /// apply it, and the node then stops.
     pub(super) fn raise_level(&mut self, level: u32, effects: &mut Effects) {
         if level > self.level {
+            if (self.level + 1..=level).contains(&crate::command::LEVEL_PLANS) {
+                self.mark_own_rates();
+            }
             self.level = level;
             effects.push(Change::ClusterChanged);
         }

@@ -1,12 +1,18 @@
 //! CGNAT port block allocator.
 
 use super::ranges::RangeSet;
-use model::{NatBlock, NatPool};
+use model::{NatBlock, NatPool, UnixMs};
 use std::net::Ipv4Addr;
 
 /// The lowest port in any block. Lower ports are the well-known ports.
 const FIRST_PORT: u32 = 1024;
 const PORTS: u32 = 65_536;
+/// Time before a released block is reused while others are free, RFC 6888 REQ-8.
+const REUSE_AFTER_MS: u64 = 120_000;
+/// Free blocks that one allocation compares. Changing it needs a new cluster level.
+const CANDIDATES_MAX: usize = 256;
+/// This fraction (1/n) of the blocks is kept for new sessions. Changing it needs a new cluster level.
+const RESERVE_PARTS: u64 = 8;
 
 /// Utilisation of a pool's CGNAT port blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,13 +94,56 @@ impl NatSpace {
         self.number(block).is_some_and(|n| !self.free.contains(n))
     }
 
-    /// Allocates the first free block at or after `start`, wrapping around.
-    pub(super) fn allocate(&mut self, start: u64) -> Option<NatBlock> {
-        let blocks = self.nat.public.count() * blocks_per_address(self.nat.ports_per_block);
-        let n = self.free.at_or_above(start % blocks.max(1)).or_else(|| self.free.first())?;
-        let block = self.block(n)?;
-        self.free.remove(n);
-        Some(block)
+    /// Allocates a free block at or after `start`, wrapping around.
+    pub(super) fn allocate(
+        &mut self,
+        start: u64,
+        now: UnixMs,
+        released_at: impl Fn(NatBlock) -> Option<UnixMs>,
+    ) -> Option<NatBlock> {
+        let next = |from| self.free.at_or_above(from).or_else(|| self.free.first());
+        let first = next(start % self.usage().blocks.max(1))?;
+        let candidates =
+            std::iter::successors(Some(first), |n| next(n + 1).filter(|n| *n != first));
+        let block = self.longest_free(candidates, now, released_at)?;
+        self.take(block).then_some(block)
+    }
+
+    /// Returns a free block on the same address as `first`, unless the free blocks are needed for new sessions.
+    pub(super) fn extra_for(
+        &self,
+        first: NatBlock,
+        now: UnixMs,
+        released_at: impl Fn(NatBlock) -> Option<UnixMs>,
+    ) -> Option<NatBlock> {
+        if self.free.count() <= self.usage().blocks / RESERVE_PARTS {
+            return None;
+        }
+        let per_address = blocks_per_address(self.nat.ports_per_block);
+        let start = self.number(first)? / per_address * per_address;
+        let free =
+            std::iter::successors(self.free.at_or_above(start), |n| self.free.at_or_above(n + 1));
+        self.longest_free(free.take_while(|n| *n < start + per_address), now, released_at)
+    }
+
+    /// Returns the first candidate that was not released shortly before `now`, or else the one released first.
+    fn longest_free(
+        &self,
+        candidates: impl Iterator<Item = u64>,
+        now: UnixMs,
+        released_at: impl Fn(NatBlock) -> Option<UnixMs>,
+    ) -> Option<NatBlock> {
+        let mut oldest = None;
+        for n in candidates.take(CANDIDATES_MAX) {
+            let at = released_at(self.block(n)?).filter(|at| at.0 + REUSE_AFTER_MS > now.0);
+            if oldest.is_none_or(|(oldest, _)| at < oldest) {
+                oldest = Some((at, n));
+            }
+            if at.is_none() {
+                break;
+            }
+        }
+        self.block(oldest?.1)
     }
 
     /// Allocates a specific block. Returns false if it is in use or does not belong to this allocator.
@@ -118,7 +167,7 @@ mod tests {
     use super::*;
 
     fn space(public: &str, ports_per_block: u16) -> NatSpace {
-        NatSpace::new(NatPool { public: public.parse().unwrap(), ports_per_block })
+        NatSpace::new(NatPool { public: public.parse().unwrap(), ports_per_block, extra_blocks: 0 })
     }
 
     #[test]
@@ -134,7 +183,7 @@ mod tests {
         ] {
             let mut space = space("198.51.100.1-198.51.100.1", size);
             assert_eq!(space.usage(), NatUsage { blocks, used: 0 }, "blocks of {size} ports");
-            let block = space.allocate(0);
+            let block = space.allocate(0, UnixMs(0), |_| None);
             assert_eq!(
                 block.map(|b| u32::from(b.first_port)),
                 (blocks > 0).then_some(first),
@@ -153,13 +202,23 @@ mod tests {
     fn every_block_is_allocated_exactly_once() {
         let mut space = space("198.51.100.1-198.51.100.3", 20_000);
         let mut seen = Vec::new();
-        while let Some(block) = space.allocate(6 + 4) {
+        while let Some(block) = space.allocate(6 + 4, UnixMs(0), |_| None) {
             seen.push((block.public.octets()[3], block.first_port, block.last_port));
         }
         let mut want: Vec<_> =
             (1..=3).flat_map(|a| [(a, 20_000, 39_999), (a, 40_000, 59_999)]).collect();
         want.rotate_left(4);
         assert_eq!(seen, want);
+    }
+
+    #[test]
+    fn extra_blocks_leave_an_eighth_for_new_sessions() {
+        let mut space = space("198.51.100.1-198.51.100.1", 1024);
+        let first = space.allocate(0, UnixMs(0), |_| None).unwrap();
+        while let Some(block) = space.extra_for(first, UnixMs(0), |_| None) {
+            assert!(space.take(block));
+        }
+        assert_eq!(space.usage(), NatUsage { blocks: 63, used: 56 });
     }
 
     #[test]

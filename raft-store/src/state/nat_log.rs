@@ -1,12 +1,12 @@
 //! CGNAT log: the port blocks of ended sessions, for tracing a public address and port back to a subscriber.
 
-use super::evict_oldest;
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use model::{MacAddr, NatBlock, Session, SessionId, UnixMs};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// The CGNAT record of an ended session.
+/// The record of one port block of an ended session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NatRecord {
     /// The session.
@@ -19,7 +19,7 @@ pub struct NatRecord {
     pub mac: MacAddr,
     /// The PPP user name, or the name that identifies an IPoE subscriber.
     pub username: String,
-    /// When it started.
+    /// When it got the block.
     pub from: UnixMs,
     /// When it ended.
     pub until: UnixMs,
@@ -30,29 +30,50 @@ impl NatRecord {
     /// new cluster level.
     pub const KEPT: usize = 65_536;
 
-    pub(super) fn of(session: &Session, block: NatBlock, until: UnixMs) -> Self {
+    pub(super) fn of(session: &Session, block: NatBlock, held: Range<UnixMs>) -> Self {
         Self {
             session: session.id,
             block,
             address: session.address,
             mac: session.attachment.mac,
             username: session.username.clone(),
-            from: session.started_at,
-            until,
+            from: held.start,
+            until: held.end,
         }
     }
+}
+
+type BlockKey = (Ipv4Addr, u16, UnixMs, SessionId);
+
+fn block_key(record: &NatRecord) -> BlockKey {
+    (record.block.public, record.block.first_port, record.until, record.session)
 }
 
 /// The records, ordered by end time. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NatLog {
-    records: OrdMap<(UnixMs, SessionId), Arc<NatRecord>>,
+    records: OrdMap<(UnixMs, SessionId, u16), Arc<NatRecord>>,
+    /// The same records, by public address and first port.
+    by_block: OrdSet<BlockKey>,
 }
 
 impl NatLog {
     pub(super) fn add(&mut self, record: NatRecord) {
-        self.records.insert((record.until, record.session), Arc::new(record));
-        evict_oldest(&mut self.records, NatRecord::KEPT);
+        self.by_block.insert(block_key(&record));
+        self.records
+            .insert((record.until, record.session, record.block.first_port), Arc::new(record));
+        if self.records.len() > NatRecord::KEPT
+            && let Some((key, oldest)) = self.records.get_min().cloned()
+        {
+            self.records.remove(&key);
+            self.by_block.remove(&block_key(&oldest));
+        }
+    }
+
+    /// Returns when a block was last released, if that is on record.
+    pub(super) fn released_at(&self, block: NatBlock) -> Option<UnixMs> {
+        let key = |ms, id| (block.public, block.first_port, UnixMs(ms), SessionId(id));
+        self.by_block.range(key(0, 0)..=key(u64::MAX, u64::MAX)).next_back().map(|key| key.2)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &NatRecord> + '_ {
@@ -67,9 +88,7 @@ impl NatLog {
         at: Option<UnixMs>,
     ) -> impl Iterator<Item = &NatRecord> + '_ {
         self.records.values().rev().map(|record| &**record).filter(move |record| {
-            let block = record.block;
-            block.public == public
-                && port.is_none_or(|port| (block.first_port..=block.last_port).contains(&port))
+            record.block.contains(public, port)
                 && at.is_none_or(|at| (record.from..record.until).contains(&at))
         })
     }

@@ -79,7 +79,7 @@ impl State {
             }
             let mut new = Session::clone(&old);
             new.kind = SessionKind::Static(put.fixed);
-            new.rate = put.rate.unwrap_or(old.rate);
+            put.rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut new, rate));
             new.attachment = resolve_attachment(&put.fixed, put.seen, old.attachment);
             return Ok(Reply::Sessions(vec![self.change_static(&old, new, effects)]));
         }
@@ -96,6 +96,7 @@ impl State {
             replaced: &[],
             predecessor: None,
             interface_id: None,
+            service_name: "",
         };
         let (group, attachment) = (put.group, *draft.attachment);
         let reply = self.bring_up(first_id(effects.revision), draft, effects)?;
@@ -131,7 +132,7 @@ impl State {
         let mut new = Session::clone(&old);
         match edit {
             StaticEdit::Allow(allowed) => fixed.allowed = allowed,
-            StaticEdit::Rate(rate) => new.rate = rate,
+            StaticEdit::Rate(rate) => Self::set_own_rate(self.level, &mut new, rate),
             StaticEdit::Bind(mac) => {
                 check_mac(mac)?;
                 fixed.mac = Some(mac);

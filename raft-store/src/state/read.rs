@@ -259,7 +259,7 @@ impl State {
     pub fn session_by_nat(&self, public: Ipv4Addr, port: u16) -> Option<&Arc<Session>> {
         let (_, id) = self.by_nat.get_prev(&(public, port))?;
         self.session(*id).filter(|session| {
-            session.nat.is_some_and(|block| block.public == public && port <= block.last_port)
+            session.port_blocks().any(|(block, _)| block.contains(public, Some(port)))
         })
     }
 

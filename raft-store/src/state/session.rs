@@ -1,14 +1,11 @@
 //! Session lifecycle: start, renewal, update and termination.
 
 use super::accounting::check_authorisation;
-use super::allocation::AddressRequest;
 use super::apply::Effects;
 use super::config::check_name;
 use super::{SID_MAX, State};
 use crate::change::Change;
-use crate::command::{
-    LEVEL_SPREAD_BLOCKS, LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch, SessionOp,
-};
+use crate::command::{LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch, SessionOp};
 use model::{
     Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
     PppoeSession, Rate, Revision, Session, SessionId, SessionKind, Subscriber, UnixMs,
@@ -21,15 +18,6 @@ const IDS_PER_ENTRY: u64 = 4096;
 const _: () = assert!(SessionBatch::OPS_MAX < 4096);
 /// Maximum length of a DHCP option value, in octets (RFC 2132 §2).
 pub(super) const OPTION_MAX: usize = 255;
-/// Maximum sessions, and maximum address quarantines, ended by one `Expire`.
-const EXPIRE_MAX: usize = 1024;
-/// Quarantine time of a declined address, in which the conflicting host may go away.
-const QUARANTINE_S: u64 = 600;
-/// Maximum quarantined addresses per pool.
-const QUARANTINED_MAX: u64 = 1024;
-/// At most one in this many addresses is quarantined, so that a client that declines everything cannot drain the pool.
-const QUARANTINED_SHARE: u64 = 4;
-
 /// The lease time that means infinity (RFC 2131 §3.3).
 const LEASE_INFINITE: u32 = u32::MAX;
 
@@ -54,6 +42,8 @@ pub(super) struct NewSession<'a> {
     pub(super) predecessor: Option<&'a Session>,
     /// The interface identifier of an IPv6-only host.
     pub(super) interface_id: Option<u64>,
+    /// The PPPoE service name.
+    pub(super) service_name: &'a str,
 }
 
 /// Returns whether an IPv6-only host's DHCPv4 request was authorised with different attributes or rate.
@@ -131,6 +121,13 @@ impl State {
             SessionOp::Ipv6Lease(lease) => self.ipv6_lease(group, lease, effects),
             SessionOp::Ipv6Decline { session } => self.ipv6_decline(group, *session, effects),
             SessionOp::HostUp(host) => self.host_up(group, id, host, effects),
+            SessionOp::MarkQuota { session, is_used_up } => {
+                self.mark_quota(group, *session, *is_used_up, effects)
+            }
+            SessionOp::Reauthorise { session, rate, authorisation } => {
+                let session = Arc::clone(self.group_session(group, *session)?);
+                self.reauthorise(&session, *rate, authorisation, effects)
+            }
         }
     }
 
@@ -150,22 +147,7 @@ impl State {
         up: &PppoeUp,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let PppoeUp {
-            attachment,
-            sid,
-            username,
-            local_magic,
-            peer_magic,
-            mtu,
-            mru,
-            rate,
-            address,
-            pool,
-            agent,
-            limits: _,
-            authorisation,
-            ipv6,
-        } = up;
+        let PppoeUp { attachment, sid, username, rate, address, agent, authorisation, .. } = up;
         check_name(username, "the user name")?;
         check_authorisation(authorisation.as_deref())?;
         if !(1..=SID_MAX).contains(sid) {
@@ -190,18 +172,19 @@ impl State {
             attachment,
             kind: SessionKind::Pppoe(PppoeSession {
                 sid: *sid,
-                local_magic: *local_magic,
-                peer_magic: *peer_magic,
-                mtu: *mtu,
-                mru: *mru,
+                local_magic: up.local_magic,
+                peer_magic: up.peer_magic,
+                mtu: up.mtu,
+                mru: up.mru,
                 agent: agent.clone(),
             }),
             username,
             rate: *rate,
             address: *address,
-            pool: pool.as_deref(),
+            pool: up.pool.as_deref(),
             authorisation: authorisation.as_deref(),
-            ipv6: ipv6.as_deref(),
+            ipv6: up.ipv6.as_deref(),
+            service_name: &up.service_name,
             replaced: &replaced,
             predecessor: predecessor.map(|session| &**session),
             interface_id: None,
@@ -273,6 +256,7 @@ impl State {
             ipv6: ipv6.as_deref(),
             replaced: &replaced,
             predecessor: replaced.first().map(|session| &**session),
+            service_name: "",
             interface_id: None,
         };
         self.bring_up(id, draft, effects)
@@ -308,44 +292,34 @@ impl State {
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         let user: Option<&Subscriber> = self.subscriber_by_login(draft.username);
-        let request = AddressRequest {
-            group: draft.group,
-            service: draft.kind.service(),
-            // Use the stored name: a MAC address may be spelled differently in the subscriber record.
-            username: user.map_or(draft.username, |user| &user.username),
-            client: DhcpClient::at(*draft.attachment, &draft.kind),
-            address: draft.address.or_else(|| user.and_then(|user| user.address)),
-            pool: draft.pool.or_else(|| user.and_then(|user| user.pool.as_deref())),
-            replaced: draft.replaced,
-            predecessor: draft.predecessor,
-        };
-        let (pool, address) = self.select_address(&request)?;
+        let (pool, address) = self.select_address(&self.address_request(&draft, user))?;
+        let is_in_pool = super::pool::admits(&pool, address);
         if let SessionKind::Dhcp(lease) = &mut draft.kind {
             lease.disallowed = self.is_blocked(address, draft.attachment.mac);
         }
-        self.check_blocks(&pool, draft.replaced)?;
+        if is_in_pool {
+            self.check_blocks(&pool, draft.replaced)?;
+        }
         let ipv6 = match draft.kind {
             SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
-                self.requested_ipv6(&pool, draft.ipv6, draft.replaced)?
+                self.requested_ipv6(&pool, draft.ipv6, user, draft.replaced)?
             }
             SessionKind::Static(_) => None,
         };
         if draft.interface_id.is_some() && ipv6.is_none() {
             return Err(Refusal::UnknownPool);
         }
-        let rate = draft.rate.or_else(|| self.reserved_rate(address));
-        let rate = rate.or_else(|| user.and_then(|user| user.rate)).unwrap_or(pool.rate);
+        let own_rate = draft.rate.or_else(|| self.reserved_rate(address));
+        let rate = own_rate.or_else(|| user.and_then(|user| user.rate)).unwrap_or(pool.rate);
         for old in draft.replaced {
             self.take_down(old.id, DownReason::Replaced, effects);
         }
-        // Avoid reusing a block that was just released, since it may still have flows.
-        let start = if self.level >= LEVEL_SPREAD_BLOCKS { spread(id) } else { 0 };
-        let nat = self.nat_space_mut(&pool.name).and_then(|space| space.allocate(start));
+        let nat = is_in_pool.then(|| self.allocate_block(&pool, id)).flatten();
         let ipv6 = ipv6.map(|mut new| {
             new.interface_id = draft.interface_id;
             self.complete_ipv6(new, draft.username, draft.predecessor)
         });
-        let session = Arc::new(Session {
+        let mut session = Session {
             id,
             group: draft.group,
             attachment: *draft.attachment,
@@ -355,12 +329,17 @@ impl State {
             pool: pool.name.clone(),
             rate,
             nat,
+            extra_blocks: Vec::new(),
             authorisation: draft.authorisation.cloned().map(Box::new),
             ipv6,
             started_at: self.time,
             created: effects.revision,
             modified: effects.revision,
-        });
+            policy: Default::default(),
+        };
+        own_rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut session, rate));
+        self.derive_policy(&mut session);
+        let session = Arc::new(session);
         self.attach(Arc::clone(&session));
         self.queue_start(&session);
         effects.touch(session.group);
@@ -404,7 +383,13 @@ impl State {
     ) -> OpReply {
         let mut new = Session::clone(session);
         edit(&mut new);
-        debug_assert!(session.modified <= effects.revision, "a session's revision decreased");
+        self.derive_policy(&mut new);
+        self.store_version(new, effects)
+    }
+
+    /// Like [`State::change`], for a version whose policy is up to date.
+    pub(super) fn store_version(&mut self, mut new: Session, effects: &mut Effects) -> OpReply {
+        debug_assert!(new.modified <= effects.revision, "a session's revision decreased");
         new.modified = effects.revision;
         let new = Arc::new(new);
         self.replace(&new);
@@ -441,48 +426,6 @@ impl State {
         }
     }
 
-    /// Handles a DHCPDECLINE: ends the lease and quarantines the address (RFC 2131 §4.3.3).
-    fn decline(
-        &mut self,
-        group: GroupId,
-        address: Ipv4Addr,
-        pool: &str,
-        effects: &mut Effects,
-    ) -> Result<OpReply, Refusal> {
-        let pool = self.pools.get(pool).map(|state| &state.pool);
-        let pool = pool.filter(|pool| pool.group == group).ok_or(Refusal::UnknownPool)?;
-        let range = pool.range;
-        match self.session_by_address(address).map(Arc::clone) {
-            Some(holder) => {
-                let is_lease = matches!(holder.kind, SessionKind::Dhcp(_));
-                if !is_lease || holder.group != group || holder.pool != pool.name {
-                    return Err(Refusal::UnknownSession);
-                }
-                self.take_down(holder.id, DownReason::Declined, effects);
-            }
-            None if range.contains(address) && !self.gateways.contains_key(&address) => {}
-            None => return Err(Refusal::AddressOutsidePool),
-        }
-        let quarantined = self.declined.range(range.first..=range.last).count();
-        let quarantined = u64::try_from(quarantined).unwrap_or(u64::MAX);
-        let has_capacity = quarantined < QUARANTINED_MAX.min(range.count() / QUARANTINED_SHARE);
-        let is_managed =
-            range.contains(address) || self.reservations_by_address.contains_key(&address);
-        // A blocked subscriber must not get another address by declining its own.
-        let can_quarantine = has_capacity && is_managed && !self.is_reservation_blocked(address);
-        if can_quarantine && !self.declined.contains_key(&address) {
-            self.quarantine_until(address, self.time.plus_secs(QUARANTINE_S));
-        }
-        Ok(OpReply::Done)
-    }
-
-    /// Withholds an address from allocation until the given time.
-    pub(super) fn quarantine_until(&mut self, address: Ipv4Addr, until: UnixMs) {
-        self.declined.insert(address, until);
-        self.declined_by_end.insert((until, address));
-        self.refresh_address(address);
-    }
-
     pub(super) fn set_rate(
         &mut self,
         id: SessionId,
@@ -490,7 +433,8 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
-        self.change(&session, effects, |new| new.rate = rate);
+        let level = self.level;
+        self.change(&session, effects, |new| Self::set_own_rate(level, new, rate));
         Ok(())
     }
 
@@ -512,34 +456,4 @@ impl State {
         }
         Ok(())
     }
-
-    /// Ends expired sessions, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next `Expire`.
-    pub(super) fn expire(&mut self, effects: &mut Effects) {
-        let now = self.time;
-        for _ in 0..EXPIRE_MAX {
-            let Some(&(_, id)) = self.by_end.get_min().filter(|(at, _)| *at <= now) else { break };
-            let lease_is_over = self.session(id).is_some_and(
-                |s| matches!(&s.kind, SessionKind::Dhcp(lease) if lease.expires_at <= now),
-            );
-            let reason =
-                if lease_is_over { DownReason::Expired } else { DownReason::SessionTimeout };
-            self.take_down(id, reason, effects);
-        }
-        for _ in 0..EXPIRE_MAX {
-            let next = self.declined_by_end.get_min().filter(|(at, _)| *at <= now);
-            let Some(&(at, address)) = next else { break };
-            self.declined_by_end.remove(&(at, address));
-            self.declined.remove(&address);
-            self.refresh_address(address);
-        }
-        if self.remove_expired_tokens() {
-            effects.push(Change::ClusterChanged);
-        }
-    }
-}
-
-/// Hashes a session id, so that consecutive ids give distant port blocks.
-fn spread(id: SessionId) -> u64 {
-    // 2^64 divided by the golden ratio.
-    id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16
 }

@@ -46,6 +46,7 @@ const CHECKPOINTS: u32 = 240;
 const PAST_SESSIONS: u32 = 152;
 const TAKEOVERS: u32 = 153;
 const HOLDS: u32 = 190;
+const PLANS: u32 = 191;
 
 /// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,6 +124,7 @@ fn records<'a, T: 'a, M: Message>(
 impl State {
     /// Serialises the state lazily, in a fixed order.
     pub fn sections(&self) -> impl Iterator<Item = Section> + '_ {
+        let plans = Some(self.plans()).filter(|plans| **plans != model::PlanSet::default());
         let mut kinds = [
             (META, records(std::iter::once(self), State::meta_message)),
             (NODES, records(self.nodes(), proto::Node::from)),
@@ -157,6 +159,7 @@ impl State {
             (PAST_SESSIONS, records(self.past_sessions.iter(), proto::SnapshotPast::from)),
             (TAKEOVERS, records(self.takeovers(), Into::<proto::SnapshotTakeover>::into)),
             (HOLDS, records(self.holds(), Into::<proto::SnapshotHold>::into)),
+            (PLANS, records(plans.into_iter(), proto::PlanSet::from)),
         ]
         .into_iter()
         .peekable();
@@ -256,6 +259,7 @@ impl State {
         {
             return contradiction(format!("{address} is the fixed address of two subscribers"));
         }
+        self.move_fixed_prefix(None, Some(&user));
         self.subscribers.insert(user.username.clone(), Arc::new(user));
         Ok(())
     }
@@ -281,7 +285,8 @@ impl State {
         };
         let pool = self.pools.get(&session.pool);
         let matches_pool = pool.is_some_and(|state| {
-            state.pool.group == session.group && state.pool.nat.is_some() == session.nat.is_some()
+            let has_nat = state.pool.nat.is_some() && state.admits(session.address);
+            state.pool.group == session.group && has_nat == session.nat.is_some()
         });
         let free = free && session.ipv6.iter().all(|ipv6| self.is_free_ipv6(ipv6));
         if !free
@@ -293,7 +298,7 @@ impl State {
                 "session {id} conflicts with another session or with its pool"
             ));
         }
-        if let Some(block) = session.nat {
+        for (block, _) in session.port_blocks() {
             let space = self.nat_space_mut(&session.pool);
             if !space.is_some_and(|space| space.take(block)) {
                 return contradiction(format!("session {id} has a port block that is not free"));
@@ -493,9 +498,7 @@ impl Loader {
                 let node: proto::DrainedNode = read_message(kind, bytes)?;
                 state.drained.insert(NodeId(node.id));
             }
-            NAT_RECORDS => {
-                state.nat_log.add(read::<proto::SnapshotNatRecord, _>(kind, bytes)?);
-            }
+            NAT_RECORDS => state.nat_log.add(read::<proto::SnapshotNatRecord, _>(kind, bytes)?),
             LEASE_POLICIES => {
                 let policy: LeasePolicy = read::<proto::SnapshotLeasePolicy, _>(kind, bytes)?;
                 if state.lease_policies.put(policy) {
@@ -513,6 +516,7 @@ impl Loader {
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
             HOLDS => state.load_hold(read::<proto::SnapshotHold, _>(kind, bytes)?),
+            PLANS => state.plans = Arc::new(read::<proto::PlanSet, _>(kind, bytes)?),
             _ => return Err(SnapshotError::UnknownSection(kind)),
         }
         Ok(())

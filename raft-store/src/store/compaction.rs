@@ -1,7 +1,7 @@
 //! Log compaction: decides when to write a snapshot and how much of the log to purge.
 //!
 //! A restart loads the newest snapshot and replays the log after it, so a snapshot is due when the replay would cost
-//! more than the load, or more than about a second. The log after the older of the two snapshots is kept, so that it
+//! more than the load, or more than about half a second. The log after the older of the two snapshots is kept, so that it
 //! can replace a corrupt newest one.
 
 use super::Inner;
@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Lower and upper bound of the number of entries that triggers a snapshot. Replaying 10,000 takes about 100 ms, like
 /// loading a snapshot of 10,000 sessions.
 const ENTRIES_MIN: u64 = 10_000;
-const ENTRIES_MAX: u64 = 100_000;
+const ENTRIES_MAX: u64 = 50_000;
 /// Between those bounds, the threshold is one entry per this many bytes of the last snapshot.
 const BYTES_PER_ENTRY: u64 = 1 << 10;
 /// Lower and upper bound of the log size that triggers a snapshot; between them it is the size of the last snapshot.
@@ -123,7 +123,7 @@ mod tests {
             (10_000, MIB, NOW, 5 * MIB, true, true, "many entries"),
             (40_000, MIB, NOW, 50 * MIB, true, false, "too few for a large state"),
             (52_000, MIB, NOW, 50 * MIB, true, true, "enough for a large state"),
-            (100_000, MIB, NOW, 900 * MIB, true, true, "a second of replay"),
+            (50_000, MIB, NOW, 900 * MIB, true, true, "half a second of replay"),
             (20_000, MIB, AGED_AFTER, 150 * MIB, true, false, "too early for a large state"),
             (10, 17 * MIB, NOW, 5 * MIB, true, true, "large entries"),
             (10, 17 * MIB, NOW, 50 * MIB, true, false, "a third of a large state"),
@@ -142,10 +142,10 @@ mod tests {
     }
 
     #[test]
-    fn a_state_of_150_mb_writes_less_than_4_gb_of_snapshots_a_day() {
+    fn a_state_of_150_mb_writes_less_than_8_gb_of_snapshots_a_day() {
         const SNAPSHOT_BYTES: u64 = 150_000_000;
         // 50,000 leases of an hour are renewed 28 times a second.
-        for (entries_per_s, bytes_max) in [(28, 3_750_000_000), (2, 1 << 30), (0, 0)] {
+        for (entries_per_s, bytes_max) in [(28, 7_500_000_000), (2, 1 << 30), (0, 0)] {
             let (mut age_s, mut written) = (0, 0);
             for _ in 0..86_400 {
                 age_s += 1;

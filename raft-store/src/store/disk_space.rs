@@ -45,6 +45,7 @@ impl DiskProblem {
                 | Command::Hold(_)
                 | Command::EndHold(_)
                 | Command::Sessions(_)
+                | Command::AddPortBlock(_)
                 | Command::Expire
                 | Command::RaiseLevel { .. }
         );

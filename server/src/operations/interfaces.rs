@@ -117,7 +117,7 @@ pub async fn list_interface_details(
     let state = context.store.state();
     let meta = meta_of_running(&state);
     if node.id == context.me {
-        return Ok(Enveloped(interface_details(&api.process.config, &state).await?, meta));
+        return Ok(Enveloped(interface_details(context, &state).await?, meta));
     }
     let response = context.request(node.id, &request::Interfaces, PEER_TIMEOUT).await;
     let mut list = response.map_err(|why| {

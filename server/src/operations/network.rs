@@ -10,6 +10,7 @@ use api::types::network::{
     OverheadProfile, PageQuery, RouteInfo, RouteList, ShapedList, ShapedSession, SystemHealth,
     VlanInterface, VlanList,
 };
+use api::types::routing::{NodeRouting, RoutingStatus};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
@@ -264,6 +265,24 @@ pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiRe
     Ok(Enveloped(status, Meta::default()))
 }
 
+/// Show routing neighbours and announcements
+///
+/// For every data node: its BGP and OSPF neighbours, and the networks that it announces.
+#[utoipa::path(
+    get, path = "/api/v1/routing/status", tag = "routing",
+    responses((status = 200, description = "Status of each node", body = Envelope<RoutingStatus>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn routing_status(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<RoutingStatus> {
+    let responses = super::services::request_all(&api, &gateway::peer::request::Routing).await?;
+    let nodes: Vec<_> =
+        responses.into_iter().map(|(node, routing)| NodeRouting { node, routing }).collect();
+    Ok(Enveloped(RoutingStatus { count: nodes.len(), nodes }, Meta::default()))
+}
+
 /// List kernel routes
 #[utoipa::path(
     get, path = "/api/v1/routing/routes", tag = "routing",
@@ -432,6 +451,7 @@ pub(crate) fn routes() -> Routes {
         list_shaped,
         overhead_profiles,
         bgp_summary,
+        routing_status,
         list_routes,
         cgnat_sessions,
         cgnat_stats,

@@ -1,23 +1,21 @@
-//! Address pools, DHCP leases and CGNAT address lookup.
+//! Address pools, plans, DHCP leases and address lookup.
 
 use crate::http::extract::{ApiResult, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::network::page;
 use api::ApiError;
-use api::types::address::{
-    LeaseInfo, LeaseList, NatHolder, NatHolders, NatQuery, PoolInfo, PoolList,
-};
+use api::types::address::{LeaseInfo, LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
 use api::types::network::{CgnatPool, PageQuery};
+use api::types::plan::{PlanInfo, PlanList};
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::view::{group_name, interface};
-use model::{Pool, Session, SessionKind, UnixMs};
-use raft_store::NatRecord;
+use model::{Pool, Session, SessionKind};
 use serde_json::json;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
@@ -65,33 +63,6 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
         group: group_name(state, session),
         pool: session.pool.clone(),
     })
-}
-
-fn active_holder(session: &Session) -> Option<NatHolder> {
-    let block = session.nat?;
-    Some(NatHolder {
-        id: session.id,
-        username: session.username.clone(),
-        mac_address: session.attachment.mac,
-        private_ip: session.address,
-        first_port: block.first_port,
-        last_port: block.last_port,
-        from: session.started_at.as_secs(),
-        until: None,
-    })
-}
-
-fn past_holder(record: &NatRecord) -> NatHolder {
-    NatHolder {
-        id: record.session,
-        username: record.username.clone(),
-        mac_address: record.mac,
-        private_ip: record.address,
-        first_port: record.block.first_port,
-        last_port: record.block.last_port,
-        from: record.from.as_secs(),
-        until: Some(record.until.as_secs()),
-    }
 }
 
 /// List address pools
@@ -148,34 +119,69 @@ pub async fn list_leases(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Find the subscribers behind a public address
+/// List service plans
 ///
-/// Searches active sessions and the last 65,536 ended CGNAT sessions. Each lookup is recorded in the audit log.
+/// With the rates that their schedules give now. Plans are configured under `plans`.
+#[utoipa::path(
+    get, path = "/api/v1/plans", tag = "subscribers",
+    responses((status = 200, description = "All plans", body = Envelope<PlanList>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn list_plans(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> ApiResult<PlanList> {
+    let state = api.read(level).await?;
+    let meta = Meta::at(state.applied());
+    Ok(Enveloped(gateway::settings::scan(move || plans(&state)).await?, meta))
+}
+
+fn plans(state: &raft_store::State) -> PlanList {
+    let info = |plan: &model::Plan| PlanInfo {
+        name: plan.name.clone(),
+        rate_down: plan.down_bps,
+        rate_up: plan.up_bps,
+        sessions: 0,
+        over_quota: 0,
+        restricted: 0,
+    };
+    let mut plans: Vec<_> = state.plans().plans.iter().map(info).collect();
+    for policy in state.sessions().map(|session| &session.policy) {
+        if let Some(Ok(at)) =
+            policy.plan.as_ref().map(|name| plans.binary_search_by(|plan| plan.name.cmp(name)))
+        {
+            plans[at].sessions += 1;
+            plans[at].over_quota += usize::from(policy.is_over_quota);
+            plans[at].restricted += usize::from(policy.restriction.is_some());
+        }
+    }
+    PlanList { count: plans.len(), plans }
+}
+
+/// Find who has or had an address
+///
+/// For any IPv4 or IPv6 address, with or without CGNAT. With a time, the assignment log is searched; without, only
+/// running and recently ended sessions. Each lookup is recorded in the audit log.
 #[utoipa::path(
     get, path = "/api/v1/cgnat/holders/{address}", tag = "cgnat",
-    params(("address" = String, Path, description = "Public IPv4 address"), NatQuery),
+    params(("address" = String, Path, description = "IPv4 or IPv6 address"), NatQuery),
     responses((status = 200, description = "Newest first", body = Envelope<NatHolders>)),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn find_nat_holder(
     caller: Caller,
     State(api): State<Arc<Api>>,
-    PathArg(address): PathArg<Ipv4Addr>,
+    PathArg(address): PathArg<IpAddr>,
     Read { level, query }: Read<NatQuery>,
 ) -> ApiResult<NatHolders> {
     let state = api.read(level).await?;
-    let at = query.at.map(|s| UnixMs(s.saturating_mul(1000)));
-    let matches = |s: &&Arc<Session>| {
-        s.nat.is_some_and(|block| {
-            block.public == address
-                && query.port.is_none_or(|p| (block.first_port..=block.last_port).contains(&p))
-        }) && at.is_none_or(|at| s.started_at <= at)
+    let asked = gateway::peer::request::Assignments {
+        address: address.to_canonical(),
+        port: query.port,
+        at: query.at,
     };
-    let active = state.sessions().filter(matches).filter_map(|s| active_holder(s));
-    let past = state.nat_history(address, query.port, at).map(past_holder);
-    let holders: Vec<_> = active.chain(past).take(NatHolders::MAX).collect();
-    let known_since = state.nat_history_since().map(UnixMs::as_secs);
-    let found = NatHolders { count: holders.len(), holders, known_since };
+    let found =
+        management::assignments::search(&api.member()?.context, state.clone(), asked).await?;
     let audit = AuditEvent::new("address.ask", format!("address/{address}"))
         .after(json!({ "port": query.port, "at": query.at, "found": found.count }));
     if !api.journal()?.record_done(&(&caller).into(), audit).await {
@@ -185,5 +191,5 @@ pub async fn find_nat_holder(
 }
 
 pub(crate) fn routes() -> Routes {
-    routes![list_pools, show_pool, list_leases, find_nat_holder]
+    routes![list_pools, show_pool, list_leases, list_plans, find_nat_holder]
 }

@@ -91,10 +91,10 @@ pub(super) async fn switch(
     Ok(WithMessage(text, ServiceSwitched { name: daemon.name.to_owned(), enabled, warnings }, meta))
 }
 
-/// Restarts a service on all data nodes.
+/// Begins to restart a service on one data node after the other.
 pub(super) async fn restart(
     api: &Api,
-    daemon: &Daemon,
+    daemon: &'static Daemon,
     enabled: bool,
     caller: &Caller,
 ) -> Result<WithMessage<ServiceSwitched>, ApiError> {
@@ -106,11 +106,13 @@ pub(super) async fn restart(
     let journal = api.journal()?;
     let audit = AuditEvent::new("service.restart", format!("service/{name}"));
     let pending = journal.begin(&caller.into(), audit).await;
-    let request = request::RestartService { name: name.clone() };
-    let responses = request_all(api, &request).await?;
+    let responses = request_all(api, &request::Services).await?;
     let (mut warnings, mut missing) = (Vec::new(), 0);
     for (node, response) in &responses {
-        match response {
+        let is_installed = |all: &Vec<ServiceInfo>| {
+            all.iter().find(|one| one.name == name).map(|one| one.installed)
+        };
+        match response.as_ref().map(is_installed) {
             Some(Some(false)) => {
                 missing += 1;
                 warnings.push(format!("{} is not installed on {node}", daemon.program()));
@@ -124,8 +126,9 @@ pub(super) async fn restart(
     if missing > 0 && missing == responses.len() {
         return Err(daemon.not_installed());
     }
+    tokio::spawn(management::restart::restart_in_turn(api.member()?.clone(), daemon));
     let meta = Meta::at(api.member()?.context.store.state().applied());
-    let text = with_warnings("Restarted", &warnings);
+    let text = with_warnings("Restarting on one data node after the other", &warnings);
     Ok(WithMessage(text, ServiceSwitched { name, enabled, warnings }, meta))
 }
 
@@ -180,7 +183,7 @@ fn named(name: &str) -> Result<&'static Daemon, ApiError> {
 /// Start a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/start", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
     responses((status = 200, description = "The service is enabled", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
@@ -196,7 +199,7 @@ pub async fn start_service(
 /// Stop a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/stop", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
     responses((status = 200, description = "The service is disabled", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
@@ -211,11 +214,12 @@ pub async fn stop_service(
 
 /// Restart a service on every data node
 ///
-/// All nodes restart it at the same time. For `bgp`, the core loses its routes to subscribers for a few seconds.
+/// The nodes restart it one after the other, standbys first, and the response does not wait for that. A node hands its
+/// groups over before it restarts a routing daemon.
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/restart", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
-    responses((status = 200, description = "The restart was requested on every data node", body = Envelope<ServiceSwitched>),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "The restarts have begun", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody),
         (status = 409, description = "The service is disabled", body = ErrorBody)),
     security(("jwt" = ["settings:write"])),
@@ -233,7 +237,7 @@ pub async fn restart_service(
 /// Show a service's log on the responding node
 #[utoipa::path(
     get, path = "/api/v1/services/{name}/logs", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`"), ServiceLogQuery),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`"), ServiceLogQuery),
     responses((status = 200, description = "The latest log lines", body = Envelope<ServiceLog>),
         (status = 404, description = "No such service", body = ErrorBody)),
     security(("jwt" = ["settings:read"])),

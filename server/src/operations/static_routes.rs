@@ -13,10 +13,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use dataplane::StaticRoutes;
 use gateway::settings::settings;
+use ipnet::IpNet;
 use management::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
-use model::{Ipv4Net, StaticRoute};
+use model::{Ipv4Net, Ipv6Net, StaticRoute};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,8 +35,16 @@ fn key_from_id(id: &str) -> String {
 /// Returns the configuration key for a destination in a routing table. FIB 0 is `main`.
 fn key_for_destination(destination: &str, fib: u32) -> Result<String, ApiError> {
     let text = if destination == "default" { DEFAULT } else { destination };
-    let network: Result<Ipv4Net, _> = text.parse();
-    let network = network.map_err(|e| ApiError::invalid("destination", e.to_string()))?;
+    let network = if text.contains(':') {
+        text.parse()
+            .map(|net: Ipv6Net| IpNet::new_assert(net.address().into(), net.prefix_len()))
+            .map_err(|e| e.to_string())
+    } else {
+        text.parse()
+            .map(|net: Ipv4Net| IpNet::new_assert(net.address().into(), net.prefix_len()))
+            .map_err(|e| e.to_string())
+    };
+    let network = network.map_err(|why| ApiError::invalid("destination", why))?;
     Ok(route_key(network, if fib == 0 { StaticRoute::MAIN } else { fib }))
 }
 

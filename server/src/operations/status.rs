@@ -70,7 +70,7 @@ pub async fn node_status(
     let overview = NodeOverview {
         pf_running: health.programmed.is_some() && health.unfit.is_none(),
         health,
-        pf_states: host::tracked_flows(),
+        pf_states: api.process.tracked_flows(),
         aifw_rules: firewall.rules.len(),
         aifw_active_rules: firewall.rules.values().filter(|rule| rule.enabled).count(),
         nat_rules: firewall.nat.len(),
@@ -192,7 +192,7 @@ pub async fn connections(
         node: api.process.config.name.clone(),
         count: connections.len(),
         connections,
-        total: host::tracked_flows(),
+        total: api.process.tracked_flows(),
     };
     Ok(Enveloped(list, Meta::default()))
 }

@@ -76,7 +76,11 @@ async fn try_set_state(
     let bare = Subscriber { username: username.to_owned(), ..Subscriber::default() };
     let existing = customers::record(&state, username);
     let is_suspended = wanted == UserState::Suspended;
-    let new = Subscriber { is_suspended, ..existing.unwrap_or_else(|| bare.clone()) };
+    let new = Subscriber {
+        is_suspended,
+        is_restricted: wanted == UserState::Restricted,
+        ..existing.unwrap_or_else(|| bare.clone())
+    };
     let mut also = Vec::new();
     // An otherwise empty record existed only to suspend an externally authenticated customer.
     if new == bare && state.subscriber(username).is_some() {
@@ -194,7 +198,7 @@ pub async fn put_local_user(
         let (password, state_now) = (request.password.clone(), request.state);
         ops.extend(customers::changed_login(&state, &username, |login| {
             login.password = password.unwrap_or_else(|| login.password.clone());
-            login.is_active = state_now.map_or(login.is_active, |s| s == UserState::Active);
+            login.is_active = state_now.map_or(login.is_active, |s| s != UserState::Suspended);
         }));
         user.password = Default::default();
     } else if !has_password && state.level() >= LEVEL_KEPT_PASSWORDS {

@@ -18,6 +18,17 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/systemd/tandem-zebra.service", "usr/lib/systemd/system/tandem-zebra.service"),
     ("deploy/systemd/tandem-ipsec.service", "usr/lib/systemd/system/tandem-ipsec.service"),
     ("deploy/systemd/tandem-machine@.service", "usr/lib/systemd/system/tandem-machine@.service"),
+    ("deploy/systemd/tandem-frr@.service", "usr/lib/systemd/system/tandem-frr@.service"),
+    ("deploy/systemd/replaced-frr.conf", "usr/lib/systemd/system/frr.service.d/tandem.conf"),
+    (
+        "deploy/systemd/replaced-unbound.conf",
+        "usr/lib/systemd/system/unbound.service.d/tandem.conf",
+    ),
+    ("deploy/systemd/replaced-chrony.conf", "usr/lib/systemd/system/chrony.service.d/tandem.conf"),
+    (
+        "deploy/systemd/replaced-strongswan.conf",
+        "usr/lib/systemd/system/strongswan.service.d/tandem.conf",
+    ),
     ("deploy/machine/job", "usr/libexec/tandem/job"),
     ("deploy/systemd/sysusers.conf", "usr/lib/sysusers.d/tandem.conf"),
     ("deploy/systemd/tmpfiles.conf", "usr/lib/tmpfiles.d/tandem.conf"),
@@ -34,6 +45,10 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/grafana/tandem.json", "usr/share/doc/tandem/examples/grafana-tandem.json"),
     ("deploy/prometheus/tandem.rules.yml", "usr/share/doc/tandem/examples/tandem.rules.yml"),
     ("deploy/prometheus/scrape.yml", "usr/share/doc/tandem/examples/prometheus-scrape.yml"),
+    (
+        "deploy/freeradius/dictionary.tandem",
+        "usr/share/doc/tandem/examples/freeradius/dictionary.tandem",
+    ),
     (
         "deploy/freeradius/mods-available/tandem",
         "usr/share/doc/tandem/examples/freeradius/mods-available/tandem",

@@ -40,6 +40,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::DHCP_CLIENTS,
         debian::MANAGED_SERVICES,
         debian::RADIUS,
+        debian::COLLECTORS,
         debian::ROUTING,
         debian::BROWSER,
         debian::KEA,
@@ -77,13 +78,19 @@ pub(super) fn deny(_: &mut Notes) -> Result<Done> {
     cargo(&["deny", "check", "advisories"])
 }
 
+fn cargo_for_tests() -> std::process::Command {
+    let mut cargo = host::cargo();
+    cargo.env("APT_CONFIG", host::root().join(".config/apt-without-sources.conf"));
+    cargo
+}
+
 pub(super) fn unit(notes: &mut Notes) -> Result<Done> {
     if host::succeeds(host::cargo().args(["nextest", "--version"])) {
         return nextest(notes);
     }
     println!("cargo-nextest is not installed, falling back to cargo test");
     let args = ["test", "--workspace", "--lib", "--bins", "--tests", "--examples", "--locked"];
-    let mut cargo = host::cargo();
+    let mut cargo = cargo_for_tests();
     cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]);
     run_logged(&mut cargo, notes)
 }
@@ -94,7 +101,8 @@ fn nextest(notes: &mut Notes) -> Result<Done> {
     if junit.exists() {
         std::fs::remove_file(&junit)?;
     }
-    let tested = cargo(&["nextest", "run", "--workspace", "--locked", "--profile", "ci"]);
+    let args = ["nextest", "run", "--workspace", "--locked", "--profile", "ci"];
+    let tested = host::check(cargo_for_tests().args(args), LogTarget::Stdout).map(|()| passed());
     if let Ok(report) = std::fs::read_to_string(&junit) {
         for line in report.lines() {
             notes.line(&unescaped(line));
@@ -219,6 +227,14 @@ pub(super) fn setup(notes: &mut Notes) -> Result<Done> {
 
 pub(super) fn core(notes: &mut Notes) -> Result<Done> {
     in_lab(&["core"], notes, verdicts::check_counts)
+}
+
+pub(super) fn routed(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["routed", "--quick"], notes, verdicts::check_counts)
+}
+
+pub(super) fn billing(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["billing"], notes, verdicts::check_counts)
 }
 
 pub(super) fn aaa(notes: &mut Notes) -> Result<Done> {

@@ -29,11 +29,22 @@ const FOLDERS: &[Folder] = &[
     Folder { krate: "dataplane", name: "ebpf", uses: &["interfaces", "fast_path"] },
     Folder { krate: "dataplane", name: "qos", uses: &["sys", "interfaces", "ebpf"] },
     Folder { krate: "dataplane", name: "netfilter", uses: &["sys", "interfaces", "ebpf"] },
+    Folder { krate: "dataplane", name: "flows", uses: &["sys", "ebpf", "netfilter"] },
     Folder { krate: "dataplane", name: "nat", uses: &["sys", "ebpf", "netfilter"] },
     Folder {
         krate: "dataplane",
         name: "kernel",
-        uses: &["sys", "interfaces", "routing", "fast_path", "ebpf", "qos", "netfilter", "nat"],
+        uses: &[
+            "sys",
+            "interfaces",
+            "routing",
+            "fast_path",
+            "ebpf",
+            "qos",
+            "netfilter",
+            "flows",
+            "nat",
+        ],
     },
 ];
 

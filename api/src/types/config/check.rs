@@ -9,7 +9,7 @@ use crate::types::init::{
 use crate::types::zone::is_zone;
 use jsonschema::Validator;
 use jsonschema::paths::LocationSegment;
-use model::{GroupService, Pool, parse_rate};
+use model::{GroupService, Pool, PoolOptions, VlanSet, parse_rate};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 use utoipa::{PartialSchema, ToSchema as _};
@@ -78,12 +78,16 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.route_pool_conflicts(&pools));
     errors.extend(config.node_errors(&pools));
     errors.extend(config.radius.errors());
+    errors.extend(config.plan_errors());
+    errors.extend(config.walled_garden.errors());
+    errors.extend(config.assignment_log.errors());
     errors.extend(config.time.errors());
     errors.extend(config.dns.errors());
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors());
     errors.extend(size_errors(&config));
-    errors.extend(config.bgp.errors(&config.groups));
+    errors.extend(config.bgp_errors());
+    errors.extend(config.ospf_errors());
     errors.extend(config.uplinks.errors());
     if !is_zone(&config.system.timezone) {
         let message = "is not a time zone such as Europe/Berlin";
@@ -94,10 +98,11 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
 }
 
 /// Reports maps with more entries than their kernel tables and rules can hold.
-fn size_errors(Configuration { bgp, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
+fn size_errors(Configuration { bgp, ospf, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
     let maps = [
         ("bgp.neighbors", bgp.neighbors.len(), 32),
         ("bgp.networks", bgp.networks.len(), 256),
+        ("ospf.networks", ospf.networks.len(), 256),
         ("uplinks.gateways", uplinks.gateways.len(), 32),
         ("uplinks.groups", uplinks.groups.len(), 32),
         ("uplinks.instances", uplinks.instances.len(), 32),
@@ -162,11 +167,53 @@ impl Configuration {
         Ok((groups, pools))
     }
 
-    /// Adds reservations and relay agents to their pools.
+    /// Returns a pool's options, or an invalid key and its problem.
+    fn pool_options(
+        &self,
+        name: &str,
+        pool: &PoolConfig,
+    ) -> Result<PoolOptions, (&'static str, String)> {
+        let next_of = |pool: &PoolConfig| self.pools.get_key_value(pool.next.as_ref()?);
+        if pool.next.is_some()
+            && next_of(pool)
+                .is_none_or(|(_, next)| (&next.group, next.service) != (&pool.group, pool.service))
+        {
+            return Err(("next", "must be a pool of the same group and service".to_owned()));
+        }
+        let chain = std::iter::successors(next_of(pool), |(_, pool)| next_of(pool));
+        if chain.take(self.pools.len()).any(|(next, _)| next == name) {
+            return Err(("next", "leads back to this pool".to_owned()));
+        }
+        if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
+            return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
+        }
+        let vlans =
+            Some(&pool.vlans).filter(|text| !text.is_empty()).map(|text| text.parse::<VlanSet>());
+        Ok(PoolOptions {
+            plan: pool.plan.clone(),
+            is_on_request: pool.on_request,
+            is_restricted: pool.restricted,
+            next: pool.next.clone(),
+            vlans: vlans
+                .transpose()
+                .map_err(|error| ("vlans", error.to_string()))?
+                .unwrap_or_default(),
+            service_names: pool.service_names.clone(),
+            realms: pool.realms.clone(),
+        })
+    }
+
+    /// Adds options, reservations and relay agents to their pools.
     fn add_reservations_and_relays(&self, pools: &mut [Pool]) -> Result<(), Vec<FieldError>> {
         let mut errors = Vec::new();
         for pool in &mut *pools {
             let Some(config) = self.pools.get(&pool.name) else { continue };
+            match self.pool_options(&pool.name, config) {
+                Ok(options) => pool.options = options,
+                Err((key, why)) => {
+                    errors.push(FieldError::new(super::path(&["pools", &pool.name, key]), why))
+                }
+            }
             for (key, config) in &config.reservations {
                 match address(key).and_then(|address| Ok((address, config.plan()?))) {
                     Ok((address, planned)) => {
@@ -297,6 +344,7 @@ fn pool_init(name: &str, pool: &PoolConfig) -> PoolInit {
         nat: pool.nat.as_ref().map(|nat| NatInit {
             public: nat.public.clone(),
             ports_per_block: nat.ports_per_block.into(),
+            extra_blocks: nat.extra_blocks,
         }),
         rate: Some(RateInit { down_bps: bps(&pool.rate_down), up_bps: bps(&pool.rate_up) }),
         ipv6: pool.ipv6.clone(),

@@ -28,6 +28,11 @@ pub struct DnsConfig {
     pub dnssec: bool,
     /// DNS rebinding protection: remove private addresses from upstream responses.
     pub rebind_protection: bool,
+    /// Domains whose names may have private addresses despite `rebind_protection`. The `whitelist` and the zone of `ddns`
+    /// are exempt too.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 256)]
+    pub rebind_exceptions: Vec<String>,
     /// Local records (host overrides), by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, DnsHostConfig>,
@@ -83,7 +88,8 @@ impl Default for DnsConfig {
             enabled: false,
             forwarding_servers: Vec::new(),
             dnssec: true,
-            rebind_protection: true,
+            rebind_protection: false,
+            rebind_exceptions: Vec::new(),
             hosts: BTreeMap::new(),
             domains: BTreeMap::new(),
             acls: BTreeMap::new(),
@@ -253,7 +259,7 @@ pub enum BlocklistFormat {
     Hosts,
     /// One name on each line.
     Domains,
-    /// Adblock rules of the form `||name^`.
+    /// Adblock rules of the form `||name^`, and exceptions of the form `@@||name^`.
     Adblock,
     /// A response policy zone: names with `CNAME .` and the like.
     Rpz,
@@ -372,6 +378,9 @@ impl DnsConfig {
         let tls = upstreams.iter().flatten().filter(|server| server.tls_name.is_some()).count();
         if tls > 0 && tls < upstreams.len() {
             report(&["forwarding_servers"], "must either all use TLS or all be plain DNS");
+        }
+        if !self.rebind_exceptions.iter().all(|domain| is_name(domain)) {
+            report(&["rebind_exceptions"], "must be valid domains");
         }
         for (id, host) in &self.hosts {
             host.error().into_iter().for_each(|(field, why)| report(&["hosts", id, field], why));

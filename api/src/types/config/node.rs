@@ -4,7 +4,7 @@ use super::Configuration;
 use super::route::{INVALID_NEXT_HOP, router};
 use crate::types::FieldError;
 use ipnet::IpNet;
-use model::{Ipv4Net, LinkSettings, Pool, StaticRoute, VlanLink};
+use model::{LinkSettings, Pool, StaticRoute, VlanLink};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,6 +25,10 @@ pub struct NodeConfig {
     /// Interfaces, by Linux name. Interfaces that are not listed are left unchanged.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub interfaces: BTreeMap<String, InterfaceConfig>,
+    /// Router ID for BGP and OSPF. Default: the node's cluster address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Ipv4)]
+    pub router_id: Option<Ipv4Addr>,
 }
 
 /// An interface of one node. Absent keys leave the host's setting unchanged.
@@ -142,8 +146,8 @@ impl Configuration {
         let (name, gateway) = interfaces
             .find_map(|(name, config)| Some((name, router(config.gateway.as_ref()?)?)))?;
         Some(StaticRoute {
-            destination: Ipv4Net::new(Ipv4Addr::UNSPECIFIED, 0)?,
-            gateway,
+            destination: IpNet::default(),
+            gateway: gateway.into(),
             metric: 0,
             interface: Some(name.clone()),
             table: StaticRoute::MAIN,
@@ -153,7 +157,12 @@ impl Configuration {
     /// Validates the interfaces of all nodes.
     pub(super) fn node_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let mut errors = Vec::new();
+        let mut router_ids = BTreeSet::from([Ipv4Addr::UNSPECIFIED]);
         for (node, config) in &self.nodes {
+            if config.router_id.is_some_and(|id| !router_ids.insert(id)) {
+                let at = super::path(&["nodes", node, "router_id"]);
+                errors.push(FieldError::new(at, "must be unique, and not 0.0.0.0"));
+            }
             if config.interfaces.len() > INTERFACES_MAX {
                 let prefix = super::path(&["nodes", node, "interfaces"]);
                 errors.push(FieldError::new(

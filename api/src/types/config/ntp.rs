@@ -81,7 +81,7 @@ pub struct TimeSourceConfig {
     /// Authenticate the server with NTS (RFC 8915). Requires a host name.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub nts: bool,
-    /// Minimum polling interval, as log2 of seconds.
+    /// Minimum polling interval, as log2 of seconds. A lower `max_poll` overrides it.
     #[serde(default = "min_poll")]
     #[schema(maximum = 24)]
     pub min_poll: u8,
@@ -95,7 +95,7 @@ pub struct TimeSourceConfig {
 }
 
 fn min_poll() -> u8 {
-    4
+    6
 }
 
 fn max_poll() -> u8 {
@@ -136,7 +136,7 @@ impl TimeSourceConfig {
             Some(("address", "is not an IP address or host name"))
         } else if self.nts && self.address.parse::<IpAddr>().is_ok() {
             Some(("address", "must be a host name: NTS checks it against the server's certificate"))
-        } else if self.min_poll > self.max_poll {
+        } else if self.min_poll > self.max_poll.max(min_poll()) {
             Some(("min_poll", "is greater than max_poll"))
         } else {
             None

@@ -1,5 +1,6 @@
 //! RADIUS configuration: authentication, accounting and CoA.
 
+use super::{AttributeConfig, RadiusFormats};
 use crate::types::FieldError;
 use model::{ClusterId, Secret};
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,8 @@ use utoipa::ToSchema;
 
 /// Maximum number of authentication servers, of accounting servers and of CoA clients.
 const SERVERS_MAX: usize = 16;
+/// Shorter secrets are accepted with a warning.
+const SECRET_LEN_ADVISED: usize = 8;
 
 /// RADIUS for subscribers. Without servers, only local users can log in and no accounting is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -26,10 +29,39 @@ pub struct RadiusConfig {
     #[schema(max_length = 253)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub nas_identifier: String,
-    /// NAS-IP-Address. Use an address that all nodes share, such as a group's core address.
+    /// NAS-IP-Address, normally a group's core address. It accepts CoA and answers pings on that group's active node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "192.0.2.1")]
     pub nas_address: Option<String>,
+    /// Source address of requests: each `node`'s own, or the `nas-address`, for which servers need only one client entry.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub source: RadiusSource,
+    /// Meanings of reply attributes, by a name of your choice.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub attributes: BTreeMap<String, AttributeConfig>,
+    /// Templates for request attributes.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub formats: RadiusFormats,
+    /// After an Access-Reject: `refuse` the subscriber, or `restrict` it to the walled garden.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_reject: OnReject,
+    /// The plan of subscribers who are restricted after an Access-Reject.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub reject_plan: Option<String>,
+    /// If no server responds for a new DHCP client: `refuse` it, admit it with its `last-reply` or else with
+    /// `timeout_plan` if that is set, or admit it with that `plan`.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_timeout: OnTimeout,
+    /// The plan of DHCP clients that are admitted while no server responds.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub timeout_plan: Option<String>,
+    /// Seconds after which a subscriber admitted by `on_reject` or `on_timeout` is authenticated again; default 300.
+    #[serde(skip_serializing_if = "super::is_default")]
+    #[schema(minimum = 60, maximum = 86_400)]
+    pub retry_s: Option<u32>,
+    /// When a session has used up a volume that RADIUS set: `disconnect` it, or `restrict` it.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_quota: OnQuota,
     /// Authentication servers.
     #[serde(skip_serializing_if = "super::is_default")]
     pub authentication: AuthenticationConfig,
@@ -39,6 +71,52 @@ pub struct RadiusConfig {
     /// CoA and Disconnect-Request (RFC 5176).
     #[serde(skip_serializing_if = "super::is_default")]
     pub coa: CoaConfig,
+}
+
+/// The source address of RADIUS requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum RadiusSource {
+    /// The sending node's own address.
+    #[default]
+    Node,
+    /// `radius.nas_address`.
+    NasAddress,
+}
+
+/// What an Access-Reject does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnReject {
+    /// The subscriber gets no session.
+    #[default]
+    Refuse,
+    /// The subscriber gets a session in the walled garden.
+    Restrict,
+}
+
+/// What a new DHCP client gets while no RADIUS server responds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnTimeout {
+    /// No address.
+    #[default]
+    Refuse,
+    /// The attributes of its last session.
+    LastReply,
+    /// `radius.timeout_plan`.
+    Plan,
+}
+
+/// What happens to a session that has used up a volume that RADIUS set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnQuota {
+    /// It ends.
+    #[default]
+    Disconnect,
+    /// It is put in the walled garden.
+    Restrict,
 }
 
 /// Authentication order for subscribers.
@@ -143,7 +221,7 @@ pub struct RadiusServerConfig {
     #[schema(minimum = 1, maximum = 65_535)]
     pub port: Option<u16>,
     /// Shared secret.
-    #[schema(value_type = String, format = Password, min_length = 8, max_length = 128)]
+    #[schema(value_type = String, format = Password, min_length = 1, max_length = 128)]
     pub secret: Secret,
 }
 
@@ -175,7 +253,7 @@ pub struct CoaSenderConfig {
     #[schema(example = "192.0.2.10")]
     pub address: String,
     /// Shared secret.
-    #[schema(value_type = String, format = Password, min_length = 8, max_length = 128)]
+    #[schema(value_type = String, format = Password, min_length = 1, max_length = 128)]
     pub secret: Secret,
 }
 
@@ -211,6 +289,86 @@ impl RadiusConfig {
         }
     }
 
+    /// Returns the addresses of all servers and CoA clients.
+    pub fn hosts(&self) -> impl Iterator<Item = IpAddr> + '_ {
+        let servers = self.authentication.servers.values().chain(self.accounting.servers.values());
+        servers
+            .filter_map(|server| host(&server.address))
+            .chain(self.coa.senders.values().filter_map(CoaSenderConfig::host))
+    }
+
+    /// Returns the seconds after which a provisionally admitted subscriber is authenticated again.
+    #[must_use]
+    pub fn retry_s(&self) -> u32 {
+        self.retry_s.unwrap_or(300)
+    }
+
+    /// Returns a warning for each secret that is easy to guess.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<FieldError> {
+        let servers = [
+            ("authentication", &self.authentication.servers),
+            ("accounting", &self.accounting.servers),
+        ];
+        let servers = servers.into_iter().flat_map(|(section, all)| {
+            all.iter().map(move |(name, one)| ([section, "servers", name], &one.secret))
+        });
+        let senders =
+            self.coa.senders.iter().map(|(name, one)| (["coa", "senders", &**name], &one.secret));
+        let short =
+            servers.chain(senders).filter(|(_, secret)| secret.expose().len() < SECRET_LEN_ADVISED);
+        let why = format!(
+            "has fewer than {SECRET_LEN_ADVISED} characters, and can be guessed from one captured packet"
+        );
+        short
+            .map(|([section, list, name], _)| {
+                FieldError::new(
+                    super::path(&["radius", section, list, name, "secret"]),
+                    why.clone(),
+                )
+            })
+            .collect()
+    }
+
+    /// Returns the problems of the settings for billing systems, each with its keys below `radius`.
+    fn billing_problems(&self) -> Vec<(Vec<&str>, String)> {
+        let mut problems: Vec<_> = self
+            .formats
+            .problems()
+            .into_iter()
+            .map(|(key, why)| (vec!["formats", key], why))
+            .collect();
+        let needs = [
+            (
+                "source",
+                self.source == RadiusSource::NasAddress && self.nas_address.is_none(),
+                "radius.nas_address",
+            ),
+            (
+                "on_timeout",
+                self.on_timeout == OnTimeout::Plan && self.timeout_plan.is_none(),
+                "radius.timeout_plan",
+            ),
+            (
+                "formats",
+                !self.formats.dhcp_username.is_empty() && self.dhcp == DhcpLogin::Open,
+                "radius.dhcp to be mac or circuit-id",
+            ),
+        ];
+        problems.extend(
+            needs
+                .into_iter()
+                .filter(|(_, lacks, _)| *lacks)
+                .map(|(key, _, what)| (vec![key], format!("needs {what}"))),
+        );
+        for (name, _) in self.attributes.iter().filter(|(_, row)| row.factor().is_none()) {
+            let why =
+                "must be a unit such as kbit for a rate or MiB for a quota, and empty otherwise";
+            problems.push((vec!["attributes", name, "unit"], why.to_owned()));
+        }
+        problems
+    }
+
     /// Returns the NAS-Identifier, which defaults to the cluster ID.
     #[must_use]
     pub fn nas_identifier(&self, cluster: Option<&ClusterId>) -> String {
@@ -229,6 +387,7 @@ impl RadiusConfig {
                 ["radius"].iter().chain(keys).map(|key| (*key).to_owned()).collect();
             errors.push(FieldError::new(super::path(&keys), message));
         };
+        self.billing_problems().iter().for_each(|(keys, why)| report(keys, why));
         let uses_radius = self.login != LoginOrder::Local;
         for (key, uses_radius) in [("login", uses_radius), ("dhcp", self.dhcp != DhcpLogin::Open)] {
             if uses_radius && self.authentication.servers.is_empty() {
@@ -328,7 +487,7 @@ mod tests {
         assert_eq!(paths(&semantic), want);
         let mut shape = paths(&json!({
             "login": "maybe",
-            "authentication": {"servers": {"a": {"address": "192.0.2.1", "secret": "short"}}},
+            "authentication": {"servers": {"a": {"address": "192.0.2.1", "secret": ""}}},
         }));
         shape.sort();
         assert_eq!(shape, ["radius.authentication.servers.a.secret", "radius.login"]);

@@ -3,9 +3,10 @@
 use super::Configuration;
 use super::node::{INVALID_LINK_NAME, is_link_name};
 use crate::types::FieldError;
-use model::{Ipv4Net, Pool, StaticRoute};
+use ipnet::IpNet;
+use model::{Pool, StaticRoute};
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use utoipa::ToSchema;
 
 /// Maximum number of static routes; use a routing protocol for more.
@@ -21,7 +22,7 @@ pub(super) const INVALID_NEXT_HOP: &str = "is not a valid IPv4 next hop";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteConfig {
-    /// Next hop, on a network directly connected to the data nodes.
+    /// Next hop, on a network directly connected to the data nodes. A link-local one needs `interface`.
     #[schema(example = "10.254.0.254")]
     pub gateway: String,
     /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
@@ -46,7 +47,7 @@ fn yes() -> bool {
 
 /// Returns a route's key in the configuration.
 #[must_use]
-pub fn route_key(destination: Ipv4Net, table: u32) -> String {
+pub fn route_key(destination: IpNet, table: u32) -> String {
     match table {
         StaticRoute::MAIN => destination.to_string(),
         table => format!("{destination}@{table}"),
@@ -65,8 +66,8 @@ impl Configuration {
     /// Reports routes that would divert traffic from a pool's network.
     pub(super) fn route_pool_conflicts(&self, pools: &[Pool]) -> Vec<FieldError> {
         let diverts = |key: &String| {
-            let destination: Ipv4Net = key.parse().ok()?;
-            let within = |p: &&Pool| p.network().is_some_and(|net| net.covers(destination));
+            let destination: IpNet = key.parse().ok()?;
+            let within = |pool: &&Pool| pool.ip_networks().any(|net| net.contains(&destination));
             let pool = pools.iter().find(within)?;
             let message = format!("is inside the network of pool {:?}", pool.name);
             Some(FieldError::new(super::path(&["routes", key]), message))
@@ -100,7 +101,7 @@ fn route_of(
         Some((destination, table)) => (destination, table.parse().ok()),
         None => (key, Some(StaticRoute::MAIN)),
     };
-    let parsed = destination.parse::<Ipv4Net>().ok().zip(table);
+    let parsed = destination.parse::<IpNet>().ok().map(|net| net.trunc()).zip(table);
     // Require the canonical form, so that a network has only one key.
     let parsed = parsed.filter(|(net, table)| route_key(*net, *table) == key);
     let (destination, table) = parsed.ok_or((None, INVALID_DESTINATION))?;
@@ -110,9 +111,26 @@ fn route_of(
     if route.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
         return Err((Some("interface"), INVALID_LINK_NAME));
     }
-    let gateway = router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?;
-    let interface = route.interface.clone();
-    Ok(StaticRoute { destination, gateway, metric: route.metric, interface, table })
+    let (gateway, metric): (IpAddr, _) = match destination {
+        IpNet::V4(_) => (
+            router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?.into(),
+            route.metric,
+        ),
+        IpNet::V6(_) => {
+            let is_usable =
+                |a: &Ipv6Addr| !(a.is_unspecified() || a.is_loopback() || a.is_multicast());
+            let gateway = route.gateway.parse().ok().filter(is_usable);
+            let gateway = gateway.ok_or((Some("gateway"), "is not a valid IPv6 next hop"))?;
+            if gateway.is_unicast_link_local() && route.interface.is_none() {
+                return Err((Some("interface"), "is required for a link-local next hop"));
+            }
+            (
+                gateway.into(),
+                if route.metric == 0 { StaticRoute::DEFAULT_METRIC6 } else { route.metric },
+            )
+        }
+    };
+    Ok(StaticRoute { destination, gateway, metric, interface: route.interface.clone(), table })
 }
 
 /// Parses the IPv4 address of a next hop.
@@ -164,6 +182,9 @@ mod tests {
         let tree = json!({"routes": {
             "192.0.2.1/24": {"gateway": "10.0.0.1"},
             "192.0.2.7": {"gateway": "10.0.0.1"},
+            "2001:db8:1::/48": {"gateway": "10.0.0.1"},
+            "2001:db8:2::/48": {"gateway": "fe80::1"},
+            "2001:db8:3::/48": {"gateway": "fe80::1", "interface": "eth2"},
             "198.51.100.0/24": {"gateway": "127.0.0.1"},
             "198.51.100.0/24@254": {"gateway": "10.0.0.1"},
             "198.51.100.0/24@255": {"gateway": "10.0.0.1"},
@@ -178,6 +199,8 @@ mod tests {
             "routes.\"198.51.100.0/24@254\"",
             "routes.\"198.51.100.0/24@255\"",
             "routes.\"198.51.100.0/24@7\".interface",
+            "routes.\"2001:db8:1::/48\".gateway",
+            "routes.\"2001:db8:2::/48\".interface",
         ];
         assert_eq!(paths, want);
     }

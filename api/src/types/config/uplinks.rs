@@ -240,7 +240,7 @@ pub enum UplinkProtocol {
     Icmp,
 }
 
-/// A routing policy. If any policy matches on protocol or ports, all of the node's traffic bypasses the fast path.
+/// A routing policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinkPolicyConfig {

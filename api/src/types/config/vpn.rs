@@ -34,6 +34,11 @@ pub struct VpnConfig {
     /// Site-to-site IPsec.
     #[serde(skip_serializing_if = "super::is_default")]
     pub ipsec: IpsecConfig,
+    /// TCP and UDP ports of the node that tunnel peers may reach, such as 8443 for the API. Ping, DNS and NTP are always
+    /// allowed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 32)]
+    pub open_ports: Vec<u16>,
 }
 
 /// A WireGuard tunnel.

@@ -116,6 +116,7 @@ impl Planner<'_> {
         Firewall {
             log_blocked: config.block_logging,
             flows_max: config.max_states,
+            isolate_nat: config.isolate_nat,
             sets,
             rules,
             nat,
@@ -173,21 +174,10 @@ impl Planner<'_> {
     }
 
     fn schedule(&mut self, path: &str, schedule: &ScheduleConfig) -> Option<Schedule> {
-        let ranges = schedule.time_ranges.split(',').map(time_range).collect::<Result<_, _>>();
-        let days = match schedule.days_of_week.as_str() {
-            "" => Ok([true; 7]),
-            some => some.split(',').try_fold([false; 7], |mut days, name| {
-                let name = name.trim();
-                let day = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
-                let day =
-                    day.ok_or_else(|| format!("{name:?} is not one of {}", DAYS.join(", ")))?;
-                days[day] = true;
-                Ok(days)
-            }),
-        };
-        let ranges = self.record(format_args!("{path}.time_ranges"), ranges);
-        let days = self.record(format_args!("{path}.days_of_week"), days);
-        Some(Schedule { days: days?, ranges: ranges? })
+        match parse_schedule(&schedule.time_ranges, &schedule.days_of_week) {
+            Ok(schedule) => Some(schedule),
+            Err((key, why)) => self.record(format_args!("{path}.{key}"), Err(why)),
+        }
     }
 
     fn rule(&mut self, id: &str, rule: &RuleConfig) -> Option<FilterRule> {
@@ -459,6 +449,26 @@ pub(crate) fn port_range(text: &str) -> Result<PortRange, String> {
         (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
         _ => Err(format!("{text:?} is not a port or a range such as 8000-8100")),
     }
+}
+
+/// Parses a schedule. The error has the invalid key and its problem.
+pub(crate) fn parse_schedule(
+    time_ranges: &str,
+    days_of_week: &str,
+) -> Result<Schedule, (&'static str, String)> {
+    let ranges = time_ranges
+        .split(',')
+        .map(time_range)
+        .collect::<Result<_, _>>()
+        .map_err(|why| ("time_ranges", why))?;
+    let mut days = [days_of_week.is_empty(); 7];
+    for name in days_of_week.split(',').map(str::trim).filter(|_| !days_of_week.is_empty()) {
+        let day = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
+        days[day.ok_or_else(|| {
+            ("days_of_week", format!("{name:?} is not one of {}", DAYS.join(", ")))
+        })?] = true;
+    }
+    Ok(Schedule { days, ranges })
 }
 
 /// Parses a range such as `08:00-17:00` into minutes since midnight.

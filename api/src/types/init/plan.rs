@@ -1,10 +1,12 @@
 //! Validation of groups, pools and subscribers, and their conversion to domain types.
 
+mod overlaps;
+
 use super::{GroupInit, InitRequest, NatInit, PoolInit, RateInit, SubscriberInit};
 use crate::types::config::typed;
 use crate::types::{AdminInit, Configuration, FieldError};
 use model::{
-    GroupId, GroupService, Ipv4Range, Ipv6Net, NatPool, Pool, RATE_BPS_MAX, Rate, Subscriber,
+    ExtraBlock, GroupId, GroupService, Ipv4Range, NatPool, Pool, RATE_BPS_MAX, Rate, Subscriber,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -424,6 +426,7 @@ impl Validator {
             reservations: imbl::OrdMap::new(),
             ipv6: ipv6.ok()?,
             relays: BTreeMap::new(),
+            options: Default::default(),
         };
         self.pool_network(i, &pool);
         Some(pool)
@@ -468,55 +471,14 @@ impl Validator {
             let text = format!("{} is not {low} to {high}", nat.ports_per_block);
             self.reject(format!("{path}.ports_per_block"), text);
         }
-        Some(NatPool { public: public?, ports_per_block: ports? })
+        if nat.extra_blocks > ExtraBlock::MAX {
+            let text = format!("{} is not 0 to {}", nat.extra_blocks, ExtraBlock::MAX);
+            self.reject(format!("{path}.extra_blocks"), text);
+        }
+        Some(NatPool { public: public?, ports_per_block: ports?, extra_blocks: nat.extra_blocks })
     }
 
     /// Reports IPv6 networks that overlap those of another pool.
-    fn ipv6_overlaps(&mut self, pools: &[IndexedPool]) {
-        let networks = |pool: &Pool| -> Vec<Ipv6Net> {
-            pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
-        };
-        for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
-            let own = networks(pool);
-            let hits = |other: &Pool| {
-                networks(other).iter().any(|other| own.iter().any(|net| net.overlaps(*other)))
-            };
-            if let Some(other) = pools[..at].iter().find(|other| hits(&other.pool)) {
-                let k = other.index;
-                self.reject(format!("pools[{i}].ipv6"), format!("overlaps pools[{k}].ipv6"));
-            }
-        }
-    }
-
-    /// Reports overlaps between core addresses, pool ranges, gateways and CGNAT ranges.
-    fn overlaps(&mut self, groups: &[GroupPlan], pools: &[IndexedPool]) {
-        let mut taken: Vec<(String, Ipv4Range)> = groups
-            .iter()
-            .map(|g| {
-                let only = Ipv4Range { first: g.core_address, last: g.core_address };
-                (format!("the core address of group {}", g.name), only)
-            })
-            .collect();
-        for IndexedPool { index: i, pool } in pools {
-            let nat = pool.nat.as_ref().map(|nat| ("nat.public", nat.public));
-            for (field, range) in [("range", pool.range)].into_iter().chain(nat) {
-                let hit =
-                    taken.iter().find(|(_, t)| t.first <= range.last && range.first <= t.last);
-                if let Some((what, _)) = hit {
-                    self.reject(format!("pools[{i}].{field}"), format!("overlaps {what}"));
-                }
-                taken.push((format!("pools[{i}].{field}"), range));
-            }
-        }
-        for IndexedPool { index: i, pool } in pools {
-            let own = format!("pools[{i}].range"); // reported by `pool_network`
-            let hit = taken.iter().find(|(what, t)| *what != own && t.contains(pool.gateway));
-            if let Some((what, _)) = hit {
-                self.reject(format!("pools[{i}].gateway"), format!("is inside {what}"));
-            }
-        }
-    }
-
     fn subscriber(
         &mut self,
         prefix: &str,

@@ -1,32 +1,40 @@
 //! Client side of the connections. One thread runs them all, since a socket stays in the namespace where it was
 //! created.
 
-use super::server::address;
+use super::hosts::Place;
+use super::server::tcp_socket;
 use super::{Kind, MESSAGE_BYTES, POLL, Shared};
 use crate::lab::netns::enter;
-use crate::lab::topology::TARGET;
 use anyhow::Result;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::LocalSet;
 
-/// Opens all connections, spread over the namespaces, and runs until stopped.
-pub(super) async fn run(shared: Arc<Shared>, namespaces: Vec<String>) -> Result<()> {
+/// Opens all connections, each on its path, and runs until stopped.
+pub(super) async fn run(shared: Arc<Shared>, paths: Vec<Place>) -> Result<()> {
     LocalSet::new()
         .run_until(async move {
-            for at in 0..shared.rows.len() {
-                // Each host has connections of all kinds.
-                let host = at / super::KINDS.len() % namespaces.len();
-                enter(&namespaces[host])?;
+            for (at, (namespace, server)) in paths.into_iter().enumerate() {
+                enter(&namespace)?;
                 if Shared::kind(at) == Kind::Udp {
-                    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+                    let any: IpAddr = if server.is_ipv4() {
+                        Ipv4Addr::UNSPECIFIED.into()
+                    } else {
+                        Ipv6Addr::UNSPECIFIED.into()
+                    };
+                    let socket = UdpSocket::bind((any, 0)).await?;
+                    socket.connect(server).await?;
                     tokio::task::spawn_local(datagrams(shared.clone(), at, socket));
                 } else {
-                    let socket = TcpSocket::new_v4()?;
-                    tokio::task::spawn_local(connect(shared.clone(), at, socket));
+                    tokio::task::spawn_local(connect(
+                        shared.clone(),
+                        at,
+                        tcp_socket(server)?,
+                        server,
+                    ));
                 }
             }
             while !shared.is_stopped() {
@@ -45,7 +53,7 @@ async fn datagrams(shared: Arc<Shared>, at: usize, socket: UdpSocket) {
     loop {
         tokio::select! {
             // An ICMP error is a lost datagram.
-            _ = turn.tick() => drop(socket.try_send_to(&message, address(TARGET))),
+            _ = turn.tick() => drop(socket.try_send(&message)),
             got = socket.recv_from(&mut buf) => {
                 if got.is_ok() {
                     shared.rows[at].heard();
@@ -59,9 +67,9 @@ fn encode_index(at: usize) -> [u8; 4] {
     u32::try_from(at).unwrap_or(u32::MAX).to_be_bytes()
 }
 
-async fn connect(shared: Arc<Shared>, at: usize, socket: TcpSocket) {
+async fn connect(shared: Arc<Shared>, at: usize, socket: TcpSocket, server: SocketAddr) {
     let outcome = async {
-        let mut stream = socket.connect(address(TARGET)).await?;
+        let mut stream = socket.connect(server).await?;
         // Skip TIME_WAIT, so that the next run can reuse the port.
         stream.set_zero_linger()?;
         stream.write_all(&encode_index(at)).await?;

@@ -1,6 +1,6 @@
 //! Background load of new flows: one datagram each from a fresh port, like DNS queries.
 
-use super::{HOSTS, Hosts};
+use super::hosts::{HOSTS, Hosts};
 use crate::lab::cluster::NodeName;
 use crate::lab::netns::thread_in;
 use crate::lab::topology::TARGET;
@@ -50,7 +50,7 @@ impl FlowGenerator {
     pub(in crate::bench) fn start(hosts: &Hosts, per_s: u64) -> Result<Self> {
         let (stop, begun) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut threads = Vec::new();
-        for namespace in &hosts.0 {
+        for namespace in &hosts.private {
             let (stop, begun, each) = (stop.clone(), begun.clone(), per_s / u64::from(HOSTS));
             let work = async move || send(&stop, &begun, each).await;
             threads.push(thread_in(namespace, "new-flows", work)?);

@@ -1,47 +1,53 @@
-//! Server side of the connections, on the core. A connection's first four bytes are its index, which determines its
+//! Server side of the connections. A connection's first four bytes are its index, which determines its
 //! kind.
 
+use super::hosts::Place;
 use super::{Kind, MAX, MESSAGE_BYTES, POLL, Shared};
-use crate::lab::topology::TARGET;
+use crate::lab::netns::enter;
 use anyhow::Result;
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-/// TCP and UDP port of the server.
-const PORT: u16 = 9100;
-
-pub(super) fn address(ip: Ipv4Addr) -> SocketAddr {
-    SocketAddrV4::new(ip, PORT).into()
+pub(super) fn tcp_socket(server: SocketAddr) -> std::io::Result<TcpSocket> {
+    if server.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-/// Runs until stopped.
-pub(super) async fn run(shared: Arc<Shared>, ready: oneshot::Sender<()>) -> Result<()> {
-    let listener = TcpSocket::new_v4()?;
-    listener.set_reuseaddr(true)?;
-    listener.bind(address(TARGET))?;
-    // All clients connect at once. If the backlog overflows, a connection accepted by SYN cookie may lose its first
-    // bytes.
-    let listener = listener.listen(u32::try_from(MAX)?)?;
-    let socket = UdpSocket::bind(address(TARGET)).await?;
+/// Runs a server in each place until stopped.
+pub(super) async fn run(
+    shared: Arc<Shared>,
+    places: Vec<Place>,
+    ready: oneshot::Sender<()>,
+) -> Result<()> {
+    let tasks = LocalSet::new();
+    for (namespace, address) in places {
+        enter(&namespace)?;
+        let listener = tcp_socket(address)?;
+        listener.set_reuseaddr(true)?;
+        listener.bind(address)?;
+        // All clients connect at once. If the backlog overflows, a connection accepted by SYN cookie may lose its first
+        // bytes.
+        tasks.spawn_local(accept(shared.clone(), listener.listen(u32::try_from(MAX)?)?));
+        tasks.spawn_local(datagrams(shared.clone(), UdpSocket::bind(address).await?));
+    }
     let _ = ready.send(());
-    LocalSet::new()
-        .run_until(async move {
-            tokio::task::spawn_local(datagrams(shared.clone(), socket));
-            while !shared.is_stopped() {
-                // Time out periodically to check the stop flag.
-                let accepted = tokio::time::timeout(POLL, listener.accept()).await;
-                if let Ok(Ok((stream, _))) = accepted {
-                    tokio::task::spawn_local(serve(shared.clone(), stream));
-                }
-            }
-            Ok(())
-        })
-        .await
+    let running = async {
+        while !shared.is_stopped() {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tasks.run_until(running).await;
+    Ok(())
+}
+
+async fn accept(shared: Arc<Shared>, listener: TcpListener) {
+    while let Ok((stream, _)) = listener.accept().await {
+        tokio::task::spawn_local(serve(shared.clone(), stream));
+    }
 }
 
 /// Echoes each datagram to the first source address of its flow.

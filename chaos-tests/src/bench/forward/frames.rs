@@ -1,12 +1,12 @@
-//! Test traffic: subscribers, their flows, and 64-byte frames.
+//! Test traffic: subscribers, their flows, and frames of the minimum size.
 
 use anyhow::{Context as _, Result, ensure};
-use ether::{Frame, Udp4, ethertype};
-use model::{MacAddr, NatBlock, Vlans};
+use ether::{Frame, Ipv4, Ipv6, checksum, ethertype};
+use model::{Ipv6Net, MacAddr, NatBlock, Vlans};
 use rand::SeedableRng as _;
 use rand::seq::SliceRandom as _;
 use rand_pcg::Pcg64;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The gateway's virtual MAC.
 pub(super) const VMAC: MacAddr = MacAddr::virtual_router(51);
@@ -15,20 +15,29 @@ pub(super) const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xfe]);
 /// Number of flows in the single-subscriber case.
 const FLOWS_ALONE: usize = 64;
 /// Number of remote addresses in the many-subscriber case.
-const FAR_ENDS: usize = 4096;
+const FAR_ENDS: u16 = 4096;
 const FIRST_FAR_END: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const FAR_PORT: u16 = 9000;
-const FIRST_SUBSCRIBER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 10);
+/// The subscribers' IPv4 networks, each a /16. The second is for those without NAT in a mix.
+pub(super) const NETWORKS: [Ipv4Addr; 2] =
+    [Ipv4Addr::new(100, 64, 0, 0), Ipv4Addr::new(100, 65, 0, 0)];
+/// The /48 from which each subscriber has a /64.
+pub(super) const NETWORK6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 0);
 /// First and last public address, and the port block size.
 pub(super) const PUBLIC: [Ipv4Addr; 2] =
-    [Ipv4Addr::new(203, 0, 113, 1), Ipv4Addr::new(203, 0, 113, 200)];
+    [Ipv4Addr::new(203, 0, 112, 1), Ipv4Addr::new(203, 0, 113, 224)];
 pub(super) const BLOCK_PORTS: u16 = 1024;
 /// Ports below 1024 are not assigned.
 const BLOCKS_PER_ADDRESS: u16 = 63;
-/// UDP payload of a minimum-size frame: 64 bytes less 14 + 20 + 8 of headers and 4 of FCS.
-const PAYLOAD_BYTES: usize = 18;
+/// Length of the IP packet in a minimum-size frame: 64 bytes less 14 of header and 4 of FCS.
+const PACKET_BYTES_MIN: usize = 46;
 const TTL: u8 = 64;
+const TCP: u8 = 6;
+const UDP: u8 = 17;
+const SYN: u8 = 0x02;
+const ACK: u8 = 0x10;
 const PPP_IPV4: [u8; 2] = [0x00, 0x21];
+const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 
 /// A subscriber, identified by its zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,56 +45,91 @@ pub(super) struct Subscriber(pub(super) u16);
 
 impl Subscriber {
     /// Limited by the number of port blocks.
-    pub(super) const MAX: usize = 200 * BLOCKS_PER_ADDRESS as usize;
+    pub(super) const MAX: usize = 480 * BLOCKS_PER_ADDRESS as usize;
 
     pub(super) fn mac(self) -> MacAddr {
         let [high, low] = self.0.to_be_bytes();
         MacAddr([2, 0x10, 0, 0, high, low])
     }
 
-    pub(super) fn address(self) -> Ipv4Addr {
-        Ipv4Addr::from(u32::from(FIRST_SUBSCRIBER) + u32::from(self.0))
+    fn is_second_half(self, access: Access) -> bool {
+        access.mix == Mix::Provider && self.0 % 2 == 1
+    }
+
+    pub(super) fn address(self, access: Access) -> Ipv4Addr {
+        let network = NETWORKS[usize::from(self.is_second_half(access))];
+        Ipv4Addr::from(u32::from(network) + 10 + u32::from(self.0))
+    }
+
+    fn address6(self) -> Ipv6Addr {
+        Ipv6Addr::from(u128::from(NETWORK6) | (u128::from(self.0) + 1) << 64 | 9)
+    }
+
+    pub(super) fn link(self) -> Option<Ipv6Net> {
+        Ipv6Net::around(self.address6(), 64)
     }
 
     pub(super) fn pppoe_sid(self) -> u16 {
         self.0 + 1
     }
 
-    pub(super) fn block(self) -> NatBlock {
+    /// Returns the port block, if the subscriber is behind NAT.
+    pub(super) fn block(self, access: Access) -> Option<NatBlock> {
         let public = Ipv4Addr::from(u32::from(PUBLIC[0]) + u32::from(self.0 / BLOCKS_PER_ADDRESS));
         let first_port = (1 + self.0 % BLOCKS_PER_ADDRESS) * BLOCK_PORTS;
-        NatBlock { public, first_port, last_port: first_port + (BLOCK_PORTS - 1) }
+        let block = NatBlock { public, first_port, last_port: first_port + (BLOCK_PORTS - 1) };
+        (access.nat && !self.is_second_half(access)).then_some(block)
     }
 }
 
-/// Encapsulation and NAT mode of the subscribers.
+/// The kinds of flows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mix {
+    /// UDP over IPv4.
+    Udp,
+    /// 45 % IPv6 and 35 % UDP. Only half of the subscribers have NAT, and Tandem has policers and firewall rules.
+    Provider,
+    /// IPv4 and 35 % UDP, where each packet begins a flow. Tandem has the same rules.
+    NewFlows,
+}
+
+/// Encapsulation, NAT mode and traffic of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub(super) pppoe: bool,
     pub(super) nat: bool,
+    pub(super) mix: Mix,
 }
 
 /// Address and port.
-pub(super) type End = (Ipv4Addr, u16);
+pub(super) type End = SocketAddr;
 
-/// One UDP flow of a subscriber.
+/// One flow of a subscriber.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flow {
-    pub(super) subscriber: Subscriber,
+    subscriber: Subscriber,
+    protocol: u8,
     inside: End,
     far: End,
 }
 
 /// Returns 64 flows for a single subscriber, or else one flow per subscriber in random order.
-pub(super) fn flows(subscribers: usize) -> Vec<Flow> {
+pub(super) fn flows(subscribers: usize, access: Access) -> Vec<Flow> {
     let flow = |at: usize, subscriber: usize, far: usize| {
         let subscriber = Subscriber(u16::try_from(subscriber).unwrap_or(u16::MAX));
-        let port = 40_000 + u16::try_from(at % FAR_ENDS).unwrap_or_default();
-        let far = u32::from(FIRST_FAR_END) + u32::try_from(far % FAR_ENDS).unwrap_or_default();
+        let wrapped = |n: usize| u16::try_from(n % usize::from(FAR_ENDS)).unwrap_or_default();
+        let (inside, far): (IpAddr, IpAddr) = if access.mix == Mix::Provider && at % 20 < 9 {
+            let far = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, wrapped(far), 0, 0, 0, 1);
+            (subscriber.address6().into(), far.into())
+        } else {
+            let far = Ipv4Addr::from(u32::from(FIRST_FAR_END) + u32::from(wrapped(far)));
+            (subscriber.address(access).into(), far.into())
+        };
         Flow {
             subscriber,
-            inside: (subscriber.address(), port),
-            far: (Ipv4Addr::from(far), FAR_PORT),
+            protocol: if access.mix == Mix::Udp || at / 20 % 20 < 7 { UDP } else { TCP },
+            inside: (inside, 40_000 + wrapped(at)).into(),
+            far: (far, FAR_PORT).into(),
         }
     };
     if subscribers == 1 {
@@ -99,19 +143,29 @@ pub(super) fn flows(subscribers: usize) -> Vec<Flow> {
 impl Flow {
     /// Returns an upstream frame that carries the flow index `at`.
     pub(super) fn up(&self, at: usize, access: Access) -> Vec<u8> {
-        let packet = datagram(at, self.inside, self.far);
-        let src = self.subscriber.mac();
-        if access.pppoe {
-            let ppp = [&PPP_IPV4[..], &packet].concat();
-            let payload = pppoe::emit_session(self.subscriber.pppoe_sid(), &ppp);
-            return frame(src, ethertype::PPPOE_SESSION, &payload);
+        let flags = if access.mix == Mix::NewFlows { SYN } else { ACK };
+        let packet = self.packet(at, self.inside, self.far, flags);
+        if !access.pppoe {
+            return self.frame(self.subscriber.mac(), &packet);
         }
-        frame(src, ethertype::IPV4, &packet)
+        let protocol = if self.far.is_ipv6() { PPP_IPV6 } else { PPP_IPV4 };
+        let payload =
+            pppoe::emit_session(self.subscriber.pppoe_sid(), &[&protocol[..], &packet].concat());
+        frame(self.subscriber.mac(), ethertype::PPPOE_SESSION, &payload)
     }
 
     /// Returns a downstream frame, addressed to the flow's public endpoint `outside`.
     pub(super) fn down(&self, at: usize, outside: End) -> Vec<u8> {
-        frame(ROUTER_MAC, ethertype::IPV4, &datagram(at, self.far, outside))
+        self.frame(ROUTER_MAC, &self.packet(at, self.far, outside, ACK))
+    }
+
+    /// Moves the flow to the next source port, which makes it a new one.
+    pub(super) fn renew(&mut self) {
+        self.inside.set_port(self.inside.port().wrapping_add(1));
+    }
+
+    pub(super) fn mac(&self) -> MacAddr {
+        self.subscriber.mac()
     }
 
     /// The subscriber-side address and port.
@@ -121,90 +175,160 @@ impl Flow {
 
     /// Returns an upstream IP packet with the source `from`, before or after NAT.
     pub(super) fn datagram_up(&self, from: End) -> Vec<u8> {
-        datagram(0, from, self.far)
+        self.packet(0, from, self.far, ACK)
     }
 
     /// Returns a downstream IP packet after NAT.
     pub(super) fn datagram_down(&self) -> Vec<u8> {
-        datagram(0, self.far, self.inside)
+        self.packet(0, self.far, self.inside, ACK)
     }
 
     /// Checks a packet that reached the core and returns its source.
     ///
     /// # Errors
     /// Fails if an address, a port or the TTL is wrong.
-    pub(super) fn came_up(&self, packet: &Udp4<'_>, access: Access) -> Result<End> {
-        let outside = (packet.src, packet.src_port);
-        let block = self.subscriber.block();
-        let is_right = if access.nat {
-            outside.0 == block.public && (block.first_port..=block.last_port).contains(&outside.1)
-        } else {
-            outside == self.inside
+    pub(super) fn came_up(&self, packet: &Arrival, access: Access) -> Result<End> {
+        let Arrival { from, to, ttl, .. } = *packet;
+        let is_right = match self.subscriber.block(access).filter(|_| from.is_ipv4()) {
+            Some(block) => {
+                from.ip() == block.public
+                    && (block.first_port..=block.last_port).contains(&from.port())
+            }
+            None => from == self.inside,
         };
-        ensure!(is_right, "{self:?} reached the core as {outside:?}");
-        ensure!((packet.dst, packet.dst_port) == self.far, "{self:?} reached {packet:?}");
-        ensure!(packet.ttl == TTL - 1, "{self:?} came with TTL {}", packet.ttl);
-        Ok(outside)
+        ensure!(
+            is_right && (to, ttl) == (self.far, TTL - 1),
+            "{self:?} reached the core as {packet:?}"
+        );
+        Ok(from)
     }
 
     /// Checks a packet that reached the access side.
     ///
     /// # Errors
     /// Fails if an address, a port or the PPPoE session is wrong.
-    pub(super) fn came_down(
-        &self,
-        packet: &Udp4<'_>,
-        sid: Option<u16>,
-        access: Access,
-    ) -> Result<()> {
-        let inside = (packet.dst, packet.dst_port);
-        ensure!(inside == self.inside, "a packet for {self:?} reached {inside:?}");
-        ensure!((packet.src, packet.src_port) == self.far, "{self:?} got {packet:?}");
-        let wanted = access.pppoe.then(|| self.subscriber.pppoe_sid());
-        ensure!(sid == wanted, "{self:?} got a frame of session {sid:?}");
+    pub(super) fn came_down(&self, packet: &Arrival, access: Access) -> Result<()> {
+        let wanted = (self.far, self.inside, access.pppoe.then(|| self.subscriber.pppoe_sid()));
+        ensure!((packet.from, packet.to, packet.sid) == wanted, "{self:?} got {packet:?}");
         Ok(())
     }
+
+    fn frame(&self, src: MacAddr, packet: &[u8]) -> Vec<u8> {
+        frame(src, if self.far.is_ipv6() { ethertype::IPV6 } else { ethertype::IPV4 }, packet)
+    }
+
+    /// Builds an IP packet. The flow index is the sequence number of TCP, and the data of UDP.
+    fn packet(&self, at: usize, from: End, to: End, flags: u8) -> Vec<u8> {
+        let (protocol, index) =
+            (self.protocol, u32::try_from(at).unwrap_or(u32::MAX).to_be_bytes());
+        let mut t = [from.port(), to.port()].map(u16::to_be_bytes).concat();
+        match (protocol, flags) {
+            (UDP, _) => t.extend([[0; 4], index].concat()),
+            // With an MSS of 1460.
+            (_, SYN) => t.extend(
+                [index, [0; 4], [0x60, SYN, 0xff, 0xff], [0; 4], [2, 4, 0x05, 0xb4]].concat(),
+            ),
+            _ => t.extend([index, [0; 4], [0x50, flags, 0xff, 0xff], [0; 4]].concat()),
+        }
+        t.resize(t.len().max(if to.is_ipv4() { PACKET_BYTES_MIN - 20 } else { 0 }), 0);
+        if protocol == UDP {
+            t[5] = u8::try_from(t.len()).unwrap_or_default();
+        }
+        let (at, sum) =
+            (if protocol == UDP { 6 } else { 16 }, transport_checksum(from, to, protocol, &t));
+        t[at..at + 2].copy_from_slice(&if sum == 0 { u16::MAX } else { sum }.to_be_bytes());
+        match (from.ip(), to.ip()) {
+            (IpAddr::V4(src), IpAddr::V4(dst)) => {
+                Ipv4 { src, dst, protocol, ttl: TTL, payload: &t }.emit()
+            }
+            (src, dst) => Ipv6 {
+                src: wide(src),
+                dst: wide(dst),
+                next_header: protocol,
+                hop_limit: TTL,
+                payload: &t,
+            }
+            .emit(),
+        }
+    }
+}
+
+/// Pads an IPv4 address with zeros, which does not change a checksum.
+fn wide(address: IpAddr) -> Ipv6Addr {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_compatible(),
+        IpAddr::V6(address) => address,
+    }
+}
+
+fn transport_checksum(from: End, to: End, protocol: u8, transport: &[u8]) -> u16 {
+    let length = u16::try_from(transport.len()).unwrap_or(u16::MAX).to_be_bytes();
+    checksum(&[
+        &wide(from.ip()).octets(),
+        &wide(to.ip()).octets(),
+        &[0, protocol],
+        &length,
+        transport,
+    ])
 }
 
 fn frame(src: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
     Frame { dst: VMAC, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload }.emit()
 }
 
-fn datagram(at: usize, src: End, dst: End) -> Vec<u8> {
-    let mut payload = u32::try_from(at).unwrap_or(u32::MAX).to_be_bytes().to_vec();
-    payload.resize(PAYLOAD_BYTES, 0);
-    let ((src, src_port), (dst, dst_port)) = (src, dst);
-    Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload: &payload }.emit()
+/// A forwarded packet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival {
+    /// The flow index.
+    pub(super) at: usize,
+    from: End,
+    to: End,
+    ttl: u8,
+    sid: Option<u16>,
 }
 
-/// Parses a forwarded frame into flow index, datagram and PPPoE session ID; `None` for other traffic.
+/// Parses a forwarded frame; `None` for other traffic.
 ///
 /// # Errors
 /// Fails if headers or checksums are wrong.
-pub(super) fn read(bytes: &[u8]) -> Result<Option<(usize, Udp4<'_>, Option<u16>)>> {
+pub(super) fn read(bytes: &[u8]) -> Result<Option<Arrival>> {
     let frame = Frame::parse(bytes)?;
     let (packet, sid) = match frame.ethertype {
-        ethertype::IPV4 => (frame.payload, None),
+        ethertype::IPV4 | ethertype::IPV6 => (frame.payload, None),
         ethertype::PPPOE_SESSION => {
             let (sid, ppp) = pppoe::parse_session(frame.payload)?;
-            (ppp.strip_prefix(&PPP_IPV4).context("a PPP frame without IPv4")?, Some(sid))
+            (ppp.get(PPP_IPV4.len()..).context("an empty PPP frame")?, Some(sid))
         }
         _ => return Ok(None),
     };
-    let Some(datagram) = Udp4::parse(packet)? else { return Ok(None) };
-    let at = datagram.payload.first_chunk().context("datagram without a flow index")?;
-    let at = usize::try_from(u32::from_be_bytes(*at))?;
-    Ok(Some((at, datagram, sid)))
+    let (src, dst, protocol, ttl, t): (IpAddr, IpAddr, _, _, _) =
+        if packet.first().is_some_and(|b| b >> 4 == 6) {
+            let Ipv6 { src, dst, next_header, hop_limit, payload } = Ipv6::parse(packet)?;
+            (src.into(), dst.into(), next_header, hop_limit, payload)
+        } else {
+            let Ipv4 { src, dst, protocol, ttl, payload } = Ipv4::parse(packet)?;
+            (src.into(), dst.into(), protocol, ttl, payload)
+        };
+    let ([a, b, c, d], index) = match (protocol, t.as_chunks().0) {
+        (UDP, [ports, _, index, ..]) | (TCP, [ports, index, ..]) => (*ports, *index),
+        _ => return Ok(None),
+    };
+    let (from, to) =
+        ((src, u16::from_be_bytes([a, b])).into(), (dst, u16::from_be_bytes([c, d])).into());
+    ensure!(transport_checksum(from, to, protocol, t) == 0, "wrong checksum from {from} to {to}");
+    Ok(Some(Arrival { at: usize::try_from(u32::from_be_bytes(index))?, from, to, ttl, sid }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const NAT: Access = Access { pppoe: false, nat: true, mix: Mix::Udp };
+
     #[test]
     fn no_two_subscribers_share_a_port_block() {
-        let mut blocks: Vec<NatBlock> =
-            (0..Subscriber::MAX).map(|n| Subscriber(u16::try_from(n).unwrap()).block()).collect();
+        let block = |n| Subscriber(u16::try_from(n).unwrap()).block(NAT).unwrap();
+        let mut blocks: Vec<NatBlock> = (0..Subscriber::MAX).map(block).collect();
         assert_eq!(blocks.first().unwrap().first_port, 1024);
         assert_eq!(blocks.last().unwrap().public, PUBLIC[1]);
         blocks.sort();
@@ -215,18 +339,29 @@ mod tests {
 
     #[test]
     fn frames_round_trip() {
-        for flow in flows(1).into_iter().chain(flows(300)) {
-            for pppoe in [false, true] {
-                let access = Access { pppoe, nat: false };
+        for (pppoe, mix) in
+            [(false, Mix::Udp), (true, Mix::Udp), (true, Mix::Provider), (false, Mix::NewFlows)]
+        {
+            let access = Access { pppoe, nat: false, mix };
+            for flow in flows(1, access).into_iter().chain(flows(300, access)) {
                 let frame = flow.up(77, access);
-                assert_eq!(frame.len(), if pppoe { 68 } else { 60 });
-                let (at, datagram, sid) = read(&frame).unwrap().unwrap();
+                assert!(flow.far.is_ipv6() || frame.len() == if pppoe { 68 } else { 60 });
+                let Arrival { at, from, sid, .. } = read(&frame).unwrap().unwrap();
                 assert_eq!(
-                    (at, datagram.src, datagram.src_port),
-                    (77, flow.inside.0, flow.inside.1)
+                    (at, from, sid),
+                    (77, flow.inside, pppoe.then(|| flow.subscriber.pppoe_sid()))
                 );
-                assert_eq!(sid, pppoe.then(|| flow.subscriber.pppoe_sid()));
             }
         }
+    }
+
+    #[test]
+    fn the_provider_mix_has_its_shares() {
+        let access = Access { mix: Mix::Provider, ..NAT };
+        let all = flows(2000, access);
+        let percent = |is: &dyn Fn(&&Flow) -> bool| all.iter().filter(is).count() / 20;
+        assert_eq!(percent(&|flow| flow.far.is_ipv6()), 45);
+        assert_eq!(percent(&|flow| flow.protocol == UDP), 35);
+        assert_eq!(percent(&|flow| flow.subscriber.block(access).is_some()), 50);
     }
 }

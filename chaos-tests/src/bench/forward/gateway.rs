@@ -1,20 +1,24 @@
 //! The gateways under comparison, each in its own network namespace between the same two endpoints.
 
-use super::frames::{Access, BLOCK_PORTS, Flow, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows};
+use super::frames::{
+    Access, BLOCK_PORTS, Flow, Mix, NETWORK6, NETWORKS, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows,
+};
 use crate::lab::netns::{enter, ip_batch, run};
 use anyhow::{Context as _, Result, bail, ensure};
 use aya::programs::tc::qdisc_add_clsact;
 use aya::programs::{SchedClassifier, TcAttachType, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use dataplane::{
-    AccessPort, Config, Dataplane, GroupConfig, Networks6, PoolRoute, RemoteSubscribers,
+    AccessPort, Config, Dataplane, GroupConfig, Ipv6Route, Overhead, PoolRoute, RemoteSubscribers,
     SessionEntry, Shaper, XdpMode, boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
-use model::{Attachment, GroupId, Ipv4Range, NatPool, PortId, Rate, SessionId, UnixMs, Vlans};
+use model::{
+    Attachment, GroupId, Ipv4Range, Ipv6Net, NatPool, PortId, Rate, SessionId, UnixMs, Vlans,
+};
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -29,7 +33,8 @@ const GROUP: GroupId = GroupId(1);
 /// Longer than any benchmark.
 const FENCE: Duration = Duration::from_secs(24 * 3600);
 const MTU_IPOE: u16 = 1500;
-const SUBSCRIBERS: (Ipv4Addr, u8) = (Ipv4Addr::new(100, 64, 0, 0), 16);
+/// A rate that is enforced, and never reached.
+const RATE_BPS: u64 = 10_000_000_000;
 
 const DROP_SOURCE: &str = r#"
 __attribute__((section("xdp"), used)) int drop_frame(void *ctx) { return 1; }
@@ -50,6 +55,8 @@ pub(super) enum Kind {
     Nftables,
     /// Tandem's data plane.
     Tandem(XdpMode),
+    /// The same with a queue for each session.
+    Cake,
 }
 
 /// A benchmark variant.
@@ -60,6 +67,8 @@ pub(super) struct Variant {
     pub(super) kind: Kind,
     pub(super) access: Access,
     pub(super) subscribers: usize,
+    /// Number of routes to the core besides the default route.
+    pub(super) routes: u32,
 }
 
 /// Traffic direction: upstream or downstream.
@@ -83,7 +92,7 @@ pub(super) struct Gateway {
     pub(super) access: Side,
     pub(super) core: Side,
     pub(super) flows: Vec<Flow>,
-    _dataplane: Option<Dataplane>,
+    pub(super) dataplane: Option<Dataplane>,
     /// Tasks of the data plane. Its threads live in the gateway's namespace.
     _runtime: Option<Runtime>,
 }
@@ -105,7 +114,7 @@ impl Gateway {
         silence_ipv6()?;
         // A kernel router needs the virtual MAC on its interfaces; Tandem accepts it in addition to its own.
         let own = match variant.kind {
-            Kind::Tandem(_) => String::new(),
+            Kind::Tandem(_) | Kind::Cake => String::new(),
             Kind::DropFrames | Kind::DropPackets | Kind::Plain | Kind::Nftables => {
                 format!("address {VMAC}")
             }
@@ -129,11 +138,15 @@ impl Gateway {
             core = core.inside
         );
         ip_batch(Some(&namespace), &lines)?;
+        ip_batch(Some(&namespace), &core_routes(variant.routes))?;
         // Flows must not expire while other variants are measured.
         sysctl("net/netfilter/nf_conntrack_udp_timeout", "3600")?;
-        let flows = flows(variant.subscribers);
+        if variant.access.mix == Mix::Provider {
+            route_ipv6(&namespace, [&access, &core])?;
+        }
+        let flows = flows(variant.subscribers, variant.access);
         let mut gateway =
-            Self { variant, namespace, access, core, flows, _dataplane: None, _runtime: None };
+            Self { variant, namespace, access, core, flows, dataplane: None, _runtime: None };
         match variant.kind {
             Kind::DropFrames => {
                 for side in [&gateway.access, &gateway.core] {
@@ -150,9 +163,9 @@ impl Gateway {
                 gateway.route()?;
                 gateway.translate()?;
             }
-            Kind::Tandem(xdp) => {
+            Kind::Tandem(_) | Kind::Cake => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-                gateway._dataplane = Some(runtime.block_on(gateway.open(xdp))?);
+                gateway.dataplane = Some(runtime.block_on(gateway.open())?);
                 gateway._runtime = Some(runtime);
             }
         }
@@ -180,12 +193,16 @@ impl Gateway {
     fn route(&self) -> Result<()> {
         sysctl("net/ipv4/ip_forward", "1")?;
         sysctl("net/ipv4/conf/all/rp_filter", "0")?;
-        let (network, len) = SUBSCRIBERS;
         for side in [&self.access, &self.core] {
             sysctl(&format!("net/ipv4/conf/{}/rp_filter", side.inside), "0")?;
         }
         let access = &self.access.inside;
-        let lines = format!("link set {access} arp off\nroute add {network}/{len} dev {access}\n");
+        let mut lines =
+            format!("link set {access} arp off\nroute add {}/15 dev {access}\n", NETWORKS[0]);
+        if self.variant.access.mix == Mix::Provider {
+            // One neighbour for all subscribers, as with IPv4. The kernel's table would not hold one for each.
+            lines += &format!("route add {NETWORK6}/48 via fe80::1 dev {access}\n");
+        }
         ip_batch(Some(&self.namespace), &lines)
     }
 
@@ -193,11 +210,11 @@ impl Gateway {
     fn translate(&self) -> Result<()> {
         let mut blocks = String::new();
         for subscriber in self.subscribers() {
-            let block = subscriber.block();
+            let Some(block) = subscriber.block(self.variant.access) else { continue };
             write!(
                 blocks,
                 "{} : {} . {}-{}, ",
-                subscriber.address(),
+                subscriber.address(self.variant.access),
                 block.public,
                 block.first_port,
                 block.last_port
@@ -218,23 +235,28 @@ impl Gateway {
     }
 
     /// Opens the data plane and programs all sessions, as a starting node does.
-    async fn open(&self, xdp: XdpMode) -> Result<Dataplane> {
+    async fn open(&self) -> Result<Dataplane> {
+        let Variant { kind, access, .. } = self.variant;
         let cfg = Config {
             access: vec![AccessPort {
                 port: PORT,
                 interface: self.access.inside.clone(),
                 ..AccessPort::default()
             }],
-            core: Some(self.core.inside.clone()),
+            core: dataplane::Core::Shared(self.core.inside.clone()),
             management: None,
-            xdp,
-            shaper: Shaper::Policer,
+            xdp: if let Kind::Tandem(xdp) = kind { xdp } else { XdpMode::Auto },
+            shaper: if kind == Kind::Cake { Shaper::Cake(Overhead::RAW) } else { Shaper::Policer },
             fast: true,
             pin_dir: self.pins(),
         };
         let plane = Dataplane::open(cfg).await?;
-        let (rules, members) = (Firewall::default(), ClusterAccess::default());
-        plane.set_firewall(&rules, &members, UnixMs::default()).await?;
+        let rules = if access.mix == Mix::Udp {
+            Firewall::default()
+        } else {
+            super::rules::provider(access)
+        };
+        plane.set_firewall(&rules, &ClusterAccess::default(), UnixMs::default()).await?;
         plane.set_groups(&[self.group()], RemoteSubscribers::default()).await?;
         let sessions: Vec<SessionEntry> = self.subscribers().map(|s| self.session(s)).collect();
         plane.reconcile(&sessions).await?;
@@ -243,9 +265,13 @@ impl Gateway {
     }
 
     fn group(&self) -> GroupConfig {
-        let (network, prefix_len) = SUBSCRIBERS;
+        let Access { pppoe, nat, mix } = self.variant.access;
         let public = Ipv4Range { first: PUBLIC[0], last: PUBLIC[1] };
-        let nat = NatPool { public, ports_per_block: BLOCK_PORTS };
+        let nat = nat.then_some(NatPool { public, ports_per_block: BLOCK_PORTS, extra_blocks: 0 });
+        let mtu = if pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+        let pool = |(network, nat)| PoolRoute { network, prefix_len: 16, port: PORT, mtu, nat };
+        let router = Ipv6Addr::from(u128::from(NETWORK6) + 1);
+        let network6 = Ipv6Net::around(NETWORK6, 48).filter(|_| mix == Mix::Provider);
         GroupConfig {
             id: GROUP,
             vmac: VMAC,
@@ -253,33 +279,63 @@ impl Gateway {
             core_prefix_len: 24,
             ports: vec![PORT],
             gateways: vec![Ipv4Addr::new(100, 64, 0, 1)],
-            pools: vec![PoolRoute {
+            pools: NETWORKS.into_iter().zip([nat, None]).map(pool).collect(),
+            ipv6: Vec::from_iter(network6.map(|network| Ipv6Route {
                 network,
-                prefix_len,
+                router,
                 port: PORT,
-                mtu: if self.variant.access.pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE },
-                nat: self.variant.access.nat.then_some(nat),
-            }],
-            ipv6: vec![],
+                mtu,
+            })),
         }
     }
 
     fn session(&self, subscriber: Subscriber) -> SessionEntry {
-        let Access { pppoe, nat } = self.variant.access;
+        let access @ Access { pppoe, mix, .. } = self.variant.access;
+        let bps = if mix == Mix::Udp && self.variant.kind != Kind::Cake { 0 } else { RATE_BPS };
         SessionEntry {
             id: SessionId(u64::from(subscriber.0) + 1),
             group: GROUP,
             attachment: Attachment { port: PORT, vlans: Vlans::NONE, mac: subscriber.mac() },
-            address: subscriber.address(),
-            networks6: Networks6::default(),
+            address: subscriber.address(access),
+            networks6: subscriber.link().filter(|_| mix == Mix::Provider).into_iter().collect(),
             pppoe_sid: pppoe.then(|| subscriber.pppoe_sid()),
             mtu: None,
             s_tag: false,
-            rate: Rate::default(),
-            nat: nat.then(|| subscriber.block()),
+            rate: Rate { down_bps: bps, up_bps: bps },
+            nat: subscriber.block(access),
+            extra_blocks: [0; 3],
             allowed: true,
+            burst: None,
+            is_restricted: false,
         }
     }
+}
+
+/// Returns `ip` commands for /24s that are spread over the unicast addresses, except the /8s that the gateway uses.
+fn core_routes(count: u32) -> String {
+    let networks = (1 << 16..224 << 16).step_by(13).map(|n: u32| Ipv4Addr::from(n << 8));
+    let networks = networks.filter(|network| ![100, 127, 192, 203].contains(&network.octets()[0]));
+    (0..count)
+        .zip(networks)
+        .map(|(_, network)| format!("route add {network}/24 via 192.0.2.254\n"))
+        .collect()
+}
+
+/// Enables IPv6 forwarding with a default route. The interfaces get no addresses, and so send nothing of their own.
+fn route_ipv6(namespace: &str, sides: [&Side; 2]) -> Result<()> {
+    sysctl("net/ipv6/conf/lo/disable_ipv6", "0")?;
+    for Side { inside, .. } in sides {
+        sysctl(&format!("net/ipv6/conf/{inside}/addr_gen_mode"), "1")?;
+        // Without multicast, a router does not announce the groups that it joins.
+        ip_batch(Some(namespace), &format!("link set {inside} multicast off\n"))?;
+        sysctl(&format!("net/ipv6/conf/{inside}/disable_ipv6"), "0")?;
+    }
+    sysctl("net/ipv6/conf/all/forwarding", "1")?;
+    let core = &sides[1].inside;
+    let lines = format!(
+        "route add ::/0 via fe80::fe dev {core}\nneigh add fe80::fe lladdr {ROUTER_MAC} dev {core} nud permanent\n"
+    );
+    ip_batch(Some(namespace), &lines)
 }
 
 /// BPF programs that drop all traffic at the earliest hook.

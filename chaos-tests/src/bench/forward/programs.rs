@@ -211,7 +211,7 @@ fn packets(
     let leaving = [flow.inside(), outside]
         .map(|from| routed(&flow.datagram_up(from), ROUTER_MAC, core_mac, core, mark));
     packets.insert("core_egress", leaving.to_vec());
-    let (to, mac) = (flow.datagram_down(), flow.subscriber.mac());
+    let (to, mac) = (flow.datagram_down(), flow.mac());
     packets.insert("access_egress", vec![routed(&to, mac, access_mac, access, 0)]);
     Ok(packets)
 }

@@ -7,12 +7,20 @@ fn every_gateway_forwards_every_packet_both_ways() {
         println!("SKIPPED: not root");
         return;
     }
-    let args = ForwardArgs { rounds: 1, packets: 200, subscribers: 300, json: true };
+    let args = ForwardArgs {
+        rounds: 1,
+        packets: 200,
+        subscribers: 300,
+        provider: 300,
+        routes: 0,
+        json: true,
+    };
     // Use a separate thread, because `measure` changes its namespaces.
     let report = std::thread::spawn(move || measure(&args)).join().unwrap().unwrap();
     let report = serde_json::to_value(report).unwrap();
     let keys = |value: &serde_json::Value| value.as_object().unwrap().len();
-    assert_eq!((keys(&report), keys(&report["ns"]), keys(&report["ratio_vs_plain"])), (2, 10, 2));
+    assert_eq!((keys(&report), keys(&report["ns"]), keys(&report["ratio_vs_plain"])), (3, 18, 2));
+    assert_eq!(report["provider_fast_percent"], 100.0);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! busy NIC. The sink drops packets as early as possible, in the gateway's thread; with a real NIC the transmitting
 //! core also frees them.
 
-use super::frames::{End, Flow, read};
+use super::frames::{Access, Arrival, End, Flow, Mix, read};
 use super::gateway::{Direction, Drops, ENDS, Gateway, ethtool, has_native_xdp};
 use crate::lab::netns::{enter, run};
 use anyhow::{Context as _, Result, bail, ensure};
@@ -21,8 +21,9 @@ use std::time::Duration;
 /// Frames per burst; a veth ring holds 256.
 const BURST: usize = 192;
 /// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
-/// packet.
+/// packet. Beyond 10,000 subscribers it grows with their number.
 const MANY_TURN: usize = 10;
+const SUBSCRIBERS_PER_TURN: usize = 1000;
 /// Time for which the sender yields the CPU between polls.
 const NAP: Duration = Duration::from_micros(50);
 /// Timeout for a burst to arrive, even on a busy host.
@@ -36,8 +37,10 @@ pub(super) struct Track {
     /// Whether its frames are PPPoE, which take longer to receive.
     pub(super) pppoe: bool,
     /// Multiplier for the packets per measurement.
-    pub(super) turn: usize,
+    turn: usize,
     frames: Vec<Vec<u8>>,
+    /// The flows from which new frames are made for each measurement, if every packet must begin a flow.
+    new_flows: Option<(Vec<Flow>, Access)>,
     sender: OwnedFd,
     /// The gateway's NAPI threads.
     threads: Vec<Pid>,
@@ -76,9 +79,14 @@ impl Track {
             true => (ENDS.to_owned(), to.outside.clone()),
             false => (gateway.namespace.clone(), from.inside.clone()),
         };
-        let turn = if gateway.variant.subscribers > 1 { MANY_TURN } else { 1 };
+        let new_flows = (access.mix == Mix::NewFlows).then(|| (gateway.flows.clone(), access));
+        let turn = match gateway.variant.subscribers {
+            many @ 2.. if new_flows.is_none() => MANY_TURN.max(many / SUBSCRIBERS_PER_TURN),
+            _ => 1,
+        };
         let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
-        let track = Self { direction, native, pppoe, turn, frames, sender, threads, end };
+        let track =
+            Self { direction, native, pppoe, turn, frames, new_flows, sender, threads, end };
         if gateway.forwards() {
             track.try_all(gateway, outside)?;
             track.install_sink(gateway, drops)?;
@@ -98,14 +106,14 @@ impl Track {
         for burst in self.frames.chunks(BURST) {
             self.burst(burst.iter())?;
             while let Ok(got) = listener.try_recv(&mut buf) {
-                let Some((at, datagram, sid)) = read(&buf[..got.len])? else { continue };
+                let Some(packet @ Arrival { at, .. }) = read(&buf[..got.len])? else { continue };
                 let flow = gateway.flows.get(at).context("unknown flow index")?;
                 let place = &mut seen[at];
                 ensure!(place.is_none(), "{flow:?} arrived twice");
                 *place = Some(match self.direction {
-                    Direction::Up => flow.came_up(&datagram, access)?,
+                    Direction::Up => flow.came_up(&packet, access)?,
                     Direction::Down => {
-                        flow.came_down(&datagram, sid, access)?;
+                        flow.came_down(&packet, access)?;
                         outside[at]
                     }
                 });
@@ -132,11 +140,21 @@ impl Track {
         drops.packets(&to.outside)
     }
 
-    /// Sends at least `packets` packets and returns the gateway's CPU time per packet in ns.
+    /// Sends at least `packets` packets, or a multiple with many subscribers. Returns the gateway's CPU time per packet
+    /// in ns, and the number of packets.
     ///
     /// # Errors
     /// Fails if a packet is lost.
-    pub(super) fn measure(&self, packets: usize) -> Result<f64> {
+    pub(super) fn measure(&mut self, packets: usize) -> Result<(f64, u64)> {
+        let packets = packets * self.turn;
+        if let Some((flows, access)) = &mut self.new_flows {
+            let next = |n: usize| {
+                let at = n % flows.len();
+                flows[at].renew();
+                flows[at].up(at, *access)
+            };
+            self.frames = (0..packets.next_multiple_of(BURST)).map(next).collect();
+        }
         let mut frames = self.frames.iter().cycle();
         let before = self.busy_ns()?;
         let mut sent = 0;
@@ -145,7 +163,8 @@ impl Track {
             sent += BURST;
         }
         let busy = self.busy_ns()? - before;
-        Ok(precise(busy) / precise(u64::try_from(sent)?))
+        let sent = u64::try_from(sent)?;
+        Ok((precise(busy) / precise(sent), sent))
     }
 
     /// Sends some frames and waits until as many have arrived.
@@ -212,7 +231,7 @@ fn frames_sent(gateway: &Gateway, device: &str) -> Result<u64> {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
-fn precise(n: u64) -> f64 {
+pub(super) fn precise(n: u64) -> f64 {
     n as f64
 }
 

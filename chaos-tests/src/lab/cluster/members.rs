@@ -58,6 +58,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the first node's API for requests that take long.
+    ///
+    /// # Errors
+    /// Fails if the login does.
+    pub async fn slow_client(&self) -> Result<api::Client> {
+        let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
+        let client = client_of(0, JOIN_TIMEOUT)?;
+        Ok(client.with_token(client.login(&login).await?.data.access_token))
+    }
+
     /// Joins a fresh node to the cluster.
     ///
     /// # Errors

@@ -100,6 +100,9 @@ impl Line {
                         self.shared.seen[i].address.store(0, Ordering::Release);
                     }
                     SubscriberCommand::Spoof(i, source) => self.send_ipv6(i, source, STRAY_SEQ),
+                    SubscriberCommand::OpenFlows(i, ports) => {
+                        ports.for_each(|port| self.send_from(i, port, &[]))
+                    }
                 }
             }
             self.connects_due(now);
@@ -264,16 +267,14 @@ impl Line {
 
     /// Sends a UDP payload of a subscriber to the target.
     fn send(&mut self, i: usize, payload: &[u8]) {
+        self.send_from(i, SUBSCRIBER_PORT, payload);
+    }
+
+    fn send_from(&mut self, i: usize, src_port: u16, payload: &[u8]) {
         let host = &self.hosts[i];
         let Some(address) = host.address else { return };
-        let packet = Udp4 {
-            src: address,
-            dst: TARGET,
-            src_port: SUBSCRIBER_PORT,
-            dst_port: TARGET_PORT,
-            ttl: 64,
-            payload,
-        };
+        let packet =
+            Udp4 { src: address, dst: TARGET, src_port, dst_port: TARGET_PORT, ttl: 64, payload };
         if let Some(frame) = host.wrap(&packet.emit()) {
             self.out.push(frame);
         }

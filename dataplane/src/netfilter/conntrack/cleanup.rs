@@ -125,6 +125,13 @@ async fn run(all: Arc<(Mutex<StaleFlows>, Notify)>) {
     }
 }
 
+/// Deletes the flows from and to these sessions. Blocks.
+pub(crate) fn delete_flows_of(sessions: &[IndexedSession]) -> io::Result<()> {
+    let mut stale = StaleFlows::default();
+    sessions.iter().for_each(|session| stale.released.add(session));
+    delete_stale(&stale)
+}
+
 /// Scans the conntrack table and deletes the stale flows.
 fn delete_stale(stale: &StaleFlows) -> io::Result<()> {
     let socket = open_socket()?;

@@ -37,7 +37,7 @@ const TCP_STATES: [&str; 10] = [
 /// A flow that the kernel tracks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flow {
-    /// Conntrack ID.
+    /// Conntrack ID, or a hash of the endpoints.
     pub id: u32,
     /// IP protocol number.
     pub protocol: u8,
@@ -60,16 +60,21 @@ pub struct Flow {
 }
 
 /// Reads flows until the page is full.
-pub(super) fn page(offset: usize, limit: usize) -> io::Result<Vec<Flow>> {
+pub(super) fn page(
+    offset: usize,
+    limit: usize,
+    is_listed: impl Fn(&Flow) -> bool,
+) -> io::Result<(Vec<Flow>, usize)> {
     let (mut seen, mut flows) = (0_usize, Vec::new());
-    super::for_each_flow(wire::IPV4, flow, |batch| {
+    super::for_each_flow(wire::IPV4, flow, |mut batch| {
+        batch.retain(&is_listed);
         let skipped = offset.saturating_sub(seen);
         seen += batch.len();
         let room = limit - flows.len();
         flows.extend(batch.into_iter().skip(skipped).take(room));
         Ok(if flows.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
-    Ok(flows)
+    Ok((flows, seen))
 }
 
 fn flow(body: &[u8]) -> Option<Flow> {

@@ -6,7 +6,7 @@ const GOLDEN: &str = include_str!("whole.nft");
 fn site() -> Site {
     Site {
         access: BTreeMap::from([(PortId(1), "eth1".into()), (PortId(2), "eth2".into())]),
-        core: Some("eth0".into()),
+        core: vec!["eth0".into()],
         private: vec!["100.64.0.0/16".into()],
         cluster: ClusterAccess {
             addresses: ["10.0.0.11", "10.0.0.12", "2001:db8::11"]
@@ -203,6 +203,7 @@ fn whole() -> Firewall {
     let ip = |text: &str| text.parse().unwrap();
     Firewall {
         flows_max: None,
+        isolate_nat: false,
         log_blocked: true,
         sets: sets(),
         rules: vec![

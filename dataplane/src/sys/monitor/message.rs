@@ -27,28 +27,27 @@ const GEN_PROC_NAME: u16 = 3;
 
 const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
+const JUMP_IF_GREATER: u16 = 0x25;
 const RETURN: u16 = 0x06;
 /// Offsets of the low byte of the message type and of a route's protocol.
 const TYPE_AT: u32 = if cfg!(target_endian = "little") { 4 } else { 5 };
 const PROTOCOL_AT: u32 = 21;
 
-/// Socket filter that passes deletions only. Routes must also have one of our protocol numbers, since routing daemons
-/// change thousands of theirs.
+/// Socket filter that passes deletions only. Routes must also have one of our protocol numbers, 180 to 185, since
+/// routing daemons change thousands of theirs.
 pub(super) const FILTER: &[CbpfInsn] = &[
     (LOAD_BYTE, 0, 0, TYPE_AT),
     (JUMP_IF_EQUAL, 6, 0, DELROUTE as u32),
-    (JUMP_IF_EQUAL, 11, 0, DELADDR as u32),
-    (JUMP_IF_EQUAL, 10, 0, DELRULE as u32),
-    (JUMP_IF_EQUAL, 9, 0, DELQDISC as u32),
-    (JUMP_IF_EQUAL, 8, 0, DELTCLASS as u32),
-    (JUMP_IF_EQUAL, 7, 0, DELTFILTER as u32),
+    (JUMP_IF_EQUAL, 9, 0, DELADDR as u32),
+    (JUMP_IF_EQUAL, 8, 0, DELRULE as u32),
+    (JUMP_IF_EQUAL, 7, 0, DELQDISC as u32),
+    (JUMP_IF_EQUAL, 6, 0, DELTCLASS as u32),
+    (JUMP_IF_EQUAL, 5, 0, DELTFILTER as u32),
     (RETURN, 0, 0, 0),
     (LOAD_BYTE, 0, 0, PROTOCOL_AT),
-    (JUMP_IF_EQUAL, 4, 0, 2), // RTPROT_KERNEL, used by subscriber host routes
-    (JUMP_IF_EQUAL, 3, 0, 182),
-    (JUMP_IF_EQUAL, 2, 0, 183),
-    (JUMP_IF_EQUAL, 1, 0, 184),
-    (JUMP_IF_EQUAL, 0, 1, 185),
+    (JUMP_IF_EQUAL, 2, 0, 2), // RTPROT_KERNEL, used by subscriber host routes
+    (JUMP_IF_GREATER, 0, 2, 179),
+    (JUMP_IF_GREATER, 1, 0, 185),
     (RETURN, 0, 0, u32::MAX),
     (RETURN, 0, 0, 0),
 ];

@@ -1,14 +1,18 @@
-//! Logs subscribers whose CGNAT port block is exhausted. Only their own new connections fail.
+//! Handles subscribers whose CGNAT ports are exhausted: gets them a further block if their pool allows it, and logs them.
 
 use crate::clock;
 use crate::context::NodeContext;
 use model::SessionId;
+use raft_store::Command;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tracing::warn;
+use tracing::{debug, info, warn};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of subscribers logged per poll.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLLS_PER_LOG: u32 = 20;
+/// Maximum number of blocks requested per poll.
+const REQUESTS_MAX: usize = 32;
+/// Maximum number of subscribers logged at a time.
 const LOGGED_MAX: usize = 10;
 
 /// Returns the packets dropped per session since the last poll, highest first.
@@ -25,30 +29,62 @@ fn new_drops(before: &BTreeMap<SessionId, u64>, now: &[(SessionId, u64)]) -> Vec
 /// Polls for exhausted port blocks for the life of the daemon.
 pub async fn watch(context: NodeContext) {
     let Some(plane) = context.dataplane.clone() else { return };
-    let mut before = BTreeMap::new();
-    loop {
+    // The counters outlive the daemon, so the first reading is only a baseline.
+    let mut polled: BTreeMap<_, _> = plane.refused_ports().into_iter().collect();
+    let (mut logged, mut extended) = (polled.clone(), Vec::new());
+    for poll in (1..=POLLS_PER_LOG).cycle() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let plane = plane.clone();
         let Ok(now) = platform::spawn_blocking(move || plane.refused_ports()).await else {
             return;
         };
-        let state = context.store.state();
-        let all = new_drops(&before, &now);
-        for (id, packets) in all.iter().take(LOGGED_MAX) {
-            let Some(session) = state.session(*id) else { continue };
-            warn!(
-                event = "TANDEM-NAT-PORTS-FULL", session = %id, address = %session.address, packets,
-                "the subscriber's CGNAT port block is exhausted; new connections fail"
-            );
+        // The drops of a session that has just got a block may be from before that.
+        let short = new_drops(&polled, &now).into_iter().map(|(id, _)| id);
+        extended = add_blocks(&context, short.filter(|id| !extended.contains(id))).await;
+        polled = now.iter().copied().collect();
+        if poll == POLLS_PER_LOG {
+            log(&context, &new_drops(&logged, &now));
+            logged.clone_from(&polled);
         }
-        if all.len() > LOGGED_MAX {
-            warn!(
-                event = "TANDEM-NAT-PORTS-FULL",
-                more = all.len() - LOGGED_MAX,
-                "more subscribers have exhausted their port blocks"
-            );
+    }
+}
+
+/// Requests a further block for those of the sessions that can have one, and returns them.
+async fn add_blocks(
+    context: &NodeContext,
+    sessions: impl Iterator<Item = SessionId>,
+) -> Vec<SessionId> {
+    let state = context.store.state();
+    let can_grow =
+        |id: &SessionId| state.session(*id).is_some_and(|s| state.next_port_block(s).is_some());
+    let sessions: Vec<_> = sessions.filter(can_grow).take(REQUESTS_MAX).collect();
+    let requests = sessions.iter().map(async |&session| {
+        match context.store.propose(Command::AddPortBlock(session)).await {
+            Ok(committed) if !matches!(committed.reply, raft_store::Reply::Refused(_)) => {
+                info!(%session, "the subscriber ran out of CGNAT ports and got a further block");
+            }
+            result => debug!(%session, ?result, "cannot get a further CGNAT port block"),
         }
-        before = now.into_iter().collect();
+    });
+    futures::future::join_all(requests).await;
+    sessions
+}
+
+fn log(context: &NodeContext, drops: &[(SessionId, u64)]) {
+    let state = context.store.state();
+    for (id, packets) in drops.iter().take(LOGGED_MAX) {
+        let Some(session) = state.session(*id) else { continue };
+        warn!(
+            event = "TANDEM-NAT-PORTS-FULL", session = %id, address = %session.address, packets,
+            "the subscriber's CGNAT port block is exhausted; new connections fail"
+        );
+    }
+    if drops.len() > LOGGED_MAX {
+        warn!(
+            event = "TANDEM-NAT-PORTS-FULL",
+            more = drops.len() - LOGGED_MAX,
+            "more subscribers have exhausted their port blocks"
+        );
     }
 }
 

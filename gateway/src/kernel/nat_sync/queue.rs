@@ -1,13 +1,13 @@
-//! Bounded queue of NAT mapping updates for one peer. On overflow the peer gets a full sync instead.
+//! Bounded queue of NAT mapping and flow updates for one peer. On overflow the peer gets a full sync instead.
 
-use dataplane::Mapping;
+use dataplane::SyncEntry;
 use model::Tick;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Mappings per message, about 40 kB.
+/// Entries per message, at most 90 kB.
 pub const BATCH_MAX: usize = 1000;
-/// Queue capacity in mappings.
+/// Queue capacity in entries.
 const CAPACITY: usize = 64 * BATCH_MAX;
 
 /// The next thing to send.
@@ -16,7 +16,7 @@ pub enum Pending {
     /// The queue is empty.
     Nothing,
     /// A batch of updates.
-    Batch(Vec<Mapping>),
+    Batch(Vec<SyncEntry>),
     /// The queue overflowed, so all mappings must be sent.
     FullSync,
 }
@@ -24,7 +24,7 @@ pub enum Pending {
 /// Pending updates for one peer.
 #[derive(Debug, Default)]
 pub struct Queue {
-    waiting: VecDeque<Mapping>,
+    waiting: VecDeque<SyncEntry>,
     /// Since when the queue has been non-empty.
     since: Option<Tick>,
     /// Updates were dropped.
@@ -33,7 +33,7 @@ pub struct Queue {
 
 impl Queue {
     /// Appends updates.
-    pub fn push(&mut self, mappings: &[Mapping], now: Tick) {
+    pub fn push(&mut self, mappings: &[SyncEntry], now: Tick) {
         if self.needs_full_sync {
             return;
         }
@@ -56,7 +56,8 @@ impl Queue {
         if std::mem::take(&mut self.needs_full_sync) {
             return Pending::FullSync;
         }
-        let part: Vec<Mapping> = self.waiting.drain(..self.waiting.len().min(BATCH_MAX)).collect();
+        let part: Vec<SyncEntry> =
+            self.waiting.drain(..self.waiting.len().min(BATCH_MAX)).collect();
         if part.is_empty() {
             self.since = None;
             return Pending::Nothing;
@@ -84,10 +85,11 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dataplane::Mapping;
 
-    fn some(count: usize) -> Vec<Mapping> {
+    fn some(count: usize) -> Vec<SyncEntry> {
         let bytes = |n: usize| [u8::try_from(n % 251).unwrap(); Mapping::OCTETS];
-        (0..count).map(|n| Mapping::from_octets(&bytes(n))).collect()
+        (0..count).map(|n| SyncEntry::Mapping(Mapping::from_octets(&bytes(n)))).collect()
     }
 
     #[test]

@@ -1,4 +1,7 @@
 use super::*;
+use dataplane::Counters;
+use model::SessionId;
+use model::firewall::{ClusterAccess, Firewall};
 use model::{ApiRole, ApiUser, ClusterId, Node, NodeId, NodeRole, Secret, UnixMs};
 use raft_store::{
     Bootstrap, ClusterCa, Command, DocKey, DocumentOp, Engine, Expect, Identity, RaftTiming, Reply,
@@ -105,6 +108,7 @@ fn programmer(
         eligibility: eligibility.clone(),
         resync: Resync::default(),
         last: LastCounts::default(),
+        redirect: Default::default(),
     }
 }
 

@@ -31,12 +31,11 @@ fn is_access(name: &str, node_config: &Config) -> bool {
 /// it.
 fn in_use<'a>(links: &'a [Link], node_config: &Config) -> Vec<(&'a Link, &'static str)> {
     let cluster = node_config.raft_addr.ip();
-    let core = node_config.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
     let mut used = Vec::new();
     for link in links {
         let key = if is_access(&link.name, node_config) {
             "dataplane.access"
-        } else if core == Some(&link.name) {
+        } else if node_config.core().has(&link.name) {
             "dataplane.core"
         } else if link.addresses.keys().any(|address| address.addr() == cluster) {
             "cluster.address"

@@ -9,6 +9,9 @@ use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+/// The metric of a connected IPv6 network.
+const CONNECTED_METRIC6: u32 = 256;
+
 /// Another member and this machine's route to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherMember {
@@ -60,14 +63,14 @@ pub fn diverts(route: &StaticRoute, members: &[OtherMember]) -> Option<String> {
         return None;
     }
     let len = route.destination.prefix_len();
+    let connected_metric = if route.destination.addr().is_ipv4() { 0 } else { CONNECTED_METRIC6 };
     // The older of two equal routes wins, and the kernel recreates a connected route when its interface comes up.
-    let takes_precedence =
-        |route_len: u8| len > route_len || (len == route_len && len > 0 && route.metric == 0);
-    let is_diverted = |member: &&OtherMember| match member.address {
-        IpAddr::V4(address) => {
-            route.destination.contains(address) && member.route_len.is_some_and(takes_precedence)
-        }
-        IpAddr::V6(_) => false,
+    let takes_precedence = |route_len: u8| {
+        len > route_len || (len == route_len && len > 0 && route.metric <= connected_metric)
+    };
+    let is_diverted = |member: &&OtherMember| {
+        route.destination.contains(&member.address)
+            && member.route_len.is_some_and(takes_precedence)
     };
     members.iter().find(is_diverted).map(OtherMember::diversion_message)
 }
@@ -151,7 +154,7 @@ mod tests {
         ] {
             let route = StaticRoute {
                 destination: destination.parse().unwrap(),
-                gateway: Ipv4Addr::new(10, 0, 0, 9),
+                gateway: Ipv4Addr::new(10, 0, 0, 9).into(),
                 metric,
                 interface: None,
                 table,

@@ -40,7 +40,8 @@ impl Tables<'_> {
             let fib_number =
                 self.config.uplinks.instances.get(target).map(|instance| instance.fib_number);
             let covers = |route: &StaticRoute| {
-                Some(route.table) == fib_number && route.destination.contains(to)
+                Some(route.table) == fib_number
+                    && route.destination.contains(&std::net::IpAddr::V4(to))
             };
             let is_routed = target == DEFAULT_INSTANCE || self.routes.iter().any(covers);
             let gateways = if is_routed { Vec::new() } else { self.gateways.get(target)?.clone() };

@@ -1,15 +1,19 @@
 //! DHCPv4 for IPoE subscribers: pool selection, RADIUS authorisation and committing leases to the Raft log.
 
 mod forcerenew;
+mod grants;
 mod ipv6_only;
 mod lease_limits;
 mod no_quorum;
 mod pool_choice;
 mod reconnect;
+mod settings;
 
 pub(super) use forcerenew::ForceRenew;
+use grants::{address_problem, has_moved, ops, reauthorisation, replaced_session};
 use lease_limits::LeaseLimiter;
 pub(super) use reconnect::Reconnects;
+pub(super) use settings::lease_s;
 
 use super::engine::{EventCounters, Ingress, NO_QUORUM, Pending, Wire};
 use super::exhausted::ExhaustedPools;
@@ -18,27 +22,24 @@ use super::ipv6::probe_host;
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, SUSPENDED, log_ipv6_mismatch,
 };
-use super::renewal_requests::waker;
-use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
-use dhcp::wire::{CLIENT_PORT, Message, SERVER_PORT, code};
+use dhcp::wire::{CLIENT_PORT, SERVER_PORT};
 use dhcp::{
     Action, ClientKey, Commit, CustomOptions, Destination, DropReason, Lease, Leases, Origin,
-    Outcome, PoolConfig, Server, Token,
+    Outcome, Server, Token,
 };
 use ether::{Udp4, ethertype};
 use model::{
-    AgentIds, Attachment, Authorisation, DhcpClient, DownReason, Group, GroupId, GroupService,
-    Pool, Session, SessionId, SessionKind, Tick,
+    AgentIds, Attachment, DhcpClient, DownReason, Group, GroupId, GroupService, Pool, Session,
+    SessionId, SessionKind, Tick,
 };
-use raft_store::{LEVEL_ACCESS, LeaseGrant, OpReply, Refusal, SessionOp, State};
+use raft_store::{OpReply, Refusal, SessionOp, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use tracing::{debug, warn};
+use tracing::warn;
 
 const TTL: u8 = 64;
-const MTU_BYTES: u16 = 1500;
 /// Minimum lease time that a RADIUS server can set, in seconds.
 const LEASE_S_MIN: u32 = 60;
 
@@ -124,7 +125,7 @@ fn as_lease(session: &Session) -> Option<Lease> {
 impl DhcpAccess {
     pub(super) fn new(group: &Group, state: &State, counters: Arc<EventCounters>) -> Self {
         let pools = || state.pools_of(group.id, GroupService::Dhcp);
-        let settings = settings(state);
+        let settings = crate::settings::settings(state);
         let dhcp_config = settings.dhcp;
         let extras = pools().map(|pool| {
             let (all, of) = dhcp_config.of_pool(pool);
@@ -148,26 +149,6 @@ impl DhcpAccess {
             reconnects: Reconnects::default(),
             renewals: ForceRenew::default(),
             counters,
-        }
-    }
-
-    /// Returns a pool's settings for a client with the given RADIUS `authorisation`.
-    fn config(
-        &self,
-        pool: &Pool,
-        authorisation: Option<&Authorisation>,
-        state: &State,
-    ) -> PoolConfig {
-        let extras = self.extras.get(&pool.name).cloned().unwrap_or_default();
-        let defaults = config(pool);
-        let dns = authorisation.map(|auth| &auth.dns).filter(|dns| !dns.is_empty());
-        PoolConfig {
-            custom_options: extras,
-            lease_s: lease_s(pool, authorisation),
-            first_lease_s: self.first_lease_s,
-            dns: dns.unwrap_or(&defaults.dns).clone(),
-            signer: Some(waker(state)),
-            ..defaults
         }
     }
 
@@ -224,27 +205,26 @@ impl DhcpAccess {
         // The customer record applies only to clients without an existing session.
         let user =
             session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
-        let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
-        let preferred = preferred
-            .or_else(|| pool_choice::reserved(state, wire.group, host, udp.payload))
-            .or_else(|| state.pool(&session?.pool))
-            .or_else(|| state.pool(user?.pool.as_ref()?))
-            .or_else(|| state.ipoe_pool_of(user?.address?));
+        let known =
+            pool_choice::Known { host, grant, session: session.map(|session| &**session), user };
         let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
-        let choose = || pool_choice::choose(state, wire.group, udp.payload, fits);
-        let preferred =
-            preferred.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
-        let Some(pool) = preferred.filter(fits).or_else(choose) else {
+        let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
+        else {
             return self.counters.add("dhcp_drop", "no_pool");
         };
         if pool.is_routed() && !self.addresses.contains(&udp.dst) {
             return self.counters.add("dhcp_drop", "other_server");
         }
         let assigned = grant.and_then(|grant| grant.address);
-        if let (Some(address), Some(grant)) = (assigned, grant)
-            && let Some(holder) = conflicting_holder(address, grant, &host, state)
-        {
-            return self.log_address_conflict(holder, grant, &host, state);
+        if let Some(grant) = grant {
+            if let Some((label, reason)) = address_problem(grant, &host, pool, state) {
+                self.counters.add("session_refused", label);
+                return self.log_refusal(&grant.authorisation.username, &host, &reason, state);
+            }
+            session
+                .and_then(|session| reauthorisation(session, grant, state))
+                .into_iter()
+                .for_each(|op| wire.propose(Pending::Nothing, op));
         }
         let fixed = user.and_then(|user| state.fixed_address(pool, user));
         let ending = moved.map(|session| session.id);
@@ -253,9 +233,11 @@ impl DhcpAccess {
         if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
             return;
         }
-        let authorisation = grant.map(|grant| &grant.authorisation);
-        let authorisation = authorisation.or_else(|| session?.authorisation.as_deref());
-        let cfg = self.config(pool, authorisation, state);
+        let mut client =
+            session.map(|session| settings::Client::from(&**session)).unwrap_or_default();
+        client.authorisation = grant.map(|grant| &grant.authorisation).or(client.authorisation);
+        client.address = assigned.or(client.address);
+        let cfg = self.config(pool, client, state);
         let Some(cfg) = no_quorum::limit_lease(cfg, session, wire.quorum.time_while_lost(now))
         else {
             return self.counters.add("dhcp_drop", NO_QUORUM);
@@ -270,25 +252,16 @@ impl DhcpAccess {
         self.act(wire, pool, s_tag, actions, state);
     }
 
-    /// Logs that RADIUS assigned an address that another subscriber holds. Offering it would fail repeatedly.
-    fn log_address_conflict(
-        &self,
-        holder: &Session,
-        grant: &Grant,
-        host: &Attachment,
-        state: &State,
-    ) {
-        self.counters.add("session_refused", "address_taken");
-        let (user, address) = (&grant.authorisation.username, holder.address);
-        let reason = format!("{address}, which RADIUS gives, is that of {}", holder.username);
+    /// Lists and logs that a client gets no lease.
+    fn log_refusal(&self, user: &str, host: &Attachment, reason: &str, state: &State) {
         if self.host_logins.checker.refuse(
             user,
             HostLine { host, agent: &AgentIds::default() },
-            &reason,
+            reason,
             state,
         ) {
             let (mac, line) = (host.mac, host.line());
-            warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, %address, refusal = reason, "no session for an authenticated subscriber");
+            warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, refusal = reason, "no session for an authenticated subscriber");
         }
     }
 
@@ -309,7 +282,7 @@ impl DhcpAccess {
                     let (src_port, dst_port, payload) = (CLIENT_PORT, SERVER_PORT, &payload);
                     let udp = Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload };
                     let host = Attachment { mac: Origin::of(payload).chaddr, ..from };
-                    if label == "radius_accepted" {
+                    if self.host_logins.grant(&host).is_some() {
                         self.on_message(wire, from, s_tag, &udp, state, now);
                     } else if label == "radius_silent"
                         && lease_of(state, wire.group, &host).is_some()
@@ -318,10 +291,13 @@ impl DhcpAccess {
                         self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
                     }
                 }
-                Trigger::Ipv6(address) if label == "radius_accepted" => {
+                Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {
                     probe_host(wire, from, s_tag, address)
                 }
-                Trigger::Ended(previous) if label != "radius_rejected" => {
+                Trigger::Ended(previous)
+                    if label == "radius_silent"
+                        || self.host_logins.grant(&previous.attachment).is_some() =>
+                {
                     let grant = self.host_logins.grant(&previous.attachment);
                     self.propose_reconnect(wire, &previous, grant.as_deref(), state);
                 }
@@ -345,11 +321,11 @@ impl DhcpAccess {
         now: Tick,
     ) {
         let Some(pool) = state.pool(pool) else { return };
-        let authorisation = match outcome {
-            OpOutcome::Committed(OpReply::Session(session)) => session.authorisation.as_deref(),
-            OpOutcome::Committed(_) | OpOutcome::Unknown => None,
+        let client = match outcome {
+            OpOutcome::Committed(OpReply::Session(session)) => settings::Client::from(&**session),
+            OpOutcome::Committed(_) | OpOutcome::Unknown => settings::Client::default(),
         };
-        let cfg = self.config(pool, authorisation, state);
+        let (cfg, mut reason) = (self.config(pool, client, state), None);
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(s)) => {
                 let grant = self.host_logins.grant(&s.attachment);
@@ -367,12 +343,20 @@ impl DhcpAccess {
                 if matches!(refusal, Refusal::PoolExhausted { .. } | Refusal::NatExhausted { .. }) {
                     self.exhausted.refused(&pool.name);
                 }
-                debug!(%refusal, pool = pool.name, "a DHCP request was refused");
+                reason = Some(refusal.to_string());
                 Outcome::Refused
             }
         };
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let actions = server.on_committed(token, outcome, now, &cfg);
+        if let (Some(reason), Some(Action::Reply { to, payload })) = (reason, actions.first()) {
+            let host = Attachment { mac: Origin::of(payload).chaddr, ..to.attachment };
+            let user = self
+                .host_logins
+                .grant(&host)
+                .map_or(host.mac.to_string(), |grant| grant.authorisation.username.clone());
+            self.log_refusal(&user, &host, &reason, state);
+        }
         self.act(wire, pool, s_tag, actions, state);
     }
 
@@ -446,96 +430,6 @@ fn reply(wire: &mut Wire, s_tag: bool, to: &Destination, payload: &[u8]) {
     wire.send(to.attachment, s_tag, to.mac, ethertype::IPV4, &packet);
 }
 
-fn ops(request: Commit, pool: &Pool, grant: Option<&Grant>, state: &State) -> Vec<SessionOp> {
-    match request {
-        Commit::Grant { key, router, address, hostname, relay_info, lease_s } => {
-            let grant = grant.filter(|_| state.level() >= LEVEL_ACCESS);
-            // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
-            let login = lease_of(state, pool.group, &key.attachment)
-                .filter(|session| grant.is_none() && session.authorisation.is_some());
-            vec![SessionOp::LeaseGrant(LeaseGrant {
-                attachment: key.attachment,
-                client_id: key.client_id,
-                hostname,
-                relay_info,
-                address: Some(address),
-                lease_s,
-                pool: Some(pool.name.clone()),
-                rate: grant
-                    .and_then(|grant| grant.rate(pool.group, pool.service, state))
-                    .or(login.map(|session| session.rate)),
-                authorisation: grant
-                    .map(|grant| Box::new(grant.authorisation.clone()))
-                    .or_else(|| login?.authorisation.clone()),
-                // Relayed pools have no IPv6, even if RADIUS assigns it.
-                ipv6: grant
-                    .filter(|_| router.is_none())
-                    .and_then(|grant| grant.ipv6.clone())
-                    .map(Box::new),
-                router,
-            })]
-        }
-        Commit::Renew { session, lease_s } => vec![SessionOp::LeaseRenew { session, lease_s }],
-        // The DHCPv6 lease is independent and often held by another client program, so keep the session and its
-        // address.
-        Commit::Release { session } if stays_for_ipv6(session, state) => {
-            vec![SessionOp::LeaseRenew { session, lease_s: LEASE_S_MIN }]
-        }
-        Commit::Release { session } => {
-            vec![SessionOp::Down { session, reason: DownReason::UserRequest }]
-        }
-        // The state machine ends any session on the address.
-        Commit::Decline { address, .. } => {
-            vec![SessionOp::Decline { address, pool: pool.name.clone() }]
-        }
-    }
-}
-
-/// Returns whether a session outlives its DHCPv4 release: it has a DHCPv6 lease, and its address is not reserved for
-/// another client.
-fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
-    state.session(session).is_some_and(|session| {
-        let client = DhcpClient::at(session.attachment, &session.kind);
-        session.ipv6.as_ref().is_some_and(|ipv6| ipv6.lease.is_some())
-            && !state.is_reserved_for_other(session.address, client.as_ref())
-    })
-}
-
-/// Returns whether a message comes from a different access line than the client's session.
-fn has_moved(session: &Session, payload: &[u8]) -> bool {
-    let message = Message::decode(payload).ok();
-    let relay_info = message.as_ref().and_then(|message| message.options.get(code::RELAY_INFO));
-    session.agent_ids().is_other_line(&AgentIds::of_relay_info(relay_info.unwrap_or_default()))
-}
-
-/// Returns the session of the line's previous device, if it still holds the address that RADIUS assigns to the line.
-fn replaced_session(
-    grant: Option<&Grant>,
-    key: &ClientKey,
-    address: Ipv4Addr,
-    state: &State,
-) -> Option<SessionId> {
-    let grant = grant.filter(|grant| grant.address == Some(address))?;
-    let holder = state.session_by_address(address)?;
-    let name = &holder.authorisation.as_ref()?.username;
-    let is_previous = matches!(holder.kind, SessionKind::Dhcp(_))
-        && holder.attachment != key.attachment
-        && *name == grant.authorisation.username;
-    is_previous.then_some(holder.id)
-}
-
-/// Returns the session of another user that holds the address which RADIUS assigns to this client.
-fn conflicting_holder<'a>(
-    address: Ipv4Addr,
-    grant: &Grant,
-    host: &Attachment,
-    state: &'a State,
-) -> Option<&'a Session> {
-    let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
-    let name = holder.authorisation.as_ref().map(|auth| &auth.username);
-    (name != Some(&grant.authorisation.username)).then_some(&**holder)
-}
-
 /// Returns whether a message belongs to a pool's network. Relayed messages match by the relay's link address and
 /// unicast renewals by `ciaddr`. All others match directly attached pools.
 fn is_in_pool_network(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
@@ -543,27 +437,5 @@ fn is_in_pool_network(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
     match origin.link.or(bypasses_relay.then_some(origin.ciaddr)) {
         Some(address) => pool.network().is_some_and(|network| network.contains(address)),
         None => !pool.is_routed(),
-    }
-}
-
-/// Returns the lease time in seconds: the RADIUS Session-Timeout if set, otherwise the pool's.
-pub(super) fn lease_s(pool: &Pool, authorisation: Option<&Authorisation>) -> u32 {
-    let timeout_s = authorisation.and_then(|auth| auth.terms.session_timeout_s);
-    timeout_s.map_or(pool.lease_s, |lease_s| lease_s.max(LEASE_S_MIN))
-}
-
-fn config(pool: &Pool) -> PoolConfig {
-    PoolConfig {
-        range: pool.range,
-        prefix_len: pool.prefix_len,
-        gateway: pool.gateway,
-        dns: pool.dns.clone(),
-        lease_s: pool.lease_s,
-        first_lease_s: None,
-        mtu: MTU_BYTES,
-        domain: String::new(),
-        custom_options: Default::default(),
-        relays: pool.relays.clone(),
-        signer: None,
     }
 }

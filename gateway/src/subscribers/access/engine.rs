@@ -30,6 +30,10 @@ pub(super) const NO_QUORUM: &str = "no_quorum";
 
 /// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "short-lived; a box would add an allocation to each proposal"
+)]
 pub enum Output {
     /// Send a frame on an access port.
     Send {
@@ -555,7 +559,13 @@ fn proxy_arp_target(
     let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
     let target = arp.target_ip;
     let network = state.pool(&requester.pool)?.network()?;
-    let is_unassigned = network.contains(target) && state.session_by_address(target).is_none();
+    // RADIUS may have given it another network and gateway.
+    let own = requester.authorisation.as_ref().and_then(|given| given.dhcp).unwrap_or_default();
+    let own_network = own.prefix_len.and_then(|len| model::Ipv4Net::around(requester.address, len));
+    let is_on_link = network.contains(target)
+        || own_network.is_some_and(|net| net.contains(target))
+        || own.gateway == Some(target);
+    let is_unassigned = is_on_link && state.session_by_address(target).is_none();
     (target != requester.address && (is_unassigned || ipoe(target).is_some())).then_some(target)
 }
 

@@ -5,11 +5,12 @@ use super::engine::{Ingress, Output, Wire};
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
 };
-use api::types::config::DhcpLogin;
+use api::types::config::{DhcpLogin, TemplateValues};
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
 use model::{
-    AgentIds, Attachment, GroupId, GroupService, SecretOctets, Session, SessionKind, Tick,
+    AgentIds, Attachment, Authorisation, GroupId, GroupService, SecretOctets, Session, SessionKind,
+    Tick,
 };
 use ppp::Credentials;
 use raft_store::State;
@@ -18,6 +19,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The sub-option of option 82.
+const SUBSCRIBER_ID: u8 = 6;
 /// Maximum number of cached authorisations. The oldest is evicted first.
 const CACHE_MAX: usize = 4096;
 /// Maximum outstanding requests. Evicting them instead would waste each response, and under load no client would be
@@ -47,8 +50,30 @@ pub(super) enum Trigger {
     Ended(Arc<Session>),
 }
 
+impl Trigger {
+    /// Returns sub-option 6 of option 82 (RFC 3993) from the message, or else from the host's lease.
+    fn subscriber_id(&self, lease: Option<&Session>) -> String {
+        let of_session = |session: &Session| match &session.kind {
+            SessionKind::Dhcp(lease) => Some(lease.relay_info.clone()),
+            SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+        };
+        let relay_info = match self {
+            Self::Dhcp { payload, .. } => Message::decode(payload)
+                .ok()
+                .and_then(|message| message.options.get(code::RELAY_INFO).map(<[u8]>::to_vec)),
+            Self::Ended(session) => of_session(session),
+            Self::Ipv6(_) => None,
+        };
+        let relay_info = relay_info.or_else(|| of_session(lease?)).unwrap_or_default();
+        model::relay_sub_option(&relay_info, SUBSCRIBER_ID)
+            .map(model::octets_text)
+            .unwrap_or_default()
+    }
+}
+
 enum AuthState {
-    Pending(LoginId, Box<PendingLogin>),
+    /// With the identifiers that the request has.
+    Pending(LoginId, Box<PendingLogin>, Box<Authorisation>),
     Accepted(Arc<Grant>),
     Rejected,
 }
@@ -91,12 +116,25 @@ impl HostLogins {
         }
     }
 
-    /// Returns a host's RADIUS username.
-    fn username_of(&self, host: &Attachment, agent: &AgentIds) -> String {
-        match self.mode {
-            DhcpLogin::CircuitId => agent.circuit_id.clone(),
-            DhcpLogin::Open | DhcpLogin::Mac => host.mac.to_string(),
-        }
+    /// Returns a host's RADIUS username and password, unless its line lacks an ID that they need.
+    fn login_of(&self, values: TemplateValues<'_>) -> Option<(String, String)> {
+        let formats = self.checker.formats();
+        let template = match (&*formats.dhcp_username, self.mode) {
+            ("", DhcpLogin::CircuitId) => "{circuit_id}",
+            ("", DhcpLogin::Open | DhcpLogin::Mac) => "{mac}",
+            (template, _) => template,
+        };
+        let render = |template| {
+            values
+                .render(template)
+                .ok()
+                .filter(|(_, is_complete)| *is_complete)
+                .map(|(text, _)| text)
+        };
+        Some((
+            render(template)?,
+            render(formats.dhcp_password.as_ref().map_or(template, |secret| secret.expose()))?,
+        ))
     }
 
     /// Decides whether to admit a DHCPv4 message.
@@ -135,7 +173,7 @@ impl HostLogins {
         {
             agent = AgentIds::of_relay_info(&lease.relay_info);
         }
-        self.admit(wire, host, agent, pending_login, state, now)
+        self.admit(wire, host, &agent, pending_login, state, now)
     }
 
     /// Decides whether to admit a host, sending a RADIUS request unless a result is cached or pending.
@@ -143,14 +181,14 @@ impl HostLogins {
         &mut self,
         wire: &mut Wire,
         host: Attachment,
-        agent: AgentIds,
+        agent: &AgentIds,
         newest: PendingLogin,
         state: &State,
         now: Tick,
     ) -> Admission {
         if self.checker.check_suspended(
             &host.mac.to_string(),
-            HostLine { host: &host, agent: &agent },
+            HostLine { host: &host, agent },
             state,
         ) {
             return Admission::Deny(Some(SUSPENDED));
@@ -158,14 +196,14 @@ impl HostLogins {
         if self.mode == DhcpLogin::Open {
             return Admission::Admit(None);
         }
-        let is_stale = |entry: &CacheEntry| entry.until <= now || entry.agent.is_other_line(&agent);
+        let is_stale = |entry: &CacheEntry| entry.until <= now || entry.agent.is_other_line(agent);
         if self.cache.get(&host).is_some_and(is_stale) {
             self.forget(wire, host);
         }
         match self.cache.get_mut(&host).map(|entry| &mut entry.auth) {
             Some(AuthState::Accepted(grant)) => return Admission::Admit(Some(grant.clone())),
             Some(AuthState::Rejected) => return Admission::Deny(Some("radius_rejected")),
-            Some(AuthState::Pending(_, pending_login)) => {
+            Some(AuthState::Pending(_, pending_login, _)) => {
                 // Reply to the newest message, whose transaction ID may differ.
                 if matches!(newest.trigger, Trigger::Dhcp { .. } | Trigger::Ended(_)) {
                     **pending_login = newest;
@@ -174,10 +212,31 @@ impl HostLogins {
             }
             None => {}
         }
-        let username = self.username_of(&host, &agent);
-        if username.is_empty() {
+        self.request(wire, HostLine { host: &host, agent }, newest, state, now)
+    }
+
+    /// Sends the RADIUS request for a host without a cached result.
+    fn request(
+        &mut self,
+        wire: &mut Wire,
+        from: HostLine<'_>,
+        newest: PendingLogin,
+        state: &State,
+        now: Tick,
+    ) -> Admission {
+        let (host, agent) = (*from.host, from.agent.clone());
+        let subscriber_id = newest.trigger.subscriber_id(lease_of(state, wire.group, &host));
+        let values =
+            TemplateValues { host: &host, agent: from.agent, subscriber_id: &subscriber_id };
+        let Some((username, password)) = self.login_of(values) else {
+            self.checker.refuse(
+                &host.mac.to_string(),
+                from,
+                "its request lacks the line ID for its user name",
+                state,
+            );
             return Admission::Deny(Some("no_circuit_id"));
-        }
+        };
         if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
             return Admission::Deny(Some(SUSPENDED));
         }
@@ -198,15 +257,15 @@ impl HostLogins {
                 self.by_expiry.iter().map(|(_, host)| *host).find(|host| !is_pending(host));
             oldest.into_iter().for_each(|oldest| self.forget(wire, oldest));
         }
-        let names = self.checker.names(&username, HostLine { host: &host, agent: &agent }, state);
-        let credentials = Credentials::Pap { password: SecretOctets::new(&*username), username };
+        let names = self.checker.names(&username, values, state);
+        let credentials = Credentials::Pap { password: SecretOctets::new(&*password), username };
         let id = self.checker.next_id(0);
         let service = GroupService::Dhcp;
         let line = agent.clone();
+        let auth = AuthState::Pending(id, Box::new(newest), Box::new(names.clone()));
         let request = LoginRequest { credentials, attachment: host, service, agent, names };
         wire.output.push(Output::Login { id, request: Box::new(request) });
         self.requests.insert(id, host);
-        let auth = AuthState::Pending(id, Box::new(newest));
         self.insert(host, CacheEntry { agent: line, auth, until: now + REQUEST_TTL });
         Admission::Deny(None)
     }
@@ -222,24 +281,31 @@ impl HostLogins {
         let host = self.requests.remove(&id)?;
         let entry = self.cache.remove(&host)?;
         self.by_expiry.remove(&(entry.until, host));
-        let CacheEntry { agent, auth: AuthState::Pending(_, pending_login), .. } = entry else {
+        let CacheEntry { agent, auth: AuthState::Pending(_, pending_login, names), .. } = entry
+        else {
             return None;
         };
+        let from = HostLine { host: &host, agent: &agent };
         let label = match outcome {
+            LoginOutcome::Accepted(grant)
+                if self.checker.check_suspended(&grant.authorisation.username, from, state) =>
+            {
+                self.insert(
+                    host,
+                    CacheEntry { agent, auth: AuthState::Rejected, until: now + REJECT_TTL },
+                );
+                SUSPENDED
+            }
             LoginOutcome::Accepted(grant) => {
                 let (auth, until) = (AuthState::Accepted(grant.into()), now + ACCEPT_TTL);
                 self.insert(host, CacheEntry { agent, auth, until });
                 "radius_accepted"
             }
             LoginOutcome::Rejected { message } => {
-                let username = self.username_of(&host, &agent);
-                self.checker.refuse(
-                    &username,
-                    HostLine { host: &host, agent: &agent },
-                    &refusal(&message),
-                    state,
-                );
-                let (auth, until) = (AuthState::Rejected, now + REJECT_TTL);
+                self.checker.refuse(&names.username, from, &refusal(&message), state);
+                let restricted = self.checker.restricted_grant(*names).map(Arc::new);
+                let (auth, until) =
+                    (restricted.map_or(AuthState::Rejected, AuthState::Accepted), now + REJECT_TTL);
                 self.insert(host, CacheEntry { agent, auth, until });
                 "radius_rejected"
             }
@@ -258,7 +324,7 @@ impl HostLogins {
     pub(super) fn forget(&mut self, wire: &mut Wire, host: Attachment) {
         if let Some(entry) = self.cache.remove(&host) {
             self.by_expiry.remove(&(entry.until, host));
-            if let AuthState::Pending(id, _) = entry.auth {
+            if let AuthState::Pending(id, ..) = entry.auth {
                 self.requests.remove(&id);
                 wire.output.push(Output::CancelLogin(id));
             }

@@ -7,6 +7,7 @@
 mod core;
 mod presence;
 mod reconfigure;
+mod settings;
 mod successor;
 
 pub(crate) use core::announcement;
@@ -15,19 +16,17 @@ pub(super) use reconfigure::Reconfigure;
 pub(super) use successor::transfer_lease;
 
 use super::engine::{EventCounters, Pending, Shared, Wire};
-use super::renewal_requests::waker;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
-use dhcp::nd::{self, Advertiser, RouterConfig};
+use dhcp::nd::{self, Advertiser};
 use dhcp::v6::wire::{IaKind, Message, MessageType, SERVER_PORT};
 use dhcp::v6::{
-    Action, Binding, Commit, Datagram, Holding, Lease, Leases, LinkConfig, Outcome, Server,
-    accepts_reconfigure,
+    Action, Binding, Commit, Datagram, Holding, Lease, Leases, Outcome, Server, accepts_reconfigure,
 };
 use dhcp::{ClientKey, Token};
 use ether::{Frame, Ipv6, Udp6, ethertype, ip_protocol};
 use model::{
-    Attachment, DownReason, Group, GroupId, Ipv6Net, Ipv6Use, MacAddr, Pool, Session, SessionId,
+    Attachment, DownReason, Group, GroupId, Ipv6Net, Ipv6Use, Pool, Session, SessionId,
     SessionKind, Tick, UnixMs,
 };
 use presence::Presence;
@@ -106,6 +105,17 @@ impl Leases for LeaseView<'_> {
         };
         let ipv6 = self.session.ipv6.as_deref()?;
         ipv6.get(purpose).or_else(|| self.state.free_ipv6(&ipv6.pool, purpose, wanted))
+    }
+
+    /// The prefix follows the customer, or without a name the line, and not the router.
+    fn first_position(&self, _key: &ClientKey) -> u64 {
+        let circuit_id = self.session.agent_ids().circuit_id;
+        let has_name = self.session.account() != self.session.attachment.mac.to_string();
+        raft_store::hash_name(if has_name || circuit_id.is_empty() {
+            self.session.account()
+        } else {
+            &circuit_id
+        })
     }
 }
 
@@ -209,22 +219,6 @@ fn dns(session: Option<&Session>, pool: &Pool) -> Vec<Ipv6Addr> {
     assigned.or(pool.ipv6.as_ref().map(|ipv6| &ipv6.dns)).cloned().unwrap_or_default()
 }
 
-/// Returns the router advertisement settings for a subscriber.
-fn router_config(session: &Session, pool: &Pool, vmac: MacAddr) -> RouterConfig {
-    let ipv6 = pool.ipv6.as_deref();
-    RouterConfig {
-        mac: match session.kind {
-            SessionKind::Pppoe(_) => None,
-            SessionKind::Dhcp(_) | SessionKind::Static(_) => Some(vmac),
-        },
-        managed: ipv6.is_some_and(|ipv6| ipv6.addresses.is_some()),
-        preferred_s: LINK_PREFERRED_S,
-        valid_s: LINK_VALID_S,
-        dns: dns(Some(session), pool),
-        ..RouterConfig::new(vmac.link_local())
-    }
-}
-
 impl Ipv6Access {
     pub(super) fn new(state: &State, shared: Shared, now: Tick) -> Self {
         let cluster = state.cluster_id().cloned().unwrap_or_default();
@@ -239,23 +233,6 @@ impl Ipv6Access {
             first_lease_s: settings(state).dhcp.first_lease_s,
             counters: shared.counters,
             packets_sent: shared.packets_sent,
-        }
-    }
-
-    fn link_config(&self, session: Option<&Session>, pool: &Pool, state: &State) -> LinkConfig {
-        let ipv6 = pool.ipv6.as_deref();
-        let parts = |purpose| ipv6.and_then(|ipv6| ipv6.parts(purpose));
-        LinkConfig {
-            server_id: self.server_id.clone(),
-            on_link: ipv6.and_then(|ipv6| ipv6.addresses),
-            addresses: parts(Ipv6Use::Address),
-            prefixes: parts(Ipv6Use::Delegated),
-            preferred_s: pool.lease_s - pool.lease_s / 5,
-            valid_s: pool.lease_s,
-            dns: dns(session, pool),
-            domain: String::new(),
-            rapid_commit: true,
-            signer: Some(waker(state)),
         }
     }
 
@@ -485,7 +462,7 @@ impl Ipv6Access {
     ) {
         let Some(pool) = pool_of(session, state) else { return };
         let Some(host) = self.hosts.get_mut(&session.id) else { return };
-        let cfg = router_config(session, pool, wire.vmac);
+        let cfg = settings::router_config(session, pool, wire.vmac, state);
         for action in host.advertiser.step(event, now, &cfg) {
             match action {
                 nd::Action::Send(packet) => send(wire, session, s_tag, &packet),

@@ -5,10 +5,10 @@ use super::engine::EventCounters;
 use super::refused::Refused;
 use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
-use api::types::config::{LoginOrder, RadiusConfig};
+use api::types::config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Request, Ipv6Use,
-    Rate, Session,
+    LoginResult, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
 use raft_store::{LEVEL_ACCESS, LEVEL_CUSTOMERS, PppoeUp, SessionLimits, SessionOp, State};
@@ -18,6 +18,11 @@ use tracing::warn;
 
 /// Smallest MTU that RADIUS can set, in bytes. Every host accepts this size (RFC 791 §3.1).
 const MTU_MIN: u16 = 576;
+
+/// Starts the name of a PPPoE session that RADIUS has rejected.
+const UNAUTHENTICATED: &str = "unauthenticated:";
+/// The size limit of User-Name.
+const USERNAME_BYTES_MAX: usize = 253;
 
 /// Refusal reason for a suspended customer.
 pub(super) const SUSPENDED: &str = api::refusal::SUSPENDED;
@@ -106,22 +111,22 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Returns the granted rates, if any. A missing direction defaults to the pool's rate.
+    /// Returns the granted rates, if any. A missing direction defaults to the rate of the granted plan, or of the pool.
     pub(super) fn rate(
         &self,
         group: GroupId,
         service: GroupService,
         state: &State,
     ) -> Option<Rate> {
-        if (self.down_bps, self.up_bps) == (None, None) {
-            return None;
-        }
-        let mut pools = state.pools_of(group, service);
-        let pool = pools.find(|pool| self.pool.as_ref().is_none_or(|name| *name == pool.name));
-        let pool_rate = pool.map(|pool| pool.rate).unwrap_or_default();
+        self.down_bps.or(self.up_bps)?;
+        let pools = state.pools_for((group, service), self.pool.as_deref(), Default::default());
+        let pool_rate = pools.first().map(|pool| pool.rate).unwrap_or_default();
+        let default = state
+            .named_plan(Some(&self.authorisation), None)
+            .map_or(pool_rate, |plan| plan.rate(pool_rate));
         Some(Rate {
-            down_bps: self.down_bps.unwrap_or(pool_rate.down_bps),
-            up_bps: self.up_bps.unwrap_or(pool_rate.up_bps),
+            down_bps: self.down_bps.unwrap_or(default.down_bps),
+            up_bps: self.up_bps.unwrap_or(default.up_bps),
         })
     }
 }
@@ -131,6 +136,8 @@ struct PendingRequest {
     id: LoginId,
     credentials: Credentials,
     names: Authorisation,
+    /// Whether the link has no session yet.
+    is_new: bool,
 }
 
 /// The login state of one PPP link.
@@ -144,9 +151,16 @@ pub(super) struct Login {
     pub(super) user: Option<String>,
     /// The address requested for the pending session.
     pub(super) address: Option<Ipv4Addr>,
+    /// The PPPoE service name that the host asked for.
+    pub(super) service_name: String,
 }
 
 impl Login {
+    /// Starts the login of a host that asked for this PPPoE service.
+    pub(super) fn for_service(name: &[u8]) -> Self {
+        Self { service_name: String::from_utf8_lossy(name).into_owned(), ..Self::default() }
+    }
+
     /// Returns the outstanding request, to cancel it when the link closes.
     pub(super) fn pending_id(&self) -> Option<LoginId> {
         self.pending.as_ref().map(|pending| pending.id)
@@ -174,10 +188,21 @@ impl Login {
         self.user = Some(link.username.clone());
         self.address = granted.address;
         let stores_authorisation = has_level && granted.authorisation != Authorisation::default();
+        let is_rejected = granted.authorisation.terms.result == LoginResult::Rejected;
+        let mut names =
+            state.pools_of(group, GroupService::Pppoe).flat_map(|pool| &pool.options.service_names);
         SessionOp::PppoeUp(PppoeUp {
             attachment,
             sid,
-            username: link.username,
+            service_name: names
+                .find(|name| name.eq_ignore_ascii_case(&self.service_name))
+                .cloned()
+                .unwrap_or_default(),
+            username: if is_rejected {
+                granted.authorisation.username.clone()
+            } else {
+                link.username
+            },
             local_magic: link.local_magic,
             peer_magic: link.peer_magic,
             mtu: granted.mtu.map_or(link.mtu, |mtu| mtu.max(MTU_MIN).min(link.mtu)),
@@ -242,13 +267,33 @@ impl LoginChecker {
         Self { cfg, counters, group, replaces_session, request_count: 0 }
     }
 
+    /// Returns the templates for request attributes.
+    pub(super) fn formats(&self) -> &RadiusFormats {
+        &self.cfg.formats
+    }
+
+    /// Returns the grant for a rejected subscriber, if those are admitted to the walled garden.
+    pub(super) fn restricted_grant(&self, names: Authorisation) -> Option<Grant> {
+        let (plan, session_timeout_s) = (self.cfg.reject_plan.clone(), Some(self.cfg.retry_s()));
+        let terms =
+            Terms { result: LoginResult::Rejected, plan, session_timeout_s, ..Terms::default() };
+        let grant = Grant { authorisation: Authorisation { terms, ..names }, ..Grant::default() };
+        (self.cfg.on_reject == OnReject::Restrict).then_some(grant)
+    }
+
     /// Returns the accounting identifiers for a new session.
     pub(super) fn names(
         &self,
         username: &str,
-        HostLine { host, agent }: HostLine<'_>,
+        values: TemplateValues<'_>,
         state: &State,
     ) -> Authorisation {
+        let (TemplateValues { host, agent, .. }, formats) = (values, &self.cfg.formats);
+        let [port_id, calling, called] =
+            [&formats.nas_port_id, &formats.calling_station_id, &formats.called_station_id]
+                .map(|template| values.render(template).unwrap_or_default().0);
+        let station_ids = Some(StationIds { port_id, calling, called })
+            .filter(|ids| *ids != StationIds::default());
         let nas_port = || state.free_nas_port(self.group, host, agent, self.replaces_session);
         Authorisation {
             nas_port: (state.level() >= LEVEL_CUSTOMERS).then(nas_port),
@@ -256,6 +301,7 @@ impl LoginChecker {
             nas_address: self.cfg.nas_address(),
             nas_identifier: self.cfg.nas_identifier(state.cluster_id()),
             is_accounted: !self.cfg.accounting.servers.is_empty(),
+            station_ids: station_ids.map(Box::new),
             ..Authorisation::default()
         }
     }
@@ -308,7 +354,8 @@ impl LoginChecker {
             self.counters.add("auth", SUSPENDED);
             return Step::Decided(AuthOutcome::Rejected { message: SUSPENDED.to_owned() });
         }
-        let names = known.cloned().unwrap_or_else(|| self.names(username, from, state));
+        let values = TemplateValues { host: from.host, agent: from.agent, subscriber_id: "" };
+        let names = known.cloned().unwrap_or_else(|| self.names(username, values, state));
         let uses_radius = match self.cfg.login {
             LoginOrder::Local => false,
             LoginOrder::Radius | LoginOrder::RadiusThenLocal => true,
@@ -321,7 +368,8 @@ impl LoginChecker {
         let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
         let request = LoginRequest { credentials, attachment, service, agent, names };
         let LoginRequest { credentials, names, .. } = request.clone();
-        login.pending = Some(Box::new(PendingRequest { id, credentials, names }));
+        login.pending =
+            Some(Box::new(PendingRequest { id, credentials, names, is_new: known.is_none() }));
         Step::Radius(id, Box::new(request))
     }
 
@@ -336,6 +384,13 @@ impl LoginChecker {
     ) -> Option<Event<'static>> {
         let pending = login.pending.take_if(|pending| pending.id == id)?;
         Some(Event::Auth(match outcome {
+            // The server may know the customer by another spelling than the router's.
+            LoginOutcome::Accepted(grant)
+                if self.check_suspended(&grant.authorisation.username, from, state) =>
+            {
+                self.counters.add("auth", SUSPENDED);
+                AuthOutcome::Rejected { message: SUSPENDED.to_owned() }
+            }
             LoginOutcome::Accepted(grant) => {
                 self.counters.add("auth", "radius_accepted");
                 let message = grant.message.clone();
@@ -346,7 +401,20 @@ impl LoginChecker {
                 self.counters.add("auth", "radius_rejected");
                 let username = pending.credentials.username();
                 self.refuse(username, from, &refusal(&message), state);
-                AuthOutcome::Rejected { message }
+                // The session must get nothing of the customer whose name it claims.
+                let mut username = format!("{UNAUTHENTICATED}{username}");
+                username.truncate(username.floor_char_boundary(USERNAME_BYTES_MAX));
+                let names =
+                    Authorisation { username, is_accounted: false, ..pending.names.clone() };
+                // An MS-CHAPv2 peer would notice that we do not know its password.
+                let can_admit =
+                    pending.is_new && !matches!(pending.credentials, Credentials::MsChapV2 { .. });
+                login.granted = self.restricted_grant(names).filter(|_| can_admit).map(Box::new);
+                if login.granted.is_some() {
+                    AuthOutcome::Accepted { message }
+                } else {
+                    AuthOutcome::Rejected { message }
+                }
             }
             LoginOutcome::Timeout => {
                 self.counters.add("auth", "radius_silent");

@@ -200,7 +200,7 @@ impl PppoeAccess {
             ended: None,
             agent,
             packets_sent: 0,
-            login: Login::default(),
+            login: Login::for_service(&request.service),
             interface_id: None,
         };
         self.links.insert(sid, link);

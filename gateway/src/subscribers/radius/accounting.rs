@@ -20,7 +20,7 @@ use dataplane::Counters;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use futures::stream::FuturesUnordered;
-use model::{GroupId, MoveReason, NodeId, Revision, SessionId, Usage};
+use model::{NodeId, Revision, SessionId, Usage};
 use raft_store::{AccountingKey, AccountingRecord, AccountingUpdate, Command, Reply, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const _: () = assert!(SCAN_MAX + 2 * RECORDS_MAX <= AccountingUpdate::KEYS_MAX);
 const POLL_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for a peer's final counters.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time after a planned failover within which the former node's final counter report arrives, retries included.
+/// Time after a failover within which the former node's final counter report arrives, retries included.
 const FINAL_REPORT_MS: u64 = 2_000;
 /// Timeout for committing an entry, and again for applying it locally.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,7 +103,7 @@ impl Driver {
         self.sender.follow(&state);
         self.log_dropped(&state);
         let mut counted = self.own_final_counts(&state).await;
-        if self.sender.may_send(self.is_responsible(&state), clock::now()) {
+        if self.sender.may_send(self.radius.context.is_first_owner(&state), clock::now()) {
             counted.extend(self.radius.estimate_overdue(&state).await);
             self.send_records(&state);
         } else if self.sender.hand_over(clock::now()) {
@@ -130,17 +130,6 @@ impl Driver {
         self.dropped = dropped;
     }
 
-    /// Returns whether this node is responsible for delivery.
-    fn is_responsible(&self, state: &State) -> bool {
-        let lease = self.radius.context.lease.status();
-        let lease = lease.borrow();
-        // Skip groups whose owner is gone.
-        let is_served =
-            |id: &GroupId| lease.promises.contains_key(id) || lease.open.contains_key(id);
-        let first = state.groups().map(|group| group.id).find(is_served);
-        first.is_some_and(|id| lease.open.contains_key(&id))
-    }
-
     /// Returns the final counters of ended sessions that this node forwarded.
     async fn own_final_counts(&mut self, state: &State) -> Vec<(AccountingKey, Usage)> {
         let last = &self.radius.last;
@@ -151,7 +140,11 @@ impl Driver {
             |r: &&Arc<AccountingRecord>| last.get(r.session.id).is_some_and(|c| c.is_read);
         let own = own_uncounted(state, self.radius.context.me);
         let own: Vec<_> = own.filter(is_read).take(RECORDS_MAX).collect();
-        let moved = own.iter().filter(|record| follows_planned_failover(state, record));
+        let open = self.radius.context.lease.status().borrow().open.clone();
+        // A node that has restarted forwards nothing, and may have lost the counters that its peers still have.
+        let moved = own.iter().filter(|record| {
+            !open.contains_key(&record.session.group) || is_near_failover(state, record)
+        });
         let moved: Vec<SessionId> = moved.map(|record| record.session.id).collect();
         if !moved.is_empty() {
             for record in self.radius.collect_final_counts(state, &moved).await {
@@ -179,11 +172,11 @@ impl Driver {
     }
 }
 
-/// Returns whether a session ended so soon after a planned failover that the former node's final report may have missed it.
-fn follows_planned_failover(state: &State, record: &AccountingRecord) -> bool {
-    let recent = state.takeovers().rev().take_while(|t| t.at.0 + FINAL_REPORT_MS >= record.at.0);
-    let mut of_group = recent.filter(|takeover| takeover.group == record.session.group);
-    of_group.any(|takeover| takeover.reason.is_some_and(MoveReason::is_planned))
+/// Returns whether a session ended before a failover, or so soon after it that other nodes may have higher counters.
+fn is_near_failover(state: &State, record: &AccountingRecord) -> bool {
+    let mut recent =
+        state.takeovers().rev().take_while(|t| t.at.0 + FINAL_REPORT_MS >= record.at.0);
+    recent.any(|takeover| takeover.group == record.session.group && takeover.from.is_some())
 }
 
 impl Radius {

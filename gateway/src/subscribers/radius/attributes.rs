@@ -39,6 +39,8 @@ pub(super) fn identity(
         GroupService::Pppoe => octets_of(&authorisation.username),
         GroupService::Dhcp => authorisation.username.clone().into_bytes(),
     };
+    let model::StationIds { port_id, calling, called } =
+        authorisation.station_ids.as_deref().cloned().unwrap_or_default();
     Identity {
         nas: Nas {
             address: authorisation.nas_address,
@@ -48,10 +50,11 @@ pub(super) fn identity(
         username,
         session_id,
         port: Some(authorisation.nas_port.unwrap_or(legacy_port)),
-        port_id: attachment.line().to_string(),
+        port_id: if port_id.is_empty() { attachment.line().to_string() } else { port_id },
         port_type,
-        calling_station: attachment.mac.to_string(),
-        called_station: String::new(),
+        calling_station: if calling.is_empty() { attachment.mac.to_string() } else { calling },
+        called_station: called,
+        has_accel_ids: false,
         circuit_id,
         remote_id,
     }
@@ -59,7 +62,11 @@ pub(super) fn identity(
 
 /// Returns a session's identity and addresses, or `None` if it has no authorisation.
 pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
-    let authorisation = session.authorisation.as_deref()?;
+    Some(known_as(session, session.authorisation.as_deref()?))
+}
+
+/// Returns the identity and addresses that a session has with this authorisation.
+pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Identity, Addresses) {
     let service = session.kind.service();
     let id = session.accounting_id();
     let identity = identity(authorisation, session.attachment, service, &session.agent_ids(), id);
@@ -69,8 +76,9 @@ pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
         ipv6: ipv6.and_then(|ipv6| ipv6.address),
         link_prefix: ipv6.and_then(|ipv6| ipv6.link),
         delegated_prefix: ipv6.and_then(|ipv6| ipv6.delegated),
+        port_blocks: session.port_blocks().map(|(block, _)| block).collect(),
     };
-    Some((identity, addresses))
+    (identity, addresses)
 }
 
 /// Returns an accounting record for a session, or `None` if it has no authorisation.
@@ -92,10 +100,23 @@ pub(super) fn from_log(record: &AccountingRecord) -> Option<Record> {
     self::record(&record.session, record.at, status)
 }
 
-/// Converts a server's session attributes, except the rates, to their replicated form.
+/// Converts a server's session attributes, except the rates, to their replicated form. The names must be resolved.
 pub(super) fn terms(limits: Limits) -> Terms {
-    let Limits { rate: _, session_timeout_s, idle_timeout_s, interim_s, filters, class } = limits;
-    Terms { session_timeout_s, idle_timeout_s, interim_s, filters, class }
+    let plan = limits.plan().map(str::to_owned);
+    let Limits {
+        session_timeout_s, idle_timeout_s, interim_s, filters, class, quota, burst, ..
+    } = limits;
+    Terms {
+        session_timeout_s,
+        idle_timeout_s,
+        interim_s,
+        filters,
+        class,
+        plan,
+        quota,
+        burst,
+        ..Terms::default()
+    }
 }
 
 /// Converts usage to RADIUS accounting counters.

@@ -1,5 +1,6 @@
 //! I/O driver of a RADIUS client: sockets and timers.
 
+use super::nas::NasRoute;
 use crate::clock;
 use crate::subscribers::access::EventCounters;
 use ::radius::{
@@ -97,8 +98,14 @@ impl Drop for CancelGuard {
 
 impl Client {
     /// Spawns the client's task.
-    pub(super) fn start(purpose: Purpose, config: Config, counters: Arc<EventCounters>) -> Self {
+    pub(super) fn start(
+        purpose: Purpose,
+        config: Config,
+        nas: Option<NasRoute>,
+        counters: Arc<EventCounters>,
+    ) -> Self {
         let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
+        let (received, datagrams) = mpsc::channel(QUEUE_MAX);
         let servers = config.servers.iter().map(|server| server.address).collect();
         let health = Arc::new(Health { servers, down: Mutex::default() });
         let driver = Driver {
@@ -109,8 +116,10 @@ impl Client {
             health: health.clone(),
             untrusted: BTreeSet::new(),
             counters,
+            nas,
+            received,
         };
-        tokio::spawn(driver.run(config, inbox));
+        tokio::spawn(driver.run(config, inbox, datagrams));
         Self { jobs, next_token: Arc::default(), health }
     }
 
@@ -148,11 +157,18 @@ struct Driver {
     /// Servers and reasons for which an invalid response was already logged.
     untrusted: BTreeSet<(SocketAddr, &'static str)>,
     counters: Arc<EventCounters>,
+    /// Set if IPv4 requests come from the NAS address.
+    nas: Option<NasRoute>,
+    received: mpsc::Sender<Datagram>,
 }
 
 impl Driver {
-    async fn run(mut self, config: Config, mut jobs: mpsc::Receiver<Job>) {
-        let (datagram_tx, mut datagrams) = mpsc::channel(QUEUE_MAX);
+    async fn run(
+        mut self,
+        config: Config,
+        mut jobs: mpsc::Receiver<Job>,
+        mut datagrams: mpsc::Receiver<Datagram>,
+    ) {
         let mut readers = JoinSet::new();
         let has_v4 = config.servers.iter().any(|server| server.address.is_ipv4());
         let has_v6 = config.servers.iter().any(|server| server.address.is_ipv6());
@@ -160,7 +176,7 @@ impl Driver {
             let v4 = self.open(has_v4, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
             let v6 = self.open(has_v6, (Ipv6Addr::UNSPECIFIED, 0).into()).await;
             for socket in [&v4, &v6].into_iter().flatten() {
-                readers.spawn(read(number, socket.clone(), datagram_tx.clone()));
+                readers.spawn(read(number, socket.clone(), self.received.clone()));
             }
             self.sockets.push(SocketPair { v4, v6 });
         }
@@ -196,7 +212,11 @@ impl Driver {
         if !is_needed {
             return None;
         }
-        let socket = UdpSocket::bind(addr).await;
+        let socket = if self.nas.is_some() && addr.is_ipv4() {
+            NasRoute::bind()
+        } else {
+            UdpSocket::bind(addr).await
+        };
         // Tokio rejects the first `try_send_to` unless the socket has been polled as writable.
         let socket = match socket {
             Ok(socket) => socket.writable().await.map(|()| socket),
@@ -221,6 +241,15 @@ impl Driver {
         let purpose = self.purpose.label();
         match action {
             Action::Send { socket, to, payload } => {
+                if let Some(nas) = self.nas.as_ref().filter(|_| to.is_ipv4())
+                    && let Some(node) = nas.relay_node()
+                {
+                    let (nas, received) = (nas.clone(), self.received.clone());
+                    tokio::spawn(async move {
+                        received.try_send((socket, to, nas.relay(node, to, payload).await?)).ok()
+                    });
+                    return;
+                }
                 let pair = self.sockets.get(usize::from(socket));
                 let socket =
                     pair.and_then(|p| if to.is_ipv4() { p.v4.as_ref() } else { p.v6.as_ref() });

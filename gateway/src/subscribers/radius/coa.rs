@@ -6,11 +6,13 @@ use super::{Radius, attributes};
 use crate::clock;
 use crate::settings::scan;
 use ::radius::coa::{Action, Command, Config, ErrorCause, Selector, Sender, Server, Token};
-use ::radius::{Limits, Nas};
+use ::radius::{BadValue, Limits, Nas, RateLimit, attr};
 use api::types::config::{CoaSenderConfig, RadiusConfig};
-use model::{DownReason, Session, SessionId};
+use model::{
+    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionId, SessionKind, Terms,
+};
 use raft_store::{ChangeTerms, Command as Change, ProposeError, Refusal, State};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -57,13 +59,26 @@ fn engine_config(config: &RadiusConfig, state: &State) -> Config {
         identifier: config.nas_identifier(state.cluster_id()),
     };
     let senders = config.coa.senders.values().filter_map(sender).collect();
-    Config { needs_timestamp: config.coa.require_timestamp, ..Config::new(nas, senders) }
+    Config {
+        needs_timestamp: config.coa.require_timestamp,
+        table: super::table::mappings(config),
+        ..Config::new(nas, senders)
+    }
+}
+
+/// Returns the IPv4 addresses of all nodes, and the one that a request was sent to.
+fn node_addresses(state: &State, local_ip: Option<IpAddr>) -> Vec<Ipv4Addr> {
+    let all = state.nodes().map(|node| node.raft_addr.ip()).chain(local_ip);
+    all.filter_map(
+        |address| if let IpAddr::V4(v4) = address.to_canonical() { Some(v4) } else { None },
+    )
+    .collect()
 }
 
 impl Radius {
     async fn serve(self: &Arc<Self>, socket: &Socket, config: &RadiusConfig) {
         let store = &self.context.store;
-        let cfg = engine_config(config, &store.state());
+        let mut cfg = engine_config(config, &store.state());
         let mut server = Server::new();
         let mut buffer = vec![0; RECEIVE_BYTES_MAX];
         let (done, mut outcomes) = mpsc::channel(::radius::coa::IN_PROGRESS_MAX);
@@ -72,6 +87,7 @@ impl Radius {
             let (local_ip, actions): (_, Vec<Action>) = tokio::select! {
                 meta = socket.recv(&mut buffer) => match meta {
                     Ok(meta) => {
+                        cfg.other_addresses = node_addresses(&store.state(), meta.dst_ip);
                         let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
                         let mut take = |datagram| {
                             server.on_datagram(meta.addr, datagram, clock::now(), store.now(), &cfg)
@@ -129,13 +145,13 @@ impl Radius {
         let state = store.state();
         let (label, change) = match command {
             Command::Disconnect(selector) => {
-                let session = select_session(state, selector).await?;
+                let session = select_session(state, selector).await?.id;
                 ("disconnect", Change::Disconnect { session, reason: DownReason::AdminReset })
             }
-            Command::Change(selector, limits) => (
-                "change",
-                Change::ChangeTerms(change(select_session(state, selector).await?, *limits)),
-            ),
+            Command::Change(selector, limits) => {
+                let session = select_session(state.clone(), selector).await?;
+                ("change", self.change(&session, *limits, &state)?)
+            }
         };
         let committed = store.propose(change).await.map_err(|error| unavailable(&error))?;
         match committed.accepted() {
@@ -150,6 +166,39 @@ impl Radius {
             }
         }
     }
+
+    /// Returns the command for a CoA-Request.
+    fn change(
+        &self,
+        session: &Session,
+        mut limits: Limits,
+        state: &State,
+    ) -> Result<Change, ErrorCause> {
+        let unknown = super::login::resolve_names(&mut limits, state);
+        unknown.iter().for_each(|problem| self.log_unusable(problem, &session.username));
+        // A running session cannot get another address, mask or router.
+        if limits.pool.as_ref().is_some_and(|pool| *pool != session.pool)
+            || limits.dhcp != DhcpSettings::default()
+        {
+            return Err(ErrorCause::UnsupportedAttribute);
+        }
+        if unknown.iter().any(|problem| problem.why == BadValue::NoPlan) {
+            return Err(ErrorCause::InvalidAttributeValue);
+        }
+        let unknown = unknown.iter().filter(|problem| problem.attribute == attr::FILTER_ID).count();
+        let filters =
+            session.authorisation.as_deref().map_or(&[][..], |given| &given.terms.filters);
+        // Any name replaces the session's filters, which is how billing systems lift a block.
+        let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };
+        if filters.is_empty()
+            && unknown > 0
+            && unknown == limits.filters.len()
+            && limits == only_filters
+        {
+            return Err(ErrorCause::InvalidAttributeValue);
+        }
+        change(session, limits, state)
+    }
 }
 
 fn unavailable(error: &ProposeError) -> ErrorCause {
@@ -157,14 +206,44 @@ fn unavailable(error: &ProposeError) -> ErrorCause {
     ErrorCause::ResourcesUnavailable
 }
 
-fn change(session: SessionId, limits: Limits) -> ChangeTerms {
-    let rate = limits.rate;
-    let terms = attributes::terms(limits);
-    ChangeTerms { session, down_bps: rate.down_bps, up_bps: rate.up_bps, terms }
+fn change(session: &Session, limits: Limits, state: &State) -> Result<Change, ErrorCause> {
+    let RateLimit { down_bps, up_bps } = limits.rate;
+    let mut terms = attributes::terms(limits);
+    // A session without an authorisation cannot store a burst, nor can an older cluster. The rates still apply.
+    terms
+        .burst
+        .take_if(|_| session.authorisation.is_none() || state.level() < raft_store::LEVEL_PLANS);
+    let current = session.authorisation.as_deref().map(|given| &given.terms);
+    // A timeout cannot be removed, so 0 replaces it by the longest one, or by the pool's lease time.
+    let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
+    let lease_s = state.pool(&session.pool).filter(|_| is_lease).map(|pool| pool.lease_s);
+    if terms.session_timeout_s == Some(0) {
+        terms.session_timeout_s =
+            current.and_then(|terms| terms.session_timeout_s).map(|_| lease_s.unwrap_or(u32::MAX));
+    }
+    if terms.idle_timeout_s == Some(0) {
+        terms.idle_timeout_s = current.and_then(|terms| terms.idle_timeout_s).map(|_| u32::MAX);
+    }
+    if current.is_some() {
+        return Ok(Change::ChangeTerms(ChangeTerms {
+            session: session.id,
+            down_bps,
+            up_bps,
+            terms,
+        }));
+    }
+    // A session without an authorisation has only its rates.
+    let rate = Rate {
+        down_bps: down_bps.unwrap_or(session.rate.down_bps),
+        up_bps: up_bps.unwrap_or(session.rate.up_bps),
+    };
+    (terms == Terms::default())
+        .then_some(Change::SetRate { session: session.id, rate })
+        .ok_or(ErrorCause::InvalidRequest)
 }
 
 /// Finds the single session that matches. A full scan runs on a blocking thread.
-async fn select_session(state: Arc<State>, selector: Selector) -> Result<SessionId, ErrorCause> {
+async fn select_session(state: Arc<State>, selector: Selector) -> Result<Arc<Session>, ErrorCause> {
     if selector.session_id.is_some() || selector.ipv4.is_some() {
         return find(&state, &selector);
     }
@@ -172,24 +251,32 @@ async fn select_session(state: Arc<State>, selector: Selector) -> Result<Session
     found.map_err(|_| ErrorCause::ResourcesUnavailable)?
 }
 
-fn find(state: &State, selector: &Selector) -> Result<SessionId, ErrorCause> {
+/// Sessions that the servers know take precedence over those without an authorisation.
+fn find(state: &State, selector: &Selector) -> Result<Arc<Session>, ErrorCause> {
     let fits = |session: &&Arc<Session>| {
-        attributes::of_session(session)
-            .is_some_and(|(id, addresses)| selector.matches(&id, &addresses))
+        let (identity, addresses) = attributes::of_session(session).unwrap_or_else(|| {
+            let username = session.username.clone();
+            attributes::known_as(session, &Authorisation { username, ..Authorisation::default() })
+        });
+        selector.matches(&identity, &addresses)
     };
-    if let Some(id) = &selector.session_id {
-        let session = SessionId::of_accounting_id(id).and_then(|id| state.session(id));
-        let session = session.filter(fits).ok_or(ErrorCause::SessionContextNotFound)?;
-        return Ok(session.id);
+    let mut found: Vec<_> = if let Some(id) = &selector.session_id {
+        SessionId::of_accounting_id(id)
+            .and_then(|id| state.session(id))
+            .into_iter()
+            .filter(fits)
+            .collect()
+    } else if let Some(address) = selector.ipv4 {
+        state.session_by_address(address).into_iter().filter(fits).collect()
+    } else {
+        state.sessions().filter(fits).collect()
+    };
+    if found.iter().any(|session| session.authorisation.is_some()) {
+        found.retain(|session| session.authorisation.is_some());
     }
-    if let Some(address) = selector.ipv4 {
-        let session = state.session_by_address(address).filter(fits);
-        return session.map(|session| session.id).ok_or(ErrorCause::SessionContextNotFound);
-    }
-    let mut found = state.sessions().filter(fits);
-    let session = found.next().ok_or(ErrorCause::SessionContextNotFound)?;
-    match found.next() {
-        None => Ok(session.id),
-        Some(_) => Err(ErrorCause::MultipleSessionSelectionUnsupported),
+    match found[..] {
+        [session] => Ok(Arc::clone(session)),
+        [] => Err(ErrorCause::SessionContextNotFound),
+        _ => Err(ErrorCause::MultipleSessionSelectionUnsupported),
     }
 }

@@ -1,4 +1,4 @@
-//! Periodic session checks on the active node: checkpoints, interim accounting updates and idle timeouts.
+//! Periodic session checks on the active node: checkpoints, interim accounting updates, idle timeouts and quotas.
 //!
 //! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
 //! restarts on the next owner.
@@ -9,9 +9,10 @@ use super::{Radius, attributes};
 use crate::clock;
 use ::radius::{Request, Status};
 use futures::StreamExt as _;
-use model::{DownReason, Epoch, GroupId, Session, SessionId, Tick, UnixMs};
+use model::{DownReason, Epoch, GroupId, Ipv6Net, Session, SessionId, Tick, UnixMs};
 use raft_store::{AccountingKey, Command, LEVEL_CHECKPOINTS, SessionBatch, SessionOp, State};
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -29,6 +30,21 @@ const SLOT_TIMEOUT: Duration = Duration::from_secs(30);
 const SESSION_END_POLL: Duration = Duration::from_millis(200);
 /// How long an update is retransmitted before it is abandoned.
 pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For how long after its start a session's delegated prefix is assumed not to have been reported.
+const NEW_SESSION_S: u64 = 30;
+
+/// What a session can get after its Start record: an IPv6 address, a delegated prefix, and a number of port blocks.
+type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize);
+
+fn late_assignments(session: &Session) -> LateAssignments {
+    let ipv6 = session.ipv6.as_deref();
+    (
+        ipv6.and_then(|ipv6| ipv6.address),
+        ipv6.and_then(|ipv6| ipv6.delegated),
+        session.extra_blocks.len(),
+    )
+}
 
 /// A subscriber's upstream packet count and when it last changed.
 struct LastActivity {
@@ -48,7 +64,7 @@ pub(super) struct Window {
 /// Checks the sessions of this node's groups for the life of the daemon.
 pub(super) async fn run(radius: Arc<Radius>) {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut activity = BTreeMap::new();
+    let (mut activity, mut assigned) = (BTreeMap::new(), BTreeMap::new());
     let mut before = radius.context.store.now();
     let (mut days, mut checkpointed) = (Counted::new(), Checkpointed::new());
     while radius.context.store.status().has_changed().is_ok() {
@@ -61,20 +77,25 @@ pub(super) async fn run(radius: Arc<Radius>) {
         // This takes tens of milliseconds for 100,000 sessions.
         let checked = platform::spawn_blocking(move || {
             let state = store.state();
-            let idle = this.idle(&state, &owned, &mut activity);
-            (this.due(&state, &owned, window), idle, activity, owned)
+            let mut batches = this.idle(&state, &owned, &mut activity);
+            batches.extend(this.quotas(&state, &owned, now));
+            let (due, reported) = this.due(&state, &owned, window, &assigned);
+            (due, batches, (activity, assigned), reported, owned)
         });
-        let Ok((due, idle, kept, owned)) = checked.await else { return };
-        activity = kept;
+        let Ok((due, batches, kept, reported, owned)) = checked.await else { return };
+        (activity, assigned) = kept;
         // Without a quorum the entry could commit much later, when the subscriber is no longer idle.
-        for batch in idle.into_iter().filter(|_| radius.context.store.has_leader()) {
-            radius.end_idle(batch).await;
+        for batch in batches.into_iter().filter(|_| radius.context.store.has_leader()) {
+            radius.propose_batch(batch).await;
         }
         let has_checkpoints = radius.context.store.state().level() >= LEVEL_CHECKPOINTS;
         if has_checkpoints && !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
             // The interim updates stay due until their counters are committed.
             before = window.after;
-        } else if !due.is_empty() {
+            continue;
+        }
+        assigned = reported;
+        if !due.is_empty() {
             tokio::spawn(radius.clone().update(due, has_checkpoints, slots.clone()));
         }
     }
@@ -129,19 +150,67 @@ pub(super) fn interim(
 }
 
 impl Radius {
-    /// Returns the sessions whose interim update is due.
+    /// Returns the sessions whose interim update is due: by its interval, or because they have got a prefix, an address or
+    /// a port block since `reported`. Also returns the next value of `reported`.
     fn due(
         &self,
         state: &State,
         owned: &BTreeMap<GroupId, Epoch>,
         window: Window,
-    ) -> Vec<Arc<Session>> {
+        reported: &BTreeMap<SessionId, LateAssignments>,
+    ) -> (Vec<Arc<Session>>, BTreeMap<SessionId, LateAssignments>) {
         let setup = self.setup.borrow().clone();
         if setup.accounting.is_none() {
-            return Vec::new();
+            return Default::default();
         }
         let default_s = setup.config.accounting.interim_s;
-        owned.keys().flat_map(|group| due(state, *group, default_s, window)).cloned().collect()
+        let periodic = owned.keys().flat_map(|group| due(state, *group, default_s, window));
+        let mut all: BTreeMap<SessionId, &Arc<Session>> =
+            periodic.map(|session| (session.id, session)).collect();
+        let mut next = BTreeMap::new();
+        for session in
+            owned.keys().flat_map(|group| state.sessions_of(*group)).filter(|s| s.is_accounted())
+        {
+            let start =
+                AccountingKey { at: session.started_at, session: session.id, is_stop: false };
+            let now = late_assignments(session);
+            // After a failover, the former node is assumed to have reported all but the newest sessions.
+            let is_new = window.after < session.started_at.plus_secs(NEW_SESSION_S);
+            let before = reported.get(&session.id).copied().unwrap_or(if is_new {
+                LateAssignments::default()
+            } else {
+                now
+            });
+            let can_send = !state.has_accounting(&start);
+            if before != now && can_send {
+                all.insert(session.id, session);
+            }
+            next.insert(session.id, if can_send { now } else { before });
+        }
+        (all.into_values().cloned().collect(), next)
+    }
+
+    /// Returns the batches for the sessions whose quota has run out or has begun again.
+    fn quotas(
+        &self,
+        state: &State,
+        owned: &BTreeMap<GroupId, Epoch>,
+        now: UnixMs,
+    ) -> Vec<SessionBatch> {
+        let running = crate::settings::running(state);
+        let mut batches = Vec::new();
+        for (&group, &epoch) in owned {
+            let usage = |id| attributes::usage(self.traffic.known(id));
+            let ops = super::quota::check(state, group, &running.config, now, usage);
+            let batch = |ops: &[SessionOp]| SessionBatch {
+                group,
+                node: self.context.me,
+                epoch,
+                ops: ops.to_vec(),
+            };
+            batches.extend(ops.chunks(SessionBatch::OPS_MAX).map(batch));
+        }
+        batches
     }
 
     /// Returns the batches that end idle sessions. They carry the epoch, so a previous owner, which sees no traffic,
@@ -178,11 +247,13 @@ impl Radius {
         idle
     }
 
-    async fn end_idle(&self, batch: SessionBatch) {
+    async fn propose_batch(&self, batch: SessionBatch) {
         let sessions = batch.ops.len();
         match self.context.store.propose(Command::Sessions(batch)).await {
-            Ok(_) => info!(sessions, "idle sessions ended"),
-            Err(error) => debug!(%error, sessions, "cannot end idle sessions; retrying"),
+            Ok(_) => info!(sessions, "idle timeouts or quotas applied"),
+            Err(error) => {
+                debug!(%error, sessions, "cannot apply idle timeouts or quotas; retrying")
+            }
         }
     }
 

@@ -153,3 +153,11 @@ fn patterns_match_names_list_items_and_choices() {
         assert_eq!(find(&tree, pattern), want, "{pattern}");
     }
 }
+
+#[test]
+fn an_ipv6_route_waits_for_its_level() {
+    let tree = json!({ "routes": { "::/0": { "gateway": "2001:db8::1" } } });
+    let config = Configuration::check(&tree).unwrap();
+    let refused = |level| crate::config::levels::ipv6_errors(&config, &cluster_at(level)).len();
+    assert_eq!((refused(8), refused(9)), (1, 0));
+}

@@ -66,6 +66,7 @@ async fn a_frame_has_name_id_and_data(node: &Fixture) {
         "data": {
             "id": session["id"], "type": "PPPoE", "username": session["username"],
             "ip_address": session["ip_address"], "interface": "port1.100", "group": "dev",
+            "mac_address": session["mac_address"], "assigned": [session["ip_address"]],
             "rate_down": 0, "rate_up": 0, "reason": "admin_reset",
             "bytes_in": 0, "bytes_out": 0, "seconds": body["data"]["seconds"],
         },

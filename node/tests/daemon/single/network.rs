@@ -239,7 +239,7 @@ async fn static_routes_are_kept_in_the_configuration() {
     let site = Site::start(&[]).await;
     let to = |destination: &str| StaticRouteRequest {
         destination: destination.into(),
-        gateway: Ipv4Addr::new(10, 0, 0, 9),
+        gateway: Ipv4Addr::new(10, 0, 0, 9).into(),
         interface: None,
         fib: 0,
         metric: 5,

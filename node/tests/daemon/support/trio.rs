@@ -43,7 +43,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
             outer_tpid: None,
             vlans: model::VlanSet::default(),
         }],
-        core: None,
+        core: Default::default(),
         xdp: dataplane::XdpMode::Auto,
         fast: true,
         shaper: dataplane::Shaper::Policer,

@@ -29,6 +29,8 @@ pub struct RouterConfig {
     pub mtu_octets: Option<u32>,
     /// DNS servers; at most [`DNS_MAX`](Self::DNS_MAX) are advertised.
     pub dns: Vec<Ipv6Addr>,
+    /// URL of the captive portal API (RFC 8910); empty for none.
+    pub captive_portal: String,
     /// Maximum interval between advertisements. The actual one is 75 % to 100 % of it.
     pub interval: Duration,
 }
@@ -53,6 +55,7 @@ impl RouterConfig {
             valid_s: 2_592_000,
             mtu_octets: None,
             dns: vec![],
+            captive_portal: String::new(),
             interval,
         }
     }

@@ -196,6 +196,7 @@ impl Advertiser {
             prefixes: current.chain(former).collect(),
             dns: cfg.dns.iter().take(RouterConfig::DNS_MAX).copied().collect(),
             dns_lifetime_s: lifetime_s.into(),
+            captive_portal: cfg.captive_portal.clone(),
         });
         send(cfg, ALL_NODES, message)
     }

@@ -22,6 +22,8 @@ const TARGET_MAC: u8 = 2;
 const PREFIX: u8 = 3;
 const MTU: u8 = 5;
 const DNS: u8 = 25;
+/// RFC 8910 §2.3.
+const CAPTIVE_PORTAL: u8 = 37;
 
 /// Hop limit of a packet that passed no router. RFC 4861 §6.1.
 const HOP_LIMIT: u8 = 255;
@@ -64,6 +66,8 @@ pub struct Advertisement {
     pub dns: Vec<Ipv6Addr>,
     /// Lifetime of the DNS servers in seconds.
     pub dns_lifetime_s: u32,
+    /// URL of the captive portal API, empty for none.
+    pub captive_portal: String,
 }
 
 /// A Neighbor Discovery message.
@@ -239,6 +243,10 @@ impl Advertisement {
                             .extend(addresses.iter().map(|&octets| Ipv6Addr::from(octets)));
                     }
                 }
+                CAPTIVE_PORTAL => {
+                    let url = str::from_utf8(data).unwrap_or_default();
+                    url.trim_end_matches('\0').clone_into(&mut advertisement.captive_portal);
+                }
                 // RFC 4861 §4.2: unknown options are skipped.
                 _ => {}
             }
@@ -269,6 +277,15 @@ impl Advertisement {
             out.extend([DNS, units, 0, 0]);
             out.extend(self.dns_lifetime_s.to_be_bytes());
             out.extend(dns.iter().flat_map(Ipv6Addr::octets));
+        }
+        let url = self.captive_portal.as_bytes();
+        if let Some(units) =
+            u8::try_from((2 + url.len()).div_ceil(8)).ok().filter(|_| !url.is_empty())
+        {
+            let end = out.len() + 8 * usize::from(units);
+            out.extend([CAPTIVE_PORTAL, units]);
+            out.extend(url);
+            out.resize(end, 0);
         }
         if let Some(mtu_octets) = self.mtu_octets {
             out.extend([MTU, 1, 0, 0]);

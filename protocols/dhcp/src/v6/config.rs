@@ -24,6 +24,8 @@ pub struct LinkConfig {
     pub dns: Vec<Ipv6Addr>,
     /// Search domain; empty for none.
     pub domain: String,
+    /// URL of the captive portal API (RFC 8910); empty for none.
+    pub captive_portal: String,
     /// Whether Rapid Commit is allowed.
     pub rapid_commit: bool,
     /// Issues Reconfigure keys to clients that accept them; `None` disables Reconfigure.

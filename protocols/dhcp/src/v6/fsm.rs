@@ -385,7 +385,7 @@ impl Server {
         if hint.is_some() {
             return hint;
         }
-        let (mut at, mut first) = (key.hash(), None);
+        let (mut at, mut first) = (leases.first_position(key), None);
         for _ in 0..PROBES_MAX {
             let found = leases.free(key, ia.kind, pool.nth(at))?;
             if !is_held_for_other(found) {

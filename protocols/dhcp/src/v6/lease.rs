@@ -63,4 +63,9 @@ pub trait Leases {
     /// Returns the client's reservation, else `wanted` if it is free, else the next free entry in pool order; `None` if
     /// there is none.
     fn free(&self, key: &ClientKey, kind: IaKind, wanted: Ipv6Net) -> Option<Ipv6Net>;
+
+    /// Returns the position in a pool at which the search for a client without a usable hint begins.
+    fn first_position(&self, key: &ClientKey) -> u64 {
+        key.hash()
+    }
 }

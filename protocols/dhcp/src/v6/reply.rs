@@ -75,7 +75,11 @@ fn identifiers(request: &Request, cfg: &LinkConfig) -> Options {
 
 fn push_settings(options: &mut Options, request: &Request, cfg: &LinkConfig) {
     let dns = cfg.dns.iter().take(LinkConfig::DNS_MAX).flat_map(Ipv6Addr::octets);
-    let settings = [(code::DNS, dns.collect()), (code::DOMAINS, domain_name(&cfg.domain))];
+    let settings = [
+        (code::DNS, dns.collect()),
+        (code::DOMAINS, domain_name(&cfg.domain)),
+        (code::CAPTIVE_PORTAL, cfg.captive_portal.clone().into_bytes()),
+    ];
     for (code, data) in settings {
         if request.requested_options.contains(&code) && !data.is_empty() {
             options.push(code, &data);

@@ -50,6 +50,8 @@ pub mod code {
     pub const RECONFIGURE_ACCEPT: u16 = 20;
     /// DNS servers.
     pub const DNS: u16 = 23;
+    /// Captive portal API, RFC 8910 §2.2.
+    pub const CAPTIVE_PORTAL: u16 = 103;
     /// Domain names to search.
     pub const DOMAINS: u16 = 24;
     /// Identity association for delegated prefixes.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::attributes::{AttributeId, Value};
-use crate::limits::RateLimit;
+use crate::rates::RateLimit;
 
 fn read(rows: &[(AttributeId, Vec<u8>)]) -> Accept {
     let mut attributes = Attributes::default();
@@ -70,7 +70,9 @@ fn accept_attributes_are_parsed() {
             idle_timeout_s: Some(600),
             interim_s: Some(300),
             filters: vec!["no-smtp".into()],
+            lists: vec![],
             class: vec![vec![0, 255], vec![1]],
+            ..Limits::default()
         },
         message: "good morning".into(),
         ms_chap2_success: Some("S=801D".into()),
@@ -97,7 +99,6 @@ fn a_bad_value_is_reported_and_not_used() {
             &[224, 0, 0, 1],
             "Framed-IP-Address: \"224.0.0.1\" is not valid for this attribute",
         ),
-        (attr::SESSION_TIMEOUT, &[0, 0, 0, 0], "Session-Timeout: 0 is outside 1 to 4294967295"),
         (attr::FRAMED_MTU, &[0, 1, 0, 0], "Framed-MTU: 65536 is outside 64 to 65535"),
         (attr::FRAMED_POOL, &[0xff], "Framed-Pool: the text is not UTF-8 or has a NUL"),
         (attr::FRAMED_POOL, b"gold\0", "Framed-Pool: the text is not UTF-8 or has a NUL"),
@@ -163,14 +164,30 @@ fn route_without_a_length_is_classful() {
 }
 
 #[test]
+fn route_may_have_a_dotted_netmask() {
+    for route in ["192.0.2.8 255.255.255.248 0.0.0.0 1", "192.0.2.8/255.255.255.248 0.0.0.0 1"] {
+        let want =
+            Route { network: "192.0.2.8/29".parse().unwrap(), gateway: None, metric: Some(1) };
+        assert_eq!(read(&[(attr::FRAMED_ROUTE, text(route))]).routes, [want], "{route}");
+    }
+}
+
+#[test]
+fn slow_mikrotik_rate_without_a_unit_is_applied_and_reported() {
+    for (rate, problems) in [("5120/20480", 1), ("5k/20480", 0)] {
+        let got = read(&[(attr::MIKROTIK_RATE_LIMIT, text(rate))]);
+        assert_eq!((got.limits.rate.down_bps, got.problems.len()), (Some(20_480), problems));
+    }
+}
+
+#[test]
 fn unsupported_attributes_are_reported_except_harmless_ones() {
     assert_only_reported(attr::PORT_LIMIT, &[0, 0, 0, 1], "Port-Limit: has no effect here");
-    let unknown = AttributeId { vendor: 9, number: 1 };
-    assert_only_reported(unknown, b"x", "Attr-26.9.1: has no effect here");
+    let unknown = AttributeId { vendor: 8, number: 1 };
+    assert_only_reported(unknown, b"x", "Attr-26.8.1: has no effect here");
+    assert_only_reported(attr::CISCO_AVPAIR, b"ip:vrf-id=a", "Cisco-AVPair: has no effect here");
     let route = "Framed-IPv6-Route: has no effect here";
     assert_only_reported(attr::FRAMED_IPV6_ROUTE, b"2001:db8:2::/48", route);
-    let mask = "Framed-IP-Netmask: has no effect here";
-    assert_only_reported(attr::FRAMED_IP_NETMASK, &[255, 255, 255, 0], mask);
     let ignored = [
         (attr::SERVICE_TYPE, 2_u32.write()),
         (attr::FRAMED_COMPRESSION, 1_u32.write()),
@@ -226,7 +243,7 @@ fn an_accept_for_another_service_is_a_reject() {
         let mut attributes = Attributes::default();
         attributes.push_some(attr::SERVICE_TYPE, service.as_ref());
         let packet = Packet { code: Code::AccessAccept, id: 0, authenticator: [0; 16], attributes };
-        let got = match Answer::read(Code::AccessRequest, &packet) {
+        let got = match Answer::read(Code::AccessRequest, &packet, &[]) {
             Some(Answer::Reject(reject)) => reject.other_service,
             answer => {
                 assert!(matches!(answer, Some(Answer::Accept(_))), "{answer:?}");

@@ -1,6 +1,6 @@
 use super::*;
 use crate::authenticator::{sign_request, verify_response};
-use crate::limits::RateLimit;
+use crate::rates::RateLimit;
 use crate::session::PortType;
 
 const WALL: UnixMs = UnixMs(1_700_000_000_000);
@@ -95,7 +95,8 @@ fn partly_invalid_request_is_rejected_completely() {
         (Code::CoaRequest, &[SESSION], 402),
         (Code::CoaRequest, &[rate], 402),
         (Code::CoaRequest, &[SESSION, (attr::MIKROTIK_RATE_LIMIT, b"fast")], 407),
-        (Code::CoaRequest, &[SESSION, rate, (attr::FRAMED_POOL, b"gold")], 401),
+        (Code::CoaRequest, &[SESSION, rate, (attr::FRAMED_MTU, &[0, 0, 5, 0])], 401),
+        (Code::CoaRequest, &[SESSION, rate, (attr::CISCO_AVPAIR, b"ip:vrf-id=a")], 401),
         (Code::CoaRequest, &[SESSION, rate, (attr::SERVICE_TYPE, &[0, 0, 0, 17])], 405),
     ];
     for (code, attributes, want) in rows {
@@ -188,6 +189,7 @@ fn selector_matches_only_if_all_attributes_match() {
         called_station: "isp".into(),
         circuit_id: vec![],
         remote_id: vec![],
+        has_accel_ids: false,
     };
     let addresses = Addresses { ipv4: Some(Ipv4Addr::new(192, 0, 2, 11)), ..Addresses::default() };
     let by = |session_id: Option<&str>, ipv4: Option<u8>, prefix: Option<&str>| Selector {

@@ -32,6 +32,7 @@ fn identity() -> Identity {
         called_station: String::new(),
         circuit_id: vec![],
         remote_id: vec![],
+        has_accel_ids: false,
     }
 }
 

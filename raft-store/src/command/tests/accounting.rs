@@ -11,6 +11,7 @@ fn terms() -> Terms {
         interim_s: Some(60),
         filters: vec!["gold".to_owned()],
         class: vec![vec![0xc1], vec![0xc2, 0]],
+        ..Terms::default()
     }
 }
 
@@ -25,6 +26,8 @@ fn sample_authorisation() -> Authorisation {
         routes: vec!["203.0.113.0/28".parse().unwrap()],
         dns_v6: vec![],
         nas_port: None,
+        dhcp: None,
+        station_ids: None,
     }
 }
 
@@ -73,6 +76,8 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::Ipv6Decline { .. }
             | SessionOp::Decline { .. }
             | SessionOp::HostUp(_)
+            | SessionOp::MarkQuota { .. }
+            | SessionOp::Reauthorise { .. }
             | SessionOp::StaticSeen { .. } => continue,
         }
         let command = batch(op);

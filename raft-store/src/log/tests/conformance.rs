@@ -438,6 +438,16 @@ async fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
     }
 }
 
+#[test]
+fn a_new_log_opens_after_a_power_failure_between_its_first_write_and_the_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let opened = open_at(dir.path()).unwrap();
+    opened.engine.append_batch(&[(0, frame::encode(&record(1, 0)))]).unwrap();
+    opened.engine.flush().unwrap();
+    drop(opened);
+    assert_eq!(open_at(dir.path()).unwrap().last, Some(Position { term: 1, index: 0 }));
+}
+
 #[tokio::test]
 async fn a_truncation_does_not_mark_unflushed_entries_of_its_batch() {
     let dir = tempfile::tempdir().unwrap();

@@ -38,6 +38,8 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::Ipv6Link { .. }
         | SessionOp::Ipv6Lease(_)
         | SessionOp::Ipv6Decline { .. }
+        | SessionOp::MarkQuota { .. }
+        | SessionOp::Reauthorise { .. }
         | SessionOp::StaticSeen { .. } => panic!("{op:?} does not start a session"),
     }
     op

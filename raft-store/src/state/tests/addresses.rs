@@ -120,3 +120,66 @@ fn a_public_address_and_port_resolve_to_their_session() {
     let next = cluster.up(pppoe(9, 9, "u")).nat.unwrap();
     assert_eq!(next.first_port, 32_768, "the lowest free block");
 }
+
+/// RFC 6888 REQ-8.
+#[test]
+fn a_released_port_block_rests_while_others_are_free() {
+    let mut cluster = Cluster::new();
+    cluster.state.level = crate::command::LEVEL_BLOCK_REUSE;
+    let mut reconnect = |after_s| {
+        cluster.now_s += after_s;
+        let session = cluster.up(pppoe(1, 1, "u"));
+        cluster.down(session.id);
+        cluster.state = crate::state::State::from_sections(cluster.state.write_sections()).unwrap();
+        session.nat.unwrap()
+    };
+    let mut blocks: Vec<_> = (0..12).map(|_| reconnect(1)).collect();
+    let again = blocks.split_off(6);
+    assert_eq!(again, blocks, "with all six in recent use, the oldest comes first");
+    blocks.sort_unstable();
+    blocks.dedup();
+    assert_eq!(blocks.len(), 6);
+}
+
+#[test]
+fn extra_blocks_are_on_the_same_address_and_on_record_from_their_own_start() {
+    let mut cluster = Cluster::new();
+    let with_extra = |extra_blocks| {
+        let mut pool = ppp_pool();
+        pool.nat.as_mut().unwrap().extra_blocks = extra_blocks;
+        Command::PutPool(pool)
+    };
+    assert_eq!(with_extra(1).level(), crate::command::LEVEL_EXTRA_BLOCKS);
+    cluster.state.level = crate::command::LEVEL_EXTRA_BLOCKS;
+    let session = cluster.up(pppoe(1, 1, "u"));
+    let (add, public) = (Command::AddPortBlock(session.id), session.nat.unwrap().public);
+    let exhausted = crate::Refusal::NatExhausted { pool: "ppp".to_owned() };
+    // The address has three blocks, so the last limit is not reached.
+    for (limit, is_granted) in [(0, false), (1, true), (1, false), (3, true), (3, false)] {
+        cluster.now_s += 10;
+        cluster.done(with_extra(limit));
+        if is_granted {
+            cluster.done(add.clone());
+        } else {
+            assert_eq!(cluster.refused(add.clone()), exhausted, "limit {limit}");
+        }
+        cluster.state = crate::state::State::from_sections(cluster.state.write_sections()).unwrap();
+    }
+    cluster.done(with_extra(0));
+    let blocks: Vec<_> = cluster.state.session(session.id).unwrap().port_blocks().collect();
+    assert_eq!((blocks.len(), cluster.state.nat_usage("ppp").unwrap().used), (3, 3));
+    for (block, _) in &blocks {
+        assert_eq!(cluster.state.session_by_nat(public, block.last_port).unwrap().id, session.id);
+    }
+    cluster.down(session.id);
+    assert_eq!(cluster.state.nat_usage("ppp").unwrap().used, 0);
+    for (block, since) in blocks {
+        let holders = |ms| {
+            cluster
+                .state
+                .nat_history(public, Some(block.first_port), Some(model::UnixMs(ms)))
+                .count()
+        };
+        assert_eq!([holders(since.0 - 1), holders(since.0)], [0, 1], "{block:?}");
+    }
+}

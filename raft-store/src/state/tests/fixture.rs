@@ -67,13 +67,17 @@ pub(super) fn pool(name: &str, service: GroupService, range: &str, gateway: &str
         reservations: imbl::OrdMap::new(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
+        options: Default::default(),
     }
 }
 
 /// Returns a PPPoE pool with four addresses and six CGNAT port blocks.
 pub(super) fn ppp_pool() -> Pool {
-    let nat =
-        NatPool { public: "198.51.100.1-198.51.100.2".parse().unwrap(), ports_per_block: 16_384 };
+    let nat = NatPool {
+        public: "198.51.100.1-198.51.100.2".parse().unwrap(),
+        ports_per_block: 16_384,
+        extra_blocks: 0,
+    };
     Pool { nat: Some(nat), ..pool("ppp", GroupService::Pppoe, "10.0.0.10-10.0.0.13", "10.0.0.1") }
 }
 
@@ -273,7 +277,11 @@ pub(super) fn check(state: &State) {
         }
         let pool = state.pool(&session.pool).expect("a session's pool exists");
         assert!(!state.gateways.contains_key(&address), "{address} is a gateway");
-        assert_eq!(session.nat.is_some(), pool.nat.is_some(), "{id}");
+        assert_eq!(
+            session.nat.is_some(),
+            pool.nat.is_some() && pool.leads_to(address.into()),
+            "{id}"
+        );
         if let Some(block) = session.nat {
             assert!(state.nat_space(&pool.name).unwrap().is_allocated(block), "block of {id}");
             blocks.push((block.public, block.first_port, block.last_port));
@@ -330,7 +338,7 @@ fn check_accounting(state: &State) {
 /// Checks that each prefix has one holder, is either free or held, and lies in its pool's current networks.
 #[track_caller]
 fn check_ipv6(state: &State) {
-    let mut held = 0;
+    let (mut held, mut external) = (0, 0);
     for session in state.sessions() {
         let Some(ipv6) = &session.ipv6 else { continue };
         for net in ipv6.held() {
@@ -342,10 +350,11 @@ fn check_ipv6(state: &State) {
             continue;
         }
         let pool = state.pool(&ipv6.pool).expect("the pool is there");
-        let settings = pool.ipv6.as_ref().expect("it has IPv6");
         for purpose in Ipv6Use::ALL {
             let Some(net) = ipv6.get(purpose) else { continue };
-            assert!(settings.parts(purpose).is_some_and(|parts| parts.contains(net)), "{net}");
+            let mut parts = state.pools().filter_map(|pool| pool.ipv6.as_ref()?.parts(purpose));
+            assert_eq!(parts.any(|parts| parts.contains(net)), state.overlaps_pool(net), "{net}");
+            external += u64::from(!state.overlaps_pool(net));
             assert_eq!(state.session_by_ipv6(net.last()).map(|s| s.id), Some(session.id));
             assert_ne!(state.free_ipv6(&pool.name, purpose, net), Some(net), "{net} is held");
         }
@@ -353,7 +362,7 @@ fn check_ipv6(state: &State) {
     assert_eq!(state.by_ipv6.len(), held, "a prefix has one holder");
     let usages = state.pools().flat_map(|pool| state.ipv6_usage(&pool.name));
     let used: u64 = usages.map(|usage| usage.total - usage.free).sum();
-    assert_eq!(used, held as u64, "every used prefix has a holder");
+    assert_eq!(used + external, held as u64, "every used prefix has a holder");
 }
 
 #[track_caller]
@@ -384,8 +393,10 @@ fn check_pools(state: &State) {
         }
         assert_eq!(pool.usage().free, free, "an address is fresh or freed, not both");
         let used = state.sessions().filter(|session| {
-            session.nat.is_some() && state.pool(&session.pool).unwrap().nat == pool.pool.nat
+            let own = state.pool(&session.pool).unwrap().nat.as_ref();
+            own.zip(pool.pool.nat.as_ref()).is_some_and(|(a, b)| a.has_blocks_of(b))
         });
+        let used = used.flat_map(|session| session.port_blocks());
         let usage = state.nat_usage(name);
         assert_eq!(usage.map(|usage| usage.used), usage.map(|_| used.count() as u64), "blocks");
     }

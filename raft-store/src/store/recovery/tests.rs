@@ -156,6 +156,7 @@ async fn a_leader_does_not_append_a_command_that_it_could_not_decode() {
         reservations: imbl::OrdMap::new(),
         ipv6: None,
         relays: BTreeMap::new(),
+        options: Default::default(),
     });
     assert!(Command::decode(&backwards.encode()).is_err());
     let refused = commit(&store, backwards).await;

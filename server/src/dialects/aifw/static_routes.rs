@@ -59,12 +59,11 @@ struct Form {
 
 impl Form {
     fn request(self) -> Result<StaticRouteRequest, MessageError> {
-        let gateway = self.gateway.trim().parse().map_err(|_| {
-            bad_request(format!(
-                "{:?} is not an IPv4 address: static routes are IPv4 only",
-                self.gateway
-            ))
-        })?;
+        let gateway = self
+            .gateway
+            .trim()
+            .parse()
+            .map_err(|_| bad_request(format!("{:?} is not an IP address", self.gateway)))?;
         Ok(StaticRouteRequest {
             destination: address(Some(&self.destination)),
             gateway,

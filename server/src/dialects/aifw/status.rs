@@ -180,7 +180,8 @@ struct About {
 async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
     let Enveloped(about, _) = status::about(api.clone(), read(NoQuery {})).await?;
     let machine = host::memory_use();
-    let (pf_states, pf_states_max) = dataplane::tracked_flows().unwrap_or_default();
+    let pf_states = api.process.tracked_flows();
+    let (_, pf_states_max) = dataplane::tracked_flows().unwrap_or_default();
     let memory = Memory {
         active_mb: mib(machine.active),
         inactive_mb: mib(machine.inactive),

@@ -124,6 +124,13 @@ fn subnet_change(
             reservations: BTreeMap::new(),
             ipv6: None,
             relays: BTreeMap::new(),
+            plan: None,
+            on_request: false,
+            restricted: false,
+            next: None,
+            vlans: Default::default(),
+            service_names: Default::default(),
+            realms: Default::default(),
         };
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);

@@ -78,9 +78,13 @@ pub async fn logged_packets(
     Ok(Enveloped(LoggedList { count: packets.len(), packets }, meta))
 }
 
-fn state_table(configured_max_states: Option<u32>) -> StateTable {
-    let (now, live_max_states) = dataplane::tracked_flows().unzip();
-    StateTable { configured_max_states, live_max_states, current_states: now.unwrap_or(0) }
+fn state_table(api: &Api, configured_max_states: Option<u32>) -> StateTable {
+    let live_max_states = dataplane::tracked_flows().map(|(_, max)| max);
+    StateTable {
+        configured_max_states,
+        live_max_states,
+        current_states: api.process.tracked_flows(),
+    }
 }
 
 /// Show the conntrack table size
@@ -94,7 +98,7 @@ pub async fn show_state_table(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<StateTable> {
     let (firewall, meta) = running(&api, level).await?;
-    Ok(Enveloped(state_table(firewall.max_states), meta))
+    Ok(Enveloped(state_table(&api, firewall.max_states), meta))
 }
 
 /// Set the conntrack table size
@@ -117,7 +121,7 @@ pub async fn set_state_table(
     };
     let what = "conntrack table size changed";
     let ((), meta) = configuration(&api)?.change_firewall(what, &(&caller).into(), edit).await?;
-    Ok(Enveloped(state_table(max_states), meta))
+    Ok(Enveloped(state_table(&api, max_states), meta))
 }
 
 pub(super) fn routes() -> Routes {

@@ -136,6 +136,7 @@ fn is_lost(reason: DownReason) -> bool {
         | DownReason::Declined
         | DownReason::NegotiationFailed
         | DownReason::SessionTimeout
+        | DownReason::QuotaUsedUp
         | DownReason::IdleTimeout => false,
     }
 }

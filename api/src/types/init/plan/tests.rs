@@ -26,6 +26,17 @@ fn a_valid_request_converts_to_domain_types() {
     assert_eq!(plan.subscribers[1].password, Secret::new("p2"));
 }
 
+#[test]
+fn pools_of_a_group_share_a_public_range_if_their_blocks_are_alike() {
+    let mut request = request();
+    request.pools[1].nat = request.pools[0].nat.clone();
+    request.clone().plan().unwrap();
+    request.pools[1].nat.as_mut().unwrap().ports_per_block = 512;
+    let [error] = &request.clone().plan().unwrap_err()[..] else { panic!() };
+    let other = format!("overlaps the public range of pool {}", request.pools[0].name);
+    assert!(error.path == "pools[1].nat.public" && error.message.starts_with(&other), "{error:?}");
+}
+
 /// Makes one field of the valid request invalid.
 type Mutation = fn(&mut InitRequest);
 

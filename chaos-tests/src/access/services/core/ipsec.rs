@@ -56,7 +56,13 @@ impl Site {
              plugins {{\nvici {{\nsocket = unix://{socket}\n}}\n}}\nfilelog {{\nstdout {{\nflush_line = yes\n}}\n}}\n}}\n"
         );
         fs::write(&own, settings)?;
-        fs::write(&file, exported.expose())?;
+        // Many sites require PFS, which shows only at the first rekey.
+        fs::write(
+            &file,
+            exported
+                .expose()
+                .replace("start_action", "esp_proposals = aes256-sha256-modp2048\nstart_action"),
+        )?;
         let daemon = inside(&ns)
             .arg("charon-systemd")
             .env("STRONGSWAN_CONF", own)
@@ -75,7 +81,26 @@ impl Site {
             "the active node reports the tunnel as up",
             self.reports_tunnel_up().await,
         );
+        checks.note(
+            "ipsec",
+            "the tunnel survives a rekey with PFS",
+            self.rekeys(&peer, &uri).await,
+        );
         Ok(peer)
+    }
+
+    async fn rekeys(&self, peer: &Peer, uri: &str) -> Result<String> {
+        run("swanctl", &["--rekey", "--child", &format!("tandem-{}", peer.id), "--uri", uri])?;
+        until("the remote site has a child SA with a Diffie-Hellman group", TIMEOUT, || {
+            let shown = run("swanctl", &["--list-sas", "--uri", uri])?;
+            ensure!(
+                shown.lines().any(|line| line.contains("INSTALLED") && line.contains("MODP_2048")),
+                "{shown}"
+            );
+            Ok(())
+        })
+        .await?;
+        self.reaches_site().await
     }
 
     /// Pings the remote host. The tunnel is its only route back to the subscriber's private address.

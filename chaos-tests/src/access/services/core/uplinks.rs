@@ -280,7 +280,7 @@ impl Site {
             let policy =
                 json!({ "protocol": "udp", "dst_port": PORT.to_string(), "target_id": "blue" });
             self.set("uplinks", json!({ "instances": { "blue": instance }, "gateways": gateways, "policies": { "udp": policy } })).await?;
-            self.forwards("stack").await?;
+            self.forwards("fast").await?;
             uplinks.leaves_by('b').await?;
             let leak = json!({ "src_instance_id": "blue", "dst_instance_id": "default", "prefix": TARGET });
             self.set("uplinks.leaks.target", leak).await?;

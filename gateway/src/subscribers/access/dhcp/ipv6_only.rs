@@ -141,7 +141,7 @@ impl DhcpAccess {
         }
         let Ipv6Host { address, agent, is_confirmed } = host;
         let pending_login = PendingLogin { from, s_tag, trigger: Trigger::Ipv6(address) };
-        match self.host_logins.admit(wire, from, agent, pending_login, state, now) {
+        match self.host_logins.admit(wire, from, &agent, pending_login, state, now) {
             Admission::Admit(grant) if is_confirmed => {
                 self.propose_host(wire, from, address, grant.as_deref(), state, now);
             }
@@ -161,23 +161,38 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
-        let preferred =
-            preferred.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
-        let pools =
-            || state.pools_of(wire.group, GroupService::Dhcp).filter(|pool| !pool.is_routed());
+        let known = super::pool_choice::Known { host: from, grant, session: None, user: None };
+        let candidates = super::pool_choice::candidates(state, wire.group, known);
+        let pools = || candidates.iter().copied().filter(|pool| !pool.is_routed());
+        let preferred = grant
+            .and_then(|grant| state.ipoe_pool_of(grant.address?))
+            .filter(|pool| pool.group == wire.group);
         let client = DhcpClient { attachment: from, client_id: &[], relay_info: &[] };
         let reserved = state.reserved_address(wire.group, None, &client);
         let is_reserved =
             |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
         let has_free = |pool: &&Pool| state.free_address(&pool.name, None, &|_| false).is_some();
+        // The host may be between OFFER and REQUEST. With another address, its lease would replace this session.
+        let offered = |pool: &Pool| {
+            let offered = self.servers.get(&pool.name)?.offered_to(from);
+            state
+                .free_address(&pool.name, offered, &|_| false)
+                .filter(|free| Some(*free) == offered)
+        };
         let chosen = preferred
-            .or_else(|| pools().find(is_reserved))
+            .or_else(|| {
+                state
+                    .pools_of(wire.group, GroupService::Dhcp)
+                    .filter(|pool| !pool.is_routed())
+                    .find(is_reserved)
+            })
+            .or_else(|| pools().find(|pool| offered(pool).is_some()))
             .or_else(|| pools().find(has_free))
             .or_else(|| pools().next());
         let Some(pool) = chosen else {
             return self.counters.add("ipv6_drop", "no_pool");
         };
+        let offered = offered(pool).filter(|_| reserved.is_none());
         let has_room = grant.is_some_and(|grant| grant.address.is_some())
             || state.free_address(&pool.name, None, &|_| false).is_some()
             || state.reserved_address(wire.group, Some(&pool.name), &client).is_some();
@@ -196,7 +211,7 @@ impl DhcpAccess {
         let host = HostUp {
             attachment: from,
             interface_id: interface_id(address),
-            address: grant.and_then(|grant| grant.address),
+            address: grant.and_then(|grant| grant.address).or(offered),
             lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
             pool: Some(pool.name.clone()),
             rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),

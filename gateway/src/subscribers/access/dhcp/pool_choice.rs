@@ -1,18 +1,83 @@
-//! DHCP pool selection for a client without a lease.
+//! DHCP pool selection.
 
+use crate::subscribers::access::login::Grant;
 use dhcp::wire::{Message, MessageType, code};
-use model::{Attachment, DhcpClient, GroupId, GroupService, Pool};
+use model::{
+    Attachment, DhcpClient, GroupId, GroupService, Pool, PoolSelection, Session, Subscriber,
+};
 use raft_store::State;
 
-/// Chooses among the pools that `fits` accepts: by server identifier, then by requested address, then the first with a
-/// free address.
-pub(super) fn choose<'a>(
+/// What is known of a client.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    pub(super) host: Attachment,
+    pub(super) grant: Option<&'a Grant>,
+    pub(super) session: Option<&'a Session>,
+    pub(super) user: Option<&'a Subscriber>,
+}
+
+/// Returns the pools for a client without a lease or an assigned address: those that RADIUS, its record or its plan
+/// names, or else those that select it, or else the defaults.
+pub(super) fn candidates<'a>(
     state: &'a State,
     group: GroupId,
+    Known { host, grant, user, .. }: Known<'_>,
+) -> Vec<&'a Pool> {
+    let (scope, authorisation) =
+        ((group, GroupService::Dhcp), grant.map(|grant| &grant.authorisation));
+    let selection = PoolSelection {
+        vlan: host.vlans.outer,
+        username: authorisation.map_or("", |given| &given.username),
+        service_name: "",
+    };
+    let named = [
+        grant.and_then(|grant| grant.pool.as_deref()),
+        state.named_pool(scope, authorisation, user),
+    ];
+    let lists = named
+        .into_iter()
+        .flatten()
+        .map(Some)
+        .chain([None])
+        .map(|name| state.pools_for(scope, name, selection));
+    lists.into_iter().find(|pools| !pools.is_empty()).unwrap_or_default()
+}
+
+/// Returns the pool that handles a client's message, among those that `fits` accepts.
+pub(super) fn for_client<'a>(
+    state: &'a State,
+    group: GroupId,
+    known: Known<'_>,
     payload: &[u8],
     fits: impl Fn(&&'a Pool) -> bool,
 ) -> Option<&'a Pool> {
-    let pools: Vec<&Pool> = state.pools_of(group, GroupService::Dhcp).filter(fits).collect();
+    let Known { host, grant, session, user } = known;
+    let fits =
+        |pool: &&'a Pool| (pool.group, pool.service) == (group, GroupService::Dhcp) && fits(pool);
+    let pools = || candidates(state, group, known).into_iter().filter(fits).collect::<Vec<_>>();
+    let own = session.and_then(|session| state.pool(&session.pool));
+    let named = || {
+        let pools =
+            grant?.pool.as_ref().filter(|name| state.pool(name).is_some()).map(|_| pools())?;
+        own.filter(|own| pools.iter().any(|pool| pool.name == own.name))
+            .or_else(|| choose(state, &pools, payload))
+    };
+    let of_address = |address: Option<std::net::Ipv4Addr>| state.ipoe_pool_of(address?);
+    let preferred = of_address(grant.and_then(|grant| grant.address))
+        .or_else(named)
+        .or_else(|| reserved(state, group, host, payload))
+        .or(own)
+        .or_else(|| of_address(user?.address));
+    // The named pools may not fit the relay agent through which the client asks.
+    preferred.filter(fits).or_else(|| choose(state, &pools(), payload)).or_else(|| {
+        let defaults = candidates(state, group, Known { grant: None, user: None, ..known });
+        choose(state, &defaults.into_iter().filter(fits).collect::<Vec<_>>(), payload)
+    })
+}
+
+/// Chooses among `pools`: by server identifier, then by requested address, then the first with a
+/// free address.
+fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a Pool> {
     let first = *pools.first()?;
     // Leave malformed messages to the pool's server, which counts them.
     let Some(message) = Message::decode(payload).ok().filter(|_| pools.len() > 1) else {
@@ -39,7 +104,7 @@ pub(super) fn choose<'a>(
 }
 
 /// Returns the pool with a reservation for the client, if the group has several pools.
-pub(super) fn reserved<'a>(
+fn reserved<'a>(
     state: &'a State,
     group: GroupId,
     host: Attachment,

@@ -91,7 +91,7 @@ impl DhcpAccess {
         let s_tag = from.vlans.has_service_tag();
         let pending_login =
             PendingLogin { from, s_tag, trigger: Trigger::Ended(Arc::clone(session)) };
-        match self.host_logins.admit(wire, from, session.agent_ids(), pending_login, state, now) {
+        match self.host_logins.admit(wire, from, &session.agent_ids(), pending_login, state, now) {
             Admission::Admit(grant) => {
                 self.propose_reconnect(wire, session, grant.as_deref(), state)
             }

@@ -98,6 +98,7 @@ fn pool(name: &str, service: GroupService, net: u8, last: u8) -> Pool {
         reservations: Default::default(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
+        options: Default::default(),
     }
 }
 
@@ -522,41 +523,37 @@ fn dhcp_exchange(
     client: &mut dhcp::client::Client,
     actions: Vec<dhcp::client::Action>,
 ) {
-    let mut actions = actions;
-    for _ in 0..10 {
-        let mut answers = Vec::new();
-        for action in &actions {
-            if let dhcp::client::Action::Send { payload, src_ip, dst_ip, .. } = action {
-                let packet = Udp4 {
-                    src: *src_ip,
-                    dst: *dst_ip,
-                    src_port: 68,
-                    dst_port: 67,
-                    ttl: 64,
-                    payload,
-                }
-                .emit();
-                let frame = Frame {
-                    dst: MacAddr::BROADCAST,
-                    src: dhcp::wire::Origin::of(payload).chaddr,
-                    vlans: Vlans::NONE,
-                    s_tag: false,
-                    ethertype: ethertype::IPV4,
-                    payload: &packet,
-                };
-                answers.extend(fixture.frame(&frame.emit()));
-            }
-        }
-        if answers.is_empty() {
-            return;
-        }
-        actions.clear();
-        for answer in &answers {
-            let frame = Frame::parse(answer).unwrap();
-            let udp = Udp4::parse(frame.payload).unwrap().unwrap();
-            actions.extend(client.step(dhcp::client::Event::Message(udp.payload), fixture.now));
+    (0..10).fold(actions, |actions, _| dhcp_round_trip(fixture, client, &actions));
+}
+
+/// Sends a client's messages and delivers the replies. Returns what the client does next.
+fn dhcp_round_trip(
+    fixture: &mut Fixture,
+    client: &mut dhcp::client::Client,
+    actions: &[dhcp::client::Action],
+) -> Vec<dhcp::client::Action> {
+    let mut answers = Vec::new();
+    for action in actions {
+        if let dhcp::client::Action::Send { payload, src_ip, dst_ip, .. } = action {
+            let packet =
+                Udp4 { src: *src_ip, dst: *dst_ip, src_port: 68, dst_port: 67, ttl: 64, payload }
+                    .emit();
+            let frame = Frame {
+                dst: MacAddr::BROADCAST,
+                src: dhcp::wire::Origin::of(payload).chaddr,
+                vlans: Vlans::NONE,
+                s_tag: false,
+                ethertype: ethertype::IPV4,
+                payload: &packet,
+            };
+            answers.extend(fixture.frame(&frame.emit()));
         }
     }
+    let receive = |answer: &Vec<u8>| {
+        let udp = Udp4::parse(Frame::parse(answer).unwrap().payload).unwrap().unwrap();
+        client.step(dhcp::client::Event::Message(udp.payload), fixture.now)
+    };
+    answers.iter().flat_map(receive).collect()
 }
 
 #[test]

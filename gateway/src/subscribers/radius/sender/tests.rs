@@ -220,6 +220,7 @@ fn bootstrap() -> Bootstrap {
         reservations: Default::default(),
         ipv6: None,
         relays: BTreeMap::new(),
+        options: Default::default(),
     };
     Bootstrap {
         level: raft_store::LEVEL_SUPPORTED,

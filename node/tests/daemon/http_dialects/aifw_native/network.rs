@@ -22,8 +22,8 @@ async fn a_route_is_disabled_by_sending_its_record_back() {
     assert_eq!(firewall.expect_ok("PUT", &path, &record).await["data"], record);
     assert_fields(&firewall.expect_ok("DELETE", &path, &Value::Null).await, "message");
 
-    let far = json!({ "destination": "2001:db8::/32", "gateway": "2001:db8::1" });
-    let refused = firewall.call("POST", "routes", &far).await;
+    let mixed = json!({ "destination": "2001:db8::/32", "gateway": "192.0.2.1" });
+    let refused = firewall.call("POST", "routes", &mixed).await;
     assert_eq!(refused.status, 400, "{refused:?}");
     assert_fields(&refused.body, "message");
     assert!(firewall.get("routes/system?fib=0").await["data"].is_array());

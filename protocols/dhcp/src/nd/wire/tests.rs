@@ -72,6 +72,7 @@ fn radvd_advertisement_matches_its_configuration() {
         }],
         dns: vec!["2001:db8::53".parse().unwrap()],
         dns_lifetime_s: 600,
+        captive_portal: String::new(),
     };
     assert_eq!(packet.message, Message::RouterAdvertisement(want));
 }

@@ -67,6 +67,7 @@ impl Fixture {
             domain: "isp.example".to_owned(),
             rapid_commit: true,
             signer: None,
+            captive_portal: String::new(),
         };
         let (server, table) = (Server::new(), LeaseTable::new(&cfg));
         Self { server, table, cfg, now: Tick::from_ms(1_000) }

@@ -11,7 +11,7 @@ impl Fixture {
         self.settle();
     }
 
-    fn suspend(&mut self, username: &str, is_suspended: bool) {
+    pub(super) fn suspend(&mut self, username: &str, is_suspended: bool) {
         let known = self.state.subscriber(username).cloned();
         let user = known.unwrap_or_else(|| Subscriber {
             username: username.to_owned(),

@@ -101,6 +101,22 @@ fn ipv6_only_host_keeps_its_session_when_it_adds_dhcpv4() {
 }
 
 #[test]
+fn a_solicitation_between_offer_and_request_leads_to_one_session() {
+    let mut fixture = fixture();
+    // The other host's offer has the address that the pool would assign next.
+    let [_, (mut client, request)] = [MacAddr([2, 0, 0, 0, 9, 9]), MAC].map(|mac| {
+        let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(mac), 7);
+        let discover = client.step(::dhcp::client::Event::Start, fixture.now);
+        let request = dhcp_round_trip(&mut fixture, &mut client, &discover);
+        (client, request)
+    });
+    let session = fixture.host();
+    dhcp_exchange(&mut fixture, &mut client, request);
+    assert_eq!(client.address(), Some(session.address));
+    assert_eq!(Vec::from_iter(fixture.state.sessions().map(|session| session.id)), [session.id]);
+}
+
+#[test]
 fn spoofed_hosts_create_no_state() {
     let mut fixture = fixture();
     let mut client = Client::new(Config::new(DUID.to_vec()), 7);

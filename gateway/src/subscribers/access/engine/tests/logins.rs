@@ -59,6 +59,19 @@ fn accepted(request: &LoginRequest) -> LoginOutcome {
 }
 
 #[test]
+fn customer_is_suspended_under_the_name_that_the_server_returns() {
+    let mut fixture = Fixture::with_radius("radius");
+    fixture.suspend("carl", true);
+    let mut ppp_client = PppoeClient::new("any");
+    ppp_client.connect(&mut fixture);
+    let (id, mut request) = fixture.take_login();
+    request.names.username = "carl".to_owned();
+    ppp_client.answered(&mut fixture, id, accepted(&request));
+    assert!(ppp_client.address.is_none() && ppp_client.down);
+    assert_eq!(fixture.state.sessions().len(), 0);
+}
+
+#[test]
 fn subscriber_waits_for_radius_and_gets_its_attributes() {
     let mut fixture = Fixture::with_radius("radius");
     let mut ppp_client = PppoeClient::new("only the server knows it");

@@ -1,0 +1,69 @@
+//! Checks that the address ranges of different pools and groups do not overlap.
+
+use super::{GroupPlan, IndexedPool, Validator};
+use model::{Ipv4Range, Ipv6Net, Pool};
+
+impl Validator {
+    pub(super) fn ipv6_overlaps(&mut self, pools: &[IndexedPool]) {
+        let networks = |pool: &Pool| -> Vec<Ipv6Net> {
+            pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
+        };
+        for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
+            let own = networks(pool);
+            let hits = |other: &Pool| {
+                networks(other).iter().any(|other| own.iter().any(|net| net.overlaps(*other)))
+            };
+            if let Some(other) = pools[..at].iter().find(|other| hits(&other.pool)) {
+                let text = format!("overlaps the IPv6 networks of pool {}", other.pool.name);
+                self.reject(format!("pools[{i}].ipv6"), text);
+            }
+        }
+    }
+
+    /// Reports overlaps between core addresses, pool ranges, gateways and CGNAT ranges.
+    pub(super) fn overlaps(&mut self, groups: &[GroupPlan], pools: &[IndexedPool]) {
+        let mut taken: Vec<(String, Ipv4Range)> = groups
+            .iter()
+            .map(|g| {
+                let only = Ipv4Range { first: g.core_address, last: g.core_address };
+                (format!("the core address of group {}", g.name), only)
+            })
+            .collect();
+        let range_of = |pool: &Pool| format!("the range of pool {}", pool.name);
+        for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
+            let shares = |other: &IndexedPool| {
+                other.pool.group == pool.group
+                    && other
+                        .pool
+                        .nat
+                        .as_ref()
+                        .zip(pool.nat.as_ref())
+                        .is_some_and(|(a, b)| a.has_blocks_of(b))
+            };
+            let public = pool.nat.as_ref().filter(|_| !pools[..at].iter().any(shares)).map(|nat| {
+                let what = format!(
+                    "the public range of pool {}, which only pools of its group with the same range and block size can share",
+                    pool.name
+                );
+                ("nat.public", what, nat.public)
+            });
+            for (field, what, range) in
+                [("range", range_of(pool), pool.range)].into_iter().chain(public)
+            {
+                let hit =
+                    taken.iter().find(|(_, t)| t.first <= range.last && range.first <= t.last);
+                if let Some((other, _)) = hit {
+                    self.reject(format!("pools[{i}].{field}"), format!("overlaps {other}"));
+                }
+                taken.push((what, range));
+            }
+        }
+        for IndexedPool { index: i, pool } in pools {
+            let own = range_of(pool); // reported by `pool_network`
+            let hit = taken.iter().find(|(what, t)| *what != own && t.contains(pool.gateway));
+            if let Some((what, _)) = hit {
+                self.reject(format!("pools[{i}].gateway"), format!("is inside {what}"));
+            }
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! The provider's servers, all in the core router's namespace: FreeRADIUS, web servers, rsyslog and nfcapd.
+
+use super::{ANN, BOB, EVE, TIMEOUT, user};
+use crate::access::checks::until;
+use crate::access::clients::inside;
+use crate::lab::cluster::{PASSWORD, user_name};
+use crate::lab::freeradius::FreeRadius;
+use crate::lab::netns::{enter, ip_batch, run};
+use crate::lab::topology::{CORE_VIP, WORK_DIR};
+use anyhow::{Result, anyhow};
+use axum::Router;
+use axum::extract::ConnectInfo;
+use axum::routing::get;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+pub(super) const CORE: &str = "tdm-core";
+pub(super) const SERVER: &str = "10.254.0.254";
+pub(super) const PORTAL: &str = "198.51.100.80";
+/// As short as many sites have it.
+pub(super) const SECRET: &str = "s3cret";
+/// The port of the echo server.
+pub(super) const ECHO_PORT: u16 = 81;
+/// Size of the page `/big`.
+pub(super) const BIG_BYTES: usize = 1_500_000;
+
+const SITE: &str = "server lab {
+	listen {
+		type = auth
+		ipaddr = 10.254.0.254
+		port = 1812
+	}
+	listen {
+		type = acct
+		ipaddr = 10.254.0.254
+		port = 1813
+	}
+	authorize {
+		chap
+		files
+		pap
+	}
+	authenticate {
+		pap
+		chap
+	}
+	accounting {
+		detail
+	}
+	post-auth {
+		update reply {
+			&Message-Authenticator := 0x00
+		}
+		Post-Auth-Type REJECT {
+			update reply {
+				&Message-Authenticator := 0x00
+			}
+		}
+	}
+}
+";
+
+const ACCEL_DICTIONARY: &str = "ATTRIBUTE Session-Octets-Limit 227 integer
+ATTRIBUTE PPPD-Upstream-Speed-Limit 230 integer
+ATTRIBUTE PPPD-Downstream-Speed-Limit 231 integer
+";
+
+/// Runs `work` on a thread in a network namespace. Its sockets and child processes stay there.
+pub(super) fn in_namespace<T: Send>(
+    ns: &str,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<T> {
+    let joined = std::thread::scope(|scope| scope.spawn(|| enter(ns).and_then(|()| work())).join());
+    joined.map_err(|_| anyhow!("a thread in {ns} panicked"))?
+}
+
+pub(super) fn ping_nas() -> Result<()> {
+    in_namespace(CORE, || {
+        run("fping", &["-q", "-r", "0", "-t", "300", &CORE_VIP.to_string()]).map(drop)
+    })
+}
+
+fn users() -> String {
+    let ipoe = "Cleartext-Password := \"ipoe\"";
+    [
+        format!("{} {ipoe}\n\tMikrotik-Group = \"gold\"", user(ANN)),
+        format!(
+            "{} {ipoe}\n\tFramed-IP-Address = 100.99.0.7,\n\tFramed-IP-Netmask = 255.255.255.0,\n\tTandem-Gateway = 100.99.0.254,\n\
+             \tFramed-Route = \"100.99.8.0 255.255.255.248 0.0.0.0 1\",\n\tDelegated-IPv6-Prefix = 2001:db8:7f00:100::/56,\n\
+             \tPPPD-Downstream-Speed-Limit = 40000,\n\tPPPD-Upstream-Speed-Limit = 8000",
+            user(BOB)
+        ),
+        format!("{} Auth-Type := Reject", user(EVE)),
+        format!("{} Cleartext-Password := \"{PASSWORD}\"\n\tERX-Service-Activate:1 = \"gold(1)\",\n\tFramed-IP-Address = 100.99.1.7", user_name(0)),
+        format!("DEFAULT NAS-Port-Type == Ethernet, {ipoe}\n"),
+    ]
+    .join("\n")
+}
+
+fn prepare(dir: &Path) -> Result<()> {
+    fs::write(dir.join("sites-enabled/lab"), SITE)?;
+    fs::write(
+        dir.join("clients.conf"),
+        format!("client tandem {{\n\tipaddr = {CORE_VIP}\n\tsecret = {SECRET}\n}}\n"),
+    )?;
+    let own = include_str!("../../../../../deploy/freeradius/dictionary.tandem");
+    fs::write(dir.join("dictionary"), [ACCEL_DICTIONARY, own].concat())?;
+    Ok(fs::write(dir.join("mods-config/files/authorize"), users())?)
+}
+
+fn listen(port: u16) -> Result<TcpListener> {
+    let listener = in_namespace(CORE, || Ok(std::net::TcpListener::bind(("::", port))?))?;
+    listener.set_nonblocking(true)?;
+    Ok(TcpListener::from_std(listener)?)
+}
+
+/// The servers; they end on drop.
+pub(super) struct Servers {
+    pub(super) radius: FreeRadius,
+    collectors: Vec<Child>,
+    _tasks: JoinSet<std::io::Result<()>>,
+}
+
+impl Servers {
+    /// Starts all but the collectors.
+    pub(super) async fn start() -> Result<Self> {
+        ip_batch(Some(CORE), &format!("addr add {PORTAL}/32 dev lo\n"))?;
+        let radius = in_namespace(CORE, || FreeRadius::start(prepare))?;
+        until("FreeRADIUS is ready", TIMEOUT, || radius.ready()).await?;
+        let peer = async |ConnectInfo(from): ConnectInfo<SocketAddr>| {
+            SocketAddr::new(from.ip().to_canonical(), from.port()).to_string()
+        };
+        let pages = Router::new().route("/big", get(async || "x".repeat(BIG_BYTES))).fallback(peer);
+        let (mut tasks, echo) = (JoinSet::new(), listen(ECHO_PORT)?);
+        tasks.spawn(
+            axum::serve(listen(80)?, pages.into_make_service_with_connect_info::<SocketAddr>())
+                .into_future(),
+        );
+        tasks.spawn(async move {
+            loop {
+                let (mut input, mut output) = echo.accept().await?.0.into_split();
+                tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
+            }
+        });
+        Ok(Self { radius, collectors: Vec::new(), _tasks: tasks })
+    }
+
+    pub(super) async fn resume_radius(&mut self) -> Result<()> {
+        in_namespace(CORE, || self.radius.resume())?;
+        until("FreeRADIUS is ready", TIMEOUT, || self.radius.ready()).await
+    }
+
+    fn records() -> PathBuf {
+        Path::new(WORK_DIR).join("collectors")
+    }
+
+    /// Starts rsyslog and nfcapd.
+    pub(super) fn start_collectors(&mut self) -> Result<()> {
+        let (dir, flows) = (Self::records(), Self::records().join("flows"));
+        fs::create_dir_all(&flows)?;
+        let config = format!(
+            "module(load=\"imtcp\")\ninput(type=\"imtcp\" address=\"{SERVER}\" port=\"514\")\n\
+             template(name=\"parsed\" type=\"string\" string=\"%msgid% %structured-data%\\n\")\n\
+             local0.info action(type=\"omfile\" file=\"{}\" template=\"parsed\")\n",
+            dir.join("syslog").display()
+        );
+        fs::write(dir.join("rsyslog.conf"), config)?;
+        let (mut rsyslog, mut nfcapd) = (inside(CORE), inside(CORE));
+        rsyslog.args(["rsyslogd", "-n", "-iNONE", "-f"]).arg(dir.join("rsyslog.conf"));
+        nfcapd.args(["nfcapd", "-b", SERVER, "-p", "4739", "-t", "2", "-w"]).arg(flows);
+        for mut command in [rsyslog, nfcapd] {
+            self.collectors.push(
+                command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
+            );
+        }
+        Ok(())
+    }
+
+    /// Stops the collectors in good order, so that they keep what they have received.
+    pub(super) fn stop_collectors(&mut self) -> Result<()> {
+        for mut child in self.collectors.drain(..) {
+            kill(Pid::from_raw(child.id().try_into()?), Signal::SIGTERM)?;
+            child.wait()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the accounting records that FreeRADIUS has written.
+    pub(super) fn accounting(&self) -> Result<Vec<String>> {
+        let files = fs::read_dir(self.radius.dir().join("radacct").join(CORE_VIP.to_string()))?;
+        let text =
+            files.map(|file| fs::read_to_string(file?.path())).collect::<Result<String, _>>()?;
+        Ok(text.split("\n\n").map(str::to_owned).collect())
+    }
+
+    /// Returns the message ID and structured data of each message that rsyslog has parsed.
+    pub(super) fn syslog() -> Result<Vec<String>> {
+        Ok(fs::read_to_string(Self::records().join("syslog"))?.lines().map(str::to_owned).collect())
+    }
+
+    /// Returns the records that nfdump reads from nfcapd's files, without spaces.
+    pub(super) fn ipfix() -> Result<Vec<String>> {
+        let text = run(
+            "nfdump",
+            &["-R", &Self::records().join("flows").display().to_string(), "-o", "raw"],
+        )?;
+        Ok(text.split("\n\n").map(|record| record.replace(' ', "")).collect())
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        let _ = self.stop_collectors();
+    }
+}

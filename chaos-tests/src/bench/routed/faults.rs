@@ -1,0 +1,132 @@
+//! The faults of a routed core, and their measurement.
+
+use super::routers::{ROUTERS, link};
+use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Site, TIMEOUT};
+use crate::access::checks::until;
+use crate::bench::connections::Connections;
+use crate::lab::cluster::{DATA_NODES, NodeName, eventually};
+use crate::lab::netns::{ip_batch, run};
+use crate::lab::probe::Percentiles;
+use crate::lab::topology::node_ns;
+use anyhow::{Context as _, Result, ensure};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RoutedFault {
+    Planned,
+    /// The daemon dies. Its FRR runs on and withdraws nothing.
+    Kill,
+    /// All ports of the active node go dark. The routers keep their carrier, so only BFD tells them.
+    Power,
+    /// One link of the active node loses its carrier at both ends.
+    Link,
+    /// All ports of a router go dark. The nodes keep their carrier.
+    Router,
+}
+
+impl RoutedFault {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Planned, Self::Kill, Self::Power, Self::Link, Self::Router];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Planned => "planned",
+            Self::Kill => "kill",
+            Self::Power => "power",
+            Self::Link => "link",
+            Self::Router => "router",
+        }
+    }
+
+    pub(super) fn hits_a_router(self) -> bool {
+        matches!(self, Self::Link | Self::Router)
+    }
+
+    /// Returns the switch ports that go down.
+    fn ports(self, node: NodeName, router: usize) -> Vec<String> {
+        let ends = |name: String| ["a", "b"].map(|end| format!("{name}-{end}"));
+        match self {
+            Self::Planned | Self::Kill => Vec::new(),
+            Self::Power => {
+                let core = (0..ROUTERS).map(|router| format!("{}-a", link(node.0, router)));
+                [format!("mgmt-{node}")]
+                    .into_iter()
+                    .chain(core)
+                    .chain([format!("acc-{node}"), format!("acc2-{}", node.0)])
+                    .collect()
+            }
+            Self::Link => ends(link(node.0, router)).to_vec(),
+            Self::Router => {
+                let nodes = (0..DATA_NODES).map(|node| format!("{}-b", link(node, router)));
+                nodes.chain(ends(format!("up{}", router + 1))).chain(ends("r1r2".into())).collect()
+            }
+        }
+    }
+}
+
+pub(super) fn set_ports(ports: &[String], state: &str) -> Result<()> {
+    ip_batch(
+        Some("tdm-sw"),
+        &ports.iter().map(|port| format!("link set {port} {state}\n")).collect::<String>(),
+    )
+}
+
+impl Site {
+    /// Waits until the first group is served by another node than `from`.
+    pub(super) async fn moved_from(&self, from: NodeName) -> Result<()> {
+        eventually("another node is active", TIMEOUT, || async {
+            let group = self.lab.cluster.status().await?.groups.remove(0);
+            ensure!(
+                group.fence == Some(model::Fence::Open) && group.owner != Some(from.to_string()),
+                "{group:?}"
+            );
+            Ok(())
+        })
+        .await
+    }
+
+    /// Injects a fault and heals it. Returns the longest outage of any session until routing had converged, in
+    /// milliseconds.
+    pub(super) async fn measure(
+        &mut self,
+        fault: RoutedFault,
+        router: usize,
+        connections: &Connections,
+    ) -> Result<f64> {
+        self.settled().await?;
+        let node = self.lab.cluster.owner().await?;
+        let ports = fault.ports(node, router);
+        let mark = self.lab.subscribers.mark();
+        connections.mark();
+        let mut services = Vec::new();
+        match fault {
+            RoutedFault::Planned => self.lab.cluster.planned().await.map(drop)?,
+            RoutedFault::Kill => services = self.lab.cluster.kill_without_services(node)?,
+            RoutedFault::Power | RoutedFault::Link | RoutedFault::Router => {
+                set_ports(&ports, "down")?
+            }
+        }
+        if matches!(fault, RoutedFault::Planned | RoutedFault::Kill | RoutedFault::Power) {
+            self.moved_from(node).await?;
+            self.routers
+                .send_to(&[&GROUP_NETWORKS[..], &CUSTOMER_NETWORKS].concat(), &self.lab.cluster)
+                .await?;
+        }
+        self.flowing().await?;
+        let (up, down) = self.lab.subscribers.gaps(&mark);
+        let survival = connections.judge().await.survival().context("no connections")?;
+        set_ports(&ports, "up")?;
+        if fault == RoutedFault::Kill {
+            drop(services);
+            until("its FRR has stopped", TIMEOUT, || {
+                let left = run("ip", &["netns", "pids", &node_ns(node.0)])?;
+                ensure!(left.is_empty(), "processes {left}");
+                Ok(())
+            })
+            .await?;
+            self.lab.cluster.spawn(node)?;
+        }
+        let kept = self.lab.subscribers.kept(&mark);
+        self.lost += kept.sessions - kept.kept + survival.before - survival.after;
+        Ok(Percentiles::of_gaps(&[&up, &down]).max)
+    }
+}

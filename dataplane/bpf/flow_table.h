@@ -1,0 +1,390 @@
+/* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
+/*
+ * The flow table: flows that the firewall has accepted, with the translation that a NAT rule gave them. It is in use
+ * while there are rules for forwarded traffic, and has CGNAT subscribers by their private addresses.
+ *
+ * A flow between a subscriber and the core has one entry for both directions. If it is translated, or runs between two
+ * subscribers, each direction has its own. flow_skb.h learns flows from the stack; src/flows.rs replicates and expires
+ * them. The design is in docs/internals/adr/0014-flow-table.md.
+ */
+#ifndef TANDEM_FLOW_TABLE_H
+#define TANDEM_FLOW_TABLE_H
+
+#include "common.h"
+
+#define FLOW_RING_BYTES (1 << 22)
+
+/* Timeouts in ticks. src/flows/entry.rs has the same. */
+#define TIMEOUT_TCP 6950
+#define TIMEOUT_TCP_TRANSIENT 56
+#define TIMEOUT_REPLIED 280
+#define TIMEOUT_UNREPLIED 112
+#define TIMEOUT_BRIEF 28
+/* Number of times that an active flow is replicated per timeout. */
+#define FLOW_SYNCS 4
+
+/* A session may have this fraction (1/2^n) of the entries that are still free. */
+#define SHARE_SHIFT 3
+
+/* Roles of an entry: for packets from the access ports (up) or from the core (down), in one direction of the flow. */
+#define UP_ORIGINAL 0x01
+#define UP_REPLY 0x02
+#define DOWN_ORIGINAL 0x04
+#define DOWN_REPLY 0x08
+#define PAIRED_UP 0x10 /* the other direction has its own entry, for packets from the access ports */
+#define PAIRED_DOWN 0x20
+#define BRIEF 0x40 /* DNS or NTP */
+#define INBOUND (DOWN_ORIGINAL | UP_REPLY)
+
+/* states of a flow */
+#define SEEN_ORIGINAL 0x01 /* the initiator has sent something other than a SYN */
+#define SEEN_REPLY 0x02
+#define FIN_ORIGINAL 0x04
+#define FIN_REPLY 0x08
+#define RESET 0x10
+#define UNSYNCED 0x20 /* the ring buffer was full */
+#define ESTABLISHED (SEEN_ORIGINAL | SEEN_REPLY)
+#define FINISHED (FIN_ORIGINAL | FIN_REPLY)
+
+/* IPv4 addresses are mapped. As a key, a tuple is turned so that its source is on the access side. */
+struct tuple {
+	struct in6_addr source;
+	struct in6_addr destination;
+	__be16 source_port;
+	__be16 destination_port;
+	__u8 protocol;
+	__u8 is_ipv6;
+	__u16 pad;
+} __attribute__((aligned(8)));
+
+struct flow {
+	__u64 session; /* the flow ends with it */
+	__u32 seen;    /* tick of the latest packet */
+	__u8 state;
+	__u8 roles;
+	/* If paired: the destination of original packets as they leave, or the source of replies. */
+	__be16 port;
+	struct in6_addr address;
+};
+
+struct flow_event {
+	struct tuple key;
+	struct flow flow;
+};
+
+/* A packet on its way through the flow table. */
+struct flow_packet {
+	struct tuple tuple; /* for an ICMP error, that of a reply to the quoted packet */
+	struct in6_addr address; /* the new destination or source */
+	__be16 port;
+	__u8 tcp; /* TCP flags */
+	__u8 is_up;
+	__u8 is_error;
+	__u8 is_mapped; /* it came through a CGNAT mapping, so it may have a private destination */
+	__u8 to_access; /* for flow_create() */
+	__u8 fragment;
+	__u64 session; /* 0 unless known beforehand */
+	__u32 index;   /* of the session, if flow_find() had to look it up */
+	__u32 tick;
+	/* Offsets in an skb: the transport header, the IP header quoted in an ICMP error, and the ports. 0 if absent. */
+	__u16 l4;
+	__u16 quoted;
+	__u16 ports;
+};
+
+/* results of flow_find() */
+enum { FLOW_UNKNOWN, FLOW_KNOWN, FLOW_NEW_DESTINATION, FLOW_NEW_SOURCE };
+
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 1); /* the loader sets it */
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, struct tuple);
+	__type(value, struct flow);
+} flow_table SEC(".maps");
+
+/* New and changed entries, which the daemon replicates to the other nodes. */
+struct {
+	__uint(type, BPF_MAP_TYPE_RINGBUF);
+	__uint(max_entries, FLOW_RING_BYTES);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} flow_events SEC(".maps");
+
+/* The current packet, which is too large for the stack. */
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct flow_packet);
+} flow_scratch SEC(".maps");
+
+static __always_inline struct flow_packet *new_flow_packet(void)
+{
+	__u32 zero = 0;
+	struct flow_packet *p = bpf_map_lookup_elem(&flow_scratch, &zero);
+
+	if (p)
+		*p = (struct flow_packet){ .tick = now_tick() };
+	return p;
+}
+
+/* Returns the key for packets with these endpoints that arrive from the access ports, or from the core. */
+static __always_inline void set_key(struct tuple *key, const struct tuple *packet, bool is_up,
+				    const struct in6_addr *source, __be16 source_port,
+				    const struct in6_addr *destination, __be16 destination_port)
+{
+	key->source = *(is_up ? source : destination);
+	key->destination = *(is_up ? destination : source);
+	key->source_port = is_up ? source_port : destination_port;
+	key->destination_port = is_up ? destination_port : source_port;
+	key->protocol = packet->protocol;
+	key->is_ipv6 = packet->is_ipv6;
+	key->pad = 0;
+}
+
+static __always_inline bool is_closed(__u8 state)
+{
+	return (state & RESET) || (state & FINISHED) == FINISHED;
+}
+
+static __always_inline __u32 flow_timeout(const struct flow *flow, __u8 protocol)
+{
+	if (protocol == IPPROTO_TCP)
+		return (flow->state & ESTABLISHED) == ESTABLISHED && !is_closed(flow->state) ? TIMEOUT_TCP :
+											       TIMEOUT_TCP_TRANSIENT;
+	if (flow->roles & BRIEF)
+		return TIMEOUT_BRIEF;
+	return flow->state & SEEN_REPLY ? TIMEOUT_REPLIED : TIMEOUT_UNREPLIED;
+}
+
+static __always_inline bool is_live(const struct flow *flow, __u8 protocol, __u32 tick)
+{
+	return (__s32)(tick - flow->seen) <= (__s32)flow_timeout(flow, protocol);
+}
+
+/* Whether a flow is worth replicating. Half-open connections, DNS queries and unanswered inbound packets are not. */
+static __always_inline bool is_replicated(const struct flow *flow, __u8 protocol)
+{
+	if (protocol == IPPROTO_TCP)
+		return (flow->state & ESTABLISHED) == ESTABLISHED;
+	return !(flow->roles & BRIEF) && ((flow->state & SEEN_REPLY) || !(flow->roles & INBOUND));
+}
+
+/* Queues an entry for replication; false if the ring buffer is full. */
+__noinline int flow_replicate(const struct tuple *key, const struct flow *flow)
+{
+	struct flow_event *event;
+
+	if (!key || !flow || !is_replicated(flow, key->protocol))
+		return true;
+	event = bpf_ringbuf_reserve(&flow_events, sizeof(*event), 0);
+	if (!event)
+		return false;
+	event->key = *key;
+	event->flow = *flow;
+	bpf_ringbuf_submit(event, BPF_RB_NO_WAKEUP);
+	return true;
+}
+
+/* Returns the states that a packet adds to its flow. */
+static __always_inline __u8 state_of(const struct flow_packet *p, bool is_reply)
+{
+	if (p->tcp & TCP_RST)
+		return RESET;
+	if (is_reply)
+		return SEEN_REPLY | (p->tcp & TCP_FIN ? FIN_REPLY : 0);
+	return p->tcp & TCP_SYN ? 0 : SEEN_ORIGINAL | (p->tcp & TCP_FIN ? FIN_ORIGINAL : 0);
+}
+
+/* Updates an entry for one packet. Writes only on change, because the CPUs of both directions read the entry. */
+__noinline int flow_touch(const struct tuple *key, struct flow *flow, __u32 state, __u32 tick)
+{
+	__u32 timeout, period, phase;
+	bool is_due;
+
+	if (!key || !flow)
+		return 0;
+	/* Packets were in flight during a RST. Later ones show that the endpoint has ignored it. */
+	if ((flow->state & RESET) && !(state & RESET) && tick - flow->seen <= 1)
+		return 0;
+	state |= flow->state & ~(RESET | UNSYNCED);
+	if (flow->seen == tick && state == (flow->state & ~UNSYNCED))
+		return 0;
+	timeout = flow_timeout(flow, key->protocol);
+	period = timeout / FLOW_SYNCS;
+	phase = key->source_port; /* spreads the flows' updates over the period */
+	is_due = (flow->state & UNSYNCED) || (flow->seen + phase) / period != (tick + phase) / period;
+	flow->state = state;
+	flow->seen = tick;
+	if ((is_due || flow_timeout(flow, key->protocol) != timeout) && !flow_replicate(key, flow))
+		flow->state |= UNSYNCED;
+	return 0;
+}
+
+/* Sets the packet's session to the one that has this address; false if there is none. */
+__noinline int flow_session(struct flow_packet *p, const struct in6_addr *address)
+{
+	struct down_value *session;
+
+	if (!p || !address)
+		return false;
+	session = p->tuple.is_ipv6 ? session_at(session_key6(address)) : session_of4(unmapped(address));
+	if (!session)
+		return false;
+	p->session = session->block.session;
+	p->index = session->path.index;
+	return true;
+}
+
+/* Updates the entry of a paired flow's other direction; false if another flow has replaced it. */
+__noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 is_reply)
+{
+	const struct in6_addr *own, *source, *destination;
+	const struct tuple *t;
+	struct flow *other;
+	struct tuple key;
+
+	if (!p)
+		return false;
+	t = &p->tuple;
+	own = is_reply ? &t->source : &t->destination;
+	source = is_reply ? &t->destination : &p->address;
+	destination = is_reply ? &p->address : &t->source;
+	set_key(&key, t, roles & PAIRED_UP, source, is_reply ? t->destination_port : p->port, destination,
+		is_reply ? p->port : t->source_port);
+	other = bpf_map_lookup_elem(&flow_table, &key);
+	if (!other || !(other->roles & (PAIRED_UP | PAIRED_DOWN)) || !same_address(&other->address, own) ||
+	    other->port != (is_reply ? t->source_port : t->destination_port))
+		return false;
+	if (!p->is_error)
+		flow_touch(&key, other, state_of(p, is_reply), p->tick);
+	return true;
+}
+
+/* Looks up and updates a packet's flow. If it is translated, sets the packet's `address` and `port`. */
+__noinline int flow_find(struct flow_packet *p)
+{
+	int result = FLOW_KNOWN;
+	const struct tuple *t;
+	struct flow *flow;
+	struct tuple key;
+	bool is_reply;
+	__u8 role;
+
+	if (!p)
+		return FLOW_UNKNOWN;
+	t = &p->tuple;
+	set_key(&key, t, p->is_up, &t->source, t->source_port, &t->destination, t->destination_port);
+	flow = bpf_map_lookup_elem(&flow_table, &key);
+	if (!flow || !is_live(flow, t->protocol, p->tick))
+		return FLOW_UNKNOWN;
+	role = flow->roles & (p->is_up ? UP_ORIGINAL | UP_REPLY : DOWN_ORIGINAL | DOWN_REPLY);
+	/* A SYN after the end begins a new connection, which the rules must see. */
+	if (!role || ((p->tcp & TCP_SYN) && is_closed(flow->state)))
+		return FLOW_UNKNOWN;
+	is_reply = role & (UP_REPLY | DOWN_REPLY);
+	if (flow->roles & (PAIRED_UP | PAIRED_DOWN)) {
+		p->address = flow->address;
+		p->port = flow->port;
+		if (!same_address(&p->address, is_reply ? &t->source : &t->destination) ||
+		    p->port != (is_reply ? t->source_port : t->destination_port))
+			result = is_reply ? FLOW_NEW_SOURCE : FLOW_NEW_DESTINATION;
+	}
+	if (!p->session && !flow_session(p, !p->is_up && result == FLOW_NEW_DESTINATION ? &p->address : &key.source))
+		return FLOW_UNKNOWN;
+	if (p->session != flow->session)
+		return FLOW_UNKNOWN;
+	/* The core reaches a private address only through a mapping or a port forward. */
+	if (!p->is_up && !p->is_mapped && result != FLOW_NEW_DESTINATION && !t->is_ipv6 &&
+	    is_private(unmapped(&t->destination)))
+		return FLOW_UNKNOWN;
+	if ((flow->roles & (PAIRED_UP | PAIRED_DOWN)) && !flow_touch_pair(p, flow->roles, is_reply))
+		return FLOW_UNKNOWN;
+	if (!p->is_error)
+		flow_touch(&key, flow, state_of(p, is_reply), p->tick);
+	return result;
+}
+
+/*
+ * Counts a new entry for a session, unless that has used up its share. The share shrinks as the table fills, so there
+ * is always room for sessions with few flows. Inbound flows, which a scanner can open for every session, fill at most
+ * half of the table.
+ */
+static __always_inline bool take_share(__u32 index, bool is_inbound)
+{
+	struct counters *own = bpf_map_lookup_elem(&session_flows, &index), *all;
+	struct core *core = settings();
+	__u32 zero = 0;
+	__s64 free;
+
+	all = bpf_map_lookup_elem(&session_flows, &zero);
+	if (!own || !all || !core)
+		return false;
+	free = (__s64)core->flows_max - all->up.flows - all->down.flows;
+	if (is_inbound && free > (__s64)(core->flows_max / 2) - all->down.flows)
+		free = (__s64)(core->flows_max / 2) - all->down.flows;
+	if ((is_inbound ? own->down.flows : own->up.flows) >= free >> SHARE_SHIFT)
+		return false;
+	__sync_fetch_and_add(is_inbound ? &own->down.flows : &own->up.flows, 1);
+	__sync_fetch_and_add(is_inbound ? &all->down.flows : &all->up.flows, 1);
+	return true;
+}
+
+/* Stores the entry for a new flow's original packets, or for its replies; false if there is no room. */
+__noinline int flow_put(struct flow_packet *p, __u32 roles, __u32 is_reply)
+{
+	struct flow flow = {}, *old;
+	const struct tuple *t;
+	struct tuple key;
+
+	if (!p)
+		return false;
+	t = &p->tuple;
+	if (is_reply)
+		set_key(&key, t, p->to_access, &p->address, p->port, &t->source, t->source_port);
+	else
+		set_key(&key, t, p->is_up, &t->source, t->source_port, &t->destination, t->destination_port);
+	flow.session = p->session;
+	flow.seen = p->tick;
+	flow.state = state_of(p, false);
+	flow.roles = roles | (t->protocol == IPPROTO_UDP && is_brief(t->destination_port) ? BRIEF : 0);
+	flow.address = *(is_reply ? &t->destination : &p->address);
+	flow.port = is_reply ? t->destination_port : p->port;
+	old = bpf_map_lookup_elem(&flow_table, &key);
+	if (old && old->session == flow.session && old->roles == flow.roles && old->port == flow.port &&
+	    same_address(&old->address, &flow.address) && !is_closed(old->state) && is_live(old, t->protocol, p->tick))
+		return true;
+	if (!old && !take_share(p->index, roles & INBOUND))
+		return false;
+	if (!flow_replicate(&key, &flow))
+		flow.state |= UNSYNCED;
+	return !bpf_map_update_elem(&flow_table, &key, &flow, BPF_ANY);
+}
+
+/*
+ * Adds the flow of an accepted packet, which leaves for `address` and `port`, and on the side that `to_access` gives.
+ * Returns false if the packet must be dropped because there is no room.
+ */
+__noinline int flow_create(struct flow_packet *p)
+{
+	__u32 original, reply;
+	const struct tuple *t;
+
+	if (!p || (p->tcp & TCP_RST))
+		return true;
+	t = &p->tuple;
+	original = p->is_up ? UP_ORIGINAL : DOWN_ORIGINAL;
+	reply = p->to_access ? UP_REPLY : DOWN_REPLY;
+	if (!p->session && !flow_session(p, p->is_up ? &t->source : &p->address))
+		return true;
+	if (p->is_up != p->to_access && p->port == t->destination_port && same_address(&p->address, &t->destination))
+		return flow_put(p, original | reply, false);
+	if (!flow_put(p, original | (p->to_access ? PAIRED_UP : PAIRED_DOWN), false))
+		return false;
+	if (p->is_up && p->to_access && !flow_session(p, &p->address))
+		return true;
+	return flow_put(p, reply | (p->is_up ? PAIRED_UP : PAIRED_DOWN), true);
+}
+
+#endif

@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
+/* The fast path's route lookups, and their per-CPU cache. */
+#ifndef TANDEM_ROUTES_H
+#define TANDEM_ROUTES_H
+
+#include "cluster.h"
+#include "packet.h"
+
+#define ROUTES4_BITS 14
+#define ROUTES6_BITS 12
+#define FAMILY_IPV4 2
+#define FAMILY_IPV6 10
+
+/* Next hops are told apart by the low bits of their MAC address. Each gets a SYN through the stack every 2^n ticks. */
+#define NEIGHBOURS_MAX 16
+#define NEIGHBOUR_PERIOD_SHIFT 3
+
+/* A cached FIB lookup for a destination, and for a source if policy routing uses it. */
+struct route {
+	struct next_hop hop;
+	__u32 device; /* ingress ifindex */
+	__u32 tos;
+};
+
+/* Route cache entries: half a CPU cache line for IPv4, a full one for IPv6. */
+struct route4 {
+	struct route route;
+	__be32 to;
+	__be32 source;
+};
+
+struct route6 {
+	struct route route;
+	struct in6_addr to;
+	struct in6_addr source;
+	__u64 pad;
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1 << ROUTES4_BITS);
+	__type(key, __u32);
+	__type(value, struct route4);
+} routes4 SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1 << ROUTES6_BITS);
+	__type(key, __u32);
+	__type(value, struct route6);
+} routes6 SEC(".maps");
+
+/* Generation counter that the daemon increments when routes, rules, links or neighbours change. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+} route_changes SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, NEIGHBOURS_MAX);
+	__type(key, __u32);
+	__type(value, __u32);
+} neighbour_uses SEC(".maps");
+
+/* Returns the validity stamp for cached routes. It changes with every route change and every few ticks. */
+static __always_inline __u32 route_tick(__u64 now)
+{
+	__u32 zero = 0, *count = bpf_map_lookup_elem(&route_changes, &zero);
+
+	return (now >> TICK_SHIFT) / CACHE_TICKS + (count ? *(volatile __u32 *)count : 0);
+}
+
+/* Whether the stack should send this SYN. The kernel verifies a neighbour's MAC address only when it uses it itself. */
+static __always_inline bool is_neighbour_due(const struct next_hop *hop, __u32 tick)
+{
+	__u32 at = hop->mac[ETH_ALEN - 1] % NEIGHBOURS_MAX, period = (tick >> NEIGHBOUR_PERIOD_SHIFT) + 1;
+	__u32 *used = bpf_map_lookup_elem(&neighbour_uses, &at);
+
+	if (!used || *used == period)
+		return false;
+	*used = period;
+	return true;
+}
+
+/* Whether a cached route is still valid for this ingress device. None is while routes depend on ports. */
+static __always_inline bool is_fresh(const struct route *route, const struct xdp_md *ctx, const struct core *core,
+				     __u32 tick)
+{
+	return route->hop.tick == tick && route->device == ctx->ingress_ifindex && !(core->flags & BY_PORTS);
+}
+
+/* Returns the number of the core port with this ifindex, or CORE_PORTS_MAX. */
+__noinline int core_port(__u32 ifindex)
+{
+	struct core *core = settings();
+
+	for (int port = 0; core && port < CORE_PORTS_MAX; port++)
+		if (core->devices[port] == ifindex)
+			return port;
+	return CORE_PORTS_MAX;
+}
+
+/* Does a FIB lookup for a packet from an access port and caches the result in `route`. */
+static __always_inline void lookup_route(struct xdp_md *ctx, __u32 port, struct route *route, struct bpf_fib_lookup *fib,
+					 __u32 tick)
+{
+	/* Use the port's interface: a bond member has no routes. */
+	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+
+	route->hop.tick = tick;
+	route->device = ctx->ingress_ifindex;
+	route->hop.mtu = 0;
+	/* access_ingress filters packets for members. */
+	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
+		return;
+	fib->ifindex = *device;
+	if (bpf_fib_lookup(ctx, fib, sizeof(*fib), 0) != BPF_FIB_LKUP_RET_SUCCESS)
+		return;
+	route->hop.port = core_port(fib->ifindex);
+	copy_mac(route->hop.mac, fib->dmac);
+	if (route->hop.port < CORE_PORTS_MAX)
+		route->hop.mtu = fib->mtu_result;
+}
+
+/*
+ * Sets the next hop of an upstream packet, after its translation. Its MTU is 0 if the stack must handle the packet. Not
+ * inlined, or its stack frame would add to that of the NAT code.
+ */
+static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached, __u32 tick)
+{
+	struct iphdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
+	__be16 *ports = (void *)(ip + 1);
+	struct bpf_fib_lookup fib = {};
+	struct core *core = settings();
+	struct route4 *route;
+	__be32 to;
+	__u32 at;
+
+	cached->hop.mtu = 0;
+	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
+		return;
+	to = cached->rewrite.destination ? cached->rewrite.destination : ip->daddr;
+	at = to * GOLDEN >> (64 - ROUTES4_BITS);
+	route = bpf_map_lookup_elem(&routes4, &at);
+	if (!route || !core)
+		return;
+	if (!is_fresh(&route->route, ctx, core, tick) || route->to != to ||
+	    ((core->flags & BY_SOURCE) && (route->source != ip->saddr || route->route.tos != ip->tos))) {
+		route->to = fib.ipv4_dst = to;
+		route->source = fib.ipv4_src = ip->saddr;
+		route->route.tos = fib.tos = ip->tos;
+		fib.family = FAMILY_IPV4;
+		if (core->flags & BY_PORTS) {
+			fib.l4_protocol = ip->protocol;
+			fib.sport = ports[0];
+			fib.dport = cached->rewrite.destination ? cached->rewrite.destination_port : ports[1];
+		}
+		lookup_route(ctx, cached->session.port, &route->route, &fib, tick);
+	}
+	/* Hairpinning and IPsec happen in the stack. Check on every call, since neither shows up as a route change. */
+	if (!public_slot(to) && !is_protected(to))
+		cached->hop = route->route.hop;
+}
+
+static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached, __u32 tick)
+{
+	struct ipv6hdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
+	__be16 *ports = (void *)(ip + 1);
+	struct bpf_fib_lookup fib = {};
+	struct core *core = settings();
+	struct route6 *route;
+	__be32 flow;
+	__u32 at;
+
+	cached->hop.mtu = 0;
+	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
+		return;
+	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
+	at = sum_words(&ip->daddr) * GOLDEN >> (64 - ROUTES6_BITS);
+	route = bpf_map_lookup_elem(&routes6, &at);
+	if (!route || !core)
+		return;
+	if (!is_fresh(&route->route, ctx, core, tick) || !same_address(&route->to, &ip->daddr) ||
+	    ((core->flags & BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {
+		route->to = ip->daddr;
+		route->source = ip->saddr;
+		route->route.tos = fib.flowinfo = flow;
+		fib.family = FAMILY_IPV6;
+		__builtin_memcpy(fib.ipv6_dst, &route->to, sizeof(route->to));
+		__builtin_memcpy(fib.ipv6_src, &route->source, sizeof(route->source));
+		if (core->flags & BY_PORTS) {
+			fib.l4_protocol = ip->nexthdr;
+			fib.sport = ports[0];
+			fib.dport = ports[1];
+		}
+		lookup_route(ctx, cached->session.port, &route->route, &fib, tick);
+	}
+	cached->hop = route->route.hop;
+}
+
+/* Whether the kernel routes an address to this access port. A network routed to a session may cover other routes. */
+static __noinline bool is_routed_to(struct xdp_md *ctx, __be32 address, __u32 port)
+{
+	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+	struct bpf_fib_lookup fib = { .family = FAMILY_IPV4 };
+	struct core *core = settings();
+	long result;
+
+	if (!device || !core)
+		return false;
+	fib.ifindex = core->devices[0];
+	fib.ipv4_dst = address;
+	result = bpf_fib_lookup(ctx, &fib, sizeof(fib), 0);
+	return (result == BPF_FIB_LKUP_RET_SUCCESS || result == BPF_FIB_LKUP_RET_NO_NEIGH) && fib.ifindex == *device;
+}
+
+#endif

@@ -1,0 +1,207 @@
+//! Attaches the XDP programs, each in the best mode that its port allows.
+
+use super::link::detach;
+use super::loader::Programs;
+use crate::config::XdpMode;
+use crate::config::core::Core;
+use crate::error::{DataplaneError, chain};
+use crate::fast_path::ports::{Attached, XdpAttachment};
+use crate::interfaces::devices::{Devices, IngressDevice};
+use aya::programs::Xdp;
+use aya::programs::links::{FdLink, PinnedLink};
+use aya::programs::xdp::{XdpLink, XdpMode as AyaXdpMode};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+use tracing::{info, warn};
+
+/// XDP modes as they appear in pin names.
+const XDP_MODES: [&str; 2] = [NATIVE, GENERIC];
+const NATIVE: &str = "native";
+const GENERIC: &str = "generic";
+pub(super) const ACCESS_XDP: &str = "access_xdp";
+pub(super) const CORE_XDP: &str = "core_xdp";
+
+impl Programs {
+    /// Attaches an XDP program, or atomically replaces the one from a previous process, and returns the mode. The link
+    /// is pinned so that it outlives the process.
+    fn attach_xdp(
+        &mut self,
+        program: &str,
+        interface: &str,
+        index: u32,
+        mode: XdpMode,
+    ) -> Result<&'static str, DataplaneError> {
+        let pins = self.pins.clone();
+        let xdp: &mut Xdp = super::loader::program(&mut self.ebpf, program)?;
+        let tries: &[(&'static str, AyaXdpMode)] = match mode {
+            XdpMode::Auto => &[("native", AyaXdpMode::Driver), ("generic", AyaXdpMode::Skb)],
+            XdpMode::Native => &[("native", AyaXdpMode::Driver)],
+            XdpMode::Generic => &[("generic", AyaXdpMode::Skb)],
+        };
+        for (name, _) in tries {
+            if replace_xdp(xdp, &pin_path(&pins, name, index)) {
+                return Ok(name);
+            }
+        }
+        for name in XDP_MODES {
+            // There may be a link of another mode, or one left by a deleted interface.
+            let _ = detach(&pin_path(&pins, name, index));
+        }
+        let mut failed = None;
+        for &(name, mode) in tries {
+            match xdp.attach_to_if_index(index, mode) {
+                Ok(id) => {
+                    pin_xdp(xdp, id, &pin_path(&pins, name, index), interface, name)?;
+                    return Ok(name);
+                }
+                Err(e) => {
+                    failed = Some(DataplaneError::Xdp {
+                        interface: interface.to_owned(),
+                        mode: name,
+                        detail: chain(&e),
+                    });
+                }
+            }
+        }
+        Err(failed.expect("at least one mode was tried"))
+    }
+
+    /// Like [`Self::attach_xdp`], and returns why the device has its mode.
+    fn attach(
+        &mut self,
+        program: &str,
+        (interface, index): (&str, u32),
+        mode: XdpMode,
+    ) -> Result<XdpAttachment, DataplaneError> {
+        let was_generic = pin_path(&self.pins, GENERIC, index).exists();
+        let is_native = self.attach_xdp(program, interface, index, mode)? == NATIVE;
+        Ok(match mode {
+            _ if is_native => XdpAttachment::Native,
+            XdpMode::Generic => XdpAttachment::Configured,
+            XdpMode::Auto if was_generic => XdpAttachment::Kept,
+            XdpMode::Auto | XdpMode::Native => XdpAttachment::NoNativeMode,
+        })
+    }
+
+    /// Attaches XDP to the ingress devices and to these core interfaces, and detaches it from all others.
+    pub(crate) fn attach_xdp_programs(
+        &mut self,
+        devices: &Devices,
+        core: &Core,
+        mode: XdpMode,
+    ) -> Result<&Attached, DataplaneError> {
+        let cores =
+            || core.interfaces().filter_map(|name| Some((name, *devices.interfaces.get(name)?)));
+        let wanted =
+            devices.ingress.keys().copied().chain(cores().map(|(_, index)| index)).collect();
+        // Detach first: the kernel rejects XDP on a device whose upper device has it.
+        self.keep_xdp(&wanted)
+            .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
+        let mut attached = Attached::default();
+        let access = || devices.ingress.iter().map(|(i, IngressDevice { name, .. })| (&**name, *i));
+        for device in access() {
+            attached.add(device, self.attach(ACCESS_XDP, device, mode)?);
+        }
+        for device @ (name, _) in cores() {
+            // On a shared segment core XDP is an optimization, so it may fail.
+            let mode = if mode == XdpMode::Native { XdpMode::Auto } else { mode };
+            match self.attach(CORE_XDP, device, mode) {
+                Ok(attachment) => attached.add(device, attachment),
+                Err(error) if core.is_routed() => return Err(error),
+                Err(error) => warn!(
+                    interface = name, %error,
+                    "cannot attach XDP, downstream fast path is off; check `ip link show {name}` for another program"
+                ),
+            }
+        }
+        // Many drivers take redirected frames only while they have a native program, so this is known only now. Generic
+        // XDP can redirect to any interface, which gains more than native XDP without redirect.
+        if mode == XdpMode::Auto {
+            // A device that falls back may stop taking frames from the other side, hence the second round.
+            for _ in 0..2 {
+                if !cores().all(|(_, index)| attached.takes_redirects(index)) {
+                    access().try_for_each(|to| self.fall_back(ACCESS_XDP, to, &mut attached))?;
+                }
+                if !devices.ports.values().all(|index| attached.takes_redirects(*index)) {
+                    cores().try_for_each(|to| self.fall_back(CORE_XDP, to, &mut attached))?;
+                }
+            }
+        }
+        for (interface, attachment) in attached.modes() {
+            info!(
+                interface,
+                mode = attachment.mode(),
+                reason = attachment.reason(),
+                "XDP attached"
+            );
+        }
+        self.attached = attached;
+        Ok(&self.attached)
+    }
+
+    /// Moves a native program to generic mode.
+    fn fall_back(
+        &mut self,
+        program: &str,
+        device: (&str, u32),
+        attached: &mut Attached,
+    ) -> Result<(), DataplaneError> {
+        if attached.is_native(device.1) {
+            self.attach(program, device, XdpMode::Generic)?;
+            attached.add(device, XdpAttachment::NoRedirect);
+        }
+        Ok(())
+    }
+
+    fn keep_xdp(&self, wanted: &BTreeSet<u32>) -> io::Result<()> {
+        for entry in fs::read_dir(&self.pins)? {
+            let entry = entry?;
+            let name = entry.file_name().into_string().unwrap_or_default();
+            let index = name.strip_prefix("xdp_").and_then(|name| name.rsplit('_').next());
+            let index = index.and_then(|index| index.parse::<u32>().ok());
+            if index.is_some_and(|index| !wanted.contains(&index)) {
+                detach(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many devices should have XDP but have no pinned link.
+    pub(crate) fn missing_xdp(&self, devices: &Devices) -> usize {
+        let has_xdp =
+            |index: u32| XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists());
+        let wanted = devices.ingress.keys().chain(self.attached.devices());
+        wanted.collect::<BTreeSet<_>>().into_iter().filter(|index| !has_xdp(**index)).count()
+    }
+}
+
+/// Returns the pin path of an XDP link. Uses the ifindex because bpffs rejects the dots in interface names.
+fn pin_path(pins: &Path, mode: &str, index: u32) -> PathBuf {
+    pins.join(format!("xdp_{mode}_{index}"))
+}
+
+fn replace_xdp(xdp: &mut Xdp, path: &Path) -> bool {
+    let Ok(pinned) = PinnedLink::from_pin(path) else { return false };
+    let link: FdLink = pinned.into();
+    let Ok(link) = XdpLink::try_from(link) else { return false };
+    match xdp.attach_to_link(link) {
+        // The pin keeps the link attached, so the handle may be dropped.
+        Ok(id) => xdp.take_link(id).is_ok(),
+        Err(_) => false,
+    }
+}
+
+fn pin_xdp(
+    xdp: &mut Xdp,
+    id: aya::programs::xdp::XdpLinkId,
+    path: &Path,
+    interface: &str,
+    mode: &'static str,
+) -> Result<(), DataplaneError> {
+    let failed = |detail| DataplaneError::Xdp { interface: interface.to_owned(), mode, detail };
+    let link = xdp.take_link(id).map_err(|e| failed(chain(&e)))?;
+    let link = FdLink::try_from(link).map_err(|e| failed(chain(&e)))?;
+    link.pin(path).map_err(|e| failed(chain(&e)))?;
+    Ok(())
+}

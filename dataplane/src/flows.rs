@@ -1,0 +1,211 @@
+//! The flow table. The eBPF programs fill it (`bpf/flow_table.h`); this module exports its entries for replication,
+//! installs replicated ones, lists them and removes expired ones.
+
+mod classifier;
+mod entry;
+
+pub(crate) use classifier::Classifier;
+pub use entry::FlowEntry;
+
+use crate::ebpf::abi::{FlowEvent, FlowKey, FlowValue};
+use crate::ebpf::batch;
+use crate::ebpf::counters::CounterMap;
+use crate::ebpf::loader::FlowMaps;
+use crate::ebpf::map::{ignore_missing, map_error};
+use crate::error::DataplaneError;
+use crate::netfilter::conntrack::Flow;
+use crate::netfilter::conntrack_limits::flows_max;
+use crate::session_table::Table;
+use crate::sys::clock::tick;
+use crate::sys::mutex::lock;
+use aya::maps::{HashMap, MapData, RingBuf};
+use model::{GroupId, SessionId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+
+const MAP: &str = "flow_table";
+/// Bounds of the map's size. An entry takes 128 bytes, and 16 bytes for each possible one are allocated at once.
+const CAPACITY_MIN: u32 = 1 << 16;
+const CAPACITY_MAX: u32 = 1 << 22;
+/// Grace period in ticks for a replicated entry that arrives before its session.
+const ORPHAN_GRACE: u32 = 60;
+/// The index at which the session counters hold the table's totals.
+const TOTALS: u32 = 0;
+
+/// The flow table of one node.
+pub(crate) struct FlowTable {
+    entries: Mutex<HashMap<MapData, FlowKey, FlowValue>>,
+    events: Mutex<RingBuf<MapData>>,
+    sessions: Arc<Mutex<Table>>,
+    counts: Arc<CounterMap>,
+    /// The number of entries allowed. 0 while there are no rules, and `u32::MAX` until they are known.
+    limit: AtomicU32,
+}
+
+impl FlowTable {
+    /// Returns the size of the map, which follows from the host's memory.
+    pub(crate) fn capacity() -> u32 {
+        u32::try_from(flows_max(None)).unwrap_or(u32::MAX).clamp(CAPACITY_MIN, CAPACITY_MAX)
+    }
+
+    pub(crate) fn open(
+        maps: FlowMaps,
+        sessions: Arc<Mutex<Table>>,
+        counts: Arc<CounterMap>,
+    ) -> Self {
+        let (entries, events) = (Mutex::new(maps.entries), Mutex::new(maps.events));
+        Self { entries, events, sessions, counts, limit: AtomicU32::new(u32::MAX) }
+    }
+
+    /// Sets the number of entries allowed, as far as the map has room, and returns it. With 0, the next sweep removes all.
+    pub(crate) fn set_limit(&self, entries: u64) -> u32 {
+        let limit = u32::try_from(entries).unwrap_or(u32::MAX).min(Self::capacity());
+        self.limit.store(limit, Ordering::Relaxed);
+        limit
+    }
+
+    /// Returns the number of entries, including those that expired since the last sweep, and the limit. `None` while
+    /// the table is not in use.
+    pub(crate) fn usage(&self) -> Option<(u64, u64)> {
+        let limit = self.limit.load(Ordering::Relaxed);
+        let entries = self.counts.flows(TOTALS).into_iter().map(u64::from).sum();
+        (1..=CAPACITY_MAX).contains(&limit).then_some((entries, limit.into()))
+    }
+
+    pub(crate) fn under_pressure(&self) -> bool {
+        self.usage().is_some_and(|(entries, limit)| entries > limit / 2)
+    }
+
+    /// Drains a bounded number of the entries that are queued for replication.
+    pub(crate) fn take_events(&self) -> Vec<FlowEntry> {
+        let (events, now) = (batch::drain(&mut lock(&self.events)), tick());
+        events.into_iter().map(|FlowEvent { key, flow }| FlowEntry::new(key, flow, now)).collect()
+    }
+
+    fn slice(&self, at: Option<u32>) -> Result<(Vec<FlowEntry>, Option<u32>), DataplaneError> {
+        let ((slice, next), now) = (batch::slice(&lock(&self.entries), MAP, at)?, tick());
+        Ok((slice.into_iter().map(|(key, flow)| FlowEntry::new(key, flow, now)).collect(), next))
+    }
+
+    /// Returns a page of live entries, optionally of one group, and the next cursor.
+    pub(crate) fn page(
+        &self,
+        group: Option<GroupId>,
+        at: Option<u32>,
+    ) -> Result<(Vec<FlowEntry>, Option<u32>), DataplaneError> {
+        let (mut page, next) = self.slice(at)?;
+        let sessions = lock(&self.sessions);
+        page.retain(|entry| {
+            let session = sessions.get(entry.session());
+            entry.is_live() && session.is_some_and(|s| group.is_none_or(|g| g == s.entry.group))
+        });
+        Ok((page, next))
+    }
+
+    /// Returns a page of IPv4 flows, and the next cursor.
+    pub(crate) fn flows(
+        &self,
+        at: Option<u32>,
+    ) -> Result<(Vec<Flow>, Option<u32>), DataplaneError> {
+        self.page(None, at)
+            .map(|(page, next)| (page.iter().filter_map(FlowEntry::flow).collect(), next))
+    }
+
+    /// Whether the table has taken over a flow from conntrack.
+    pub(crate) fn has(&self, flow: &Flow) -> bool {
+        let entries = lock(&self.entries);
+        entry::keys_of(flow).into_iter().flatten().any(|key| entries.get(&key, 0).is_ok())
+    }
+
+    /// Installs replicated entries. A local one wins if this node is active for its group.
+    pub(crate) fn learn(
+        &self,
+        replicated: &[FlowEntry],
+        is_active: impl Fn(GroupId) -> bool,
+    ) -> Result<(), DataplaneError> {
+        let now = tick();
+        let mut active = BTreeMap::new();
+        for entry in replicated {
+            let group =
+                lock(&self.sessions).get(entry.session()).map(|session| session.entry.group);
+            let mut entries = lock(&self.entries);
+            let is_active = group.is_some_and(|g| *active.entry(g).or_insert_with(|| is_active(g)));
+            if !is_active || entries.get(&entry.key, 0).is_err() {
+                entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the expired entries, and recounts each session's share. Blocks; `go_on` is asked between slices.
+    pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
+        let is_in_use = self.limit.load(Ordering::Relaxed) > 0;
+        // For each session: its index, its counters before the sweep, and the entries found.
+        let mut shares: BTreeMap<SessionId, (u32, [u32; 2], [u32; 2])> = lock(&self.sessions)
+            .iter()
+            .map(|s| (s.entry.id, (s.index, self.counts.flows(s.index), [0; 2])))
+            .collect();
+        let (total_before, mut total) = (self.counts.flows(TOTALS), [0; 2]);
+        let mut at = None;
+        loop {
+            let (slice, next) = self.slice(at)?;
+            for entry in slice {
+                let share = shares.get_mut(&entry.session());
+                let is_orphan = share.is_none() && entry.idle > ORPHAN_GRACE;
+                if (is_orphan || !is_in_use || !entry.is_live()) && self.remove(&entry)? {
+                    continue;
+                }
+                let class = usize::from(entry.is_inbound());
+                total[class] += 1;
+                share.into_iter().for_each(|(_, _, found)| found[class] += 1);
+            }
+            at = next;
+            if at.is_none() {
+                break;
+            } else if !go_on() {
+                return Ok(());
+            }
+        }
+        self.counts.correct_flows(TOTALS, total_before, total);
+        for (index, before, found) in
+            shares.into_values().filter(|(_, before, found)| before != found)
+        {
+            self.counts.correct_flows(index, before, found);
+        }
+        Ok(())
+    }
+
+    /// Has the rules judge the next packet from the initiator of each of these sessions' flows. Blocks.
+    ///
+    /// The entries stay for the replies. Without them a reply would begin a new flow in the other direction, which a rule
+    /// against the initiator does not match.
+    pub(crate) fn revoke_sessions(
+        &self,
+        sessions: &BTreeSet<SessionId>,
+    ) -> Result<(), DataplaneError> {
+        let mut at = None;
+        loop {
+            let (slice, next) = self.slice(at)?;
+            for entry in slice.iter().filter(|entry| sessions.contains(&entry.session())) {
+                lock(&self.entries)
+                    .insert(entry.key, entry.revoked(), 0)
+                    .map_err(map_error(MAP))?;
+            }
+            at = next;
+            if at.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Removes an entry, unless a packet has used it since it was read.
+    fn remove(&self, entry: &FlowEntry) -> Result<bool, DataplaneError> {
+        let mut entries = lock(&self.entries);
+        let is_unused = entries.get(&entry.key, 0).is_ok_and(|now| now.seen == entry.value.seen);
+        if is_unused {
+            ignore_missing(entries.remove(&entry.key)).map_err(map_error(MAP))?;
+        }
+        Ok(is_unused)
+    }
+}

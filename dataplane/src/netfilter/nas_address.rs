@@ -1,0 +1,37 @@
+//! The built-in rules that give the cluster one address for RADIUS.
+//!
+//! The address is usually a group's core address, which must not be local: the kernel would answer ARP for it on every
+//! node and refuse it as a next hop. So it is translated, without state, to and from [`NasAddress::LOCAL`].
+
+use crate::config::{GroupConfig, NasAddress};
+
+/// Returns the commands for table `t`. They must come before the table's other rules.
+pub(super) fn commands<'a>(
+    t: &str,
+    nas: &NasAddress,
+    core: &str,
+    groups: impl Iterator<Item = &'a GroupConfig>,
+) -> Vec<String> {
+    let (address, local) = (nas.address, NasAddress::LOCAL);
+    let vmacs: Vec<String> = groups.map(|group| group.vmac.to_string()).collect();
+    let servers: Vec<String> = nas.servers.iter().map(ToString::to_string).collect();
+    let mut allowed = vec!["icmp type echo-request".to_owned()];
+    allowed.extend(
+        (!servers.is_empty())
+            .then(|| format!("ip saddr {{ {} }} ip protocol udp", servers.join(", "))),
+    );
+    let mut rules = vec![format!("plain iifname != \"lo\" ip daddr {local} counter drop")];
+    // Only frames for a virtual MAC: on an older cluster the address may be a node's own.
+    let arrives =
+        format!("iifname {core} ether daddr {{ {} }} ip daddr {address}", vmacs.join(", "));
+    for what in allowed.iter().filter(|_| !vmacs.is_empty()) {
+        rules.push(format!("plain {arrives} {what} ip daddr set {local} notrack accept"));
+    }
+    rules.push(format!("nas ip saddr {local} oifname != \"lo\" ip saddr set {address} notrack"));
+    let chain = format!(
+        "add chain inet {t} nas {{ type filter hook output priority raw ; policy accept ; }}"
+    );
+    std::iter::once(chain)
+        .chain(rules.into_iter().map(|rule| format!("add rule inet {t} {rule}")))
+        .collect()
+}

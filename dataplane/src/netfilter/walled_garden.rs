@@ -1,0 +1,106 @@
+//! The built-in rules of the walled garden.
+//!
+//! The eBPF programs keep a restricted session off the fast path and mark its packets, so these rules need no list of
+//! sessions. They see every packet, including those of flows that the firewall has accepted. Towards the session, eBPF
+//! drops what these rules have not marked.
+
+use crate::config::{GroupConfig, WalledGarden};
+use crate::ebpf::abi::{MARK_GARDEN, MARK_RESTRICTED, MARK_SIGN, MARK_SIGN_MASK};
+use ipnet::IpNet;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+const DNS: &str = "meta l4proto { tcp, udp } th";
+
+/// Returns the match for packets from a restricted session.
+pub(super) fn restricted() -> String {
+    format!(
+        "meta mark and {:#x} == {:#x}",
+        MARK_SIGN_MASK | MARK_RESTRICTED,
+        MARK_SIGN | MARK_RESTRICTED
+    )
+}
+
+/// Returns a match on `field` for each IP version that `networks` has.
+fn matches(networks: &BTreeSet<IpNet>, field: &str) -> Vec<String> {
+    let merged = IpNet::aggregate(&networks.iter().copied().collect());
+    let of_version = |(ip, is_v4): (&str, bool)| {
+        let all: Vec<String> = merged
+            .iter()
+            .filter(|net| net.addr().is_ipv4() == is_v4)
+            .map(IpNet::to_string)
+            .collect();
+        (!all.is_empty()).then(|| format!("{ip} {field} {{ {} }}", all.join(", ")))
+    };
+    [("ip", true), ("ip6", false)].into_iter().filter_map(of_version).collect()
+}
+
+/// Returns the matches for packets to or from the garden's hosts. `end` is `d` or `s`.
+fn garden_matches(garden: &WalledGarden, end: char) -> Vec<String> {
+    let mut servers = matches(&garden.dns_servers, &format!("{end}addr"));
+    if servers.is_empty() {
+        servers.push(String::new());
+    }
+    let dns = servers.into_iter().map(|servers| format!("{servers} {DNS} {end}port 53"));
+    matches(&garden.allowed, &format!("{end}addr")).into_iter().chain(dns).collect()
+}
+
+/// Returns the commands for table `t`. They must come before the table's other rules. `access` is the set of access
+/// interfaces.
+pub(super) fn commands<'a>(
+    t: &str,
+    garden: &WalledGarden,
+    access: &str,
+    groups: impl Iterator<Item = &'a GroupConfig> + Clone,
+) -> Vec<String> {
+    let restricted = restricted();
+    let mut rules: Vec<String> =
+        garden_matches(garden, 'd').iter().map(|to| format!("garden {to} return")).collect();
+    // An ICMP error would not end an established connection.
+    rules.push("garden tcp flags & syn == 0 counter reject with tcp reset".to_owned());
+    rules.push("garden counter reject with icmpx admin-prohibited".to_owned());
+    rules.push(format!("forward {restricted} jump garden"));
+    let errors = [
+        "icmp type { destination-unreachable, time-exceeded }",
+        "icmpv6 type { destination-unreachable, packet-too-big, time-exceeded }",
+    ];
+    for from in garden_matches(garden, 's').into_iter().chain(errors.map(str::to_owned)) {
+        rules.push(format!(
+            "forward oifname {access} {from} meta mark set meta mark or {MARK_GARDEN:#x}"
+        ));
+    }
+    let mut chains = vec!["garden".to_owned()];
+    if let Some(port) = garden.redirect_port {
+        chains.push(
+            "portal { type nat hook prerouting priority dstnat - 10 ; policy accept ; }".to_owned(),
+        );
+        chains.push("track_http".to_owned());
+        let http = format!("{restricted} tcp dport 80");
+        let allowed = matches(&garden.allowed, "daddr");
+        // The redirect needs conntrack, which the following rules of `plain` would turn off.
+        rules.extend(
+            allowed
+                .iter()
+                .flat_map(|to| [format!("track_http {to} return"), format!("portal {to} return")]),
+        );
+        rules.extend(["track_http accept".to_owned(), format!("plain {http} jump track_http")]);
+        let gateway = groups
+            .clone()
+            .flat_map(|group| &group.gateways)
+            .next()
+            .map(|address| IpAddr::V4(*address));
+        let router =
+            groups.flat_map(|group| &group.ipv6).next().map(|route| IpAddr::V6(route.router));
+        for address in gateway.into_iter().chain(router) {
+            let ip = if address.is_ipv4() { "ip" } else { "ip6" };
+            rules.push(format!(
+                "portal {http} dnat {ip} to {}",
+                std::net::SocketAddr::new(address, port)
+            ));
+        }
+        rules.push(format!("input tcp dport {port} ct status dnat accept"));
+        rules.push(format!("input tcp dport {port} counter drop"));
+    }
+    let chains = chains.into_iter().map(|chain| format!("add chain inet {t} {chain}"));
+    chains.chain(rules.into_iter().map(|rule| format!("add rule inet {t} {rule}"))).collect()
+}

@@ -1,0 +1,57 @@
+//! Routes of last resort for the public CGNAT networks.
+//!
+//! Hairpinned packets and reassembled fragments are translated as they leave the core port, so they need a route there
+//! even on a node without a default route. These routes are in the table `default`, which the kernel consults after
+//! `main` and which routing daemons do not announce. Their next hop does not exist: `core_egress` drops what it does
+//! not translate.
+
+use crate::error::DataplaneError;
+use crate::routing::pools::{DUMMY, ROUTE_PROTOCOL, Routes, route_key, via_onlink};
+use crate::sys::rtnl::{failed, ignore_missing};
+use rtnetlink::RouteMessageBuilder;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+/// `RT_TABLE_DEFAULT`.
+const TABLE: u32 = 253;
+/// The next hop's address, which `is_hairpin_hop` in `bpf/core.h` recognises.
+pub(super) const HOP_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0];
+
+impl Routes {
+    /// Routes exactly these networks, each a prefix length and an address, to the core interface.
+    pub(crate) async fn put_hairpin(
+        &self,
+        networks: &BTreeSet<(u8, Ipv4Addr)>,
+        core: u32,
+    ) -> Result<(), DataplaneError> {
+        let ours =
+            || RouteMessageBuilder::<Ipv4Addr>::new().table_id(TABLE).protocol(ROUTE_PROTOCOL);
+        let route = |&(len, network): &(u8, Ipv4Addr)| {
+            via_onlink(ours().destination_prefix(network, len).output_interface(core), DUMMY)
+                .build()
+        };
+        let listed = self.dump(ours().build()).await?;
+        let installed = listed.iter().filter_map(route_key).filter(|key| key.interface == core);
+        let installed: BTreeSet<_> = installed.map(|key| (key.prefix_len, key.network)).collect();
+        let refused = |e| failed("route the public CGNAT networks".to_owned(), &e);
+        for stale in installed.difference(networks) {
+            ignore_missing(self.handle.route().del(route(stale)).execute().await)
+                .map_err(refused)?;
+        }
+        let mut hop =
+            self.handle.neighbours().add(core, DUMMY.into()).link_layer_address(&HOP_MAC).replace();
+        if networks.is_empty() {
+            if !installed.is_empty() {
+                let deleted =
+                    self.handle.neighbours().del(hop.message_mut().clone()).execute().await;
+                ignore_missing(deleted).map_err(refused)?;
+            }
+            return Ok(());
+        }
+        hop.execute().await.map_err(refused)?;
+        for missing in networks.difference(&installed) {
+            self.handle.route().add(route(missing)).replace().execute().await.map_err(refused)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! A routed core: several core interfaces, and the relay to the active node.
+
+use crate::frame::{Encap, checksum, ipv4, read_udp, udp};
+use crate::lab::{
+    ADDRESS, CLIENT_MAC, GROUP, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, receive,
+    run_nft_optional, session,
+};
+use dataplane::{ClusterPorts, Relay, RoutedGroups, Shaper, XdpMode};
+use model::{MacAddr, Rate};
+use std::net::Ipv4Addr;
+
+const ENCAP: Encap = Encap::PLAIN;
+const PEER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 12);
+const PORT_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xc0]);
+const IPIP: u8 = 4;
+
+fn down(marker: u32) -> Vec<u8> {
+    udp((SERVER, 53), (ADDRESS, 4000), marker, 1400)
+}
+
+#[test]
+fn a_standby_relays_a_packet_once_and_the_active_node_takes_it_only_from_a_member() {
+    run_nft_optional("relay", Setup::default(), async |lab| {
+        lab.node_command("ip", &format!("link set core0 address {PORT_MAC}"));
+        lab.make_routed().await;
+        let ports = ClusterPorts { raft: 7400, lease: 7401 };
+        lab.dp()
+            .set_cluster_endpoints(&[(NODE_ADDRESS.into(), ports), (PEER.into(), ports)].into())
+            .await
+            .unwrap();
+        let routed = RoutedGroups {
+            networks: [("100.64.0.0/16".parse().unwrap(), GROUP)].into(),
+            relays: [(GROUP, Relay { source: NODE_ADDRESS, peer: PEER })].into(),
+        };
+        lab.dp().set_routed_groups(&routed).await.unwrap();
+        lab.put(session(ENCAP)).await;
+        let send =
+            |packet: &[u8]| lab.core.send(&ENCAP.data(PORT_MAC, ROUTER_MAC, packet)).unwrap();
+
+        send(&down(1));
+        let (frame, _) =
+            receive(&lab.core, "the relayed packet", |frame| frame.get(23) == Some(&IPIP)).await;
+        assert_eq!(frame[..12], [ROUTER_MAC.0, PORT_MAC.0].concat());
+        assert_eq!(frame[26..34], [NODE_ADDRESS.octets(), PEER.octets()].concat());
+        assert_eq!((checksum(&frame[14..34]), &frame[34..]), (0, &down(1)[..]));
+        let shut = lab.dropped("fence_shut");
+        send(&ipv4(IPIP, PEER, NODE_ADDRESS, &down(2)));
+        lab.wait_dropped("fence_shut", shut, 1).await;
+        assert_eq!(lab.dp().relayed_packets(), 1);
+
+        lab.open_fence();
+        send(&ipv4(IPIP, SERVER, NODE_ADDRESS, &down(3)));
+        send(&ipv4(IPIP, PEER, NODE_ADDRESS, &down(4)));
+        send(&down(5));
+        for marker in [4, 5] {
+            let (frame, _) =
+                receive(&lab.client, "a packet", |frame| read_udp(frame).is_some()).await;
+            assert_eq!(read_udp(&frame).unwrap().2, marker);
+        }
+        assert_eq!(lab.fast()[1], 2);
+    });
+}
+
+#[test]
+fn upstream_flows_use_both_links_on_the_fast_path() {
+    const FLOWS: u8 = 32;
+    // A veth port takes no redirects from native XDP, so the tc program chooses the link.
+    run_nft_optional(
+        "ecmp",
+        Setup { xdp: XdpMode::Native, shaper: Shaper::Htb, ..Setup::default() },
+        async |lab| {
+            let second = lab.make_routed().await;
+            lab.open_fence();
+            let rate = Rate { down_bps: 100_000_000, up_bps: 100_000_000 };
+            lab.put(dataplane::SessionEntry { rate, ..session(ENCAP) }).await;
+            for n in 0..FLOWS {
+                let packet =
+                    udp((ADDRESS, 4000), (Ipv4Addr::new(203, 0, 113, n), 443), n.into(), 100);
+                lab.client.send(&ENCAP.data(VMAC, CLIENT_MAC, &packet)).unwrap();
+            }
+            let mut counts = [0, 0];
+            lab.wait("all packets", || {
+                counts =
+                    [counts[0] + drain_udp(&lab.core).len(), counts[1] + drain_udp(&second).len()];
+                counts[0] + counts[1] == usize::from(FLOWS)
+            })
+            .await;
+            assert!(!counts.contains(&0), "{counts:?}");
+            assert_eq!(lab.fast()[0], u64::from(FLOWS));
+            // With a class on each link, the subscriber would get its rate twice.
+            assert_eq!(lab.node_command("tc", "class show dev core1"), "");
+        },
+    );
+}

@@ -1,0 +1,115 @@
+//! Keeps the data plane's view of a routed core current: which networks belong to which group, and where to relay
+//! their packets while this node is not active.
+
+use crate::announced::Announced;
+use crate::clock;
+use crate::context::NodeContext;
+use crate::settings::{replaced, running, version};
+use dataplane::{Core, LinkEvents, Relay, RoutedGroups};
+use model::{Group, NodeId, NodeRole};
+use raft_store::{AdditionalAddresses, State};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+use tracing::warn;
+
+/// How often the desired state is computed without an event.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often an unchanged state is programmed again. That lists the kernel's routes.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
+/// The largest packet of a subscriber.
+const PACKET_BYTES_MAX: u16 = 1500;
+
+fn ipv4(addresses: &[IpAddr]) -> Option<Ipv4Addr> {
+    addresses
+        .iter()
+        .find_map(|address| if let IpAddr::V4(address) = address { Some(*address) } else { None })
+}
+
+/// Returns the address of the node that is active for a group, or if that is this one, of the likely next.
+pub(super) fn peer(
+    group: &Group,
+    state: &State,
+    me: NodeId,
+    addresses: &AdditionalAddresses,
+) -> Option<Ipv4Addr> {
+    let standbys = state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id);
+    let mut candidates = group.owner.into_iter().chain(standbys).filter(|node| *node != me);
+    candidates.find_map(|node| ipv4(addresses.peers.get(&node)?))
+}
+
+fn desired(context: &NodeContext, state: &State) -> RoutedGroups {
+    let addresses = context.lease.paths().addresses.borrow().clone();
+    let relay = |group: &Group| {
+        Some((
+            group.id,
+            Relay {
+                source: ipv4(&addresses.own)?,
+                peer: peer(group, state, context.me, &addresses)?,
+            },
+        ))
+    };
+    let announced = Announced::of(state, context);
+    let networks = announced
+        .networks(&running(state).config)
+        .into_iter()
+        .map(|(network, group)| (network, group.id));
+    RoutedGroups {
+        networks: networks.collect(),
+        relays: state.groups().filter_map(relay).collect(),
+    }
+}
+
+async fn check_mtu(core: &Core) {
+    let needed = u32::from(PACKET_BYTES_MAX + Core::RELAY_BYTES);
+    for link in dataplane::host::links().await.unwrap_or_default() {
+        if core.has(&link.name) && link.mtu < needed {
+            warn!(
+                event = "TANDEM-RELAY-MTU",
+                interface = link.name,
+                mtu = link.mtu,
+                needed,
+                "full-size packets cannot be relayed, so downloads stall for some seconds after a failover; raise the MTU of the core links"
+            );
+        }
+    }
+}
+
+/// Runs until the store stops.
+pub(crate) async fn run(context: NodeContext) {
+    let is_routed = context.has_kernel() && context.config.core().is_routed();
+    let (Some(plane), Some(mut programmed)) =
+        (context.dataplane.clone().filter(|_| is_routed), context.programmed.clone())
+    else {
+        return;
+    };
+    check_mtu(context.config.core()).await;
+    let (mut lease, mut links) = (context.lease.status(), LinkEvents::open().ok());
+    let (mut installed, mut repair_at, mut logged) = (None, clock::now(), None);
+    loop {
+        let state = context.store.state();
+        let (wanted, seen, applied) = (desired(&context, &state), version(&state), state.applied());
+        drop(state);
+        if installed.as_ref() != Some(&wanted) || clock::now() >= repair_at {
+            // A new group needs its slot first.
+            let caught_up = async { programmed.wait_for(|at| *at >= applied).await.is_ok() };
+            let is_current = tokio::time::timeout(CHECK_INTERVAL, caught_up).await == Ok(true);
+            let problem =
+                plane.set_routed_groups(&wanted).await.err().map(|error| error.to_string());
+            if let Some(why) = problem.as_ref().filter(|_| problem != logged) {
+                warn!(
+                    event = "TANDEM-ROUTE-REFUSED",
+                    why, "cannot program the routed core; retrying"
+                );
+            }
+            installed = (is_current && problem.is_none()).then_some(wanted);
+            (repair_at, logged) = (clock::now() + REPAIR_INTERVAL, problem);
+        }
+        tokio::select! {
+            committed = replaced(&context.store, seen) => if committed.is_err() { return },
+            changed = lease.changed() => if changed.is_err() { return },
+            // The kernel deletes the routes of an interface that goes down.
+            () = crate::routing::interfaces::link_changed(&mut links) => installed = None,
+            () = clock::until(Some(clock::now() + CHECK_INTERVAL)) => {}
+        }
+    }
+}

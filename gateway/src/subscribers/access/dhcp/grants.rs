@@ -1,0 +1,147 @@
+//! Turns a DHCP server's commits and RADIUS grants into operations of the Raft log.
+
+use super::LEASE_S_MIN;
+use crate::subscribers::access::host_logins::lease_of;
+use crate::subscribers::access::login::Grant;
+use dhcp::wire::{Message, code};
+use dhcp::{ClientKey, Commit};
+use model::{
+    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
+    SessionKind,
+};
+use raft_store::{LEVEL_ACCESS, LeaseGrant, SessionOp, State};
+use std::net::Ipv4Addr;
+
+pub(super) fn ops(
+    request: Commit,
+    pool: &Pool,
+    grant: Option<&Grant>,
+    state: &State,
+) -> Vec<SessionOp> {
+    match request {
+        Commit::Grant { key, router, address, hostname, relay_info, lease_s } => {
+            let grant = grant.filter(|_| state.level() >= LEVEL_ACCESS);
+            // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
+            let login = lease_of(state, pool.group, &key.attachment)
+                .filter(|session| grant.is_none() && session.authorisation.is_some());
+            vec![SessionOp::LeaseGrant(LeaseGrant {
+                attachment: key.attachment,
+                client_id: key.client_id,
+                hostname,
+                relay_info,
+                address: Some(address),
+                lease_s,
+                pool: Some(pool.name.clone()),
+                rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)).or_else(
+                    || {
+                        // The rate of a plan is derived again.
+                        let policy = &login?.policy;
+                        policy
+                            .own_rate
+                            .or(login.filter(|_| policy.plan.is_none()).map(|session| session.rate))
+                    },
+                ),
+                authorisation: grant
+                    .map(|grant| Box::new(grant.authorisation.clone()))
+                    .or_else(|| login?.authorisation.clone()),
+                // Relayed pools have no IPv6, even if RADIUS assigns it.
+                ipv6: grant
+                    .filter(|_| router.is_none())
+                    .and_then(|grant| grant.ipv6.clone())
+                    .map(Box::new),
+                router,
+            })]
+        }
+        Commit::Renew { session, lease_s } => vec![SessionOp::LeaseRenew { session, lease_s }],
+        // The DHCPv6 lease is independent and often held by another client program, so keep the session and its
+        // address.
+        Commit::Release { session } if stays_for_ipv6(session, state) => {
+            vec![SessionOp::LeaseRenew { session, lease_s: LEASE_S_MIN }]
+        }
+        Commit::Release { session } => {
+            vec![SessionOp::Down { session, reason: DownReason::UserRequest }]
+        }
+        // The state machine ends any session on the address.
+        Commit::Decline { address, .. } => {
+            vec![SessionOp::Decline { address, pool: pool.name.clone() }]
+        }
+    }
+}
+
+/// Returns whether a session outlives its DHCPv4 release: it has a DHCPv6 lease, and its address is not reserved for
+/// another client.
+fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
+    state.session(session).is_some_and(|session| {
+        let client = DhcpClient::at(session.attachment, &session.kind);
+        session.ipv6.as_ref().is_some_and(|ipv6| ipv6.lease.is_some())
+            && !state.is_reserved_for_other(session.address, client.as_ref())
+    })
+}
+
+/// Returns whether a message comes from a different access line than the client's session.
+pub(super) fn has_moved(session: &Session, payload: &[u8]) -> bool {
+    let message = Message::decode(payload).ok();
+    let relay_info = message.as_ref().and_then(|message| message.options.get(code::RELAY_INFO));
+    session.agent_ids().is_other_line(&AgentIds::of_relay_info(relay_info.unwrap_or_default()))
+}
+
+/// Returns the session of the line's previous device, if it still holds the address that RADIUS assigns to the line.
+pub(super) fn replaced_session(
+    grant: Option<&Grant>,
+    key: &ClientKey,
+    address: Ipv4Addr,
+    state: &State,
+) -> Option<SessionId> {
+    let grant = grant.filter(|grant| grant.address == Some(address))?;
+    let holder = state.session_by_address(address)?;
+    let name = &holder.authorisation.as_ref()?.username;
+    let is_previous = matches!(holder.kind, SessionKind::Dhcp(_))
+        && holder.attachment != key.attachment
+        && *name == grant.authorisation.username;
+    is_previous.then_some(holder.id)
+}
+
+/// Returns the counter label and the reason if a client cannot have the address that RADIUS assigns. Offering it would fail
+/// repeatedly.
+pub(super) fn address_problem(
+    grant: &Grant,
+    host: &Attachment,
+    pool: &Pool,
+    state: &State,
+) -> Option<(&'static str, String)> {
+    let address = grant.address?;
+    let is_in_pool = state
+        .ipoe_pool_of(address)
+        .is_some_and(|own| own.name == pool.name || pool.leads_to(address.into()));
+    if !is_in_pool && (pool.is_routed() || !state.is_external(address)) {
+        return Some((
+            "address_outside_pool",
+            format!(
+                "{address}, which RADIUS gives, is not available to this client's group and service"
+            ),
+        ));
+    }
+    let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
+    let is_other = holder
+        .authorisation
+        .as_ref()
+        .is_none_or(|given| given.username != grant.authorisation.username);
+    is_other.then(|| {
+        ("address_taken", format!("{address}, which RADIUS gives, is that of {}", holder.username))
+    })
+}
+
+/// Returns the operation that moves a session into or out of a provisional admission.
+pub(super) fn reauthorisation(
+    session: &Session,
+    grant: &Grant,
+    state: &State,
+) -> Option<SessionOp> {
+    let has_changed =
+        session.authorisation.as_ref()?.terms.result != grant.authorisation.terms.result;
+    has_changed.then(|| SessionOp::Reauthorise {
+        session: session.id,
+        rate: grant.rate(session.group, GroupService::Dhcp, state),
+        authorisation: Box::new(grant.authorisation.clone()),
+    })
+}

@@ -1,0 +1,139 @@
+//! Admits new DHCP clients while no RADIUS server responds, if `radius.on_timeout` says so.
+//!
+//! A server's last reply for a client lives on in the session that it authorised. Every data node remembers ended
+//! sessions from the change feed, so the replies survive a failover, but not a restart of all data nodes.
+
+use super::Radius;
+use crate::subscribers::access::{Grant, LoginRequest};
+use api::types::config::OnTimeout;
+use model::{
+    Attachment, Authorisation, GroupService, Ipv6Request, LoginResult, Session, SessionId,
+    SessionKind, Terms,
+};
+use raft_store::Change;
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+/// Maximum number of remembered sessions. The one that started first is dropped.
+const SESSIONS_MAX: usize = 131_072;
+
+/// The last authorised session of each DHCP client.
+#[derive(Default)]
+pub(super) struct LastReplies {
+    by_host: BTreeMap<Attachment, Arc<Session>>,
+    by_age: BTreeMap<SessionId, Attachment>,
+}
+
+impl LastReplies {
+    fn remove(&mut self, host: &Attachment) {
+        self.by_host.remove(host).map(|old| self.by_age.remove(&old.id));
+    }
+
+    fn insert(&mut self, session: &Arc<Session>) {
+        self.remove(&session.attachment);
+        self.by_age.insert(session.id, session.attachment);
+        self.by_host.insert(session.attachment, session.clone());
+        if let Some(oldest) =
+            self.by_age.values().next().copied().filter(|_| self.by_age.len() > SESSIONS_MAX)
+        {
+            self.remove(&oldest);
+        }
+    }
+}
+
+/// Remembers ended DHCP sessions for the life of the daemon.
+pub(super) async fn remember(radius: Arc<Radius>) {
+    let (store, mut setup) = (&radius.context.store, radius.setup.subscribe());
+    let is_wanted = |setup: &Arc<super::Setup>| setup.config.on_timeout == OnTimeout::LastReply;
+    while setup.wait_for(is_wanted).await.is_ok() && store.status().has_changed().is_ok() {
+        let Ok(mut feed) = store.changes(store.state().applied()) else { continue };
+        while let Ok(batch) = feed.next().await {
+            if !is_wanted(&setup.borrow()) {
+                *radius.last_replies() = LastReplies::default();
+                break;
+            }
+            for change in &batch.changes {
+                if let Change::SessionDown { session, .. } = change
+                    && session.authorisation.is_some()
+                    && matches!(session.kind, SessionKind::Dhcp(_))
+                {
+                    radius.last_replies().insert(session);
+                }
+            }
+        }
+    }
+}
+
+impl Radius {
+    fn last_replies(&self) -> MutexGuard<'_, LastReplies> {
+        self.last_replies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets the last reply for a client that a server has now rejected.
+    pub(super) fn forget_reply(&self, host: &Attachment) {
+        self.last_replies().remove(host);
+    }
+
+    /// Returns the provisional grant for a login that no server has answered. A client that has a session keeps that.
+    pub(super) fn fallback(&self, request: &LoginRequest) -> Option<Grant> {
+        let (setup, state) = (self.setup.borrow().clone(), self.context.store.state());
+        let has_session = state.groups().any(|group| {
+            state.sessions_by_attachment(group.id, &request.attachment).next().is_some()
+        });
+        if request.service != GroupService::Dhcp
+            || setup.config.on_timeout == OnTimeout::Refuse
+            || has_session
+        {
+            return None;
+        }
+        let last = self.last_replies().by_host.get(&request.attachment).cloned();
+        let mut grant = match last.filter(|last| !last.agent_ids().is_other_line(&request.agent)) {
+            Some(last) => Grant {
+                address: Some(last.address)
+                    .filter(|address| state.session_by_address(*address).is_none()),
+                ..last_grant(&last, &request.names)
+            },
+            None => {
+                let terms =
+                    Terms { plan: Some(setup.config.timeout_plan.clone()?), ..Terms::default() };
+                Grant {
+                    authorisation: Authorisation { terms, ..request.names.clone() },
+                    ..Grant::default()
+                }
+            }
+        };
+        let terms = &mut grant.authorisation.terms;
+        terms.session_timeout_s = Some(setup.config.retry_s());
+        if terms.result == LoginResult::Accepted {
+            terms.result = LoginResult::Unanswered;
+        }
+        Some(grant)
+    }
+}
+
+/// Returns what a session was granted, apart from its IPv4 address, for a new one with the identifiers `names`.
+fn last_grant(last: &Session, names: &Authorisation) -> Grant {
+    let Authorisation { username, terms, dns, routes, dns_v6, dhcp, .. } =
+        last.authorisation.as_deref().cloned().unwrap_or_default();
+    Grant {
+        authorisation: Authorisation {
+            username,
+            terms,
+            dns,
+            routes,
+            dns_v6,
+            dhcp,
+            ..names.clone()
+        },
+        down_bps: last.policy.own_rate.map(|rate| rate.down_bps),
+        up_bps: last.policy.own_rate.map(|rate| rate.up_bps),
+        pool: Some(last.pool.clone()),
+        ipv6: last.ipv6.as_ref().map(|ipv6| Ipv6Request {
+            pool: Some(ipv6.pool.clone()),
+            link: ipv6.link,
+            address: ipv6.address,
+            delegated: ipv6.delegated,
+        }),
+        ..Grant::default()
+    }
+}

@@ -1,0 +1,32 @@
+//! The assignment log: who had which address, prefix and port block, and when.
+//!
+//! Every node writes the same records to its own disk, from the change feed. One data node sends them from there to the
+//! collectors. The design is in docs/internals/adr/0015-assignment-log.md.
+
+mod export;
+mod files;
+mod ipfix;
+mod record;
+mod search;
+mod syslog;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use record::Resource;
+pub use search::{search, search_here};
+
+use gateway::context::NodeContext;
+use std::path::PathBuf;
+
+/// Starts the writer and the exporters.
+pub(crate) fn start(context: &NodeContext) {
+    tokio::spawn(writer::run(context.clone()));
+    for format in [export::Format::Syslog, export::Format::Ipfix] {
+        tokio::spawn(export::run(context.clone(), format));
+    }
+}
+
+fn directory(context: &NodeContext) -> PathBuf {
+    context.config.data_dir.join("assignments")
+}

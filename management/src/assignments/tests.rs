@@ -1,0 +1,241 @@
+use super::export::Tail;
+use super::record::{Kind, Line, Record, Resource};
+use super::search::search_files;
+use super::writer::Writer;
+use super::{files, syslog};
+use api::types::address::NatHolders;
+use api::types::config::AssignmentLogConfig;
+use gateway::peer::request::Assignments;
+use model::{
+    Attachment, DhcpSession, DownReason, GroupId, NatBlock, Rate, Revision, Session, SessionId,
+    SessionIpv6, SessionKind, UnixMs,
+};
+use raft_store::{Change, ChangeBatch, State};
+use std::io::Write as _;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tempfile::TempDir;
+
+const DAY_S: u64 = 86_400;
+/// A midnight.
+const START_S: u64 = 20_000 * DAY_S;
+
+/// Returns session `id` of subscriber `n`, with an address, a port block and a delegated prefix.
+fn session(id: u64, n: u16, name: &str) -> Arc<Session> {
+    let lease = DhcpSession {
+        client_id: vec![],
+        hostname: String::new(),
+        relay_info: b"\x01\x03olt".to_vec(),
+        expires_at: UnixMs(0),
+        router: None,
+        disallowed: false,
+    };
+    let first_port = 1024 * (n % 60 + 1);
+    let ipv6 = SessionIpv6 {
+        delegated: format!("2001:db8:{n:x}::/56").parse().ok(),
+        ..SessionIpv6::new("pool")
+    };
+    Arc::new(Session {
+        id: SessionId(id),
+        group: GroupId(1),
+        attachment: Attachment::UNKNOWN,
+        kind: SessionKind::Dhcp(lease),
+        username: name.to_owned(),
+        address: Ipv4Addr::from_bits(0x6440_0000 + u32::from(n)),
+        pool: "pool".to_owned(),
+        rate: Rate::default(),
+        nat: Some(NatBlock {
+            public: Ipv4Addr::from_bits(0xcb00_7100 + u32::from(n / 60)),
+            first_port,
+            last_port: first_port + 1023,
+        }),
+        extra_blocks: Vec::new(),
+        authorisation: None,
+        ipv6: Some(Box::new(ipv6)),
+        policy: Default::default(),
+        started_at: UnixMs(0),
+        created: Revision(0),
+        modified: Revision(0),
+    })
+}
+
+fn down(session: Arc<Session>) -> Change {
+    Change::SessionDown { session, reason: DownReason::UserRequest }
+}
+
+struct Log {
+    dir: TempDir,
+    writer: Writer,
+    config: AssignmentLogConfig,
+}
+
+impl Log {
+    fn new() -> Self {
+        let dir = TempDir::new().unwrap();
+        let mut log = Self {
+            writer: Writer::open(dir.path()).unwrap(),
+            dir,
+            config: AssignmentLogConfig::default(),
+        };
+        log.write(0, []);
+        log
+    }
+
+    /// Logs an entry at `s` seconds after the start.
+    fn write(&mut self, s: u64, changes: impl Into<Vec<Change>>) {
+        let revision = Revision(self.writer.ledger.revision.0 + 1);
+        self.writer.ledger.follow(&ChangeBatch {
+            revision,
+            at: UnixMs((START_S + s) * 1000),
+            trace: None,
+            changes: changes.into(),
+        });
+        self.writer.write(&self.config).unwrap();
+    }
+
+    fn search(&self, address: &str, port: Option<u16>, s: u64) -> NatHolders {
+        let query = Assignments { address: address.parse().unwrap(), port, at: Some(START_S + s) };
+        search_files(self.dir.path(), query, UnixMs(u64::MAX)).unwrap()
+    }
+
+    fn names(&self, address: &str, port: Option<u16>, s: u64) -> Vec<String> {
+        self.search(address, port, s).holders.into_iter().map(|holder| holder.username).collect()
+    }
+}
+
+#[test]
+fn any_address_port_and_time_gives_its_holder_across_files() {
+    let mut log = Log::new();
+    log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
+    log.write(DAY_S + 5, []);
+    log.write(2 * DAY_S + 5, []);
+    log.write(
+        2 * DAY_S + 50,
+        [down(session(1, 7, "ann")), Change::SessionUp(session(2, 7, "bob"))],
+    );
+    log.write(3 * DAY_S, []);
+    assert_eq!(files::list(log.dir.path()).unwrap().len(), 4);
+    for (address, port) in
+        [("100.64.0.7", None), ("203.0.113.0", Some(8200)), ("2001:db8:7:ff::1", Some(1))]
+    {
+        let rows = [
+            (9, None),
+            (10, Some("ann")),
+            (DAY_S + 5, Some("ann")),
+            (2 * DAY_S + 49, Some("ann")),
+            (2 * DAY_S + 50, Some("bob")),
+        ];
+        for (s, want) in rows {
+            assert_eq!(log.names(address, port, s), Vec::from_iter(want), "{address} at {s}");
+        }
+    }
+    assert_eq!(log.names("203.0.113.0", Some(8191), 20), [""; 0]);
+    let found = log.search("100.64.0.7", None, DAY_S + 60);
+    let holder = &found.holders[0];
+    assert_eq!(
+        (found.complete, holder.from, holder.lasted_longer, &*holder.circuit_id),
+        (true, START_S + 10, true, "olt")
+    );
+}
+
+#[test]
+fn a_crash_in_a_write_loses_and_repeats_nothing() {
+    let mut log = Log::new();
+    log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
+    let unmarked = Line::Record(Record::assign(
+        &session(2, 8, "bob"),
+        Resource::all_of(&session(2, 8, "bob")),
+        UnixMs(0),
+        Revision(3),
+    ));
+    let path = &files::list(log.dir.path()).unwrap()[0].path;
+    write!(std::fs::File::options().append(true).open(path).unwrap(), "{unmarked}\nrelease\t17")
+        .unwrap();
+    log.writer = Writer::open(log.dir.path()).unwrap();
+    assert_eq!(log.writer.ledger.revision, Revision(2));
+    log.write(
+        20,
+        [Change::SessionUp(session(2, 8, "bob")), Change::SessionChanged(session(1, 7, "ann"))],
+    );
+    log.write(DAY_S, [down(session(1, 7, "ann"))]);
+    log.write(DAY_S + 9, [down(session(2, 8, "bob"))]);
+    for (after, skipped) in [(0, 0), (2, 1), (4, 3)] {
+        let mut tail = Tail::new(log.dir.path().to_owned(), Revision(after));
+        tail.read().unwrap();
+        let read: Vec<_> =
+            tail.ready.iter().map(|record| (record.kind, &*record.username)).collect();
+        let all = [
+            (Kind::Assign, "ann"),
+            (Kind::Assign, "bob"),
+            (Kind::Release, "ann"),
+            (Kind::Release, "bob"),
+        ];
+        assert_eq!((&read[..], tail.revision), (&all[skipped..], Revision(5)));
+    }
+}
+
+#[test]
+fn a_gap_and_deleted_files_are_not_passed_off_as_complete() {
+    let mut log = Log::new();
+    log.config.days = 2;
+    log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
+    let mut state = State::new();
+    let entry = raft_store::Entry {
+        at: UnixMs((START_S + 100) * 1000),
+        client: None,
+        trace: None,
+        command: raft_store::Command::Expire,
+    };
+    state.apply(Revision(50), &entry);
+    log.writer.ledger.skip_to(&state);
+    log.write(200, []);
+    assert_eq!(
+        [5, 50, 150].map(|s| log.search("100.64.0.7", None, s).complete),
+        [true, false, true]
+    );
+    assert_eq!([50, 150].map(|s| log.names("100.64.0.7", None, s).len()), [1, 0]);
+    (1..=3).for_each(|day| log.write(day * DAY_S, []));
+    let found = log.search("100.64.0.7", None, 5);
+    assert_eq!((found.complete, found.logged_since), (false, Some(START_S + DAY_S)));
+}
+
+#[test]
+fn a_subscribers_text_stays_in_its_field() {
+    let hostile = session(1, 7, "a\tb\nmark\t1\t1 \"] user=\"x");
+    let record = Record::assign(&hostile, Resource::all_of(&hostile), UnixMs(1500), Revision(1));
+    let line = Line::Record(record.clone());
+    assert_eq!(Line::parse(&line.to_string()), Some(line));
+    let message = String::from_utf8(syslog::messages(&record, "bng 1").remove(0)).unwrap();
+    let start = r#"<134>1 1970-01-01T00:00:01.500Z bng1 tandem - assign [assignment@32473 assigned="100.64.0.7" user="a\\tb"#;
+    assert!(message.starts_with(start) && message.contains(r#" \"\] user=\"x" "#), "{message}");
+}
+
+/// Prints the time of the search, for a release build. It reads one file, so one day stands for any number of them.
+#[test]
+#[expect(clippy::print_stdout, reason = "the result of the benchmark")]
+fn a_holder_is_found_in_a_day_of_50000_subscribers() {
+    let (mut log, subscribers) = (Log::new(), 50_000_u16);
+    let nth = |id: u64| {
+        session(
+            id,
+            u16::try_from(id % u64::from(subscribers)).unwrap(),
+            &format!("customer{id}@isp.example"),
+        )
+    };
+    log.write(1, (0..subscribers.into()).map(|id| Change::SessionUp(nth(id))).collect::<Vec<_>>());
+    // 5 % reconnect each hour.
+    for id in 0..60_000 {
+        log.write(
+            DAY_S + id * DAY_S / 60_000,
+            [down(nth(id)), Change::SessionUp(nth(id + u64::from(subscribers)))],
+        );
+    }
+    log.write(2 * DAY_S, []);
+    let started = gateway::clock::now();
+    assert_eq!(log.names("203.0.113.9", Some(5000), DAY_S + 40_000).len(), 1);
+    let (ms, bytes) = (
+        gateway::clock::now().since(started).as_millis(),
+        files::list(log.dir.path()).unwrap()[1].bytes(),
+    );
+    println!("{{\"search_ms\":{ms},\"day_bytes\":{bytes}}}");
+}

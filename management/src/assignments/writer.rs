@@ -1,0 +1,299 @@
+//! Writes the assignment log from the change feed.
+//!
+//! Every write ends with a mark. After a crash the file is cut back to its last mark, and the feed is followed from
+//! there. If the feed no longer has that revision, the log gets a gap and is brought in line with the state.
+
+use super::files::{self, Segment};
+use super::record::{Kind, Line, Record, Resource};
+use api::types::config::AssignmentLogConfig;
+use futures::FutureExt as _;
+use gateway::context::NodeContext;
+use gateway::settings::running;
+use model::{Revision, Session, SessionId, UnixMs};
+use raft_store::{Change, ChangeBatch, State};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tracing::{error, warn};
+
+/// Time between writes.
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
+/// Time after which entries without assignments get a mark.
+const MARK_INTERVAL_MS: u64 = 5_000;
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+const DAY_MS: u64 = 86_400_000;
+/// A file ends with the UTC day, or after this many bytes of events. A search reads one file.
+const EVENT_BYTES_MAX: u64 = 32 << 20;
+
+/// The assignments that exist, and the lines that have yet to be written.
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// Each session's records, with the resources that it still has.
+    open: BTreeMap<SessionId, Vec<Record>>,
+    unwritten: String,
+    /// The last entry that has been handled.
+    at: UnixMs,
+    pub(super) revision: Revision,
+}
+
+impl Ledger {
+    fn apply(&mut self, record: Record) {
+        let id = record.session_id();
+        let open = self.open.entry(id).or_default();
+        if record.kind == Kind::Release {
+            open.iter_mut()
+                .for_each(|held| held.resources.retain(|one| !record.resources.contains(one)));
+            open.retain(|held| !held.resources.is_empty());
+        } else {
+            open.push(record);
+        }
+        if open.is_empty() {
+            self.open.remove(&id);
+        }
+    }
+
+    fn push(&mut self, line: Line) {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(self.unwritten, "{line}");
+        if let Line::Record(record) = line {
+            self.apply(record);
+        }
+    }
+
+    /// Releases what a session has besides `kept`.
+    fn release(&mut self, id: SessionId, kept: &[Resource], at: UnixMs) {
+        let Some(open) = self.open.get(&id) else { return };
+        let resources: Vec<_> = open
+            .iter()
+            .flat_map(|held| &held.resources)
+            .filter(|one| !kept.contains(one))
+            .copied()
+            .collect();
+        if let Some(held) = open.last().filter(|_| !resources.is_empty()) {
+            self.push(Line::Record(Record {
+                kind: Kind::Release,
+                at,
+                revision: self.revision,
+                resources,
+                ..held.clone()
+            }));
+        }
+    }
+
+    /// Records how a session's resources differ from those on record.
+    fn update(&mut self, session: &Session, at: UnixMs) {
+        let mut resources = Resource::all_of(session);
+        self.release(session.id, &resources, at);
+        let open = self.open.get(&session.id).map_or(&[][..], Vec::as_slice);
+        resources.retain(|one| !open.iter().any(|held| held.resources.contains(one)));
+        if !resources.is_empty() {
+            self.push(Line::Record(Record::assign(session, resources, at, self.revision)));
+        }
+    }
+
+    pub(super) fn follow(&mut self, batch: &ChangeBatch) {
+        (self.at, self.revision) = (self.at.max(batch.at), batch.revision);
+        for change in &batch.changes {
+            if let Change::SessionUp(session) | Change::SessionChanged(session) = change {
+                self.update(session, batch.at);
+            } else if let Change::SessionDown { session, .. } = change {
+                self.release(session.id, &[], batch.at);
+            }
+        }
+    }
+
+    /// Skips to `state`. Times come from the state's history, or else are the widest that the gap allows.
+    pub(super) fn skip_to(&mut self, state: &State) {
+        let from = self.at;
+        (self.at, self.revision) = (from.max(state.time()), state.applied());
+        self.push(Line::Gap(from, self.at));
+        let is_running = |held: &Record| {
+            state.session(held.session_id()).is_some_and(|s| s.accounting_id() == held.session)
+        };
+        let ended =
+            self.open.values().filter_map(|open| open.last()).filter(|held| !is_running(held));
+        let end = |held: &Record| {
+            let past =
+                state.past_sessions_of(&held.username).find(|past| past.id == held.session_id());
+            (held.session_id(), past.map_or(self.at, |past| past.ended_at))
+        };
+        for (id, at) in ended.map(end).collect::<Vec<_>>() {
+            self.release(id, &[], at);
+        }
+        for session in state.sessions() {
+            self.update(
+                session,
+                if self.open.contains_key(&session.id) { from } else { session.started_at },
+            );
+        }
+    }
+}
+
+/// The log of one node.
+pub(super) struct Writer {
+    directory: PathBuf,
+    pub(super) ledger: Ledger,
+    /// The newest file, and the bytes of events in it.
+    current: Option<(Segment, File, u64)>,
+    marked_at: UnixMs,
+}
+
+impl Writer {
+    /// Reads the newest file, up to its last mark.
+    pub(super) fn open(directory: &Path) -> io::Result<Self> {
+        let mut this = Self {
+            directory: directory.to_owned(),
+            ledger: Ledger::default(),
+            current: None,
+            marked_at: UnixMs(0),
+        };
+        let Some(segment) = files::list(directory)?.pop() else { return Ok(this) };
+        let (mut reader, mut unmarked, mut marks) = (segment.read()?, Vec::new(), None);
+        loop {
+            match reader.next_line() {
+                Ok(Some(Line::Record(record))) => unmarked.push(record),
+                Ok(Some(Line::Mark(at, revision))) => {
+                    unmarked.drain(..).for_each(|record| this.ledger.apply(record));
+                    (this.ledger.at, this.ledger.revision, this.marked_at) = (at, revision, at);
+                    marks = Some((marks.map_or(reader.bytes, |(first, _)| first), reader.bytes));
+                }
+                Ok(Some(Line::Gap(..))) => {}
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                // A damaged line may be followed by good ones, which must stay.
+                Err(_) => {}
+                Ok(None) => break,
+            }
+        }
+        if let (Some((first, last)), Ok(file)) =
+            (marks, File::options().append(true).open(&segment.path))
+        {
+            file.set_len(last)?;
+            this.current = Some((segment, file, last - first));
+        }
+        Ok(this)
+    }
+
+    /// Writes what the ledger has, starts a new file if one is due, and applies the limits. Blocks.
+    pub(super) fn write(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
+        let Ledger { at, revision, .. } = self.ledger;
+        let has_events = !self.ledger.unwritten.is_empty();
+        if !has_events && at.0 < self.marked_at.0 + MARK_INTERVAL_MS {
+            return Ok(());
+        }
+        self.ledger.push(Line::Mark(at, revision));
+        let text = std::mem::take(&mut self.ledger.unwritten);
+        self.marked_at = at;
+        let Some((segment, file, bytes)) = &mut self.current else {
+            let (segment, file) = Segment::create(&self.directory, at, revision, &text)?;
+            self.current = Some((segment, file, 0));
+            return Ok(());
+        };
+        file.write_all(text.as_bytes())?;
+        *bytes += u64::try_from(text.len()).map_err(io::Error::other)?;
+        if has_events {
+            file.sync_data()?;
+        }
+        let is_due = *bytes > EVENT_BYTES_MAX || at.0 / DAY_MS > segment.start.0 / DAY_MS;
+        if is_due && at.as_secs() > segment.start.as_secs() { self.rotate(config) } else { Ok(()) }
+    }
+
+    fn rotate(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
+        let Ledger { at, revision, open, .. } = &self.ledger;
+        let holds = open
+            .values()
+            .flatten()
+            .map(|held| Line::Record(Record { kind: Kind::Hold, ..held.clone() }));
+        let text: String =
+            holds.chain([Line::Mark(*at, *revision)]).map(|line| line.to_string() + "\n").collect();
+        let (segment, file) = Segment::create(&self.directory, *at, *revision, &text)?;
+        self.current = Some((segment, file, 0));
+        let all = files::list(&self.directory)?;
+        let finished = all.split_last().map_or(&[][..], |(_, finished)| finished);
+        finished.iter().try_for_each(Segment::compress)?;
+        // Leave room for the new file to grow.
+        let mut bytes = all.iter().map(Segment::bytes).sum::<u64>() + EVENT_BYTES_MAX;
+        for (segment, next) in all.iter().zip(all.iter().skip(1)) {
+            let is_old = next.start.0 + u64::from(config.days) * DAY_MS <= at.0;
+            if !is_old && bytes <= u64::from(config.size_mb) * 1_000_000 {
+                break;
+            } else if !is_old {
+                let (until, size_mb) = (api::types::timestamp(next.start), config.size_mb);
+                warn!(
+                    event = "TANDEM-ASSIGNMENT-LOG-FULL",
+                    until,
+                    size_mb,
+                    "assignment records are deleted before their time; raise assignment_log.size_mb"
+                );
+            }
+            bytes = bytes.saturating_sub(segment.bytes());
+            segment.remove()?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs blocking work that may fail.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+/// Writes the log until the store stops.
+pub(super) async fn run(context: NodeContext) {
+    let (status, mut has_failed) = (context.store.status(), false);
+    while status.has_changed().is_ok() {
+        // Below, a log that is ahead of the state means a restored backup. So the state must be current.
+        if context.store.read_index().await.is_err() {
+            tokio::time::sleep(WRITE_INTERVAL).await;
+            continue;
+        }
+        if let Err(error) = follow(&context, &mut has_failed).await
+            && !std::mem::replace(&mut has_failed, true)
+        {
+            let directory = super::directory(&context);
+            error!(event = "TANDEM-ASSIGNMENT-LOG-FAILED", %error, directory = %directory.display(), "cannot write the assignment log; retrying");
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Returns when the log is turned off, or the store stops.
+async fn follow(context: &NodeContext, has_failed: &mut bool) -> io::Result<()> {
+    let (store, directory) = (&context.store, super::directory(context));
+    let config = || running(&store.state()).config.assignment_log.clone();
+    if config().days == 0 {
+        return blocking(move || files::list(&directory)?.iter().try_for_each(Segment::remove))
+            .await;
+    }
+    let mut writer = blocking(move || Writer::open(&directory)).await?;
+    let is_usable = writer.current.is_some() && writer.ledger.revision <= store.state().applied();
+    let mut feed = store.changes(writer.ledger.revision).ok().filter(|_| is_usable);
+    while config().days > 0 && store.status().has_changed().is_ok() {
+        let (config, mut batches) = (config(), Vec::new());
+        while let Some(next) = feed.as_mut().and_then(|feed| feed.next().now_or_never()) {
+            match next {
+                Ok(batch) => batches.push(batch),
+                Err(_) => feed = None,
+            }
+        }
+        let state = feed.is_none().then(|| store.state());
+        if let Some(state) = &state {
+            feed = store.changes(state.applied()).ok();
+        }
+        if state.is_some() || !batches.is_empty() {
+            let work = move || {
+                batches.iter().for_each(|batch| writer.ledger.follow(batch));
+                state.iter().for_each(|state| writer.ledger.skip_to(state));
+                writer.write(&config).map(|()| writer)
+            };
+            writer = blocking(work).await?;
+            *has_failed = false;
+        }
+        tokio::time::sleep(WRITE_INTERVAL).await;
+    }
+    Ok(())
+}

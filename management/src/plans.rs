@@ -1,0 +1,42 @@
+//! Keeps the replicated plans in line with their schedules.
+//!
+//! A commit writes the plans itself. The state machine knows no time zones, so the leader writes them again whenever a
+//! schedule begins or ends.
+
+use gateway::context::NodeContext;
+use gateway::settings::{RUNNING, running, version};
+use model::Collection;
+use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_PLANS};
+use std::time::Duration;
+use tracing::debug;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until the store stops.
+pub(crate) async fn run(context: NodeContext) {
+    let (store, status) = (&context.store, context.store.status());
+    while status.has_changed().is_ok() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let state = store.state();
+        let is_leader = status.borrow().leader == Some(context.me);
+        let Some(version) = version(&state).filter(|_| is_leader && state.level() >= LEVEL_PLANS)
+        else {
+            continue;
+        };
+        let running = running(&state);
+        let plans = running.config.plans_at(store.now());
+        if plans == *state.plans() || running.unsupported().is_some() {
+            continue;
+        }
+        // A commit may get there first.
+        let unchanged = DocumentOp::Check {
+            collection: Collection::Config,
+            key: RUNNING.to_owned(),
+            expect: Expect::Revision(version),
+        };
+        let batch = DocumentBatch { ops: vec![unchanged], also: vec![Command::PutPlans(plans)] };
+        if let Err(error) = store.propose(Command::Documents(batch)).await {
+            debug!(%error, "cannot apply a plan's schedule; retrying");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Service plans, and the policy that they give a session.
+
+use crate::{Ipv4Net, Rate, Session, VlanSet};
+use serde::{Deserialize, Serialize};
+
+/// Peak rates that a subscriber may use for a limited time after a pause. A peak of 0 is no burst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Burst {
+    /// Peak download rate.
+    pub down_bps: u64,
+    /// Peak upload rate.
+    pub up_bps: u64,
+    /// How long a download can stay at its peak.
+    pub down_ms: u32,
+    /// How long an upload can stay at its peak.
+    pub up_ms: u32,
+}
+
+/// Limits on a traffic volume. 0 is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quota {
+    /// Limit on both directions together.
+    pub total_bytes: u64,
+    /// Limit on the download.
+    pub down_bytes: u64,
+    /// Limit on the upload.
+    pub up_bytes: u64,
+}
+
+impl Quota {
+    /// Whether this traffic has reached one of the limits.
+    #[must_use]
+    pub fn is_used_up(self, down_bytes: u64, up_bytes: u64) -> bool {
+        let total_bytes = down_bytes.saturating_add(up_bytes);
+        [(total_bytes, self.total_bytes), (down_bytes, self.down_bytes), (up_bytes, self.up_bytes)]
+            .into_iter()
+            .any(|(used, limit)| limit > 0 && used >= limit)
+    }
+}
+
+/// A service plan as it applies now: its schedule has been evaluated.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The name by which customers, pools and RADIUS attributes refer to it.
+    pub name: String,
+    /// Download rate; `None` is the pool's.
+    pub down_bps: Option<u64>,
+    /// Upload rate; `None` is the pool's.
+    pub up_bps: Option<u64>,
+    /// Burst above those rates.
+    pub burst: Option<Burst>,
+    /// Pools for new sessions. The first that belongs to the session's group and service is used.
+    pub pools: Vec<String>,
+    /// Firewall aliases that its sessions are members of.
+    pub filters: Vec<String>,
+    /// Whether its sessions are in the walled garden.
+    pub is_restricted: bool,
+    /// Rates of a session that has used up its quota. Without them the session is restricted.
+    pub over_quota_rate: Option<Rate>,
+}
+
+impl Plan {
+    /// Returns the plan's rates, with `default` for a direction that it leaves open.
+    #[must_use]
+    pub fn rate(&self, default: Rate) -> Rate {
+        Rate {
+            down_bps: self.down_bps.unwrap_or(default.down_bps),
+            up_bps: self.up_bps.unwrap_or(default.up_bps),
+        }
+    }
+}
+
+/// The part of the configuration from which the state machine derives each session's policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlanSet {
+    /// The plans, sorted by name.
+    pub plans: Vec<Plan>,
+    /// Filter names that put a session in the walled garden.
+    pub restricting_filters: Vec<String>,
+}
+
+impl PlanSet {
+    /// Returns the plan of this name.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&Plan> {
+        self.plans.get(self.plans.binary_search_by(|plan| (*plan.name).cmp(name)).ok()?)
+    }
+}
+
+/// Which subscribers a pool takes, and what it gives them besides an address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PoolOptions {
+    /// The plan of sessions that have none of their own.
+    pub plan: Option<String>,
+    /// Whether it takes only subscribers for whom it, or one of its addresses, is named.
+    pub is_on_request: bool,
+    /// Whether its sessions are in the walled garden. Implies `is_on_request`, unless there is a selector.
+    pub is_restricted: bool,
+    /// The pool that continues this one when it is full.
+    pub next: Option<String>,
+    /// Selector: outer VLANs.
+    pub vlans: VlanSet,
+    /// Selector: PPPoE service names.
+    pub service_names: Vec<String>,
+    /// Selector: the part of the user name after `@`, in any case.
+    pub realms: Vec<String>,
+}
+
+/// What the selectors of a pool are compared with.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PoolSelection<'a> {
+    /// Outer VLAN; 0 for none.
+    pub vlan: u16,
+    /// PPPoE service name.
+    pub service_name: &'a str,
+    /// The login name.
+    pub username: &'a str,
+}
+
+impl PoolOptions {
+    /// Whether the pool is limited to certain VLANs, service names or realms.
+    #[must_use]
+    pub fn has_selector(&self) -> bool {
+        !self.vlans.is_empty() || !self.service_names.is_empty() || !self.realms.is_empty()
+    }
+
+    /// Whether the pool has selectors and the subscriber matches all of them.
+    #[must_use]
+    pub fn selects(&self, subscriber: PoolSelection<'_>) -> bool {
+        let realm = subscriber.username.rsplit_once('@').map_or("", |(_, realm)| realm);
+        let allows = |list: &[String], value: &str| {
+            list.is_empty() || list.iter().any(|one| one.eq_ignore_ascii_case(value))
+        };
+        self.has_selector()
+            && (self.vlans.is_empty() || self.vlans.contains(subscriber.vlan))
+            && allows(&self.service_names, subscriber.service_name)
+            && allows(&self.realms, realm)
+    }
+}
+
+/// Why a session is in the walled garden.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Restriction {
+    /// RADIUS rejected the login.
+    Reject,
+    /// An operator has restricted the customer.
+    Customer,
+    /// It has one of the walled garden's filters.
+    Filter,
+    /// Its plan is restricted.
+    Plan,
+    /// Its pool is restricted.
+    Pool,
+    /// It has used up its quota.
+    Quota,
+}
+
+impl Restriction {
+    /// Returns the stable name used in the API and in events.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Reject => "reject",
+            Self::Customer => "customer",
+            Self::Filter => "filter",
+            Self::Plan => "plan",
+            Self::Pool => "pool",
+            Self::Quota => "quota",
+        }
+    }
+}
+
+/// The policy of a session. The first two fields are inputs; the state machine derives the others and the session's rate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionPolicy {
+    /// Rates that RADIUS or an operator set for this session. They override a plan's.
+    pub own_rate: Option<Rate>,
+    /// Whether its quota is used up, as the active node has found.
+    pub is_over_quota: bool,
+    /// The plan in effect.
+    pub plan: Option<String>,
+    /// The burst in effect.
+    pub burst: Option<Burst>,
+    /// The plan's filters.
+    pub filters: Vec<String>,
+    /// The customer's routed networks.
+    pub routes: Vec<Ipv4Net>,
+    /// Why it is in the walled garden, if it is.
+    pub restriction: Option<Restriction>,
+}
+
+impl Session {
+    /// Returns its filters from RADIUS and from its plan.
+    pub fn filters(&self) -> impl Iterator<Item = &String> + '_ {
+        self.authorisation.iter().flat_map(|given| &given.terms.filters).chain(&self.policy.filters)
+    }
+
+    /// Returns the networks routed to it, from RADIUS and from its customer record.
+    pub fn routes(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
+        let framed = self.authorisation.iter().flat_map(|given| &given.routes);
+        framed.chain(&self.policy.routes).copied()
+    }
+}

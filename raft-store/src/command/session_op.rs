@@ -1,0 +1,174 @@
+//! The operations that a group's owner proposes for its sessions.
+
+use super::level::*;
+use super::{HostUp, LeaseGrant, LeaseIpv6, PppoeUp, SessionLimits};
+use model::{
+    AgentIds, Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId,
+};
+use std::net::Ipv4Addr;
+
+/// Session operations of one owner, applied in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionBatch {
+    /// The group of all the sessions.
+    pub group: GroupId,
+    /// The proposing node, which must own the group.
+    pub node: NodeId,
+    /// The epoch of its ownership.
+    pub epoch: Epoch,
+    /// The operations, at most [`SessionBatch::OPS_MAX`].
+    pub ops: Vec<SessionOp>,
+}
+
+impl SessionBatch {
+    /// Maximum operations per batch. Session ids are derived from the position in the batch.
+    pub const OPS_MAX: usize = 1024;
+
+    /// Returns the minimum cluster level for this batch. Operations that need a level are only created once the cluster
+    /// has reached it, so they never hold up the rest of a batch.
+    pub(super) fn level(&self) -> u32 {
+        let op_level = |op: &SessionOp| match op {
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
+                if auth.needs_level_9() =>
+            {
+                LEVEL_PLANS
+            }
+            SessionOp::PppoeUp(up) if !up.service_name.is_empty() => LEVEL_PLANS,
+            SessionOp::MarkQuota { .. }
+            | SessionOp::Reauthorise { .. }
+            | SessionOp::Down { reason: DownReason::QuotaUsedUp, .. } => LEVEL_PLANS,
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
+                if auth.nas_port.is_some() =>
+            {
+                LEVEL_CUSTOMERS
+            }
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+                if !auth.dns_v6.is_empty() =>
+            {
+                LEVEL_DNS_V6
+            }
+            SessionOp::PppoeUp(PppoeUp { agent, limits, .. })
+                if *agent != AgentIds::default() || *limits != SessionLimits::default() =>
+            {
+                LEVEL_ACCESS
+            }
+            SessionOp::LeaseGrant(LeaseGrant { router: Some(_), .. }) => LEVEL_ROUTED,
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(_), .. })
+            | SessionOp::PppoeUp(PppoeUp { ipv6: Some(_), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(_), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { rate: Some(_), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { ipv6: Some(_), .. })
+            | SessionOp::Ipv6Link { .. }
+            | SessionOp::Ipv6Lease(_)
+            | SessionOp::Ipv6Decline { .. }
+            | SessionOp::Down {
+                reason: DownReason::SessionTimeout | DownReason::IdleTimeout,
+                ..
+            } => LEVEL_ACCESS,
+            SessionOp::PppoeUp(_)
+            | SessionOp::LeaseGrant(_)
+            | SessionOp::LeaseRenew { .. }
+            | SessionOp::Down { .. }
+            | SessionOp::Decline { .. } => 0,
+            SessionOp::StaticSeen { .. } => LEVEL_POLICY,
+            SessionOp::HostUp(_) => LEVEL_HOSTS,
+        };
+        self.ops.iter().map(op_level).max().unwrap_or(0)
+    }
+}
+
+/// An operation on one session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SessionOp {
+    /// Starts a session for an authenticated PPPoE client and allocates its address.
+    PppoeUp(PppoeUp),
+    /// Grants a DHCP lease to a new or returning client.
+    LeaseGrant(LeaseGrant),
+    /// Renews a DHCP lease.
+    LeaseRenew {
+        /// The session.
+        session: SessionId,
+        /// Lease time in seconds, counted from this entry. Must not be 0.
+        lease_s: u32,
+    },
+    /// Ends a session.
+    Down {
+        /// The session.
+        session: SessionId,
+        /// The termination cause.
+        reason: DownReason,
+    },
+    /// DHCPDECLINE (RFC 2131 §4.3.3): ends the session and quarantines the address.
+    Decline {
+        /// The address.
+        address: Ipv4Addr,
+        /// Its pool.
+        pool: String,
+    },
+    /// Records the attachment at which a static subscriber was seen, or the new router of a routed DHCP subscriber.
+    StaticSeen {
+        /// Its address.
+        address: Ipv4Addr,
+        /// Where it was seen.
+        attachment: Attachment,
+    },
+    /// Records that IPv6CP opened or closed on a running PPPoE session, or that an IPv6-only host changed its
+    /// link-local address.
+    Ipv6Link {
+        /// The session.
+        session: SessionId,
+        /// The subscriber's interface identifier; `None` if IPv6CP closed.
+        interface_id: Option<u64>,
+    },
+    /// Replaces the DHCPv6 bindings of a session.
+    Ipv6Lease(LeaseIpv6),
+    /// DHCPv6 Decline: the address is in use by another host and stays blocked until the session ends.
+    Ipv6Decline {
+        /// The session.
+        session: SessionId,
+    },
+    /// Starts an IPv6-only session for an IPoE host without a DHCPv4 lease. An existing session is left unchanged.
+    HostUp(HostUp),
+    /// Records whether a session has used up its quota.
+    MarkQuota {
+        /// The session.
+        session: SessionId,
+        /// Whether it has.
+        is_used_up: bool,
+    },
+    /// Replaces the attributes of a DHCP session by those of a later login. Its identity in accounting stays.
+    Reauthorise {
+        /// The session.
+        session: SessionId,
+        /// The rates of that login, if it gave any.
+        rate: Option<Rate>,
+        /// Its other attributes.
+        authorisation: Box<Authorisation>,
+    },
+}
+
+impl SessionOp {
+    /// Returns the stable name used in metrics and traces.
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::PppoeUp(_) => "pppoe_up",
+            Self::LeaseGrant(_) => "lease_grant",
+            Self::LeaseRenew { .. } => "lease_renew",
+            Self::Down { .. } => "down",
+            Self::Decline { .. } => "decline",
+            Self::StaticSeen { .. } => "static_seen",
+            Self::Ipv6Link { .. } => "ipv6_link",
+            Self::Ipv6Lease(_) => "ipv6_lease",
+            Self::Ipv6Decline { .. } => "ipv6_decline",
+            Self::HostUp(_) => "host_up",
+            Self::MarkQuota { .. } => "mark_quota",
+            Self::Reauthorise { .. } => "reauthorise",
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Frozen encodings of plans and policies.
+
+use super::*;
+use model::{
+    Authorisation, Burst, DhcpSettings, LoginResult, Plan, Quota, Restriction, SessionPolicy,
+    StationIds, Terms,
+};
+
+const RATE: Rate = Rate { down_bps: 5, up_bps: 6 };
+const BURST: Burst = Burst { down_bps: 1, up_bps: 2, down_ms: 3, up_ms: 4 };
+
+fn names(name: &str) -> Vec<String> {
+    vec![name.to_owned()]
+}
+
+/// Returns one sample of each command and operation.
+pub(super) fn commands() -> [Command; 3] {
+    let plan = Plan {
+        name: "gold".into(),
+        down_bps: Some(7),
+        up_bps: Some(0),
+        burst: Some(BURST),
+        pools: names("homes"),
+        filters: names("kids"),
+        is_restricted: true,
+        over_quota_rate: Some(RATE),
+    };
+    let quota = Some(Quota { total_bytes: 1, down_bytes: 2, up_bytes: 3 });
+    let authorisation = Box::new(Authorisation {
+        terms: Terms {
+            plan: Some("gold".into()),
+            quota,
+            burst: Some(BURST),
+            result: LoginResult::Unanswered,
+            ..Terms::default()
+        },
+        station_ids: Some(Box::new(StationIds {
+            port_id: "a".into(),
+            calling: "b".into(),
+            called: "c".into(),
+        })),
+        dhcp: Some(DhcpSettings {
+            gateway: Some(Ipv4Addr::new(192, 0, 2, 1)),
+            prefix_len: Some(24),
+            lease_s: Some(60),
+        }),
+        ..Authorisation::default()
+    });
+    let batch = |op| {
+        Command::Sessions(SessionBatch {
+            group: GroupId(1),
+            node: NodeId(2),
+            epoch: Epoch(3),
+            ops: vec![op],
+        })
+    };
+    [
+        Command::PutPlans(PlanSet { plans: vec![plan], restricting_filters: names("late") }),
+        batch(SessionOp::MarkQuota { session: SessionId(9), is_used_up: true }),
+        batch(SessionOp::Reauthorise { session: SessionId(9), rate: Some(RATE), authorisation }),
+    ]
+}
+
+#[test]
+fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
+    let options = PoolOptions {
+        plan: Some("gold".into()),
+        is_on_request: true,
+        is_restricted: true,
+        next: Some("more".into()),
+        vlans: "100-102,7".parse().unwrap(),
+        service_names: names("fibre"),
+        realms: names("isp"),
+    };
+    let routes = vec!["192.0.2.8/29".parse().unwrap()];
+    let user = Subscriber {
+        is_restricted: true,
+        prefix: "2001:db8::/56".parse().ok(),
+        routes: routes.clone(),
+        ..Subscriber::default()
+    };
+    let commands = [Command::PutPool(Pool { options, ..pool() }), Command::PutSubscriber(user)];
+    assert!(commands.iter().chain(&self::commands()).all(|command| command.level() == LEVEL_PLANS));
+    assert_frozen(
+        commands.map(|command| (format!("with_plans.{}", command.label()), command)).into(),
+        Command::encode,
+        Command::decode,
+    );
+    let policy = SessionPolicy {
+        own_rate: Some(RATE),
+        is_over_quota: true,
+        plan: Some("gold".into()),
+        burst: Some(BURST),
+        filters: names("kids"),
+        routes,
+        restriction: Some(Restriction::Quota),
+    };
+    assert_frozen(
+        vec![("with_plans.session".to_owned(), policy)],
+        |policy| {
+            field::Field::<Option<proto::SessionPolicy>>::to_wire(policy).unwrap().encode_to_vec()
+        },
+        |bytes| field::Field::read(Some(proto::SessionPolicy::decode(bytes)?), "policy"),
+    );
+}

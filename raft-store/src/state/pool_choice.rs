@@ -1,0 +1,111 @@
+//! Which pools a new session may draw from, and which addresses it may have outside all pools.
+
+use super::State;
+use crate::command::LEVEL_PLANS;
+use model::{
+    Authorisation, GroupId, GroupService, Ipv4Net, Ipv6Net, Pool, PoolSelection, Subscriber,
+};
+use std::net::Ipv4Addr;
+
+/// The shortest prefix that a session can have outside the pools.
+const EXTERNAL_PREFIX_LEN_MIN: u8 = 32;
+
+impl State {
+    /// Returns the pool that a customer's record names, or else the first fitting one of the subscriber's plan.
+    #[must_use]
+    pub fn named_pool<'a>(
+        &'a self,
+        (group, service): (GroupId, GroupService),
+        authorisation: Option<&Authorisation>,
+        user: Option<&'a Subscriber>,
+    ) -> Option<&'a str> {
+        let fits = |name: &&String| {
+            self.pool(name).is_some_and(|pool| (pool.group, pool.service) == (group, service))
+        };
+        let of_plan = || self.named_plan(authorisation, user)?.pools.iter().find(fits);
+        user.and_then(|user| user.pool.as_ref()).or_else(of_plan).map(String::as_str)
+    }
+
+    /// Returns the pools for a subscriber, in the order of use: the `named` one, or else those that select the
+    /// subscriber, or else the default pools. Each is followed by the pools that continue it.
+    #[must_use]
+    pub fn pools_for(
+        &self,
+        (group, service): (GroupId, GroupService),
+        named: Option<&str>,
+        subscriber: PoolSelection<'_>,
+    ) -> Vec<&Pool> {
+        let all = || self.pools_of(group, service);
+        let mut first: Vec<&Pool> = match named {
+            Some(name) => all().filter(|pool| pool.name == name).collect(),
+            None => all()
+                .filter(|pool| !pool.options.is_on_request && pool.options.selects(subscriber))
+                .collect(),
+        };
+        if first.is_empty() && named.is_none() {
+            let continued: Vec<&String> =
+                all().filter_map(|pool| pool.options.next.as_ref()).collect();
+            first.extend(all().filter(|Pool { name, options, .. }| {
+                !(options.is_on_request
+                    || options.is_restricted
+                    || options.has_selector()
+                    || continued.contains(&name))
+            }));
+        }
+        if first.iter().all(|pool| pool.options.next.is_none()) {
+            return first;
+        }
+        let mut pools: Vec<&Pool> = Vec::new();
+        for pool in first {
+            let mut next = Some(pool);
+            while let Some(pool) =
+                next.filter(|pool| pools.iter().all(|seen| seen.name != pool.name))
+            {
+                pools.push(pool);
+                next = pool
+                    .options
+                    .next
+                    .as_ref()
+                    .and_then(|name| all().find(|pool| pool.name == *name));
+            }
+        }
+        pools
+    }
+
+    /// Whether RADIUS may assign this address although no pool has it: it belongs to none of the cluster's networks.
+    #[must_use]
+    pub fn is_external(&self, address: Ipv4Addr) -> bool {
+        let of_pool = |pool: &Pool| {
+            pool.leads_to(address.into())
+                || pool.range.contains(address)
+                || pool.gateway == address
+                || pool.nat.as_ref().is_some_and(|nat| nat.public.contains(address))
+        };
+        let mut cores = self
+            .groups()
+            .filter_map(|group| Ipv4Net::around(group.core_address, group.core_prefix_len));
+        self.level >= LEVEL_PLANS
+            && !self.pools().any(of_pool)
+            && !cores.any(|core| core.contains(address))
+            && self.nodes().all(|node| node.raft_addr.ip() != address)
+    }
+
+    /// Whether a prefix overlaps one of the pools' IPv6 networks.
+    pub(super) fn overlaps_pool(&self, net: Ipv6Net) -> bool {
+        let mut networks =
+            self.pools().filter_map(|pool| pool.ipv6.as_ref()).flat_map(|ipv6| ipv6.networks());
+        networks.any(|network| network.overlaps(net))
+    }
+
+    /// Like [`State::is_external`], for an IPv6 prefix.
+    pub(super) fn is_external_prefix(&self, net: Ipv6Net) -> bool {
+        let has_member = self.nodes().any(
+            |node| matches!(node.raft_addr.ip(), std::net::IpAddr::V6(own) if net.contains(own)),
+        );
+        self.level >= LEVEL_PLANS
+            && net.prefix_len() >= EXTERNAL_PREFIX_LEN_MIN
+            && matches!(net.address().octets()[0], 0x20..=0x3f | 0xfc | 0xfd)
+            && !self.overlaps_pool(net)
+            && !has_member
+    }
+}

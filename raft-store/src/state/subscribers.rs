@@ -1,0 +1,149 @@
+//! Validates and applies changes to local subscribers.
+
+use super::State;
+use super::apply::Effects;
+use super::config::{check_name, invalid, limit};
+use crate::change::Change;
+use crate::command::{LEVEL_KEPT_PASSWORDS, Refusal};
+use model::{Ipv6Net, Subscriber};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+const SUBSCRIBERS_MAX: usize = 1 << 20;
+/// Maximum routed networks of a subscriber. With three IPv6 prefixes they fill a session's entry in the data plane.
+const ROUTES_MAX: usize = 5;
+/// Maximum length of a subscriber's plan or note in bytes.
+const TEXT_MAX: usize = 1024;
+
+impl State {
+    /// Returns the subscriber whose fixed prefix overlaps `net`.
+    pub(super) fn prefix_owner(&self, net: Ipv6Net) -> Option<&str> {
+        let (fixed, owner) = self.fixed_prefixes.get_prev(&Ipv6Net::host(net.last()))?;
+        fixed.overlaps(net).then_some(owner)
+    }
+
+    fn check_fixed_networks(&self, user: &Subscriber) -> Result<(), Refusal> {
+        if user.routes.len() > ROUTES_MAX {
+            return invalid(format!("a subscriber has at most {ROUTES_MAX} routes"));
+        }
+        let Some(prefix) = user.prefix else { return Ok(()) };
+        let candidates = self.fixed_prefixes.range(..=Ipv6Net::host(prefix.last())).rev();
+        let mut overlapping = candidates.take_while(|(fixed, _)| fixed.overlaps(prefix));
+        if let Some((fixed, owner)) = overlapping.find(|(_, owner)| **owner != user.username) {
+            return Err(Refusal::InUse(format!("{fixed} is the prefix of {owner:?}")));
+        }
+        let mut delegated =
+            self.pools().filter_map(|pool| pool.ipv6.as_ref()?.parts(model::Ipv6Use::Delegated));
+        if !delegated.any(|parts| parts.contains(prefix)) && !self.is_external_prefix(prefix) {
+            return invalid(format!(
+                "{prefix} must be a delegated prefix of a pool, or a global prefix outside all pools"
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn move_fixed_prefix(&mut self, old: Option<&Subscriber>, new: Option<&Subscriber>) {
+        if let Some(prefix) = old.and_then(|user| user.prefix) {
+            self.fixed_prefixes.remove(&prefix);
+        }
+        if let Some(Subscriber { prefix: Some(prefix), username, .. }) = new {
+            self.fixed_prefixes.insert(*prefix, username.clone());
+        }
+    }
+
+    pub(super) fn put_subscriber(
+        &mut self,
+        subscriber: &Subscriber,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let username = &subscriber.username;
+        check_name(username, "the user name")?;
+        for (text, what) in [(&subscriber.plan, "a plan"), (&subscriber.note, "a note")] {
+            if text.len() > TEXT_MAX {
+                return invalid(format!("{what} has at most {TEXT_MAX} octets"));
+            }
+        }
+        let old = self.subscribers.get(username).and_then(|old| old.address);
+        let known = self.subscribers.contains_key(username);
+        limit(self.subscribers.len(), known, SUBSCRIBERS_MAX, "subscribers")?;
+        if let Some(pool) = &subscriber.pool
+            && !self.pools.contains_key(pool)
+        {
+            return Err(Refusal::UnknownPool);
+        }
+        if let Some(address) = subscriber.address
+            && (self.fixed_addresses.get(&address).is_some_and(|holder| holder != username)
+                || self.reservations_by_address.contains_key(&address))
+        {
+            return Err(Refusal::AddressTaken);
+        }
+        self.check_fixed_networks(subscriber)?;
+        let mut new = subscriber.clone();
+        if new.password.expose().is_empty()
+            && self.level >= LEVEL_KEPT_PASSWORDS
+            && let Some(known) = self.subscribers.get(username)
+        {
+            new.password = known.password.clone();
+        }
+        self.reserve(username, old, subscriber.address);
+        let old = self.subscribers.insert(username.clone(), Arc::new(new));
+        self.move_fixed_prefix(old.as_deref(), Some(subscriber));
+        self.note_customer(old.as_deref(), Some(subscriber), effects);
+        effects.push(Change::SubscriberChanged(username.clone()));
+        Ok(())
+    }
+
+    /// Adds or changes several subscribers atomically.
+    pub(super) fn put_subscribers(
+        &mut self,
+        all: &[Subscriber],
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let (mut trial, mut done) = (self.clone(), Effects::new(effects.revision));
+        // Release their fixed addresses first, so that addresses can move between them.
+        for user in all {
+            let old = trial.subscribers.get(&user.username).filter(|old| old.address.is_some());
+            if let Some(old) = old.map(|old| Subscriber::clone(old)) {
+                trial.reserve(&user.username, old.address, None);
+                let without = Arc::new(Subscriber { address: None, ..old });
+                trial.subscribers.insert(user.username.clone(), without);
+            }
+        }
+        for user in all {
+            trial
+                .put_subscriber(user, &mut done)
+                .map_err(|refusal| Refusal::Invalid(format!("{:?}: {refusal}", user.username)))?;
+        }
+        *self = trial;
+        effects.join(done);
+        Ok(())
+    }
+
+    pub(super) fn remove_subscriber(
+        &mut self,
+        username: &str,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let old = self.subscribers.remove(username).ok_or(Refusal::UnknownSubscriber)?;
+        self.reserve(username, old.address, None);
+        self.move_fixed_prefix(Some(&old), None);
+        self.note_customer(Some(&old), None, effects);
+        effects.push(Change::SubscriberChanged(username.to_owned()));
+        Ok(())
+    }
+
+    /// Changes a subscriber's fixed address.
+    fn reserve(&mut self, username: &str, old: Option<Ipv4Addr>, new: Option<Ipv4Addr>) {
+        if old == new {
+            return;
+        }
+        if let Some(address) = old {
+            self.fixed_addresses.remove(&address);
+            self.refresh_address(address);
+        }
+        if let Some(address) = new {
+            self.fixed_addresses.insert(address, username.to_owned());
+            self.refresh_address(address);
+        }
+    }
+}

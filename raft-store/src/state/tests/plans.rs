@@ -1,0 +1,139 @@
+//! Plans, and the policy that sessions derive from them.
+
+use super::fixture::*;
+use crate::command::{ChangeTerms, Command, PppoeUp, SessionOp};
+use crate::{LEVEL_CUSTOMERS, LEVEL_PLANS, State};
+use model::{
+    Authorisation, Plan, PlanSet, Pool, PoolOptions, Rate, Restriction, SessionId, Subscriber,
+    Terms,
+};
+
+fn rate(down_bps: u64) -> Rate {
+    Rate { down_bps, up_bps: 1 }
+}
+
+pub(super) fn plan(name: &str, down_bps: u64) -> Plan {
+    Plan { name: name.to_owned(), down_bps: Some(down_bps), ..Plan::default() }
+}
+
+pub(super) fn put(plans: impl Into<Vec<Plan>>) -> Command {
+    Command::PutPlans(PlanSet { plans: plans.into(), restricting_filters: vec!["late".to_owned()] })
+}
+
+pub(super) fn customer(name: &str, plan: &str) -> Subscriber {
+    Subscriber { plan: plan.to_owned(), ..subscriber(name, None) }
+}
+
+pub(super) fn cluster_at(level: u32) -> Cluster {
+    let mut c = Cluster::new();
+    c.done(Command::RaiseLevel { level });
+    c
+}
+
+fn naming(plan: &str) -> Terms {
+    Terms { plan: Some(plan.to_owned()), ..Terms::default() }
+}
+
+fn login(n: u8, name: &str, terms: Terms, rate: Option<Rate>) -> SessionOp {
+    let authorisation = Some(Box::new(Authorisation { terms, ..Authorisation::default() }));
+    SessionOp::PppoeUp(PppoeUp { authorisation, rate, ..PppoeUp::new(at(n), n.into(), name) })
+}
+
+fn coa(session: SessionId, terms: Terms, down_bps: Option<u64>) -> Command {
+    Command::ChangeTerms(ChangeTerms { session, down_bps, up_bps: None, terms })
+}
+
+fn rates(c: &Cluster) -> Vec<u64> {
+    c.state.sessions().map(|session| session.rate.down_bps).collect()
+}
+
+#[test]
+fn radius_overrides_the_customer_who_overrides_the_pool() {
+    let mut c = cluster_at(LEVEL_PLANS);
+    c.done(put([plan("a", 100), plan("b", 200), plan("c", 300)]));
+    c.done(Command::PutPool(Pool {
+        options: PoolOptions { plan: Some("c".into()), ..PoolOptions::default() },
+        ..dhcp_pool()
+    }));
+    c.done(Command::PutSubscriber(customer("ann", "b")));
+    c.done(Command::PutSubscriber(Subscriber { rate: Some(rate(7)), ..customer("bob", "b") }));
+    c.up(login(1, "bob", naming("a"), Some(rate(5))));
+    c.up(login(2, "bob", naming("a"), None));
+    c.up(login(3, "bob", Terms::default(), None));
+    c.up(login(4, "ann", naming("unknown"), None));
+    c.up(lease(5, b"", None));
+    assert_eq!(rates(&c), [5, 100, 7, 200, 300]);
+    c.done(put([plan("a", 101), plan("b", 201), plan("c", 301)]));
+    assert_eq!(rates(&c), [5, 101, 7, 201, 301]);
+    assert_eq!(State::from_sections(c.state.sections()).unwrap().plans(), c.state.plans());
+    c.done(put([]));
+    assert_eq!(rates(&c), [5, 7, 7, 10, 10]);
+}
+
+#[test]
+fn a_label_changes_nothing_until_its_plan_exists_and_an_upgrade_keeps_own_rates() {
+    let mut c = cluster_at(LEVEL_CUSTOMERS);
+    c.done(Command::PutSubscribers(vec![
+        customer("ann", "gold"),
+        customer(&at(3).mac.to_string(), "gold"),
+    ]));
+    c.up(login(1, "ann", Terms::default(), None));
+    c.up(login(2, "ann", Terms::default(), Some(rate(5))));
+    c.up(lease(3, b"", None));
+    c.done(Command::RaiseLevel { level: LEVEL_PLANS });
+    assert_eq!(rates(&c), [10, 5, 10]);
+    c.done(put([plan("gold", 100), plan("tin", 20)]));
+    assert_eq!(rates(&c), [100, 5, 100]);
+    c.done(Command::PutSubscribers(vec![
+        customer("ann", "tin"),
+        customer(&at(3).mac.to_string(), "tin"),
+    ]));
+    assert_eq!(rates(&c), [20, 5, 20]);
+}
+
+#[test]
+fn a_coa_switches_between_own_rates_and_plans_and_a_quota_overrides_both() {
+    let mut c = cluster_at(LEVEL_PLANS);
+    c.done(put([Plan { over_quota_rate: Some(rate(2)), ..plan("a", 100) }]));
+    let session = c.up(login(1, "ann", Terms::default(), Some(rate(5)))).id;
+    c.done(coa(session, naming("a"), None));
+    assert_eq!(rates(&c), [100]);
+    c.done(coa(session, Terms::default(), Some(100)));
+    c.done(put([Plan { over_quota_rate: Some(rate(2)), ..plan("a", 200) }]));
+    assert_eq!(rates(&c), [100], "a rate equal to the plan's is still the session's own");
+    for (is_used_up, want) in [(true, 2), (false, 100)] {
+        c.op(SessionOp::MarkQuota { session, is_used_up });
+        assert_eq!(rates(&c), [want]);
+    }
+}
+
+#[test]
+fn each_cause_restricts_a_running_session_until_it_is_gone() {
+    let mut c = cluster_at(LEVEL_PLANS);
+    c.done(put([plan("open", 100), Plan { is_restricted: true, ..plan("shut", 1) }]));
+    let session = c.up(login(1, "ann", Terms::default(), None)).id;
+    let filter = |name: &str| {
+        coa(session, Terms { filters: vec![name.to_owned()], ..Terms::default() }, None)
+    };
+    let user = |is_restricted| {
+        Command::PutSubscriber(Subscriber { is_restricted, ..subscriber("ann", None) })
+    };
+    let pool = |is_restricted| {
+        Command::PutPool(Pool {
+            options: PoolOptions { is_restricted, ..PoolOptions::default() },
+            ..ppp_pool()
+        })
+    };
+    let rows = [
+        (Restriction::Filter, filter("late"), filter("paid")),
+        (Restriction::Plan, coa(session, naming("shut"), None), coa(session, naming("open"), None)),
+        (Restriction::Customer, user(true), Command::RemoveSubscriber("ann".into())),
+        (Restriction::Pool, pool(true), pool(false)),
+    ];
+    for (cause, restrict, lift) in rows {
+        c.done(restrict);
+        assert_eq!(c.state.session(session).unwrap().policy.restriction, Some(cause));
+        c.done(lift);
+        assert_eq!(c.state.session(session).unwrap().policy.restriction, None, "{cause:?}");
+    }
+}
