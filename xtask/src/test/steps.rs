@@ -214,8 +214,10 @@ pub(super) fn powercut(notes: &mut Notes) -> Result<Done> {
     in_guests(&["powercut", "--cuts", &POWER_CUTS.to_string()], notes)
 }
 
+/// Three debug builds and the clients saturate a small host, so the nodes need the timers of profile `wan`.
 pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["storm", "--clients", &STORM_CLIENTS.to_string()], notes, verdicts::storm)
+    let clients = STORM_CLIENTS.to_string();
+    in_lab(&["storm", "--clients", &clients, "--profile", "wan"], notes, verdicts::storm)
 }
 
 /// Runs a small session setup benchmark: perfdhcp and PPPoE clients against the cluster, with Kea as the baseline.
