@@ -14,6 +14,7 @@ mod past;
 mod policy;
 mod radius;
 mod services;
+mod stream;
 mod tls;
 mod updates;
 mod uplinks;
@@ -21,6 +22,7 @@ mod vpn;
 
 pub use events::EventFollower;
 pub use operations::BackupDownload;
+pub use stream::ResponseStream;
 
 use crate::ReadLevel;
 use crate::types::{Envelope, ErrorBody};
@@ -480,6 +482,15 @@ fn query_string(pairs: &[(&str, Option<String>)]) -> Option<String> {
         }
     }
     url.query().map(str::to_owned)
+}
+
+/// Builds a query string from the fields that a query type serialises.
+fn query_of(query: &impl Serialize) -> Option<String> {
+    let fields = serde_json::to_value(query).expect("API types always serialise");
+    let text =
+        |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
+    let fields = fields.as_object().into_iter().flatten();
+    query_string(&fields.map(|(name, value)| (&**name, Some(text(value)))).collect::<Vec<_>>())
 }
 
 /// Returns a node's URL as shown in messages.

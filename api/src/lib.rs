@@ -10,7 +10,8 @@ mod ticket;
 pub mod types;
 
 pub use client::{
-    Answer, BackupDownload, Client, ClientConfig, ClientError, EventFollower, TlsTrust,
+    Answer, BackupDownload, Client, ClientConfig, ClientError, EventFollower, ResponseStream,
+    TlsTrust,
 };
 pub use error::ApiError;
 pub use permission::{
@@ -36,3 +37,5 @@ pub const API_KEY_PREFIX: &str = "tdm_";
 pub const API_KEY_ID_DIGITS: usize = 16;
 /// Header with the request ID, supplied by the caller or generated.
 pub const REQUEST_ID_HEADER: &str = "X-Request-Id";
+/// Media type of a stream with one JSON object on each line.
+pub const JSON_LINES: &str = "application/x-ndjson";

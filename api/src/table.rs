@@ -2,6 +2,7 @@
 //! above the header.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use std::collections::BTreeMap;
 
 /// Cell separators, most likely first.
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
@@ -15,6 +16,24 @@ pub struct Row {
     pub line: u64,
     /// Cells, left to right.
     pub cells: Vec<String>,
+    /// The cells that quoted spaces or a leading apostrophe were removed from, by index.
+    verbatim: BTreeMap<usize, String>,
+}
+
+impl Row {
+    pub(crate) fn new(line: u64, cells: Vec<String>) -> Self {
+        Self { line, cells, verbatim: BTreeMap::new() }
+    }
+
+    /// Returns a cell; empty if the row is too short.
+    pub(crate) fn cell(&self, at: usize) -> &str {
+        self.cells.get(at).map_or("", String::as_str)
+    }
+
+    /// Returns a cell as it is in the file, for passwords. Only spaces outside quotes are removed.
+    pub(crate) fn verbatim(&self, at: usize) -> &str {
+        self.verbatim.get(&at).map_or_else(|| self.cell(at), String::as_str)
+    }
 }
 
 /// The non-empty rows of a file.
@@ -22,8 +41,6 @@ pub struct Row {
 pub struct Table {
     /// Rows in file order.
     pub rows: Vec<Row>,
-    /// Name of the detected encoding.
-    pub(crate) encoding: &'static str,
 }
 
 /// Error reading a CSV file.
@@ -61,6 +78,38 @@ fn encoding(bytes: &[u8]) -> &'static Encoding {
     }
 }
 
+/// The text of a file, with `\n` as its line ending.
+pub(crate) struct Decoded {
+    pub(crate) text: String,
+    pub(crate) encoding: &'static Encoding,
+    /// Whether some bytes were invalid in that encoding.
+    pub(crate) is_malformed: bool,
+}
+
+/// Decodes a file. A byte order mark takes precedence over `given`.
+pub(crate) fn decode(
+    bytes: &[u8],
+    given: Option<&'static Encoding>,
+) -> Result<Decoded, TableError> {
+    let (text, encoding, is_malformed) = given.unwrap_or_else(|| encoding(bytes)).decode(bytes);
+    if text.contains('\0') {
+        return Err(TableError::Binary);
+    }
+    Ok(Decoded { text: text.replace("\r\n", "\n").replace('\r', "\n"), encoding, is_malformed })
+}
+
+/// Returns the cells of a record that [`unescape_cell`] would alter. `raw` is the record's text.
+fn verbatim_cells(record: &csv::StringRecord, raw: &str) -> BTreeMap<usize, String> {
+    let verbatim = |(at, cell): (usize, &str)| {
+        let is_quoted = || raw.contains(&format!("\"{}\"", cell.replace('"', "\"\"")));
+        if cell.trim().len() < cell.len() && is_quoted() {
+            return Some((at, cell.to_owned()));
+        }
+        cell.trim().starts_with('\'').then(|| (at, cell.trim().to_owned()))
+    };
+    record.iter().enumerate().filter_map(verbatim).collect()
+}
+
 /// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
 fn unescape_cell(cell: &str) -> String {
     let cell = cell.trim();
@@ -83,20 +132,23 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
     let mut reader = csv::ReaderBuilder::new();
     reader.has_headers(false).flexible(true).delimiter(separator);
     let mut rows = Vec::new();
-    for row in reader.from_reader(text.as_bytes()).records() {
-        let row = row.map_err(|error| {
-            let line = error.position().map_or(0, csv::Position::line);
-            TableError::Row { line, why: error.to_string() }
-        })?;
+    let (mut reader, mut row) = (reader.from_reader(text.as_bytes()), csv::StringRecord::new());
+    let malformed = |error: csv::Error| TableError::Row {
+        line: error.position().map_or(0, csv::Position::line),
+        why: error.to_string(),
+    };
+    while reader.read_record(&mut row).map_err(malformed)? {
         // The reported position includes empty lines before the row; skip them.
-        let line = row.position().map_or(0, |at| {
-            let rest = usize::try_from(at.byte()).ok().and_then(|at| text.as_bytes().get(at..));
-            let empty = rest.unwrap_or_default().iter().take_while(|byte| **byte == b'\n');
-            at.line() + u64::try_from(empty.count()).unwrap_or(0)
-        });
+        let offset = |at: &csv::Position| usize::try_from(at.byte()).unwrap_or(usize::MAX);
+        let start = row.position().unwrap_or(reader.position());
+        let raw = text.get(offset(start)..offset(reader.position())).unwrap_or_default();
+        let empty = raw.bytes().take_while(|byte| *byte == b'\n').count();
+        let line = start.line() + u64::try_from(empty).unwrap_or(0);
         let cells: Vec<String> = row.iter().map(unescape_cell).collect();
-        if cells.iter().any(|cell| !cell.is_empty()) {
-            rows.push(Row { line, cells });
+        // The `mysql` client draws borders around its tables.
+        let is_border = raw.trim().starts_with("+--") && raw.trim().ends_with("--+");
+        if !is_border && cells.iter().any(|cell| !cell.is_empty()) {
+            rows.push(Row { line, cells, verbatim: verbatim_cells(&row, raw) });
         }
         if rows.len() >= rows_max {
             break;
@@ -124,25 +176,19 @@ impl Table {
     /// # Errors
     /// [`TableError`] if the file is empty, binary or has a malformed row.
     pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
-        let encoding = encoding(bytes);
-        let (text, _) = encoding.decode_with_bom_removal(bytes);
-        if text.contains('\0') {
-            return Err(TableError::Binary);
-        }
-        // Normalise line endings. Excel may declare the separator in a leading `sep=` line.
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        Self::parse(&decode(bytes, None)?.text)
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, TableError> {
+        // Excel may declare the separator in a leading `sep=` line.
         let declared = text.strip_prefix("sep=").and_then(|rest| rest.as_bytes().first().copied());
         let separator =
-            declared.filter(|declared| *declared != b'\n').unwrap_or_else(|| separator(&text));
-        let mut rows = read(&text, separator, usize::MAX)?;
+            declared.filter(|declared| *declared != b'\n').unwrap_or_else(|| separator(text));
+        let mut rows = read(text, separator, usize::MAX)?;
         if declared.is_some() {
             rows.remove(0);
         }
-        if rows.is_empty() {
-            Err(TableError::Empty)
-        } else {
-            Ok(Self { rows, encoding: encoding.name() })
-        }
+        if rows.is_empty() { Err(TableError::Empty) } else { Ok(Self { rows }) }
     }
 
     /// Removes and returns the header row, dropping the rows above it. The header is the first of the leading rows that

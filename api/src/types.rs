@@ -17,6 +17,7 @@ mod envelope;
 pub mod event;
 pub mod firewall;
 pub mod history;
+pub mod import;
 mod init;
 mod instant;
 pub mod interface;
@@ -67,6 +68,6 @@ pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{
     AuthorisationInfo, Disconnected, Ipv6Info, NatBlockInfo, RateChanged, RateRequest, SessionType,
     SubscriberDetail, SubscriberList, SubscriberOrder, SubscriberQuery, SubscriberSummary,
-    SubscriberTotals,
+    SubscriberTotals, TypeFilter,
 };
 pub use system::{Health, HealthStatus, Version};

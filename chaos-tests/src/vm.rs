@@ -14,7 +14,7 @@ use api::ReadLevel;
 use api::types::{InitRequest, SubscriberQuery};
 use dataplane::boottime_now;
 use guest::{ConsoleLine, Guest};
-use model::{GroupService, Tick};
+use model::Tick;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -217,7 +217,7 @@ impl Site {
         self.guest.disconnect()?;
         // Count only PPPoE: the guest's Ethernet interfaces may now get IPoE sessions through SLAAC.
         eventually("no session is left", TIMEOUT, || async {
-            let service = Some(GroupService::Pppoe);
+            let service = Some(api::types::TypeFilter::Pppoe);
             let query = SubscriberQuery { service, ..SubscriberQuery::default() };
             let level = ReadLevel::Linearizable;
             let list =

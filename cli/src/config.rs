@@ -120,7 +120,7 @@ pub(crate) enum ConfigCommand {
     ///
     /// Example: bngctl config history
     History,
-    /// Replace the candidate configuration with a file.
+    /// Replace the candidate configuration with a file. Fails if the result cannot be committed.
     ///
     /// Example: bngctl config load candidate.json
     Load {
@@ -186,7 +186,14 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
         ConfigCommand::Load { file } => {
             let text = std::fs::read_to_string(&file).map_err(|e| CliError::file(&file, e))?;
             let tree = parse_tree(&text).map_err(|e| CliError::file(&file, e))?;
-            print_edit(json, &client.config_load(&tree).await?)
+            let answer = client.config_load(&tree).await?;
+            print_edit(json, &answer)?;
+            match answer.data.errors.len() {
+                0 => Ok(()),
+                count => Err(CliError::Refused(format!(
+                    "the file is now the candidate, but {count} errors prevent a commit; fix them, or run `bngctl config discard`"
+                ))),
+            }
         }
         ConfigCommand::Edit => edit(json, &client).await,
     }

@@ -20,6 +20,9 @@ pub(crate) enum CliError {
     Usage(String),
     #[error("{0}")]
     NotFound(String),
+    /// The node found the input invalid.
+    #[error("{0}")]
+    Refused(String),
     /// The request was accepted but did not take effect in time.
     #[error("{0}")]
     NotYet(String),
@@ -95,6 +98,7 @@ impl CliError {
             other @ (Self::File { .. }
             | Self::Usage(_)
             | Self::NotFound(_)
+            | Self::Refused(_)
             | Self::NotYet(_)
             | Self::Output(_)
             | Self::OutputClosed) => other,
@@ -118,6 +122,7 @@ impl CliError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Client { source, .. } => client_code(source),
+            Self::Refused(_) => code::REFUSED,
             Self::Usage(_) => code::USAGE,
             Self::NotFound(_) => code::NOT_FOUND,
             Self::NotYet(_) => code::UNKNOWN_OUTCOME,

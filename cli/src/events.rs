@@ -4,10 +4,25 @@ use crate::error::CliError;
 use crate::format::bytes;
 use crate::global::Global;
 use crate::output;
-use crate::session::{Service, parse_id};
+use crate::session::parse_id;
 use api::model::{GroupService, SessionId};
 use api::types::event::{EventId, EventQuery, StreamItem, SubscriberEvent};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Service {
+    Pppoe,
+    Dhcp,
+}
+
+impl From<Service> for GroupService {
+    fn from(service: Service) -> Self {
+        match service {
+            Service::Pppoe => Self::Pppoe,
+            Service::Dhcp => Self::Dhcp,
+        }
+    }
+}
 
 #[derive(Subcommand)]
 pub(crate) enum EventsCommand {

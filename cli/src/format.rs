@@ -1,7 +1,12 @@
-//! Human-readable formatting of rates, sizes and times.
+//! Formatting of rates, sizes and times. With `--csv`, quantities are plain numbers of bit/s, bytes or seconds.
+
+use crate::output::is_csv;
 
 /// Formats a rate limit in bits per second: `100M`, `1.5G`, `64k`, `unlimited`.
 pub(crate) fn rate(bps: u64) -> String {
+    if is_csv() {
+        return bps.to_string();
+    }
     if bps == 0 {
         return "unlimited".to_owned();
     }
@@ -21,11 +26,18 @@ pub(crate) fn rate(bps: u64) -> String {
 /// Formats a measured rate in bits per second, rounded to two significant digits: `0`, `64k`, `1.5M`.
 pub(crate) fn measured_rate(bps: u64) -> String {
     let step = 10_u64.pow(bps.checked_ilog10().unwrap_or(0).saturating_sub(1));
-    if bps == 0 { "0".to_owned() } else { rate(bps.saturating_add(step / 2) / step * step) }
+    if bps == 0 || is_csv() {
+        bps.to_string()
+    } else {
+        rate(bps.saturating_add(step / 2) / step * step)
+    }
 }
 
 /// Formats a byte count with a decimal unit.
 pub(crate) fn bytes(count: u64) -> String {
+    if is_csv() {
+        return count.to_string();
+    }
     for (unit, name) in
         [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1000, "kB")]
     {
@@ -39,6 +51,9 @@ pub(crate) fn bytes(count: u64) -> String {
 
 /// Formats a duration in seconds as hours and minutes.
 pub(crate) fn hours(seconds: u64) -> String {
+    if is_csv() {
+        return seconds.to_string();
+    }
     format!("{}:{:02}", seconds / 3600, seconds / 60 % 60)
 }
 

@@ -168,6 +168,8 @@ impl Table {
         let (heading, mut rows) =
             (pick(&self.heading), self.rows.iter().map(pick).collect::<Vec<_>>());
         if style.csv {
+            // A dash stands for "none" only on the screen.
+            rows.iter_mut().flatten().filter(|cell| *cell == "-").for_each(String::clear);
             return Ok(Self::csv(
                 (!self.is_continuation).then_some(&pick(&self.csv_heading)),
                 &rows,
@@ -273,7 +275,7 @@ mod tests {
         list.add_row(["bob", "-", "a, \"b\""]);
         let columns = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let style = Style { csv: true, columns: columns(&["note", "last-seen"]) };
-        let text = "note,last_seen\n'=1+1,today\n\"a, \"\"b\"\"\",'-";
+        let text = "note,last_seen\n'=1+1,today\n\"a, \"\"b\"\"\",";
         assert_eq!(list.render(&style).unwrap(), text);
         let error = list.render(&Style { csv: false, columns: columns(&["colour"]) }).unwrap_err();
         assert_eq!(error, "there is no column \"colour\"; there are user, last seen, note");

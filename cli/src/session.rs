@@ -6,9 +6,9 @@ use crate::error::CliError;
 use crate::format::{bytes, measured_rate, or_dash, rate, time};
 use crate::global::Global;
 use crate::output;
-use api::model::{GroupService, MacAddr, SessionId, parse_rate};
+use api::model::{MacAddr, SessionId, parse_rate};
 use api::types::{
-    RateRequest, SubscriberDetail, SubscriberOrder, SubscriberQuery, SubscriberSummary,
+    RateRequest, SubscriberDetail, SubscriberOrder, SubscriberQuery, SubscriberSummary, TypeFilter,
 };
 use api::{Client, ReadLevel};
 use clap::{Args, Subcommand, ValueEnum};
@@ -17,16 +17,18 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 #[derive(Clone, Copy, ValueEnum)]
-pub(crate) enum Service {
+enum Service {
     Pppoe,
     Dhcp,
+    Static,
 }
 
-impl From<Service> for GroupService {
+impl From<Service> for TypeFilter {
     fn from(service: Service) -> Self {
         match service {
             Service::Pppoe => Self::Pppoe,
             Service::Dhcp => Self::Dhcp,
+            Service::Static => Self::Static,
         }
     }
 }
@@ -52,6 +54,9 @@ pub(crate) struct ListArgs {
     /// circuit ID.
     #[arg(value_name = "TEXT")]
     search: Option<String>,
+    /// Let TEXT match any part of a username, a customer's name or phone number, or a MAC address.
+    #[arg(long, requires = "search")]
+    partial: bool,
     /// Sort all sessions, then print the first --limit of them.
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["after", "all"])]
     sort: Option<Order>,
@@ -260,7 +265,7 @@ async fn sorted(
 async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     let client = global.client()?;
     let mut query = SubscriberQuery {
-        service: args.service.map(GroupService::from),
+        service: args.service.map(TypeFilter::from),
         limit: Some(args.limit),
         after: args.after,
         username: args.user,
@@ -275,6 +280,8 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
         mac: args.mac,
         search: args.search,
         order: (args.sort == Some(Order::Rate)).then_some(SubscriberOrder::Rate),
+        partial: args.partial,
+        ..SubscriberQuery::default()
     };
     if let Some(order) = args.sort {
         return sorted(global, query, order, level(args.local)).await;

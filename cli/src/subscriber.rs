@@ -1,4 +1,6 @@
-//! `bngctl subscriber`: local users, CSV import and export, usage and refused logins.
+//! `bngctl subscriber`: local users, export, usage and refused logins.
+
+mod import;
 
 use crate::error::CliError;
 use crate::format::{bytes, hours, or_dash, rate, time};
@@ -8,15 +10,13 @@ use crate::output;
 use api::Client;
 use api::model::parse_rate;
 use api::types::local_user::{
-    ImportReport, LocalUser, LocalUserQuery, LocalUserRequest, RefusedLogin, RefusedQuery,
-    StateChanged, UsageDay, UsageQuery, UserState,
+    LocalUser, LocalUserQuery, LocalUserRequest, RefusedLogin, RefusedQuery, StateChanged,
+    UsageDay, UsageQuery, UserState, host_mac,
 };
 use clap::{Args, Subcommand, ValueEnum};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum SubscriberCommand {
@@ -27,7 +27,7 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber list gold --state suspended
     #[command(verbatim_doc_comment)]
     List {
-        /// Search text for the name, address, plan or note.
+        /// Search text for the username, name, phone number, address, plan or note.
         #[arg(value_name = "TEXT")]
         search: Option<String>,
         /// Only customers in this state: `active`, `suspended` or `restricted`.
@@ -93,23 +93,18 @@ pub(crate) enum SubscriberCommand {
         /// Username.
         name: String,
     },
-    /// Add and update customers from a CSV file, all or nothing.
+    /// Add and update customers from a file, all or nothing.
     ///
-    /// The header row names the columns, in any order: username, password, rate_down,
-    /// rate_up, address, pool, plan, state, note. Fields without a column and customers
-    /// that are not in the file are unchanged.
+    /// The file is a CSV table, a RouterOS export, a chap-secrets file or a radcheck table.
+    /// Fields without a column and customers that are not in the file are unchanged. If a
+    /// column or cell is in doubt, the error names the option that settles it.
     ///
     /// Examples:
     ///   bngctl subscriber import customers.csv --dry-run
-    ///   bngctl subscriber import customers.csv
+    ///   bngctl subscriber import export.rsc
+    ///   bngctl subscriber import list.csv --rate-unit k --column Contract=username
     #[command(verbatim_doc_comment)]
-    Import {
-        /// CSV file, or `-` for standard input.
-        file: PathBuf,
-        /// Report the result without changing anything.
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Import(import::ImportArgs),
     /// Export all customers as CSV, without passwords.
     ///
     /// Example: bngctl subscriber export > customers.csv
@@ -198,6 +193,12 @@ pub(crate) struct SetArgs {
     /// Operator's note.
     #[arg(long, value_name = "WORDS")]
     note: Option<String>,
+    /// Name of the person or company; an empty text removes it.
+    #[arg(long, value_name = "WORDS")]
+    full_name: Option<String>,
+    /// Phone number; an empty text removes it.
+    #[arg(long, value_name = "NUMBER")]
+    phone: Option<String>,
     /// Clear these settings; comma-separated.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     without: Vec<Part>,
@@ -208,7 +209,8 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
     let json = global.json;
     match command {
         SubscriberCommand::List { search, state, limit, after } => {
-            let query = LocalUserQuery { limit: Some(limit), after, search, state };
+            let query =
+                LocalUserQuery { limit: Some(limit), after, search, state, ..Default::default() };
             let answer = client.local_users(&query).await?;
             output::answer(json, &answer, |list| table(&list.users))?;
             output::more(answer.data.next);
@@ -235,10 +237,7 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             let answer = client.set_user_state(&name, UserState::Active).await?;
             output::answer(json, &answer, changed)
         }
-        SubscriberCommand::Import { file, dry_run } => {
-            let answer = client.import_users(read_input(&file)?, dry_run).await?;
-            output::answer(json, &answer, imported)
-        }
+        SubscriberCommand::Import(args) => import::run(json, &client, args).await,
         SubscriberCommand::Export => export(json, &client).await,
         SubscriberCommand::Usage { name, from, to, total } => {
             let query = UsageQuery { username: name, from, to, limit: Some(1000), after: None };
@@ -252,24 +251,15 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
     }
 }
 
-fn read_input(file: &Path) -> Result<Vec<u8>, CliError> {
-    if file.as_os_str() != "-" {
-        return std::fs::read(file).map_err(|error| CliError::file(file, error));
-    }
-    let mut all = Vec::new();
-    std::io::stdin()
-        .read_to_end(&mut all)
-        .map_err(|error| CliError::file("standard input", error))?;
-    Ok(all)
-}
-
 async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError> {
     let existing = match client.local_user(&args.name).await {
         Ok(answer) => Some(answer.data),
         Err(error) if error.code() == Some("not_found") => None,
         Err(error) => return Err(error.into()),
     };
-    let is_host = args.name.parse::<api::model::MacAddr>().is_ok();
+    // Two groups of decimal digits are more likely a customer number.
+    let is_number = args.name.len() == 13 && !args.name.contains(char::is_alphabetic);
+    let is_host = host_mac(&args.name).is_some() && !is_number;
     let password = match existing {
         Some(_) if !args.password => None,
         // DHCP clients need no password.
@@ -306,6 +296,8 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         state: None,
         plan,
         note,
+        full_name: args.full_name,
+        phone: args.phone,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     output::answer(json, &answer, |user| {
@@ -351,8 +343,14 @@ fn show(user: &LocalUser) -> String {
         ("pool", or_dash(user.pool.as_ref())),
     ];
     let (prefix, routes) = (user.prefix.clone().unwrap_or_default(), user.routes.join(", "));
-    let labels =
-        [("prefix", &prefix), ("routes", &routes), ("plan", &user.plan), ("note", &user.note)];
+    let labels = [
+        ("prefix", &prefix),
+        ("routes", &routes),
+        ("plan", &user.plan),
+        ("name", &user.full_name),
+        ("phone", &user.phone),
+        ("note", &user.note),
+    ];
     all.extend(
         labels.into_iter().filter(|(_, text)| !text.is_empty()).map(|(k, v)| (k, v.clone())),
     );
@@ -374,31 +372,7 @@ fn changed(done: &StateChanged) -> String {
     }
 }
 
-fn imported(report: &ImportReport) -> String {
-    let ImportReport { added, changed, unchanged, dry_run, encoding, unused } = report;
-    let prefix = if *dry_run { "nothing was written; dry run: " } else { "" };
-    let mut text = format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged");
-    if encoding != "UTF-8" {
-        text.push_str(&format!("\nread as {encoding}: check names with accented letters"));
-    }
-    if !unused.is_empty() {
-        text.push_str(&format!("\nignored columns: {}", unused.join(", ")));
-    }
-    text
-}
-
 async fn export(json: bool, client: &Client) -> Result<(), CliError> {
-    let titles = [
-        "username",
-        "password",
-        "rate_down",
-        "rate_up",
-        "address",
-        "pool",
-        "plan",
-        "state",
-        "note",
-    ];
     let mut query =
         LocalUserQuery { limit: Some(LocalUserQuery::LIMIT_MAX), ..LocalUserQuery::default() };
     let mut is_first = true;
@@ -408,21 +382,10 @@ async fn export(json: bool, client: &Client) -> Result<(), CliError> {
             output::line(&answer.body)?;
         }
         let page = answer.data;
-        let mut table = output::table(&titles);
+        let mut table = output::table(&LocalUser::EXPORT_TITLES);
         table.continued(!std::mem::take(&mut is_first));
         for user in &page.users {
-            let text = |bps: Option<u64>| bps.map(rate).unwrap_or_default();
-            table.add_row([
-                user.username.clone(),
-                String::new(),
-                text(user.rate_down),
-                text(user.rate_up),
-                user.address.map(|address| address.to_string()).unwrap_or_default(),
-                user.pool.clone().unwrap_or_default(),
-                user.plan.clone(),
-                user.state.to_string(),
-                user.note.clone(),
-            ]);
+            table.add_row(user.export_row(rate));
         }
         if !json && (!page.users.is_empty() || query.after.is_none()) {
             output::line(output::csv(&table))?;
@@ -457,15 +420,13 @@ async fn usage(
     }
     let what = if total { "DAYS" } else { "DAY" };
     let mut table = output::table(&["USER", what, "RECEIVED", "SENT", "ONLINE"]);
-    // CSV is used for billing, so print exact counts.
-    let count = |n: u64| if output::is_csv() { n.to_string() } else { bytes(n) };
     for day in &days {
         table.add_row([
             day.username.clone(),
             day.day.clone(),
-            count(day.octets_down),
-            count(day.octets_up),
-            if output::is_csv() { day.seconds.to_string() } else { hours(day.seconds) },
+            bytes(day.octets_down),
+            bytes(day.octets_up),
+            hours(day.seconds),
         ]);
     }
     output::text(output::rows(&table))

@@ -27,6 +27,8 @@ use std::time::Duration;
 
 /// Timeout of a write, including forwarding to the leader.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a write of many customers.
+const BULK_WRITE_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Client ID for the next write without an idempotency key. IDs start at a random value so that processes do not
 /// collide, and are consecutive so that the state stores them next to each other.
@@ -314,9 +316,13 @@ impl Journal {
         client: Option<RequestId>,
     ) -> Result<Committed, WriteError> {
         let client = client.unwrap_or_else(new_client);
+        let is_bulk = |command: &Command| matches!(command, Command::PutSubscribers(_));
+        let is_bulk =
+            matches!(&command, Command::Documents(batch) if batch.also.iter().any(is_bulk));
+        let timeout = if is_bulk { BULK_WRITE_TIMEOUT } else { WRITE_TIMEOUT };
         let committed = self
             .store
-            .propose_as(command, client, None, WRITE_TIMEOUT)
+            .propose_as(command, client, None, timeout)
             .await
             .map_err(|e| WriteError::Failed(propose_error(&e)))?;
         committed.accepted().map_err(WriteError::Refused)

@@ -4,9 +4,17 @@
 //! customer from a FreeRADIUS batch also has a login document. One that an external RADIUS server authenticates has a
 //! record without a password.
 
+mod import;
+mod needle;
+
+pub use import::ImportPlan;
+pub(crate) use needle::Needle;
+
 use super::radius;
 use api::ApiError;
-use api::types::local_user::{LocalUser, LocalUserQuery, UserState};
+use api::types::local_user::{
+    LocalUser, LocalUserOrder, LocalUserQuery, UserState, customer_name, host_mac,
+};
 use gateway::settings::users;
 use gateway::settings::users::UserDoc;
 use gateway::settings::{document, scan};
@@ -15,6 +23,24 @@ use raft_store::State;
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::sync::Arc;
+
+fn exists(state: &State, name: &str) -> bool {
+    state.subscriber(name).is_some() || users::find(state, name).is_some()
+}
+
+/// Returns the stored name for `text`, which may be a customer's MAC address in any notation.
+pub fn stored_name(state: &State, text: &str) -> String {
+    Some(name_to_store(state, text, false))
+        .filter(|name| exists(state, name))
+        .unwrap_or_else(|| customer_name(text))
+}
+
+/// Returns the name to write a customer under. Without a password, a new name that parses as a MAC address is one.
+pub fn name_to_store(state: &State, text: &str, has_password: bool) -> String {
+    let name = customer_name(text);
+    let mac = host_mac(text).filter(|_| !has_password && !exists(state, &name));
+    mac.map_or(name, |mac| mac.to_string())
+}
 
 /// Returns a customer in API form.
 pub fn find(state: &State, name: &str) -> Option<LocalUser> {
@@ -67,21 +93,38 @@ fn merged<'a>(
     })
 }
 
-/// Returns the customers that match `query`, sorted by name.
-pub fn list(state: &State, query: &LocalUserQuery, limit: usize) -> Vec<LocalUser> {
-    let search = query.search.as_ref().map(|text| text.to_lowercase());
-    let has = |user: &LocalUser, search: &str| {
+/// Returns a page of the customers that match `query`. With an order, also returns the number on all pages.
+pub fn list(
+    state: &State,
+    query: &LocalUserQuery,
+    limit: usize,
+) -> (Vec<LocalUser>, Option<usize>) {
+    let search = query.search.as_deref().map(Needle::new);
+    let has = |user: &LocalUser, needle: &Needle| {
         let address = user.address.map(|address| address.to_string()).unwrap_or_default();
-        [&user.username, &address, &user.plan, &user.note]
-            .iter()
-            .any(|text| text.to_lowercase().contains(search))
+        [&user.username, &address, &user.plan, &user.note].iter().any(|text| needle.is_in(text))
+            || needle.is_in_contact(&user.full_name, &user.phone)
+            || user.username.parse().is_ok_and(|mac| needle.is_in_mac(mac))
     };
-    names(state, query.after.as_deref())
+    let found = names(state, query.after.as_deref())
         .filter_map(|name| find(state, name))
         .filter(|user| query.state.is_none_or(|state| state == user.state))
-        .filter(|user| search.as_ref().is_none_or(|search| has(user, search)))
-        .take(limit)
-        .collect()
+        .filter(|user| query.plan.as_ref().is_none_or(|plan| *plan == user.plan))
+        .filter(|user| search.as_ref().is_none_or(|needle| has(user, needle)));
+    let Some(order) = query.order else { return (found.take(limit).collect(), None) };
+    let mut all: Vec<LocalUser> = found.collect();
+    match order {
+        LocalUserOrder::Username => {}
+        LocalUserOrder::FullName => all.sort_by_cached_key(|user| user.full_name.to_lowercase()),
+        LocalUserOrder::State => all.sort_by_cached_key(|user| user.state),
+        LocalUserOrder::Plan => all.sort_by_cached_key(|user| user.plan.to_lowercase()),
+        LocalUserOrder::Address => all.sort_by_cached_key(|user| user.address),
+    }
+    if query.reverse {
+        all.reverse();
+    }
+    let total = Some(all.len());
+    (all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect(), total)
 }
 
 /// Returns the sessions whose login name or accounting name is in `names`.

@@ -5,15 +5,15 @@ mod search;
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,
     NatBlockInfo, NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail,
-    SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals,
+    SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals, TypeFilter,
 };
 use dataplane::Counters;
 use gateway::member::Member;
 use gateway::peer::Status;
 use gateway::subscribers::forwarding_status::ForwardingStatus;
 use model::{
-    AgentIds, Authorisation, Fence, Group, GroupService, Line, NodeId, NodeRole, Session,
-    SessionIpv6, SessionKind, UnixMs,
+    AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
+    SessionKind, UnixMs,
 };
 use raft_store::{Role, State};
 use search::SearchTerm;
@@ -29,7 +29,7 @@ pub fn subscribers(
     member: &Member,
     query: &SubscriberQuery,
 ) -> Vec<SubscriberSummary> {
-    let term = query.search.as_deref().map(SearchTerm::parse);
+    let term = query.search.as_deref().map(|text| SearchTerm::parse(text, query.partial));
     let matches = |s: &&Arc<Session>| {
         query.service.is_none_or(|q| SessionType::from(q) == SessionType::from(&s.kind))
             && query.username.as_ref().is_none_or(|q| s.username == *q || s.account() == q)
@@ -49,27 +49,43 @@ pub fn subscribers(
     }
     let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
         let found = found.filter(matches);
-        let mut first: Vec<_> = match query.order {
+        let first: Vec<_> = match query.order {
             None => found.take(limit).collect(),
-            Some(SubscriberOrder::Rate) => {
+            Some(order) => {
                 let mut all: Vec<_> = found.collect();
-                all.sort_by_cached_key(|s| {
-                    let [down, up] = member.line_history.rate(s.id);
-                    Reverse(down.saturating_add(up))
-                });
-                all
+                sort(&mut all, order, member);
+                if query.reverse {
+                    all.reverse();
+                }
+                all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect()
             }
         };
-        first.truncate(limit);
         first.into_iter().map(|s| summary(state, member, s)).collect()
     };
-    if let (Some(name), Some(GroupService::Pppoe)) = (&query.username, query.service) {
+    if let (Some(name), Some(TypeFilter::Pppoe)) = (&query.username, query.service) {
         // The two indexes usually return the same sessions.
         let found = state.sessions_of_user(name).chain(state.sessions_by_account(name));
         let by_id: BTreeMap<_, _> = found.map(|s| (s.id, s)).collect();
         return summaries(&mut by_id.into_values());
     }
     summaries(&mut state.sessions_after(query.after))
+}
+
+fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member) {
+    let mut highest_first = |key: &dyn Fn(&Session) -> u64| {
+        sessions.sort_by_cached_key(|session| Reverse(key(session)));
+    };
+    match order {
+        SubscriberOrder::Rate => highest_first(&|s| {
+            let [down, up] = member.line_history.rate(s.id);
+            down.saturating_add(up)
+        }),
+        SubscriberOrder::Download => highest_first(&|s| member.traffic.known(s.id).bytes_down),
+        SubscriberOrder::Upload => highest_first(&|s| member.traffic.known(s.id).bytes_up),
+        SubscriberOrder::Since => highest_first(&|s| s.started_at.0),
+        SubscriberOrder::Username => sessions.sort_by(|a, b| a.username.cmp(&b.username)),
+        SubscriberOrder::Address => sessions.sort_by_key(|s| s.address),
+    }
 }
 
 /// Returns the session counts of all groups, by type.

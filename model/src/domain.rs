@@ -222,6 +222,12 @@ pub struct Subscriber {
     /// Networks routed to the subscriber.
     #[serde(default)]
     pub routes: Vec<Ipv4Net>,
+    /// The name of the person or company.
+    #[serde(default)]
+    pub full_name: String,
+    /// A phone number, as free text.
+    #[serde(default)]
+    pub phone: String,
 }
 
 /// The attachment point of a subscriber, which identifies it on the access network.

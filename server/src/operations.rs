@@ -76,9 +76,9 @@ pub(crate) fn ordinary() -> Routes {
     all.into_iter().fold(Routes::default(), Routes::merge)
 }
 
-/// Returns the operations that write a store or change membership, and so need a longer timeout.
+/// Returns the operations that write a store or many customers, or change membership, and so need a longer timeout.
 pub(crate) fn long() -> Routes {
-    cluster::long_routes().merge(maintenance::long_routes())
+    cluster::long_routes().merge(maintenance::long_routes()).merge(users::long_routes())
 }
 
 /// Returns the operations that need no credential.

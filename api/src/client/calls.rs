@@ -1,33 +1,17 @@
 //! Client calls for login, sessions, cluster membership and redundancy groups.
 
-use super::{Answer, Call, Client, ClientError, Credential, query_string};
+use super::{Answer, Call, Client, ClientError, Credential, query_of};
 use crate::ReadLevel;
 use crate::types::{
     AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, ExtendHoldRequest,
     FailoverRequest, FailoverResponse, GroupList, GroupStatus, Health, InitRequest, InitResponse,
     JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer, LoginRequest, MemberList,
     RateChanged, RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList,
-    SubscriberOrder, SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
+    SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
 };
 use model::{NodeId, Secret, SessionId};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
-
-/// Builds the query string of a session list.
-fn list_query(query: &SubscriberQuery) -> Option<String> {
-    let SubscriberQuery { service, limit, after, username, ip, ipv6, mac, search, order } = query;
-    query_string(&[
-        ("type", service.map(|service| service.label().to_owned())),
-        ("limit", limit.map(|n| n.to_string())),
-        ("after", after.map(|id| id.to_string())),
-        ("username", username.clone()),
-        ("ip", ip.map(|ip| ip.to_string())),
-        ("ipv6", ipv6.map(|ip| ip.to_string())),
-        ("mac", mac.map(|mac| mac.to_string())),
-        ("search", search.clone()),
-        ("order", order.map(|SubscriberOrder::Rate| "rate".to_owned())),
-    ])
-}
 
 /// Login, health, sessions, cluster membership and groups. All methods fail with [`ClientError`].
 #[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
@@ -99,7 +83,7 @@ impl Client {
         level: ReadLevel,
     ) -> Result<Answer<SubscriberList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers"]);
-        call.query = list_query(query);
+        call.query = query_of(query);
         self.enveloped(call.level(level)).await
     }
 

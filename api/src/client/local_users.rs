@@ -1,11 +1,12 @@
 //! Client calls for local users.
 
-use super::{Answer, Call, Client, ClientError, query_string};
-use crate::types::Deleted;
+use super::{Answer, Call, Client, ClientError, query_of, query_string};
+use crate::types::import::{ImportProgress, ImportQuery, ImportReport};
 use crate::types::local_user::{
-    ImportReport, LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest, RefusedList,
-    RefusedQuery, StateChanged, StateRequest, UsageList, UsageQuery, UserState,
+    BulkChanged, BulkRequest, LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest,
+    RefusedList, RefusedQuery, StateChanged, StateRequest, UsageList, UsageQuery, UserState,
 };
+use crate::types::{Deleted, Envelope};
 use reqwest::Method;
 
 const USERS: [&str; 4] = ["api", "v1", "subscribers", "users"];
@@ -18,14 +19,8 @@ impl Client {
         &self,
         query: &LocalUserQuery,
     ) -> Result<Answer<LocalUserList>, ClientError> {
-        let limit = query.limit.map(|n| n.to_string());
         let mut call = Call::new(Method::GET, &USERS);
-        call.query = query_string(&[
-            ("limit", limit),
-            ("after", query.after.clone()),
-            ("search", query.search.clone()),
-            ("state", query.state.map(|state| state.to_string())),
-        ]);
+        call.query = query_of(query);
         self.enveloped(call).await
     }
 
@@ -55,16 +50,43 @@ impl Client {
         self.enveloped(Call::new(Method::PUT, &path).json(&StateRequest { state })).await
     }
 
-    /// `POST /api/v1/subscribers/import`.
+    /// `POST /api/v1/subscribers/bulk`.
+    pub async fn change_users(
+        &self,
+        request: &BulkRequest,
+    ) -> Result<Answer<BulkChanged>, ClientError> {
+        self.enveloped(Call::new(Method::POST, &["api", "v1", "subscribers", "bulk"]).json(request))
+            .await
+    }
+
+    /// `POST /api/v1/subscribers/import`. Waits as long as the node reports progress.
     pub async fn import_users(
         &self,
         file: Vec<u8>,
-        dry_run: bool,
+        query: &ImportQuery,
+        mut on_progress: impl FnMut(&ImportProgress),
     ) -> Result<Answer<ImportReport>, ClientError> {
         let mut call = Call::new(Method::POST, &["api", "v1", "subscribers", "import"]);
-        call.query = dry_run.then(|| "dry_run=true".to_owned());
-        call.body = Some(file);
-        self.enveloped(call).await
+        (call.query, call.body) = (query_of(query), Some(file));
+        let mut stream = self.open_stream(&call).await?;
+        if !stream.has_lines() {
+            // A node of release 0.2.0 reports no progress.
+            return stream.into_answer().await;
+        }
+        loop {
+            match stream.next_line().await?.ok_or_else(|| stream.ended_early())? {
+                ImportProgress::Done { report } => {
+                    let body = serde_json::json!(Envelope::new(&report)).to_string();
+                    return Ok(Answer { data: *report, revision: None, body });
+                }
+                ImportProgress::Failed { status, error } => {
+                    return Err(stream.failed(status, error));
+                }
+                progress @ (ImportProgress::Reading
+                | ImportProgress::Checking { .. }
+                | ImportProgress::Writing) => on_progress(&progress),
+            }
+        }
     }
 
     /// `GET /api/v1/subscribers/refused`.

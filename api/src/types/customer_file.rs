@@ -1,74 +1,37 @@
-//! Customer import from CSV files.
+//! Parses the customer lists of spreadsheets and other systems.
+//!
+//! Every format is first converted to titles and rows, so one set of rules gives the columns their meaning. A column or
+//! cell that may decide a customer's state, rate or address is either understood or an error.
+
+mod cells;
+mod chap_secrets;
+mod columns;
+mod options;
+mod radcheck;
+mod routeros;
+#[cfg(test)]
+mod tests;
+
+pub use columns::Field;
 
 use super::FieldError;
-use super::local_user::{LocalUserRequest, UserState};
+use super::import::{ImportColumn, ImportQuery};
+use super::local_user::LocalUserRequest;
 use crate::error::ApiError;
-use crate::table::{Row, Table, title_key};
-use model::{Secret, Subscriber, parse_rate};
-use std::collections::BTreeMap;
+use crate::table::{Row, Table, TableError, decode};
+use columns::Columns;
+use encoding_rs::WINDOWS_1252;
+use model::{Rate, Subscriber, UnixMs};
+use options::Options;
 
 /// Maximum number of customers in one file.
 pub const CUSTOMERS_MAX: usize = 100_000;
 /// Maximum number of errors reported for one file.
 pub const ERRORS_MAX: usize = 100;
-
-/// Accepted titles of each column, least ambiguous first.
-const COLUMNS: [(Column, &[&str]); 11] = [
-    (
-        Column::Username,
-        &[
-            "username",
-            "user",
-            "login",
-            "userid",
-            "account",
-            "subscriber",
-            "mac",
-            "macaddress",
-            "name",
-        ],
-    ),
-    (Column::Password, &["password", "pass", "pwd", "secret", "cleartextpassword"]),
-    (Column::RateDown, &["ratedown", "down", "download", "downstream", "downloadrate", "maxdown"]),
-    (Column::RateUp, &["rateup", "up", "upload", "upstream", "uploadrate", "maxup"]),
-    (Column::Rate, &["rate", "speed", "bandwidth", "mikrotikratelimit", "ratelimit"]),
-    (
-        Column::Address,
-        // If one of the other titles is present, `address` is the postal address.
-        &["framedipaddress", "ipaddress", "ip", "ipv4", "staticip", "fixedip", "address"],
-    ),
-    (Column::Pool, &["pool", "framedpool"]),
-    (Column::Plan, &["plan", "profile", "package", "tariff", "product", "groupname"]),
-    (Column::State, &["state", "status", "active", "enabled"]),
-    (Column::Note, &["note", "notes", "comment", "comments", "remark", "remarks", "description"]),
-    (Column::Ignored, &["email", "mail", "firstname", "lastname", "expiration"]),
-];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Column {
-    Username,
-    Password,
-    RateDown,
-    RateUp,
-    /// Both rates in one cell; rejected because their order is ambiguous.
-    Rate,
-    Address,
-    Pool,
-    Plan,
-    State,
-    Note,
-    Ignored,
-}
-
-/// Password prefix used in FreeRADIUS exports.
-const CLEARTEXT: &str = "cleartext$";
-
-/// Returns whether a password looks like a hash exported from another system.
-fn is_hash(text: &str) -> bool {
-    let prefixes = ["$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$argon2", "pbkdf2_", "{"];
-    let marked = prefixes.iter().any(|prefix| text.starts_with(prefix));
-    marked && text.len() >= 20 && (!text.starts_with('{') || text.contains('}'))
-}
+/// Maximum number of columns, or of distinct attributes.
+const COLUMNS_MAX: usize = 200;
+/// Maximum length of an error message in bytes; messages may quote a cell.
+const MESSAGE_BYTES_MAX: usize = 300;
 
 /// One customer in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,17 +42,23 @@ pub struct CustomerRow {
     pub username: String,
     /// The customer's fields from the file.
     pub request: LocalUserRequest,
+    /// The rates that the file defines for the customer's plan.
+    pub plan_rate: Option<Rate>,
 }
 
 /// A parsed customer file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CustomerFile {
-    /// Customers in file order.
+    /// The valid rows, in file order.
     pub rows: Vec<CustomerRow>,
-    /// Detected encoding.
+    /// Up to 100 errors, each naming its line.
+    pub errors: Vec<FieldError>,
+    /// Number of rows left out.
+    pub skipped: usize,
+    /// Name of the encoding.
     pub encoding: String,
-    /// Titles of the ignored columns.
-    pub unused: Vec<String>,
+    /// The columns and their meanings.
+    pub columns: Vec<ImportColumn>,
     /// Optional columns present in the file. Values without a column stay unchanged.
     pub present_columns: PresentColumns,
 }
@@ -97,7 +66,7 @@ pub struct CustomerFile {
 /// Optional columns present in a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PresentColumns {
-    /// A download or upload rate column.
+    /// Both rates.
     pub rates: bool,
     /// An IP address column.
     pub addresses: bool,
@@ -105,12 +74,92 @@ pub struct PresentColumns {
     pub pools: bool,
 }
 
-/// Maximum length of an error message in bytes; messages may quote a cell.
-const MESSAGE_BYTES_MAX: usize = 300;
+/// A file in tabular form.
+struct Sheet {
+    titles: Row,
+    rows: Vec<Row>,
+}
+
+impl Sheet {
+    /// Converts records of names and values, with one column for each name.
+    fn of_records(records: Vec<Record>) -> Result<Self, ApiError> {
+        let mut titles: Vec<String> = Vec::new();
+        let line = records.first().map_or(1, |record| record.line);
+        let mut rows = Vec::with_capacity(records.len());
+        for Record { line, values } in records {
+            let mut cells = Vec::new();
+            for (name, value) in values {
+                let known = titles.iter().position(|title| title.eq_ignore_ascii_case(&name));
+                let at = known.unwrap_or_else(|| {
+                    titles.push(name);
+                    titles.len() - 1
+                });
+                check_width(titles.len())?;
+                cells.resize(cells.len().max(at + 1), String::new());
+                // Repeated attributes, such as Framed-Route, form a list.
+                if !cells[at].is_empty() && cells[at] != value {
+                    cells[at] += "\n";
+                    cells[at] += &value;
+                } else {
+                    cells[at] = value;
+                }
+            }
+            rows.push(Row::new(line, cells));
+        }
+        Ok(Self { titles: Row::new(line, titles), rows })
+    }
+
+    /// Detects the format of a file and parses it.
+    fn parse(text: &str, options: &Options) -> Result<Self, ApiError> {
+        if routeros::is_export(text) {
+            return Self::of_records(routeros::records(text, options.encoding)?);
+        }
+        if chap_secrets::is_secrets_file(text) {
+            return Self::of_records(chap_secrets::records(text)?);
+        }
+        if text.lines().take(200).any(|line| line.starts_with("INSERT INTO")) {
+            return Err(file_error("is an SQL dump: export the table as CSV instead"));
+        }
+        let mut table = Table::parse(text)?;
+        let Some(titles) = table.take_titles(|keys| columns::is_header(keys, options)) else {
+            return Err(file_error(
+                "has no header: start it with a row such as username,password,rate_down,rate_up,address,plan,state, \
+                 or name the usernames' column with --column TITLE=username",
+            ));
+        };
+        check_width(titles.cells.len())?;
+        let sheet = Self { titles, rows: table.rows };
+        radcheck::records(&sheet)?.map_or(Ok(sheet), Self::of_records)
+    }
+}
+
+/// One customer of a format that has no columns.
+struct Record {
+    line: u64,
+    values: Vec<(String, String)>,
+}
+
+fn file_error(message: impl Into<String>) -> ApiError {
+    ApiError::invalid("file", message)
+}
+
+impl From<TableError> for ApiError {
+    fn from(error: TableError) -> Self {
+        file_error(error.to_string())
+    }
+}
+
+fn check_width(columns: usize) -> Result<(), ApiError> {
+    if columns > COLUMNS_MAX {
+        return Err(file_error(format!("has more than {COLUMNS_MAX} columns")));
+    }
+    Ok(())
+}
 
 /// Creates an error for a line and, optionally, a column of a file.
 #[must_use]
 pub fn line_error(line: u64, column: &str, mut message: String) -> FieldError {
+    let column = &column[..column.floor_char_boundary(MESSAGE_BYTES_MAX)];
     let place =
         if column.is_empty() { format!("line {line}") } else { format!("line {line}, {column}") };
     if message.len() > MESSAGE_BYTES_MAX {
@@ -120,233 +169,76 @@ pub fn line_error(line: u64, column: &str, mut message: String) -> FieldError {
     FieldError::new(place, message)
 }
 
-/// Returns whether a row is the header: it needs a username title and, if it has several cells, another known title.
-/// One match is not enough, because a password could be `name`.
-fn is_header(keys: &[String]) -> bool {
-    let known = |at: usize, columns: &[(Column, &[&str])]| {
-        columns.iter().any(|(_, names)| keys.get(at).is_some_and(|key| names.contains(&&**key)))
-    };
-    let (username_column, others) = COLUMNS.split_at(1);
-    let has = |columns| (0..keys.len()).any(|at| known(at, columns));
-    has(username_column) && (keys.len() == 1 || has(others))
-}
-
-fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
-    let keys: Vec<String> = titles.cells.iter().map(|title| title_key(title)).collect();
-    let mut found = BTreeMap::new();
-    for (column, names) in COLUMNS {
-        let at = names.iter().find_map(|name| keys.iter().position(|key| key == name));
-        if let Some(at) = at.filter(|at| !found.values().any(|taken| taken == at)) {
-            found.insert(column, at);
-        }
-    }
-    if let Some(at) = found.get(&Column::Rate) {
-        let message =
-            "has an ambiguous order of directions: use two columns, rate_down and rate_up";
-        let title = titles.cells.get(*at).map_or("", String::as_str);
-        let errors = vec![line_error(titles.line, title, message.to_owned())];
-        return Err(ApiError::Invalid { errors });
-    }
-    Ok(found)
+fn invalid_line(line: u64, message: impl Into<String>) -> ApiError {
+    ApiError::Invalid { errors: vec![line_error(line, "", message.into())] }
 }
 
 impl LocalUserRequest {
-    /// Fills the fields that the file has no column for from the existing customer.
+    /// Fills the fields that the file says nothing about from the existing customer. Rates are cleared only if both
+    /// cells are empty.
     pub fn fill_missing(&mut self, present_columns: PresentColumns, existing: Option<&Subscriber>) {
         let Some(existing) = existing else { return };
-        if !present_columns.rates
-            && let Some(rate) = existing.rate
-        {
-            (self.rate_down, self.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
+        let is_cleared = present_columns.rates && self.rate_down.or(self.rate_up).is_none();
+        if let Some(rate) = existing.rate.filter(|_| !is_cleared) {
+            self.rate_down.get_or_insert(rate.down_bps);
+            self.rate_up.get_or_insert(rate.up_bps);
         }
         if !present_columns.addresses {
             self.address = existing.address.map(|address| address.to_string());
         }
-        if !present_columns.pools {
+        if !present_columns.pools && self.pool.is_none() {
             self.pool.clone_from(&existing.pool);
         }
     }
 }
 
 impl CustomerFile {
-    /// Parses a customer file with a header row.
+    /// Parses a file. `local_now` is the time in the site's time zone, which decides whether a date has passed.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] with up to 100 errors, each naming its line.
-    pub fn read(bytes: &[u8]) -> Result<Self, ApiError> {
-        let table =
-            Table::read(bytes).map_err(|error| ApiError::invalid("file", error.to_string()));
-        let mut table = table?;
-        let Some(titles) = table.take_titles(is_header) else {
-            let message = "has no header: start it with a row such as username,password,rate_down,rate_up,address,pool,plan,state,note";
-            return Err(ApiError::invalid("file", message));
-        };
-        let columns = columns(&titles)?;
-        let is_used =
-            |at: &usize| columns.iter().any(|(c, used)| used == at && *c != Column::Ignored);
-        let unused =
-            titles.cells.iter().enumerate().filter(|(at, title)| !is_used(at) && !title.is_empty());
-        let unused = unused.map(|(_, title)| title.clone()).collect();
-        if table.rows.len() > CUSTOMERS_MAX {
-            let message =
-                format!("has {} customers, the maximum is {CUSTOMERS_MAX}", table.rows.len());
-            return Err(ApiError::invalid("file", message));
+    /// [`ApiError::Invalid`] if an option or the file as a whole is invalid. Errors of columns and rows are in the result.
+    pub fn read(bytes: &[u8], query: &ImportQuery, local_now: UnixMs) -> Result<Self, ApiError> {
+        let mut options = Options::parse(query, local_now)?;
+        let decoded = decode(bytes, options.encoding)?;
+        let encoding = decoded.encoding.name();
+        if decoded.is_malformed {
+            return Err(file_error(format!(
+                "is not valid {encoding}: name its encoding with --encoding"
+            )));
         }
-        let (mut rows, mut errors) = (Vec::with_capacity(table.rows.len()), Vec::new());
-        let mut lines = BTreeMap::new();
-        for row in &table.rows {
-            match customer(row, &columns) {
-                Ok(new) => {
-                    if let Some(first) = lines.insert(new.username.clone(), new.line) {
-                        let message = format!("{} is already on line {first}", new.username);
-                        errors.push(line_error(new.line, "", message));
-                    }
-                    rows.push(new);
-                }
-                Err(row_errors) => errors.extend(row_errors),
+        options.is_encoding_guessed =
+            options.encoding.is_none() && decoded.encoding == WINDOWS_1252;
+        let sheet = Sheet::parse(&decoded.text, &options)?;
+        if sheet.rows.len() > CUSTOMERS_MAX {
+            let count = sheet.rows.len();
+            return Err(file_error(format!(
+                "has {count} customers, the maximum is {CUSTOMERS_MAX}"
+            )));
+        }
+        let (columns, errors) = Columns::of(&sheet, &options);
+        let mut file = Self {
+            errors,
+            encoding: encoding.to_owned(),
+            columns: columns.describe(&sheet),
+            present_columns: columns.present(),
+            ..Self::default()
+        };
+        if file.errors.is_empty() {
+            file.read_rows(&sheet.rows, &columns, &options);
+        }
+        Ok(file)
+    }
+
+    fn read_rows(&mut self, rows: &[Row], columns: &Columns, options: &Options) {
+        for row in rows {
+            match cells::customer(row, columns, options) {
+                Ok(Some(new)) => self.rows.push(new),
+                Ok(None) => self.skipped += 1,
+                Err(errors) => self.errors.extend(errors),
             }
-            if errors.len() >= ERRORS_MAX {
-                break;
+            if self.errors.len() >= ERRORS_MAX {
+                return self.errors.truncate(ERRORS_MAX);
             }
         }
-        if errors.is_empty() {
-            let present_columns = PresentColumns {
-                rates: columns.contains_key(&Column::RateDown)
-                    || columns.contains_key(&Column::RateUp),
-                addresses: columns.contains_key(&Column::Address),
-                pools: columns.contains_key(&Column::Pool),
-            };
-            Ok(Self { rows, encoding: table.encoding.to_owned(), unused, present_columns })
-        } else {
-            Err(ApiError::Invalid { errors })
-        }
-    }
-}
-
-fn customer(row: &Row, columns: &BTreeMap<Column, usize>) -> Result<CustomerRow, Vec<FieldError>> {
-    let cell = |column: Column| {
-        let text = row.cells.get(*columns.get(&column)?)?;
-        Some(text.clone()).filter(|text| !text.is_empty())
-    };
-    let mut errors = Vec::new();
-    let mut report = |column: &str, message: String| {
-        errors.push(line_error(row.line, column, message));
-    };
-    let username = cell(Column::Username).unwrap_or_default();
-    if username.is_empty() {
-        report("username", "is missing".to_owned());
-    }
-    let mut rate = |column: Column, name: &str| match parse_rate(&cell(column)?) {
-        Ok(bps) => Some(bps),
-        Err(error) => {
-            report(name, error.to_string());
-            None
-        }
-    };
-    let (rate_down, rate_up) =
-        (rate(Column::RateDown, "rate_down"), rate(Column::RateUp, "rate_up"));
-    let state = cell(Column::State).and_then(|text| match text.parse() {
-        Ok(state) => Some(state),
-        Err(error) => {
-            report("state", error);
-            None
-        }
-    });
-    let password = cell(Column::Password).map(|text| {
-        let text = text.strip_prefix(CLEARTEXT).unwrap_or(&text);
-        if is_hash(text) {
-            report("password", "is a hash; PPP needs the clear-text password".to_owned());
-        }
-        Secret::new(text)
-    });
-    let request = LocalUserRequest {
-        password,
-        rate_down,
-        rate_up,
-        address: cell(Column::Address),
-        pool: cell(Column::Pool),
-        state: state.or(columns.contains_key(&Column::State).then_some(UserState::Active)),
-        plan: columns.contains_key(&Column::Plan).then(|| cell(Column::Plan).unwrap_or_default()),
-        note: columns.contains_key(&Column::Note).then(|| cell(Column::Note).unwrap_or_default()),
-        prefix: None,
-        routes: None,
-    };
-    if errors.is_empty() {
-        Ok(CustomerRow { line: row.line, username, request })
-    } else {
-        Err(errors)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn errors(text: &str) -> Vec<String> {
-        let Err(ApiError::Invalid { errors }) = CustomerFile::read(text.as_bytes()) else {
-            panic!("{text:?} was read")
-        };
-        errors.into_iter().map(|e| format!("{}: {}", e.path, e.message)).collect()
-    }
-
-    #[test]
-    fn columns_are_matched_by_title_in_any_order() {
-        let text = "Our customers;;;;;\nName;User Name;Download;Upload;IP;Tariff\nAnn Smith;ann@isp;100 Mbit/s;20M;100.64.0.9;gold\n;bob;;;;\n";
-        let file = CustomerFile::read(text.as_bytes()).unwrap();
-        assert_eq!((file.unused, file.encoding.as_str()), (vec!["Name".to_owned()], "UTF-8"));
-        let [ann, bob] = &file.rows[..] else { panic!("two") };
-        let want = LocalUserRequest {
-            rate_down: Some(100_000_000),
-            rate_up: Some(20_000_000),
-            address: Some("100.64.0.9".into()),
-            plan: Some("gold".into()),
-            ..LocalUserRequest::default()
-        };
-        assert_eq!((ann.line, ann.username.as_str(), &ann.request), (3, "ann@isp", &want));
-        let want = LocalUserRequest { plan: Some(String::new()), ..LocalUserRequest::default() };
-        assert_eq!((bob.username.as_str(), &bob.request), ("bob", &want));
-    }
-
-    #[test]
-    fn exports_of_other_systems_are_recognised() {
-        let text = "username,password,framedipaddress,address\nann,cleartext$x,100.64.0.9,1 Example Street\n";
-        let file = CustomerFile::read(text.as_bytes()).unwrap();
-        let request = &file.rows[0].request;
-        assert_eq!(request.password.as_ref().unwrap().expose(), "x");
-        assert_eq!(request.address.as_deref(), Some("100.64.0.9"));
-        assert_eq!(file.unused, ["address"]);
-        let messages = errors("user,password\nann,$6$salt$0123456789abcdef\n");
-        assert_eq!(messages, ["line 2, password: is a hash; PPP needs the clear-text password"]);
-    }
-
-    #[test]
-    fn error_messages_are_truncated() {
-        let long = "ü".repeat(30_000);
-        let messages = errors(&format!("user,rate_down\n{long},{long}\n{long},\n{long},\n"));
-        assert_eq!(messages.len(), 2);
-        assert!(
-            messages.iter().all(|messages| messages.len() < 400 && messages.starts_with("line "))
-        );
-    }
-
-    #[test]
-    fn each_error_names_its_line() {
-        let text = "username,rate_down,rate_up,state\nann,fast,1M,on\n,1M,1M,\nbob,1M,1M,perhaps\ncid,1M,1M,off\ncid,,,\n";
-        let messages = errors(text);
-        let want = [
-            "line 2, rate_down: ",
-            "line 3, username: ",
-            "line 4, state: ",
-            "line 6: cid is already on line 5",
-        ];
-        assert_eq!(messages.len(), want.len(), "{messages:?}");
-        assert!(
-            messages.iter().zip(want).all(|(messages, want)| messages.starts_with(want)),
-            "{messages:?}"
-        );
-        assert!(errors("ann,secret,100M\n")[0].starts_with("file: has no header"));
-        assert!(errors("ann,name,100M\n")[0].starts_with("file: has no header"));
-        assert!(errors("password,colour\nx,red\n")[0].starts_with("file: has no header"));
-        assert!(errors("username,speed\nann,100M/20M\n")[0].contains("rate_down and rate_up"));
     }
 }

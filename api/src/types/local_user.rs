@@ -1,4 +1,4 @@
-//! Local users (customers): accounts, CSV import, refused logins and daily usage.
+//! Local users (customers): accounts, bulk changes, refused logins and daily usage.
 
 use super::init::plan_subscriber;
 use super::{FieldError, RateRequest, SubscriberInit};
@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::str::FromStr;
 use utoipa::{IntoParams, ToSchema};
 
-/// Maximum length of a plan or note, in bytes.
+/// Maximum length of a free-text field, in bytes.
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// Local user list query.
@@ -24,16 +24,48 @@ pub struct LocalUserQuery {
     /// Return only names after this one; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Case-insensitive text to find in the name, address, plan or note.
+    /// Case-insensitive text to find in the username, name, phone number, address, plan or note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
     /// Only users in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<UserState>,
+    /// Only users with this plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Sort by `username`, `full_name`, `state`, `plan` or `address`. The response then has `total`, and pages are
+    /// selected by `offset` instead of `after`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[param(value_type = Option<String>, example = "plan")]
+    pub order: Option<LocalUserOrder>,
+    /// Reverse `order`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reverse: bool,
+    /// With `order`, the number of entries to skip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<usize>,
+}
+
+/// Sort order of customers. Equal values are sorted by username.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LocalUserOrder {
+    /// By username.
+    Username,
+    /// By the name of the person or company.
+    FullName,
+    /// By account state.
+    State,
+    /// By plan.
+    Plan,
+    /// By fixed address.
+    Address,
 }
 
 /// Account state of a customer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum UserState {
     /// The customer may connect.
@@ -80,6 +112,14 @@ pub fn customer_name(name: &str) -> String {
     mac.map_or_else(|| name.to_owned(), |mac| mac.to_string())
 }
 
+/// Parses a name that can only be a MAC address, because it has no password. This also accepts the notations that
+/// [`customer_name`] leaves alone: with spaces, in two halves, or without separators.
+#[must_use]
+pub fn host_mac(name: &str) -> Option<MacAddr> {
+    let halves = name.split_once('-').filter(|(first, last)| first.len() == 6 && last.len() == 6);
+    halves.map_or_else(|| name.parse(), |(first, last)| format!("{first}{last}").parse()).ok()
+}
+
 impl LocalUserQuery {
     /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
@@ -118,6 +158,12 @@ pub struct LocalUser {
     /// Operator's note.
     #[serde(default)]
     pub note: String,
+    /// Name of the person or company.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub full_name: String,
+    /// Phone number.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub phone: String,
     /// The FreeRADIUS dialect batch that created the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<String>,
@@ -125,6 +171,44 @@ pub struct LocalUser {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "2027-12-31")]
     pub last_day: Option<String>,
+}
+
+impl LocalUser {
+    /// The columns of an export, which an import reads again.
+    pub const EXPORT_TITLES: [&str; 13] = [
+        "username",
+        "password",
+        "rate_down",
+        "rate_up",
+        "address",
+        "pool",
+        "plan",
+        "state",
+        "note",
+        "full_name",
+        "phone",
+        "prefix",
+        "routes",
+    ];
+
+    /// Returns the cells for [`Self::EXPORT_TITLES`]. The password is empty.
+    pub fn export_row(&self, format_rate: impl Fn(u64) -> String) -> [String; 13] {
+        [
+            self.username.clone(),
+            String::new(),
+            self.rate_down.map(&format_rate).unwrap_or_default(),
+            self.rate_up.map(&format_rate).unwrap_or_default(),
+            self.address.map(|address| address.to_string()).unwrap_or_default(),
+            self.pool.clone().unwrap_or_default(),
+            self.plan.clone(),
+            self.state.to_string(),
+            self.note.clone(),
+            self.full_name.clone(),
+            self.phone.clone(),
+            self.prefix.clone().unwrap_or_default(),
+            self.routes.join(", "),
+        ]
+    }
 }
 
 impl From<&Subscriber> for LocalUser {
@@ -144,6 +228,8 @@ impl From<&Subscriber> for LocalUser {
             routes: user.routes.iter().map(ToString::to_string).collect(),
             plan: user.plan.clone(),
             note: user.note.clone(),
+            full_name: user.full_name.clone(),
+            phone: user.phone.clone(),
             batch: None,
             last_day: None,
         }
@@ -160,9 +246,12 @@ pub struct LocalUserList {
     /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// With `order`, the number of entries on all pages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total: Option<usize>,
 }
 
-/// Creates or replaces a user. Password, prefix, routes, state, plan and note are unchanged if absent.
+/// Creates or replaces a user. Absent rates, address and pool are cleared; other absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserRequest {
@@ -213,6 +302,14 @@ pub struct LocalUserRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub note: Option<String>,
+    /// Name of the person or company; at most 1024 bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1024)]
+    pub full_name: Option<String>,
+    /// Phone number, as free text; at most 1024 bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1024)]
+    pub phone: Option<String>,
 }
 
 impl LocalUserRequest {
@@ -230,7 +327,9 @@ impl LocalUserRequest {
         let mut errors = Vec::new();
         let rate = self.rate(&mut errors);
         let (prefix, routes) = self.networks(existing, &mut errors);
-        for (field, text) in [("plan", &self.plan), ("note", &self.note)] {
+        let Self { plan, note, full_name, phone, .. } = self;
+        let texts = [("plan", plan), ("note", note), ("full_name", full_name), ("phone", phone)];
+        for (field, text) in texts {
             if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
                 errors.push(FieldError::new(
                     field,
@@ -257,7 +356,9 @@ impl LocalUserRequest {
         };
         match plan_subscriber(&user, pools) {
             Ok(user) if errors.is_empty() => {
-                let previous = |field: fn(&Subscriber) -> &String| existing.map(field).cloned();
+                let text = |new: &Option<String>, old: fn(&Subscriber) -> &String| {
+                    new.as_ref().or(existing.map(old)).cloned().unwrap_or_default()
+                };
                 let state = self.state.or(existing.map(|user| LocalUser::from(user).state));
                 Ok(Subscriber {
                     password: if has_no_password { Secret::default() } else { checked },
@@ -266,8 +367,10 @@ impl LocalUserRequest {
                     is_restricted: state == Some(UserState::Restricted),
                     prefix,
                     routes,
-                    plan: self.plan.clone().or_else(|| previous(|u| &u.plan)).unwrap_or_default(),
-                    note: self.note.clone().or_else(|| previous(|u| &u.note)).unwrap_or_default(),
+                    plan: text(plan, |old| &old.plan),
+                    note: text(note, |old| &old.note),
+                    full_name: text(full_name, |old| &old.full_name),
+                    phone: text(phone, |old| &old.phone),
                     ..user
                 })
             }
@@ -351,32 +454,32 @@ pub struct StateChanged {
     pub ended: usize,
 }
 
-/// Options of a customer import.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub struct ImportQuery {
-    /// Report the result without changing anything.
-    #[serde(default)]
-    pub dry_run: bool,
+/// A change to several customers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BulkRequest {
+    /// The customers.
+    pub usernames: Vec<String>,
+    /// Their new state.
+    pub state: Option<UserState>,
+    /// Their new plan; an empty text removes it.
+    pub plan: Option<String>,
+    /// Remove them, instead of setting a state or plan.
+    pub remove: bool,
 }
 
-/// Result of a customer import.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ImportReport {
-    /// Number of customers added.
-    pub added: usize,
-    /// Number of customers updated.
+impl BulkRequest {
+    /// Maximum number of customers to change.
+    pub const CHANGED_MAX: usize = 100_000;
+    /// Maximum number of customers to remove.
+    pub const REMOVED_MAX: usize = 1000;
+}
+
+/// Result of a change to several customers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BulkChanged {
+    /// Number of customers that were changed or removed. The others already matched.
     pub changed: usize,
-    /// Number of customers that already matched the file.
-    pub unchanged: usize,
-    /// Whether this was a dry run.
-    pub dry_run: bool,
-    /// Detected file encoding.
-    #[schema(example = "UTF-8")]
-    pub encoding: String,
-    /// Titles of the ignored columns.
-    pub unused: Vec<String>,
 }
 
 /// Refused login query.

@@ -55,10 +55,10 @@ impl fmt::Display for SessionType {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriberQuery {
-    /// Only sessions of this kind: `pppoe` or `dhcp`.
+    /// Only sessions of this kind: `pppoe`, `dhcp` or `static`.
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>, example = "pppoe")]
-    pub service: Option<GroupService>,
+    pub service: Option<TypeFilter>,
     /// Maximum number of sessions, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
@@ -87,10 +87,42 @@ pub struct SubscriberQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "203.0.113.17:40123")]
     pub search: Option<String>,
-    /// `rate` lists the top talkers by current traffic in both directions, without pagination.
+    /// Let `search` match any part of a username, a customer's name or phone number, or a MAC address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
+    /// Sort by `username` or `address`, or with the highest first by `rate` (current traffic), `download`, `upload` or
+    /// `since`. Pages are then selected by `offset` instead of `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>, example = "rate")]
     pub order: Option<SubscriberOrder>,
+    /// Reverse `order`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reverse: bool,
+    /// With `order`, the number of sessions to skip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offset: Option<usize>,
+}
+
+/// A session type as a query parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TypeFilter {
+    /// PPPoE.
+    Pppoe,
+    /// IPoE with a DHCP lease.
+    Dhcp,
+    /// IPoE with a static address.
+    Static,
+}
+
+impl From<TypeFilter> for SessionType {
+    fn from(filter: TypeFilter) -> Self {
+        match filter {
+            TypeFilter::Pppoe => Self::Pppoe,
+            TypeFilter::Dhcp => Self::Dhcp,
+            TypeFilter::Static => Self::Static,
+        }
+    }
 }
 
 /// Sort order of sessions other than by ID.
@@ -99,6 +131,16 @@ pub struct SubscriberQuery {
 pub enum SubscriberOrder {
     /// By current rate, highest first.
     Rate,
+    /// By downloaded bytes, highest first.
+    Download,
+    /// By uploaded bytes, highest first.
+    Upload,
+    /// Newest first.
+    Since,
+    /// By username.
+    Username,
+    /// By IPv4 address.
+    Address,
 }
 
 impl SubscriberQuery {

@@ -23,6 +23,7 @@ const QUORUM_MAX: Duration = Duration::from_secs(30);
 const FAILURE_MAX: Duration = Duration::from_secs(20);
 /// Customers of 2 KB each in an import that exceeds the 256 KiB which a Raft log preallocates.
 const IMPORTED: usize = 150;
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
 /// A fault of several nodes.
@@ -148,7 +149,11 @@ async fn fill_disks(cluster: &Cluster, active: NodeName) -> Result<bool> {
         let text = format!("{:0>1000}", boottime_now().as_ns());
         let rows: String = (0..IMPORTED).map(|i| format!("bulk{i},pw,{text},{text}\n")).collect();
         let file = format!("username,password,plan,note\n{rows}").into_bytes();
-        let imported = cluster.client(leader).import_users(file, false).await.map(drop);
+        let (client, query) = (cluster.client(leader), Default::default());
+        // Once the followers have failed, the import waits for a quorum.
+        let import = client.import_users(file, &query, |_| {});
+        let imported =
+            tokio::time::timeout(IMPORT_TIMEOUT, import).await.map(|done| done.map(drop));
         let now = failures(cluster)?;
         ensure!(followers.iter().all(|n| now[n.0] > before[n.0]), "import: {imported:?}");
         Ok(())

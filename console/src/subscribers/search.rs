@@ -109,7 +109,12 @@ mod tests {
         let refused: Vec<_> = is_refused.then(|| refusal("unknown user", 1)).into_iter().collect();
         Matches {
             sessions: SubscriberList { count: sessions.len(), sessions, next: None },
-            customers: LocalUserList { count: customers.len(), users: customers, next: None },
+            customers: LocalUserList {
+                count: customers.len(),
+                users: customers,
+                next: None,
+                total: None,
+            },
             refused: RefusedList { count: refused.len(), refused },
         }
     }

@@ -1,5 +1,6 @@
 //! Free-text session search, for support calls and abuse reports.
 
+use crate::customers::Needle;
 use model::{Ipv4Net, MacAddr, Session, SessionId};
 use raft_store::State;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
@@ -21,10 +22,12 @@ pub(super) enum SearchTerm {
     Pool(String),
     /// A session ID or the prefix of a name.
     Text(Option<SessionId>, String),
+    /// Like `Text`, or any part of a name, phone number or MAC address.
+    Part(Option<SessionId>, Needle),
 }
 
 impl SearchTerm {
-    pub(super) fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str, is_partial: bool) -> Self {
         let text = text.trim();
         let lowercase = || text.to_lowercase();
         if let Some(pool) = text.strip_prefix("pool:") {
@@ -39,6 +42,8 @@ impl SearchTerm {
             Self::Network(network)
         } else if let Ok(mac) = text.parse() {
             Self::Mac(mac, lowercase())
+        } else if is_partial {
+            Self::Part(text.parse().ok().map(SessionId), Needle::new(text))
         } else {
             Self::Text(text.parse().ok().map(SessionId), lowercase())
         }
@@ -60,22 +65,38 @@ impl SearchTerm {
             Self::Pool(name) => session.pool.eq_ignore_ascii_case(name),
             Self::Mac(mac, name) => session.attachment.mac == *mac || matches_text(session, name),
             Self::Text(id, name) => *id == Some(session.id) || matches_text(session, name),
+            Self::Part(id, part) => {
+                *id == Some(session.id)
+                    || matches_line(session, part.text())
+                    || names(session).any(|name| part.is_in(name))
+                    || part.is_in_mac(session.attachment.mac)
+                    || (state.subscriber(&session.username)).is_some_and(|customer| {
+                        part.is_in_contact(&customer.full_name, &customer.phone)
+                    })
+            }
         }
     }
 }
 
-/// Returns whether `text` is a prefix of one of the subscriber's names, part of its circuit or remote ID, or its port
-/// or VLAN.
-fn matches_text(session: &Session, text: &str) -> bool {
+/// Returns the subscriber's login name, accounting name and host name.
+fn names(session: &Session) -> impl Iterator<Item = &str> {
     let given = session.authorisation.as_ref().map(|given| given.username.as_str());
     let hostname = match &session.kind {
         model::SessionKind::Dhcp(lease) => Some(lease.hostname.as_str()),
         model::SessionKind::Pppoe(_) | model::SessionKind::Static(_) => None,
     };
-    let names = [Some(session.username.as_str()), given, hostname];
+    [Some(session.username.as_str()), given, hostname].into_iter().flatten()
+}
+
+/// Returns whether `text` is a prefix of one of the subscriber's names, or matches its line.
+fn matches_text(session: &Session, text: &str) -> bool {
+    names(session).any(|name| name.to_lowercase().starts_with(text)) || matches_line(session, text)
+}
+
+/// Returns whether `text` is part of the circuit or remote ID, or is the port or VLAN.
+fn matches_line(session: &Session, text: &str) -> bool {
     let line = session.agent_ids();
-    names.into_iter().flatten().any(|name| name.to_lowercase().starts_with(text))
-        || [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
+    [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
         || (session.attachment.line().to_string().strip_prefix(text))
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

@@ -18,7 +18,7 @@ message!(Pool = Pool, "pool" {
 message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, extra_blocks, });
 message!(Subscriber = Subscriber, "subscriber" {
     username, password, rate, address, pool, is_suspended = suspended, plan, note, is_restricted = restricted, prefix,
-    routes,
+    routes, full_name, phone,
 });
 message!(Totp = Totp, "totp" { secret, active, last_step, recovery, });
 message!(Session = Session, "session" {
@@ -110,7 +110,8 @@ pub(super) fn is_level_1_subscriber(user: &Subscriber) -> bool {
 
 /// Returns whether the subscriber uses a field that level 9 added.
 pub(super) fn is_level_9_subscriber(user: &Subscriber) -> bool {
-    user.is_restricted || user.prefix.is_some() || !user.routes.is_empty()
+    let has_contact = !user.full_name.is_empty() || !user.phone.is_empty();
+    user.is_restricted || user.prefix.is_some() || !user.routes.is_empty() || has_contact
 }
 
 /// Returns whether the API user uses only fields and roles that exist at level 1.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 const SUBSCRIBERS_MAX: usize = 1 << 20;
 /// Maximum routed networks of a subscriber. With three IPv6 prefixes they fill a session's entry in the data plane.
 const ROUTES_MAX: usize = 5;
-/// Maximum length of a subscriber's plan or note in bytes.
+/// Maximum length of a subscriber's free-text fields in bytes.
 const TEXT_MAX: usize = 1024;
 
 impl State {
@@ -58,7 +58,10 @@ impl State {
     ) -> Result<(), Refusal> {
         let username = &subscriber.username;
         check_name(username, "the user name")?;
-        for (text, what) in [(&subscriber.plan, "a plan"), (&subscriber.note, "a note")] {
+        let Subscriber { plan, note, full_name, phone, .. } = subscriber;
+        let texts =
+            [(plan, "a plan"), (note, "a note"), (full_name, "a name"), (phone, "a phone number")];
+        for (text, what) in texts {
             if text.len() > TEXT_MAX {
                 return invalid(format!("{what} has at most {TEXT_MAX} octets"));
             }

@@ -1,22 +1,35 @@
-//! Authorization of open streams. A stream ends within a second after its user logs out, is disabled or loses the
-//! permission.
+//! Streamed responses and their authorization. A stream ends within a second after its user logs out, is disabled or
+//! loses the permission.
 
 use crate::http::router::Shared;
 use crate::operations::auth::credentials;
 use api::ApiError;
 use api::Permission;
 use axum::body::Body;
-use axum::http::StatusCode;
-use axum::response::Response;
-use futures::StreamExt as _;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use futures::{Stream, StreamExt as _, stream};
 use management::caller::CredentialRef;
 use management::service::Api;
+use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Interval at which an open stream's authorization is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Silence after which a stream of lines sends an empty one.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns a response with one JSON object on each line.
+pub(crate) fn json_lines(items: impl Stream<Item = impl Serialize> + Send + 'static) -> Response {
+    let lines = items.map(|item| serde_json::to_string(&item)).boxed();
+    let lines = stream::unfold(lines, async |mut lines| {
+        let next = tokio::time::timeout(KEEPALIVE_INTERVAL, lines.next()).await;
+        Some((next.unwrap_or(Some(Ok(String::new())))?.map(|line| line + "\n"), lines))
+    });
+    ([(header::CONTENT_TYPE, api::JSON_LINES)], Body::from_stream(lines)).into_response()
+}
 
 /// The credential and the permission that authorize a stream.
 #[derive(Clone, Debug)]

@@ -79,10 +79,7 @@ pub async fn list_subscribers(
     let meta = Meta::at(state.applied());
     let (member, is_paged) = (api.member()?.clone(), query.order.is_none());
     if !is_paged && query.after.is_some() {
-        return Err(ApiError::invalid(
-            "after",
-            "cannot be combined with order, which returns a single page",
-        ));
+        return Err(ApiError::invalid("after", "cannot be combined with order; use offset"));
     }
     let needs_scan = query.username.is_some() || query.mac.is_some() || query.search.is_some();
     let sessions = if needs_scan || !is_paged {

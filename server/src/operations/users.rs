@@ -1,8 +1,10 @@
 //! Customer records: service parameters and suspension.
 
+mod bulk;
 mod import;
 mod usage;
 
+pub use bulk::change_users;
 pub use import::import_users;
 pub use usage::{refused_logins, subscriber_usage};
 
@@ -11,11 +13,12 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
 use api::types::local_user::{
     LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest, StateChanged, StateRequest,
-    UserState, customer_name,
+    UserState,
 };
 use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use gateway::settings::{document, scan, users};
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::caller::{Caller, Meta};
@@ -28,6 +31,8 @@ use std::sync::Arc;
 
 /// Maximum number of attempts when sessions end concurrently with a change.
 const ATTEMPTS_MAX: u64 = 5;
+/// Maximum number of disconnects in flight.
+const DISCONNECTS_MAX: usize = 64;
 
 fn unknown(username: &str) -> ApiError {
     ApiError::not_found(format!("user {username}"))
@@ -53,14 +58,14 @@ fn changes_only_rates(request: &LocalUserRequest, old: &Subscriber, new: &Subscr
 
 /// Disconnects sessions, ignoring those that have already ended.
 async fn disconnect_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiError> {
-    for session in sessions {
+    let disconnect = |session| async move {
         let command = Command::Disconnect { session, reason: DownReason::AdminReset };
         match api.propose(command, None).await {
-            Ok(_) | Err(WriteError::Refused(Refusal::UnknownSession)) => {}
-            Err(other) => return Err(other.into()),
+            Ok(_) | Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(()),
+            Err(other) => Err(ApiError::from(other)),
         }
-    }
-    Ok(())
+    };
+    stream::iter(sessions).map(disconnect).buffer_unordered(DISCONNECTS_MAX).try_collect().await
 }
 
 /// Makes one attempt to set a customer's state. Returns the number of ended sessions and the revision, or `None` after
@@ -125,13 +130,18 @@ pub async fn list_local_users(
     let state = api.read(level).await?;
     let limit = page_size(query.limit);
     let meta = Meta::at(state.applied());
-    let users = if query.search.is_some() || query.state.is_some() {
+    if query.order.is_some() && query.after.is_some() {
+        return Err(ApiError::invalid("after", "cannot be combined with order; use offset"));
+    }
+    let is_filtered = query.search.is_some() || query.state.is_some() || query.plan.is_some();
+    let (users, total) = if is_filtered || query.order.is_some() {
         scan(move || customers::list(&state, &query, limit)).await?
     } else {
         customers::list(&state, &query, limit)
     };
-    let next = users.last().filter(|_| users.len() == limit).map(|last| last.username.clone());
-    Ok(Enveloped(LocalUserList { count: users.len(), users, next }, meta))
+    let has_more = total.is_none() && users.len() == limit;
+    let next = users.last().filter(|_| has_more).map(|last| last.username.clone());
+    Ok(Enveloped(LocalUserList { count: users.len(), users, next, total }, meta))
 }
 
 /// Show a local user
@@ -149,16 +159,16 @@ pub async fn show_local_user(
     PathArg(username): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<LocalUser> {
-    let username = customer_name(&username);
     let state = api.read(level).await?;
+    let username = customers::stored_name(&state, &username);
     let user = customers::find(&state, &username).ok_or_else(|| unknown(&username))?;
     Ok(Enveloped(user, Meta::at(state.applied())))
 }
 
 /// Create or replace a local user
 ///
-/// Omitted fields are cleared, except password, state, plan and note. The change applies from the next login; for an
-/// active session, use `PUT /api/v1/subscribers/{id}/rate`.
+/// Omitted rates, address and pool are cleared; other omitted fields are kept. A plan, routes and the state apply at
+/// once, the rest from the next login. For an active session's rate, use `PUT /api/v1/subscribers/{id}/rate`.
 #[utoipa::path(
     put, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),
@@ -176,9 +186,9 @@ pub async fn put_local_user(
     PathArg(username): PathArg<String>,
     Body(request): Body<LocalUserRequest>,
 ) -> ApiResult<LocalUser> {
-    let username = customer_name(&username);
     // A lagging node would restore an old password.
     let state = api.read(ReadLevel::Linearizable).await?;
+    let username = customers::name_to_store(&state, &username, request.password.is_some());
     let is_batch_user = users::find(&state, &username).is_some();
     if is_batch_user && state.level() < LEVEL_CUSTOMERS {
         let message =
@@ -243,8 +253,8 @@ pub async fn remove_local_user(
     PathArg(username): PathArg<String>,
 ) -> ApiResult<Deleted> {
     check_customer_change(&api, &caller)?;
-    let username = customer_name(&username);
     let state = api.read(ReadLevel::Linearizable).await?;
+    let username = customers::stored_name(&state, &username);
     let has_record = state.subscriber(&username).is_some();
     let login = users::find(&state, &username);
     // A retry finds no user, but the state machine has the original result.
@@ -284,7 +294,7 @@ pub async fn set_user_state(
     Body(StateRequest { state }): Body<StateRequest>,
 ) -> ApiResult<StateChanged> {
     check_customer_change(&api, &caller)?;
-    let username = customer_name(&username);
+    let username = customers::stored_name(&api.member()?.context.store.state(), &username);
     let actor = Actor::from(&caller);
     for attempt in 0..ATTEMPTS_MAX {
         if let Some((ended, at)) = try_set_state(&api, &username, state, &actor, attempt).await? {
@@ -296,6 +306,10 @@ pub async fn set_user_state(
 
 pub(crate) fn routes() -> Routes {
     routes![list_local_users, show_local_user, put_local_user, remove_local_user, set_user_state]
-        .merge(import::routes())
         .merge(usage::routes())
+}
+
+/// Returns the operations that may write all customers at once.
+pub(crate) fn long_routes() -> Routes {
+    import::routes().merge(bulk::routes())
 }

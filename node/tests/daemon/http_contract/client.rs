@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
 use axum::{Json, Router};
-use model::{GroupService, Secret};
+use model::Secret;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -80,15 +80,13 @@ async fn the_client_sends_all_parameters_to_a_trusted_node() {
     assert!(all.body.starts_with(r#"{"status":"ok","data":{"sessions":["#), "{}", all.body);
     let sessions = all.data.sessions;
     let mut query = SubscriberQuery {
-        order: None,
-        service: Some(GroupService::Dhcp),
+        service: Some(api::types::TypeFilter::Dhcp),
         limit: Some(5),
         after: Some(sessions[1].id),
         username: Some(sessions[3].username.clone()),
         ip: Some(sessions[3].ip_address),
-        ipv6: None,
         mac: Some(sessions[3].mac_address),
-        search: None,
+        ..SubscriberQuery::default()
     };
     let found = c.subscribers(&query, ReadLevel::Linearizable).await.unwrap().data;
     assert_eq!(found.sessions, sessions[3..]);

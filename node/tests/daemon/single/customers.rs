@@ -2,12 +2,24 @@
 
 use crate::support::site::Site;
 use api::types::SubscriberQuery;
-use api::types::local_user::{ImportReport, LocalUserQuery, UsageQuery, UserState};
+use api::types::import::{ImportQuery, ImportReport};
+use api::types::local_user::{BulkRequest, LocalUserOrder, LocalUserQuery, UsageQuery, UserState};
 use api::{ClientError, ReadLevel};
+
+async fn import(
+    client: &api::Client,
+    file: &[u8],
+    dry_run: bool,
+) -> Result<ImportReport, ClientError> {
+    let is_latin = std::str::from_utf8(file).is_err();
+    let encoding = is_latin.then(|| "windows-1252".to_owned());
+    let query = ImportQuery { dry_run, encoding, ..ImportQuery::default() };
+    Ok(client.import_users(file.to_vec(), &query, |_| {}).await?.data)
+}
 
 /// Imports a file that must be refused, and returns the locations of its errors.
 async fn import_errors(client: &api::Client, file: &[u8]) -> Vec<String> {
-    let refused = client.import_users(file.to_vec(), false).await.unwrap_err();
+    let refused = import(client, file, false).await.unwrap_err();
     let ClientError::Api { status: 422, body, .. } = refused else { panic!("{refused:?}") };
     body.errors.into_iter().map(|error| error.path).collect()
 }
@@ -20,9 +32,9 @@ async fn a_customer_import_is_all_or_nothing() {
     let before = state().subscribers().count();
     // A CSV file as the German version of Excel saves it.
     let list = b"Kunden;;;;;\r\nUser Name;Password;Download;Upload;IP;Tariff\r\nj\xfcrgen;gr\xfc\xdfe;100 Mbit/s;20M;;Gold\r\n02-00-00-00-00-AA;;;;100.64.200.7;\r\n";
-    let report = client.import_users(list.to_vec(), true).await.unwrap().data;
+    let report = import(&client, list, true).await.unwrap();
     assert_eq!((report.added, report.dry_run, state().subscribers().count()), (2, true, before));
-    let report = client.import_users(list.to_vec(), false).await.unwrap().data;
+    let report = import(&client, list, false).await.unwrap();
     assert_eq!((report.added, report.encoding.as_str()), (2, "windows-1252"));
     let user = state().subscriber("jürgen").unwrap().clone();
     assert_eq!((user.password.expose(), user.plan.as_str()), ("grüße", "Gold"));
@@ -33,17 +45,15 @@ async fn a_customer_import_is_all_or_nothing() {
     let later = "user,note\njürgen,pays late\n02:00:00:00:00:aa,\nnew,\n";
     assert_eq!(import_errors(&client, later.as_bytes()).await, ["line 4, password"]);
     assert_eq!(state().subscriber("jürgen").unwrap().note, "", "nothing was imported");
-    let report = client.import_users(later.replace("new,\n", "").into_bytes(), false).await;
-    let want =
-        ImportReport { changed: 1, unchanged: 1, encoding: "UTF-8".into(), ..Default::default() };
-    assert_eq!(report.unwrap().data, want);
-    let user = state().subscriber("jürgen").unwrap().clone();
-    assert_eq!((user.password.expose(), user.note.as_str()), ("grüße", "pays late"));
-    assert_eq!(user.rate.unwrap().up_bps, 20_000_000);
+    let report = import(&client, later.replace("new,\n", "").as_bytes(), false).await;
+    let report = report.unwrap();
+    assert_eq!((report.added, report.changed, report.unchanged), (0, 1, 1));
+    assert_eq!(report.updated.first, ["jürgen (note)"]);
+    assert_eq!(state().subscriber("jürgen").unwrap().rate, user.rate);
 
     let clash = "user,password,ip\na,x,100.64.200.7\nb,x,192.0.2.1\n";
     assert_eq!(import_errors(&client, clash.as_bytes()).await, ["line 3, address"]);
-    let taken = client.import_users(clash.replace("192.0.2.1", "").into_bytes(), false).await;
+    let taken = import(&client, clash.replace("192.0.2.1", "").as_bytes(), false).await;
     assert!(taken.unwrap_err().to_string().contains("\"a\""), "the error names the customer");
     assert_eq!(state().subscribers().count(), before + 2);
 }
@@ -115,4 +125,70 @@ async fn invalid_date_ranges_are_refused() {
         let refused = client.usage(&UsageQuery { from, to, ..UsageQuery::default() }).await;
         assert!(matches!(refused, Err(ClientError::Api { status: 422, .. })), "{refused:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_names_who_is_let_in_and_suspended() {
+    let site = Site::start(&[]).await;
+    let client = site.client().await;
+    let first = "user,password,state,plan\nann,x,suspended,\nbob,x,suspended,\ncid,x,,gold\n02 00 00 00 ab 04,,,\n020000-00ab02,,,\n";
+    let report = import(&client, first.as_bytes(), false).await.unwrap();
+    assert_eq!(report.let_in.first, ["cid", "02:00:00:00:ab:04", "02:00:00:00:ab:02"]);
+    assert_eq!((report.suspended.count, report.unknown_plans.first), (2, vec!["gold".to_owned()]));
+    assert_eq!(
+        client.local_user("020000-00ab02").await.unwrap().data.username,
+        "02:00:00:00:ab:02"
+    );
+
+    let second = b"user,state\nann,\nbob,active\ncid,stopped\n";
+    let report = import(&client, second, false).await.unwrap();
+    assert_eq!(
+        (report.let_in.first, report.suspended.first),
+        (vec!["bob".to_owned()], vec!["cid".to_owned()])
+    );
+    assert_eq!(client.local_user("ann").await.unwrap().data.state, UserState::Suspended);
+
+    let twice = b"user,note\n02:00:00:00:ab:04,\n0200.0000.ab04,\n";
+    assert_eq!(import_errors(&client, twice).await, ["line 3, username"]);
+    let preview = ImportQuery { preview: true, ..ImportQuery::default() };
+    let report = client.import_users(twice.to_vec(), &preview, |_| {}).await.unwrap().data;
+    assert_eq!((report.errors.len(), report.columns.len(), report.dry_run), (1, 2, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn customers_are_sorted_searched_and_changed_in_bulk() {
+    let site = Site::start(&[]).await;
+    let client = site.client().await;
+    let file = "user,password,plan,full name,phone\nx-ann,pw,b,Ann Hart,+1 555 0100\nx-bob,pw,a,,\nx-cid,pw,c,,\n";
+    import(&client, file.as_bytes(), false).await.unwrap();
+    let list = async |query: LocalUserQuery| {
+        let list = client.local_users(&query).await.unwrap().data;
+        (list.users.into_iter().map(|user| user.username).collect::<Vec<_>>().join(" "), list.total)
+    };
+    let search = |text: &str| LocalUserQuery { search: Some(text.into()), ..Default::default() };
+    let by_plan = LocalUserQuery {
+        order: Some(LocalUserOrder::Plan),
+        reverse: true,
+        offset: Some(1),
+        ..search("x-")
+    };
+    assert_eq!(list(by_plan).await, ("x-ann x-bob".to_owned(), Some(3)));
+    assert_eq!(list(search("555-01")).await.0, "x-ann");
+    assert_eq!(list(search("hart")).await.0, "x-ann");
+
+    let of = |names: &[&str]| BulkRequest {
+        usernames: names.iter().map(|name| (*name).to_owned()).collect(),
+        ..Default::default()
+    };
+    let suspend = |names| BulkRequest { state: Some(UserState::Suspended), ..of(names) };
+    let refused = client.change_users(&suspend(&["x-cid", "nobody"])).await.unwrap_err();
+    assert_eq!(refused.code(), Some("not_found"));
+    assert_eq!(client.change_users(&suspend(&["x-ann", "x-bob"])).await.unwrap().data.changed, 2);
+    let suspended = LocalUserQuery { state: Some(UserState::Suspended), ..search("x-") };
+    assert_eq!(list(suspended).await.0, "x-ann x-bob");
+    let state = site.daemon.member.get().unwrap().context.store.state();
+    let ann = state.subscriber("x-ann").unwrap();
+    assert_eq!((ann.password.expose(), &*ann.plan, &*ann.full_name), ("pw", "b", "Ann Hart"));
+    client.change_users(&BulkRequest { remove: true, ..of(&["x-ann", "x-cid"]) }).await.unwrap();
+    assert_eq!(list(search("x-")).await.0, "x-bob");
 }

@@ -3,7 +3,7 @@
 use crate::support::site;
 use api::types::{SubscriberQuery, SubscriberSummary};
 use api::{Client, ReadLevel};
-use model::{Attachment, BanScope, GroupService, MacAddr, PortId, Tick, UnixMs, Vlans};
+use model::{Attachment, BanScope, MacAddr, PortId, Tick, UnixMs, Vlans};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 
@@ -113,7 +113,10 @@ async fn a_refused_action_returns_an_error() {
 
 /// Returns the first simulated DHCP session.
 async fn leased(client: &Client) -> SubscriberSummary {
-    let query = SubscriberQuery { service: Some(GroupService::Dhcp), ..SubscriberQuery::default() };
+    let query = SubscriberQuery {
+        service: Some(api::types::TypeFilter::Dhcp),
+        ..SubscriberQuery::default()
+    };
     client.subscribers(&query, LEVEL).await.unwrap().data.sessions.remove(0)
 }
 

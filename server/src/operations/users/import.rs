@@ -1,97 +1,109 @@
-//! CSV import of customers.
+//! Import of customers from a file.
 
 use super::disconnect_all;
 use crate::http::extract::{ApiResult, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
+use crate::http::stream::json_lines;
 use crate::operations::auth::roles::check_customer_change;
-use api::types::customer_file::{CustomerFile, CustomerRow, ERRORS_MAX, line_error};
-use api::types::local_user::{ImportQuery, ImportReport, customer_name};
-use api::types::{Envelope, ErrorBody};
-use api::{ApiError, ReadLevel};
+use api::types::customer_file::CustomerFile;
+use api::types::import::{FILE_BYTES_MAX, ImportProgress, ImportQuery, ImportReport};
+use api::types::{Envelope, ErrorBody, FieldError, zone};
+use api::{ApiError, JSON_LINES, ReadLevel};
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::settings::{scan, users};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse as _, Response};
+use futures::stream;
+use gateway::settings::{running, scan};
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
-use management::customers;
+use management::customers::{self, ImportPlan};
 use management::errors::{internal, refused};
 use management::service::Api;
-use model::{Revision, Subscriber};
-use raft_store::{Command, Entry, Reply};
+use model::Revision;
+use raft_store::{Command, Entry, Refusal, Reply};
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use tokio::sync::{Semaphore, watch};
 
-/// Maximum size of a customer file.
-const FILE_BYTES_MAX: usize = 16 << 20;
+/// Imports that run at the same time. Each holds its file in memory several times over.
+static IMPORTS: Semaphore = Semaphore::const_new(2);
 
-/// The changes that an import would make.
-struct Plan {
-    users: Vec<Subscriber>,
-    report: ImportReport,
-    /// Customers that the import suspends.
-    suspended: BTreeSet<String>,
+type Progress = watch::Sender<ImportProgress>;
+
+/// Applies a command to a copy of the state to find conflicts, such as an address that is already assigned.
+fn conflict(state: &raft_store::State, command: Command) -> Option<Refusal> {
+    let mut trial = state.clone();
+    let at = Revision(trial.applied().0 + 1);
+    let entry = Entry { at: trial.time(), client: None, trace: None, command };
+    if let Reply::Refused(refusal) = trial.apply(at, &entry).0 { Some(refusal) } else { None }
 }
 
-fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError> {
-    let CustomerFile { rows, encoding, unused, present_columns: tells } = file;
-    let report = ImportReport { encoding, unused, ..ImportReport::default() };
-    let mut plan = Plan { users: Vec::new(), report, suspended: BTreeSet::new() };
-    let mut errors = Vec::new();
-    for CustomerRow { line, username, mut request } in rows {
-        let username = customer_name(&username);
-        let existing = customers::record(state, &username);
-        let is_batch_user = users::find(state, &username).is_some();
-        if is_batch_user {
-            // An exported file has a state for every customer; ignore it if it is unchanged.
-            let now = customers::find(state, &username).map(|user| user.state);
-            request.state = request.state.filter(|wanted| Some(*wanted) != now);
-        }
-        if is_batch_user && (request.password.is_some() || request.state.is_some()) {
-            let message = format!(
-                "{username} is a RADIUS batch user: set its password and state individually"
-            );
-            errors.push(line_error(line, "username", message));
-            continue;
-        }
-        request.fill_missing(tells, existing.as_ref());
-        match request.plan(&username, existing.as_ref(), state.pools()) {
-            Ok(new) => {
-                match &existing {
-                    Some(existing) if *existing == new => plan.report.unchanged += 1,
-                    Some(_) => plan.report.changed += 1,
-                    None => plan.report.added += 1,
-                }
-                if new.is_suspended
-                    && !existing.as_ref().is_some_and(|existing| existing.is_suspended)
-                {
-                    plan.suspended.insert(username);
-                }
-                if existing.as_ref() != Some(&new) {
-                    plan.users.push(new);
-                }
-            }
-            Err(row_errors) => {
-                errors.extend(row_errors.into_iter().map(|e| line_error(line, &e.path, e.message)))
-            }
-        }
-        if errors.len() >= ERRORS_MAX {
-            break;
-        }
+async fn import(
+    api: &Api,
+    caller: &Caller,
+    query: ImportQuery,
+    file: Bytes,
+    progress: &Progress,
+) -> ApiResult<ImportReport> {
+    let _slot = IMPORTS.acquire().await.map_err(internal)?;
+    let (is_preview, is_dry_run) = (query.preview, query.dry_run || query.preview);
+    let now = zone::local(
+        &running(&api.member()?.context.store.state()).config.system.timezone,
+        api.now(),
+    );
+    // Parsing a large file is slow, so keep it off the async threads.
+    let file = tokio::task::spawn_blocking(move || CustomerFile::read(&file, &query, now)).await;
+    let file = file.map_err(internal)??;
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let (planner, checking) = (Arc::clone(&state), progress.clone());
+    let on_progress =
+        move |done, total| drop(checking.send_replace(ImportProgress::Checking { done, total }));
+    let plan = tokio::task::spawn_blocking(move || ImportPlan::new(&planner, file, on_progress));
+    let ImportPlan { users, report, suspended, .. } = plan.await.map_err(internal)?;
+    let mut report = ImportReport { dry_run: is_dry_run, ..report };
+    let unchanged = Meta::at(state.applied());
+    if !report.errors.is_empty() && !is_preview {
+        return Err(ApiError::Invalid { errors: report.errors });
     }
-    if errors.is_empty() { Ok(plan) } else { Err(ApiError::Invalid { errors }) }
+    if users.is_empty() || !report.errors.is_empty() {
+        return Ok(Enveloped(report, unchanged));
+    }
+    let command = Command::PutSubscribers(users);
+    if is_dry_run {
+        match scan(move || conflict(&state, command)).await? {
+            Some(refusal) if is_preview => {
+                report.errors.push(FieldError::new("file", refusal.to_string()))
+            }
+            Some(refusal) => return Err(refused(&refusal)),
+            None => {}
+        }
+        return Ok(Enveloped(report, unchanged));
+    }
+    progress.send_replace(ImportProgress::Writing);
+    let audit = AuditEvent::new("local_user.import", "local_user")
+        .after(json!({ "added": report.added, "changed": report.changed }));
+    let committed = api.commit(&caller.into(), command, audit).await?;
+    let state = api.read(ReadLevel::Linearizable).await?;
+    disconnect_all(api, customers::session_ids(&state, suspended).await?).await?;
+    Ok(Enveloped(report, Meta::at(committed.revision)))
 }
 
-/// Import customers from a CSV file
+/// Import customers from a file
 ///
-/// Accepts the encodings and separators that spreadsheets use, and up to 100,000 customers. A header row names the
-/// columns, in any order: `username`, `password`, `rate_down`, `rate_up`, `address`, `pool`, `plan`, `state`, `pending`.
-/// The import is atomic. Customers that are not in the file are unchanged, and an empty password keeps the current one.
+/// Reads CSV files, RouterOS exports, `chap-secrets` and `radcheck` tables of up to 100,000 customers. The import is
+/// atomic. Customers that are not in the file are unchanged, and an empty password or state keeps the current one.
+///
+/// With `Accept: application/x-ndjson`, the response is a stream of progress lines that ends with the outcome. An import
+/// runs to its end even if the client disconnects.
 #[utoipa::path(
     post, path = "/api/v1/subscribers/import", tag = "subscribers", params(ImportQuery),
     request_body(content = String, content_type = "text/csv"),
     responses(
-        (status = 200, description = "Numbers of added and changed customers", body = Envelope<ImportReport>),
+        (status = 200, description = "What was added and changed", content(
+            (Envelope<ImportReport> = "application/json"),
+            (ImportProgress = "application/x-ndjson"),
+        )),
         (status = 422, description = "The invalid lines, up to 100", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
@@ -100,39 +112,33 @@ pub async fn import_users(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<ImportQuery>,
-    body: Bytes,
-) -> ApiResult<ImportReport> {
+    headers: HeaderMap,
+    file: Bytes,
+) -> Result<Response, ApiError> {
     check_customer_change(&api, &caller)?;
-    // Parsing a large file is slow, so keep it off the async threads.
-    let file = tokio::task::spawn_blocking(move || CustomerFile::read(&body)).await;
-    let file = file.map_err(internal)??;
-    let state = api.read(ReadLevel::Linearizable).await?;
-    let planner = Arc::clone(&state);
-    let plan = scan(move || plan(&planner, file)).await??;
-    let report = ImportReport { dry_run: query.dry_run, ..plan.report };
-    let count = plan.users.len();
-    let command = Command::PutSubscribers(plan.users);
-    if query.dry_run {
-        // Apply to a copy of the state to find conflicts, such as an address that is already assigned.
-        let mut trial = raft_store::State::clone(&state);
-        let reply = scan(move || {
-            let at = Revision(trial.applied().0 + 1);
-            let entry = Entry { at: trial.time(), client: None, trace: None, command };
-            trial.apply(at, &entry).0
+    // Without a leader, fail now, so that the client tries another node.
+    api.read(ReadLevel::Linearizable).await?;
+    let (progress, mut lines) = watch::channel(ImportProgress::Reading);
+    let job = tokio::spawn(async move {
+        let outcome = import(&api, &caller, query, file, &progress).await;
+        progress.send_replace(match &outcome {
+            Ok(Enveloped(report, _)) => ImportProgress::Done { report: Box::new(report.clone()) },
+            Err(error) => ImportProgress::Failed {
+                status: error.status_and_code().0.as_u16(),
+                error: Box::new(error.body()),
+            },
         });
-        if let Reply::Refused(refusal) = reply.await? {
-            return Err(refused(&refusal));
-        }
-        return Ok(Enveloped(report, Meta::at(state.applied())));
+        outcome
+    });
+    if headers.get(header::ACCEPT).is_none_or(|accepted| accepted != JSON_LINES) {
+        return Ok(job.await.map_err(internal)??.into_response());
     }
-    if count == 0 {
-        return Ok(Enveloped(report, Meta::at(state.applied())));
-    }
-    let audit = AuditEvent::new("local_user.import", "local_user")
-        .after(json!({ "added": report.added, "changed": report.changed }));
-    let committed = api.commit(&(&caller).into(), command, audit).await?;
-    disconnect_all(&api, customers::session_ids(&state, plan.suspended).await?).await?;
-    Ok(Enveloped(report, Meta::at(committed.revision)))
+    lines.mark_changed();
+    Ok(json_lines(stream::unfold(lines, async |mut lines| {
+        lines.changed().await.ok()?;
+        let line = lines.borrow_and_update().clone();
+        Some((line, lines))
+    })))
 }
 
 pub(super) fn routes() -> Routes {

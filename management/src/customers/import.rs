@@ -1,0 +1,151 @@
+//! Compares a customer file with the existing customers.
+
+use super::{find, name_to_store, record};
+use api::types::FieldError;
+use api::types::customer_file::{
+    CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
+};
+use api::types::import::ImportReport;
+use api::types::local_user::{LocalUser, UserState};
+use gateway::settings::users;
+use model::Subscriber;
+use raft_store::{LEVEL_PLANS, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Rows between two reports of progress.
+const PROGRESS_ROWS: usize = 1000;
+
+/// The changes that an import would make.
+#[derive(Default)]
+pub struct ImportPlan {
+    /// The new and changed customers.
+    pub users: Vec<Subscriber>,
+    /// The summary, including the errors.
+    pub report: ImportReport,
+    /// Customers that the import suspends.
+    pub suspended: BTreeSet<String>,
+    /// The line of each customer, to find one that is listed twice.
+    lines: BTreeMap<String, u64>,
+    unknown_plans: BTreeSet<String>,
+}
+
+/// Returns the names of the fields that differ.
+fn differences(old: &Subscriber, new: &Subscriber) -> String {
+    let fields = [
+        ("password", old.password != new.password),
+        ("state", (old.is_suspended, old.is_restricted) != (new.is_suspended, new.is_restricted)),
+        ("plan", old.plan != new.plan),
+        ("rates", old.rate != new.rate),
+        ("address", old.address != new.address),
+        ("pool", old.pool != new.pool),
+        ("prefix", old.prefix != new.prefix),
+        ("routes", old.routes != new.routes),
+        ("name", old.full_name != new.full_name),
+        ("phone", old.phone != new.phone),
+        ("note", old.note != new.note),
+    ];
+    let differing = fields.into_iter().filter_map(|(name, differs)| differs.then_some(name));
+    differing.collect::<Vec<_>>().join(", ")
+}
+
+impl ImportPlan {
+    /// Plans an import. `on_progress` gets the number of rows checked so far, and of all rows.
+    pub fn new(state: &State, mut file: CustomerFile, on_progress: impl Fn(usize, usize)) -> Self {
+        if state.level() < LEVEL_PLANS {
+            drop_contacts(&mut file);
+        }
+        let CustomerFile { rows, errors, skipped, encoding, columns, present_columns } = file;
+        let unused = columns.iter().filter(|c| c.field.as_deref() == Some(Field::Skip.name()));
+        let unused = unused.map(|c| c.title.clone()).filter(|title| !title.is_empty()).collect();
+        let report =
+            ImportReport { encoding, unused, skipped, columns, errors, ..Default::default() };
+        let (mut plan, total) = (Self { report, ..Self::default() }, rows.len());
+        for (done, row) in rows.into_iter().enumerate() {
+            if plan.report.errors.len() >= ERRORS_MAX {
+                break;
+            }
+            if done % PROGRESS_ROWS == 0 {
+                on_progress(done, total);
+            }
+            let line = row.line;
+            let errors = plan.add(state, row, present_columns).err().into_iter().flatten();
+            plan.report.errors.extend(errors.map(|e| line_error(line, &e.path, e.message)));
+        }
+        plan.report.errors.truncate(ERRORS_MAX);
+        plan
+    }
+
+    fn add(
+        &mut self,
+        state: &State,
+        row: CustomerRow,
+        columns: PresentColumns,
+    ) -> Result<(), Vec<FieldError>> {
+        let CustomerRow { line, username, mut request, plan_rate } = row;
+        let username = name_to_store(state, &username, request.password.is_some());
+        let refuse =
+            |why: String| Err(vec![FieldError::new("username", format!("{username} {why}"))]);
+        if let Some(first) = self.lines.insert(username.clone(), line) {
+            return refuse(format!("is already on line {first}"));
+        }
+        if users::find(state, &username).is_some() {
+            // An exported file has a state for every customer; ignore it if it is unchanged.
+            let now = find(state, &username).map(|user| user.state);
+            request.state = request.state.filter(|wanted| Some(*wanted) != now);
+            if request.password.is_some() || request.state.is_some() {
+                return refuse(
+                    "is a RADIUS batch user: set its password and state individually".into(),
+                );
+            }
+        }
+        let unknown_plan = request
+            .plan
+            .clone()
+            .filter(|plan| !plan.is_empty() && state.plans().get(plan).is_none());
+        if let Some(plan) = unknown_plan.filter(|_| request.rate_down.is_none()) {
+            if let Some(rate) = plan_rate {
+                (request.rate_down, request.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
+            } else if self.unknown_plans.insert(plan.clone()) {
+                self.report.unknown_plans.push(|| plan);
+            }
+        }
+        let existing = record(state, &username);
+        request.fill_missing(columns, existing.as_ref());
+        let new = request.plan(&username, existing.as_ref(), state.pools())?;
+        self.count(existing.as_ref(), new);
+        Ok(())
+    }
+
+    fn count(&mut self, old: Option<&Subscriber>, new: Subscriber) {
+        let (report, name) = (&mut self.report, &new.username);
+        match old {
+            Some(old) if *old == new => return report.unchanged += 1,
+            Some(old) => {
+                report.changed += 1;
+                report.updated.push(|| format!("{name} ({})", differences(old, &new)));
+            }
+            None => report.added += 1,
+        }
+        let state = LocalUser::from(&new).state;
+        if old.is_none_or(|old| LocalUser::from(old).state != state) {
+            let list =
+                if state == UserState::Active { &mut report.let_in } else { &mut report.suspended };
+            list.push(|| name.clone());
+            if new.is_suspended {
+                self.suspended.insert(name.clone());
+            }
+        }
+        self.users.push(new);
+    }
+}
+
+/// Leaves out names and phone numbers, which nodes of an earlier release cannot store.
+fn drop_contacts(file: &mut CustomerFile) {
+    let contacts = [Field::FullName, Field::Phone].map(|field| Some(field.name().to_owned()));
+    for column in file.columns.iter_mut().filter(|column| contacts.contains(&column.field)) {
+        column.field = Some(Field::Skip.name().to_owned());
+    }
+    for row in &mut file.rows {
+        (row.request.full_name, row.request.phone) = (None, None);
+    }
+}

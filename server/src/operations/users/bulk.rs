@@ -1,0 +1,132 @@
+//! Changes to several customers at once.
+
+use super::disconnect_all;
+use crate::http::extract::{ApiResult, Body, Enveloped};
+use crate::http::routes::{Routes, routes};
+use crate::operations::auth::roles::check_customer_change;
+use api::types::import::FILE_BYTES_MAX;
+use api::types::local_user::{BulkChanged, BulkRequest, UserState};
+use api::types::{Envelope, ErrorBody};
+use api::{ApiError, ReadLevel};
+use axum::extract::{DefaultBodyLimit, State};
+use gateway::settings::{document, scan, users};
+use management::audit::{AuditEvent, Write};
+use management::caller::{Caller, Meta};
+use management::customers;
+use management::service::Api;
+use model::{Collection, Subscriber};
+use raft_store::{Command, DocumentBatch, Expect};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Number of usernames in the audit record.
+const AUDITED_NAMES: usize = 50;
+
+fn check(request: &BulkRequest) -> Result<(), ApiError> {
+    if request.remove == (request.state.is_some() || request.plan.is_some()) {
+        return Err(ApiError::invalid("state", "give a state or a plan, or else remove"));
+    }
+    let max = if request.remove { BulkRequest::REMOVED_MAX } else { BulkRequest::CHANGED_MAX };
+    if request.usernames.len() > max {
+        return Err(ApiError::invalid("usernames", format!("at most {max} customers at once")));
+    }
+    Ok(())
+}
+
+/// Returns the write, and the names of the customers that it changes.
+fn plan(
+    state: &raft_store::State,
+    request: &BulkRequest,
+) -> Result<(Write, BTreeSet<String>), ApiError> {
+    let (mut write, mut records, mut changed) = (Write::default(), Vec::new(), BTreeSet::new());
+    for text in &request.usernames {
+        let name = customers::stored_name(state, text);
+        let (Some(old), Some(shown)) =
+            (customers::record(state, &name), customers::find(state, &name))
+        else {
+            return Err(ApiError::not_found(format!("user {text}")));
+        };
+        let wanted = request.state.unwrap_or(shown.state);
+        let plan = request.plan.clone().unwrap_or(shown.plan);
+        let is_same = !request.remove && wanted == shown.state && plan == old.plan;
+        if is_same || !changed.insert(name.clone()) {
+            continue;
+        }
+        if request.remove {
+            write.ops.extend(users::find(state, &name).map(|(_, revision)| {
+                document::delete(Collection::RadiusUser, &name, Expect::Revision(revision))
+            }));
+            write.also.extend(state.subscriber(&name).map(|_| Command::RemoveSubscriber(name)));
+            continue;
+        }
+        let (is_suspended, is_restricted) =
+            (wanted == UserState::Suspended, wanted == UserState::Restricted);
+        if wanted != shown.state {
+            write.ops.extend(customers::changed_login(state, &name, |login| {
+                login.is_active = !is_suspended
+            }));
+        }
+        // An empty password keeps the stored one.
+        records.push(Subscriber {
+            password: Default::default(),
+            plan,
+            is_suspended,
+            is_restricted,
+            ..old
+        });
+    }
+    // The audit record takes one operation.
+    let logins_max = DocumentBatch::OPS_MAX - 1;
+    if write.ops.len() > logins_max {
+        let message = format!("at most {logins_max} users of RADIUS batches at once");
+        return Err(ApiError::invalid("usernames", message));
+    }
+    write.also.extend((!records.is_empty()).then_some(Command::PutSubscribers(records)));
+    Ok((write, changed))
+}
+
+/// Change or remove several customers
+///
+/// Sets the state or plan of up to 100,000 customers, or removes up to 1,000, all or nothing. Suspension ends their
+/// sessions; removal does not.
+#[utoipa::path(
+    post, path = "/api/v1/subscribers/bulk", tag = "subscribers",
+    request_body = BulkRequest,
+    responses(
+        (status = 200, description = "The number of changed customers", body = Envelope<BulkChanged>),
+        (status = 404, description = "One of the customers does not exist", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:write"])),
+)]
+pub async fn change_users(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<BulkRequest>,
+) -> ApiResult<BulkChanged> {
+    check_customer_change(&api, &caller)?;
+    check(&request)?;
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let (planner, suspends) = (Arc::clone(&state), request.state == Some(UserState::Suspended));
+    let mut after =
+        json!({ "state": request.state, "plan": request.plan, "remove": request.remove });
+    let (write, changed) = scan(move || plan(&planner, &request)).await??;
+    let done = BulkChanged { changed: changed.len() };
+    if changed.is_empty() {
+        return Ok(Enveloped(done, Meta::at(state.applied())));
+    }
+    after["count"] = json!(changed.len());
+    after["usernames"] = json!(changed.iter().take(AUDITED_NAMES).collect::<Vec<_>>());
+    let audit = AuditEvent::new("local_user.bulk", "local_user").after(after);
+    let committed = api.commit(&(&caller).into(), write, audit).await?;
+    if suspends {
+        let state = api.read(ReadLevel::Linearizable).await?;
+        disconnect_all(&api, customers::session_ids(&state, changed).await?).await?;
+    }
+    Ok(Enveloped(done, Meta::at(committed.revision)))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![change_users].layer(DefaultBodyLimit::max(FILE_BYTES_MAX))
+}
