@@ -16,6 +16,7 @@ mod radius;
 mod services;
 mod stream;
 mod tls;
+mod trace;
 mod updates;
 mod uplinks;
 mod vpn;

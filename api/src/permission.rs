@@ -127,6 +127,10 @@ permissions! {
     PolicyRead = "policy:read",
     /// Change access policies.
     PolicyWrite = "policy:write",
+    /// Trace a subscriber's logins.
+    SubscribersTrace = "subscribers:trace",
+    /// Capture a subscriber's packets.
+    SubscribersCapture = "subscribers:capture",
 }
 
 // A set is a 64-bit mask, in memory and in tokens.
@@ -214,6 +218,24 @@ impl PermissionSet {
         Self(self.0 & other.0)
     }
 
+    /// Returns the permissions in either set.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Returns the permissions that release 0.2.0 has. Its clients reject other names in a field that they know.
+    #[must_use]
+    pub fn original(self) -> Self {
+        Self(self.0 & (Permission::SubscribersTrace.bit() - 1))
+    }
+
+    /// Returns the permissions that [`Self::original`] leaves out.
+    #[must_use]
+    pub fn newer(self) -> Self {
+        Self(self.0 & !self.original().0)
+    }
+
     /// Iterates over the permissions in bit order.
     pub fn iter(self) -> impl Iterator<Item = Permission> {
         Permission::ALL.iter().copied().filter(move |p| self.contains(*p))
@@ -250,7 +272,8 @@ impl Serialize for PermissionSet {
 impl<'de> Deserialize<'de> for PermissionSet {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let names = Vec::<String>::deserialize(deserializer)?;
-        Self::parse(&names).map_err(|(_, e)| serde::de::Error::custom(e))
+        // A newer node may have more permissions.
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 }
 
@@ -263,8 +286,7 @@ pub struct BuiltinRole {
     pub description: &'static str,
     /// Permissions that the role grants.
     pub permissions: PermissionSet,
-    /// Whether `subscribers:write` is limited to disconnecting sessions and changing rates. This is not a permission of
-    /// its own, because released clients reject a list of roles that names a permission that they do not know.
+    /// Whether `subscribers:write` is limited to disconnecting sessions and changing rates.
     pub customers_locked: bool,
 }
 
@@ -313,11 +335,17 @@ pub fn builtin_roles() -> [BuiltinRole; 4] {
 #[must_use]
 pub fn support_role() -> BuiltinRole {
     use Permission as P;
-    let granted =
-        [P::DashboardView, P::ClusterRead, P::SubscribersRead, P::SubscribersWrite, P::PolicyRead];
+    let granted = [
+        P::DashboardView,
+        P::ClusterRead,
+        P::SubscribersRead,
+        P::SubscribersWrite,
+        P::SubscribersTrace,
+        P::PolicyRead,
+    ];
     BuiltinRole {
         name: "support",
-        description: "Finds subscribers, disconnects them and changes their rates",
+        description: "Finds subscribers, traces their logins, disconnects them and changes their rates",
         permissions: granted.into_iter().collect(),
         customers_locked: true,
     }
@@ -342,9 +370,9 @@ mod tests {
             updates:read updates:install backup:read backup:write system:reboot proxy:read \
             proxy:write multiwan:read multiwan:write ha:manage subscribers:read subscribers:write \
             qos:read qos:write radius:read radius:write webhooks:read webhooks:write cluster:read \
-            cluster:write policy:read policy:write";
+            cluster:write policy:read policy:write subscribers:trace subscribers:capture";
         let names: Vec<_> = names.split_whitespace().collect();
-        assert_eq!(names.len(), 37 + 12);
+        assert_eq!(names.len(), 37 + 14);
         for (bit, name) in names.iter().enumerate() {
             let permission: Permission = name.parse().unwrap();
             assert_eq!(permission.bit(), 1 << bit, "{name}");
@@ -360,7 +388,8 @@ mod tests {
         let json = serde_json::to_string(&set).unwrap();
         assert_eq!(json, r#"["dns:read","qos:write"]"#);
         assert_eq!(serde_json::from_str::<PermissionSet>(&json).unwrap(), set);
-        assert!(serde_json::from_str::<PermissionSet>(r#"["x"]"#).is_err());
+        assert_eq!(serde_json::from_str::<PermissionSet>(r#"["x"]"#).unwrap(), PermissionSet::NONE);
+        assert_eq!(PermissionSet::all().original().iter().count(), 49);
         assert_eq!(PermissionSet::parse(&["dns:read", "x"]).unwrap_err().0, 1);
         assert!(set.is_subset(PermissionSet::all()) && !PermissionSet::all().is_subset(set));
     }

@@ -38,6 +38,7 @@ pub mod service;
 pub mod status;
 mod subscriber;
 mod system;
+pub mod trace;
 pub mod updates;
 pub mod uplinks;
 pub mod vpn;

@@ -70,7 +70,7 @@ fn table(keys: &[ApiKeyInfo]) -> String {
     let mut table = output::table(&["ID", "NAME", "OWNER", "PERMISSIONS", "EXPIRES", "LAST SEEN"])
         .csv_title("PERMISSIONS", "ALLOWS");
     for key in keys {
-        let allows = key.permissions.map(|set| set.names().join(","));
+        let allows = key.all_permissions().map(|set| set.names().join(","));
         table.add_row([
             key.id.clone(),
             key.name.clone(),

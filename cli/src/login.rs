@@ -31,7 +31,7 @@ pub(crate) struct LoginArgs {
 }
 
 /// Reads a secret without echo; `what` is `password` or `code`.
-fn read_secret(what: &str, prompt: &str) -> Result<String, CliError> {
+pub(crate) fn read_secret(what: &str, prompt: &str) -> Result<String, CliError> {
     let failed = |e: std::io::Error| CliError::Usage(format!("cannot read the {what}: {e}"));
     if std::io::stdin().is_terminal() {
         return rpassword::prompt_password(prompt).map_err(failed);

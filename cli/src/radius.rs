@@ -3,11 +3,14 @@
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
-use crate::output;
+use crate::session::troubleshooting::event_line;
+use crate::{login, output};
+use api::model::Secret;
 use api::types::radius::{
     AccountingRecord, PostAuthEntry, PostAuthQuery, RadiusBatchInfo, RadiusSessionQuery,
     RadiusStatus, RadiusUserInfo, RadiusUserQuery, RadiusUserUpdate,
 };
+use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
 use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
@@ -16,6 +19,18 @@ pub(crate) enum RadiusCommand {
     ///
     /// Example: bngctl radius status
     Status,
+    /// Test a login at a RADIUS server, and show the packets. Fails unless the server accepts it.
+    ///
+    /// The password is prompted for, or read as the first line of standard input.
+    ///
+    /// Example: bngctl radius test alice@example.net --server billing
+    Test {
+        /// Username.
+        username: String,
+        /// A name in `radius.authentication.servers`; default: the first.
+        #[arg(long, value_name = "NAME")]
+        server: Option<String>,
+    },
     /// List the users created in batches.
     ///
     /// Example: bngctl radius users --limit 100
@@ -100,6 +115,9 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
         RadiusCommand::Status => {
             let answer = client.radius_status().await?;
             output::answer(global.json, &answer, status_text)
+        }
+        RadiusCommand::Test { username, server } => {
+            test(global.json, &client, username, server).await
         }
         RadiusCommand::Users { page, after } => {
             let query = RadiusUserQuery { limit: Some(page.limit), after };
@@ -248,4 +266,25 @@ fn outcome_table(outcomes: &[PostAuthEntry]) -> String {
         ]);
     }
     output::rows(&table)
+}
+
+async fn test(
+    json: bool,
+    client: &api::Client,
+    username: String,
+    server: Option<String>,
+) -> Result<(), CliError> {
+    let password =
+        Secret::new(login::read_secret("password", &format!("Password of {username}: "))?);
+    let answer = client.test_radius(&RadiusTestRequest { server, username, password }).await?;
+    output::answer(json, &answer, |test| {
+        let lines = test.exchange.iter().map(event_line).chain(test.remarks.iter().cloned());
+        lines.collect::<Vec<_>>().join("\n")
+    })?;
+    match answer.data.outcome {
+        RadiusTestOutcome::Accepted => Ok(()),
+        RadiusTestOutcome::Rejected | RadiusTestOutcome::NoResponse => {
+            Err(CliError::Refused("the test login failed".to_owned()))
+        }
+    }
 }

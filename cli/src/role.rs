@@ -77,13 +77,13 @@ pub(crate) async fn run(global: &Global, command: RoleCommand) -> Result<(), Cli
 }
 
 fn summary(role: &RoleInfo) -> String {
-    format!("role {} allows {}", role.name, role.permissions.names().join(", "))
+    format!("role {} allows {}", role.name, role.all_permissions().names().join(", "))
 }
 
 fn table(roles: &[RoleInfo]) -> String {
     let mut table = output::table(&["ROLE", "BUILT IN", "PERMISSIONS", "DESCRIPTION"]);
     for role in roles {
-        let allowed = role.permissions.names();
+        let allowed = role.all_permissions().names();
         let shown = if allowed.len() > 4 {
             format!("{} permissions", allowed.len())
         } else {

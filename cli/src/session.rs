@@ -1,6 +1,7 @@
 //! `bngctl session`: lists, shows, disconnects and rate-limits subscriber sessions.
 
 mod past;
+pub(crate) mod troubleshooting;
 
 use crate::error::CliError;
 use crate::format::{bytes, measured_rate, or_dash, rate, time};
@@ -130,6 +131,17 @@ pub(crate) enum SessionCommand {
         #[arg(value_name = "USER")]
         username: String,
     },
+    /// Show a subscriber's logins as they happen: PPPoE, PPP, DHCP, RADIUS and the reason for a refusal.
+    ///
+    /// Example: bngctl session trace alice@example.net
+    Trace(troubleshooting::TraceArgs),
+    /// Capture a subscriber's packets as pcapng, including those on the fast path.
+    ///
+    /// Examples:
+    ///   bngctl session capture alice@example.net -w alice.pcapng
+    ///   bngctl session capture alice@example.net -w - | wireshark -k -i -
+    #[command(verbatim_doc_comment)]
+    Capture(troubleshooting::CaptureArgs),
     /// List access outages: ports and VLANs that lost many sessions at once.
     ///
     /// Example: bngctl session disturbances
@@ -182,6 +194,8 @@ pub(crate) async fn run(global: &Global, command: SessionCommand) -> Result<(), 
         }
         SessionCommand::Past(args) => past::past(global, args).await,
         SessionCommand::Line { username } => past::line(global, &username).await,
+        SessionCommand::Trace(args) => troubleshooting::trace(global.json, &client, args).await,
+        SessionCommand::Capture(args) => troubleshooting::capture(global.json, &client, args).await,
         SessionCommand::Disturbances(args) => past::disturbances(global, args.since).await,
         SessionCommand::Disconnect { id } => {
             let id = resolve(&client, &id, ReadLevel::Linearizable).await?;

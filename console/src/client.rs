@@ -191,7 +191,7 @@ impl User {
     }
 
     pub(crate) fn permissions(&self) -> PermissionSet {
-        self.me.permissions
+        self.me.permissions.union(self.me.more_permissions)
     }
 
     /// Returns the current time in the site's time zone.

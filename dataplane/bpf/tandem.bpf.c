@@ -15,6 +15,7 @@
  * a kernel without BTF of its own does not recognise the type.
  */
 #include "access.h"
+#include "capture.h"
 #include "common.h"
 #include "core.h"
 #include "fast_path.h"
@@ -59,6 +60,8 @@ static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
 SEC("xdp")
 int access_xdp(struct xdp_md *ctx)
 {
+	if (is_capturing())
+		capture_xdp(ctx, false);
 	return from_access(ctx, true);
 }
 
@@ -175,8 +178,7 @@ static __noinline int meter_down(struct counters *counters, const struct down_pa
  * Sends routed packets to their session, and passes the daemon's frames, while the group's fence is open. The
  * daemon's frames have a virtual source MAC; routed ones do not. Everything else is dropped.
  */
-SEC("classifier")
-int access_egress(struct __sk_buff *skb)
+static __always_inline int to_access(struct __sk_buff *skb)
 {
 	__u32 mark = skb->mark, bytes, port, *device;
 	struct down_value *receiver;
@@ -237,6 +239,16 @@ int access_egress(struct __sk_buff *skb)
 	verdict = wrap(skb, session, group, eth.h_proto, bytes);
 	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
 	return verdict == TC_ACT_OK && *device != skb->ifindex ? bpf_redirect(*device, 0) : verdict;
+}
+
+SEC("classifier")
+int access_egress(struct __sk_buff *skb)
+{
+	int verdict = to_access(skb);
+
+	if (verdict == TC_ACT_OK && is_capturing())
+		capture_skb(skb);
+	return verdict;
 }
 
 /*
@@ -360,14 +372,14 @@ SEC("xdp")
 int core_xdp(struct xdp_md *ctx)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
+	int verdict;
 
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return XDP_PASS;
 	if (eth->h_source[0] & MAC_GROUP_BIT)
 		return drop_xdp(DROP_MALFORMED);
 	if (is_set(ROUTED)) {
-		int verdict = from_routed_core(ctx);
-
+		verdict = from_routed_core(ctx);
 		eth = (void *)(long)ctx->data;
 		if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
 			return verdict;
@@ -375,8 +387,12 @@ int core_xdp(struct xdp_md *ctx)
 	if (!is_virtual(eth->h_dest) || !is_set(FAST))
 		return XDP_PASS;
 	if (eth->h_proto == bpf_htons(ETH_P_IP))
-		return fast_down(ctx, false);
-	return eth->h_proto == bpf_htons(ETH_P_IPV6) ? fast_down(ctx, true) : XDP_PASS;
+		verdict = fast_down(ctx, false);
+	else
+		verdict = eth->h_proto == bpf_htons(ETH_P_IPV6) ? fast_down(ctx, true) : XDP_PASS;
+	if (verdict == XDP_REDIRECT && is_capturing())
+		capture_xdp(ctx, true);
+	return verdict;
 }
 
 char LICENSE[] SEC("license") = "Dual MIT/GPL";

@@ -4,6 +4,7 @@
 pub(crate) mod abi;
 #[expect(unsafe_code, reason = "one system call that no dependency wraps")]
 pub(crate) mod batch;
+pub(crate) mod capture;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod counters;
 pub(crate) mod fence_view;

@@ -25,6 +25,7 @@ use crate::config::{
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, GroupValue, VmacKey};
 use crate::ebpf::batch;
+use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::loader::detach_from_non_ports;
 use crate::ebpf::loader::{self, Fences, Maps, Programs};
@@ -493,6 +494,10 @@ impl Kernel {
     pub(crate) fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
         let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
         lock(&self.maps).policer.take_policed(&ports)
+    }
+
+    pub(crate) fn capture(&self) -> Arc<Mutex<CaptureMaps>> {
+        Arc::clone(&lock(&self.maps).capture)
     }
 
     pub(crate) fn access_mtu(&self) -> Option<u16> {

@@ -28,6 +28,7 @@ pub use config::{
     RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden,
     XdpMode,
 };
+pub use ebpf::capture::{CaptureHost, CapturedFrame};
 pub use ebpf::fence_view::FenceView;
 pub use ebpf::policing::{ControlKind, ControlLimits, PolicedLine};
 pub use error::DataplaneError;
@@ -322,6 +323,32 @@ impl Dataplane {
         match &self.inner {
             Inner::Kernel(k) => k.take_policed(group),
             Inner::Simulated(_) => Ok(Vec::new()),
+        }
+    }
+
+    /// Captures the first `snap_bytes` of these hosts' frames until a time on the [`boottime_now`] clock. Replaces the
+    /// previous hosts.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub fn set_capture(
+        &self,
+        hosts: &[CaptureHost],
+        snap_bytes: u32,
+        until: Tick,
+    ) -> Result<(), DataplaneError> {
+        match &self.inner {
+            Inner::Kernel(k) => lock(&k.capture()).set(hosts, snap_bytes, until),
+            Inner::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Drains the captured frames. Also returns how many the buffer had no room for since [`open`](Self::open).
+    #[must_use]
+    pub fn take_captured(&self) -> (Vec<CapturedFrame>, u64) {
+        match &self.inner {
+            Inner::Kernel(k) => lock(&k.capture()).take(),
+            Inner::Simulated(_) => (Vec::new(), 0),
         }
     }
 

@@ -30,6 +30,7 @@ use crate::routing::interfaces;
 use crate::routing::uplinks::Uplinks;
 use crate::services::ManagedServices;
 use crate::subscribers::access::{Access, EventCounters, Ports, follow_tags};
+use crate::subscribers::capture::Captures;
 use crate::subscribers::counters::Traffic;
 use crate::subscribers::counters::last::LastCounts;
 use crate::subscribers::line_history::LineHistory;
@@ -106,6 +107,7 @@ pub struct Member {
     pub traffic: Arc<Traffic>,
     /// Current rates and the last day of history of each subscriber line.
     pub line_history: Arc<LineHistory>,
+    captures: Captures,
     /// The RADIUS client for subscribers.
     pub radius: Arc<Radius>,
     /// Number of repaired differences between kernel and state.
@@ -278,6 +280,7 @@ impl Member {
             pending_hosts: Arc::default(),
             vrid_conflicts: VridConflicts::default(),
             slowness: Slowness::start(&context, timing, raft_timing(config.profile)),
+            captures: Captures::default(),
             resync: Resync::default(),
             nat_sync: Arc::default(),
             firewall_log: FirewallLog::default(),

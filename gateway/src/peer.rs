@@ -117,6 +117,12 @@ pub enum Request {
     Mappings(mappings::MappingBatch),
     /// See [`request::RadiusRelay`].
     RadiusRelay(request::RadiusRelay),
+    /// Makes a test login at a RADIUS server.
+    RadiusTest(api::types::trace::RadiusTestRequest),
+    /// See [`request::Trace`].
+    Trace(request::Trace),
+    /// See [`request::Capture`].
+    Capture(request::Capture),
     /// See [`request::Assignments`].
     Assignments(request::Assignments),
     /// See [`request::RuleHits`].

@@ -30,6 +30,7 @@ pub mod secret;
 pub mod service;
 pub mod switchover;
 pub mod telemetry;
+pub mod troubleshooting;
 pub mod version;
 pub mod view;
 pub mod webhook;

@@ -30,6 +30,7 @@ pub mod status;
 pub mod subscribers;
 pub mod system;
 pub mod time;
+pub mod troubleshooting;
 pub mod updates;
 pub mod uplinks;
 pub mod users;
@@ -44,6 +45,7 @@ pub(crate) fn ordinary() -> Routes {
         auth::routes(),
         subscribers::routes(),
         users::routes(),
+        troubleshooting::routes(),
         events::routes(),
         network::routes(),
         interfaces::routes(),

@@ -221,6 +221,10 @@ pub struct Me {
     /// Permissions of this credential.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
+    /// Further permissions that were added after release 0.2.0, whose clients reject unknown names in `permissions`.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub more_permissions: PermissionSet,
     /// Whether the role limits `subscribers:write` to disconnecting sessions and changing rates.
     #[serde(default)]
     pub customers_locked: bool,

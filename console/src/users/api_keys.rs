@@ -47,7 +47,7 @@ fn remark(key: &ApiKeyInfo, now: UnixMs) -> &'static str {
 impl Key {
     pub(super) fn of(key: ApiKeyInfo, layout: &Layout) -> Self {
         let permissions =
-            key.permissions.map(|given| plural(given.iter().count() as u64, "permission"));
+            key.all_permissions().map(|given| plural(given.iter().count() as u64, "permission"));
         Self {
             remark: remark(&key, layout.clock.now),
             permissions: permissions.unwrap_or_else(|| format!("same as {}", key.owner)),
@@ -171,6 +171,7 @@ mod tests {
             prefix: String::new(),
             owner: String::new(),
             permissions: None,
+            more_permissions: PermissionSet::NONE,
             created_at,
             expires_at,
             last_used_at: None,

@@ -35,7 +35,7 @@ async fn page(
     let is_builtin = role.is_some_and(|role| role.builtin);
     let given = match (&sent, role) {
         (Some(sent), _) => PermissionSet::parse(&sent.all("permissions")).unwrap_or_default(),
-        (None, Some(role)) => role.permissions,
+        (None, Some(role)) => role.all_permissions(),
         (None, None) => PermissionSet::NONE,
     };
     let about = role.map(|role| role.description.clone()).unwrap_or_default();

@@ -115,6 +115,14 @@ layout!(
     GroupValue, 12, { vmac: [u8; 6], known: u8, pad: u8, id: u32 }
 );
 layout!(
+    /// `struct capture_host`.
+    CaptureHostValue, 12, { mac: [u8; 6], pad: u16, address: [u8; 4] }
+);
+layout!(
+    /// `struct capture`.
+    CaptureValue, 208, { until_ns: u64, snap_bytes: u32, count: u32, hosts: [CaptureHostValue; 16] }
+);
+layout!(
     /// `struct core`.
     CoreValue, 40, { devices: [u32; Core::INTERFACES_MAX], flags: u32, flows_max: u32 }
 );

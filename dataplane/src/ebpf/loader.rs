@@ -5,6 +5,7 @@ use crate::ebpf::abi::{
     GroupNetworkValue, GroupValue, MappingValue, PortValue, PortVlanKey, RelayValue, RuleBits,
     UpKey, UpValue, VmacKey,
 };
+use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
@@ -22,6 +23,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use tracing::info;
 
 /// Version of the map layouts. Increment it when a layout or the meaning of a field changes: maps of another version
@@ -84,6 +86,8 @@ pub(crate) struct Maps {
     /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
     pub(crate) policer: ControlPolicer,
+    /// Locked separately, because reading captured frames takes a while.
+    pub(crate) capture: Arc<Mutex<CaptureMaps>>,
 }
 
 /// Group slot to quorum lease expiry, in ns of `CLOCK_BOOTTIME`.
@@ -178,6 +182,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         has_bans: take(&mut ebpf, "has_bans")?,
         changes: take(&mut ebpf, "changes")?,
         unknown: take(&mut ebpf, "unknown_sources")?,
+        capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
         policer: ControlPolicer {
             limits: ControlLimits::default(),
             rates: take(&mut ebpf, "control_limits")?,
@@ -201,6 +206,14 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let route_changes = take(&mut ebpf, "route_changes")?;
     let programs = Programs { ebpf, pins, attached: Attached::default() };
     Ok(Loaded { programs, maps, fences, counts, nat, flows, route_changes })
+}
+
+fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {
+    Ok(CaptureMaps {
+        filter: take(ebpf, "capture_filter")?,
+        frames: take(ebpf, "capture_frames")?,
+        missed: take(ebpf, "capture_missed")?,
+    })
 }
 
 /// Returns the number of possible CPUs and the flow cache entries per CPU and direction. The cache takes 32 MB on most

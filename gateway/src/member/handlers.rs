@@ -83,6 +83,11 @@ impl Member {
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
             Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
             Request::RadiusRelay(r) => respond(&r, &self.radius.relay(&r).await),
+            Request::RadiusTest(r) => respond(&r, &self.radius.test_login(&r).await?),
+            Request::Trace(r) => {
+                respond(&r, &self.counters.tracer.poll(&r, &context.store.state())?)
+            }
+            Request::Capture(r) => respond(&r, &self.captures.poll(context, &r).await?),
             Request::PendingHosts(r) => respond(&r, &self.local_pending_hosts(r.group)?),
             Request::PendingHostsReport(r) => {
                 sync::on_report(context, &self.pending_hosts, &r);

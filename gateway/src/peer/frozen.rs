@@ -333,3 +333,25 @@ fn billing_requests_are_frozen() {
         &[r#"{"holders":[],"count":0,"known_since":null,"logged_since":5,"complete":true}"#],
     );
 }
+
+#[test]
+fn troubleshooting_requests_are_frozen() {
+    let event =
+        r#"{"at_ms":5,"node":"","direction":"in","protocol":"LCP","peer":"p","message":"m"}"#;
+    check(
+        &request::Trace { id: 1, name: "ann".into(), is_last: false },
+        r#"{"kind":"trace","id":1,"name":"ann","is_last":false}"#,
+        &[&format!("[{event}]")],
+    );
+    check(
+        &request::Capture { id: 1, name: "ann".into(), snap_bytes: 64, is_last: true },
+        r#"{"kind":"capture","id":1,"name":"ann","snap_bytes":64,"is_last":true}"#,
+        &[r#"{"packets":[{"at_us":5,"is_sent":true,"length":60,"bytes":"AQI="}],"missed":2}"#],
+    );
+    let (username, password) = ("ann".into(), model::Secret::new("x"));
+    check(
+        &api::types::trace::RadiusTestRequest { server: Some("a".into()), username, password },
+        r#"{"kind":"radius_test","server":"a","username":"ann","password":"x"}"#,
+        &[r#"{"outcome":"no_response","remarks":["r"],"exchange":[]}"#],
+    );
+}

@@ -148,6 +148,30 @@ pub struct Line {
     pub name: String,
 }
 
+/// Starts or continues a login trace, and fetches its new events.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Trace {
+    /// Identifies the trace.
+    pub id: u64,
+    /// The subscriber's username or address.
+    pub name: String,
+    /// Whether to end the trace.
+    pub is_last: bool,
+}
+
+/// Starts or continues a packet capture, and fetches its new frames.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Capture {
+    /// Identifies the capture.
+    pub id: u64,
+    /// The subscriber's username or address.
+    pub name: String,
+    /// Bytes to keep of each frame.
+    pub snap_bytes: u32,
+    /// Whether to end the capture.
+    pub is_last: bool,
+}
+
 /// Queries the next page of line histories. The page after the last one is empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Lines {
@@ -297,6 +321,9 @@ macro_rules! wire_forms {
 }
 
 wire_forms! {
+    Trace => |request| Request::Trace(request),
+    Capture => |request| Request::Capture(request),
+    api::types::trace::RadiusTestRequest => |request| Request::RadiusTest(request),
     RadiusRelay => |request| Request::RadiusRelay(request),
     Assignments => |request| Request::Assignments(request),
     Candidate => |request| Request::Candidate(request),

@@ -3,6 +3,7 @@
 
 mod dhcp;
 mod engine;
+mod events;
 mod exhausted;
 mod fair_queue;
 mod host_logins;
@@ -23,7 +24,8 @@ mod statics;
 mod tags;
 mod unconfirmed;
 
-pub use engine::{Engine, EventCounters, Output, Pending, Shared};
+pub use engine::{Engine, Output, Pending, Shared};
+pub use events::EventCounters;
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};
 pub use login::{Grant, LoginId, LoginOutcome, LoginRequest};
 pub use policing::LimitedLines;
@@ -41,6 +43,7 @@ use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::Proposer;
 use crate::subscribers::radius::{Radius, nas_group, nas_source};
 use api::types::config::{Configuration, DhcpConfig, PppoeConfig, RadiusConfig};
+use api::types::trace::Direction;
 use dataplane::UnknownSource;
 use engine::ClientState;
 use in_flight::{InFlight, Outcome};
@@ -329,11 +332,7 @@ impl Access {
                 }
                 Some(outcome) = in_flight.next(), if !in_flight.is_empty() => self.settle(&mut engine, outcome, &mut in_flight),
                 batch = feed.next() => match batch {
-                    Ok(batch) => {
-                        let state = self.context.store.state();
-                        is_outdated = engine_settings.are_outdated(&batch, self.group, &state);
-                        engine.on_changes(&batch, &state, clock::now());
-                    }
+                    Ok(batch) => is_outdated = self.on_changes(&mut engine, &engine_settings, &batch),
                     Err(_) => break,
                 },
                 Ok(()) = moved.changed() => self.reannounce(&mut announcer, epoch, &group),
@@ -442,11 +441,29 @@ impl Access {
         }
     }
 
+    /// Passes committed changes to the engine. Returns whether its settings are outdated.
+    fn on_changes(
+        &self,
+        engine: &mut Engine,
+        settings: &EngineSettings,
+        batch: &ChangeBatch,
+    ) -> bool {
+        let state = self.context.store.state();
+        self.counters.tracer.on_changes(&batch.changes, self.group);
+        engine.on_changes(batch, &state, clock::now());
+        settings.are_outdated(batch, self.group, &state)
+    }
+
     fn on_frames(&self, engine: &mut Engine, received: &mut Vec<ReceivedFrame>) {
         let (state, now, wall) =
             (self.context.store.state(), clock::now(), self.context.store.now());
         for ReceivedFrame { port, frame, .. } in received.drain(..) {
-            engine.on_frame(port, &frame, &state, now, wall);
+            // Recorded first, because the engine may record a decision.
+            self.counters.tracer.on_frame(Direction::In, port, &frame);
+            let handle = || engine.on_frame(port, &frame, &state, now, wall);
+            if let Some(reason) = EventCounters::drop_reason(handle) {
+                self.counters.tracer.on_drop(port, &frame, reason);
+            }
         }
     }
 
@@ -469,7 +486,10 @@ impl Access {
         let mut frames = Vec::new();
         for output in outputs {
             match output {
-                Output::Send { port, frame } => frames.push((port, frame)),
+                Output::Send { port, frame } => {
+                    self.counters.tracer.on_frame(Direction::Out, port, &frame);
+                    frames.push((port, frame));
+                }
                 Output::Propose { pending, op } => {
                     in_flight.change(
                         pending,

@@ -22,6 +22,7 @@ mod sessions;
 mod socket;
 mod status;
 mod table;
+mod test_login;
 
 use crate::context::NodeContext;
 use crate::settings::{RUNNING, settings};

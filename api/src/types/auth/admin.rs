@@ -103,6 +103,10 @@ pub struct RoleInfo {
     /// Permissions that the role grants.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
+    /// Further permissions that were added after release 0.2.0, whose clients reject unknown names in `permissions`.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub more_permissions: PermissionSet,
     /// Whether the role limits `subscribers:write` to disconnecting sessions and changing rates.
     #[serde(default)]
     pub customers_locked: bool,
@@ -205,6 +209,10 @@ pub struct ApiKeyCreated {
     /// Permissions of the key; null for all of its owner's.
     #[schema(value_type = Option<Vec<String>>)]
     pub permissions: Option<PermissionSet>,
+    /// Further permissions that were added after release 0.2.0, whose clients reject unknown names in `permissions`.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub more_permissions: PermissionSet,
     /// Expiry time (Unix seconds).
     pub expires_at: Option<u64>,
 }
@@ -223,6 +231,10 @@ pub struct ApiKeyInfo {
     /// Permissions of the key; null for all of its owner's.
     #[schema(value_type = Option<Vec<String>>)]
     pub permissions: Option<PermissionSet>,
+    /// Further permissions that were added after release 0.2.0, whose clients reject unknown names in `permissions`.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>)]
+    pub more_permissions: PermissionSet,
     /// Creation time (Unix seconds).
     pub created_at: u64,
     /// Expiry time (Unix seconds).
@@ -241,4 +253,20 @@ pub struct ApiKeyList {
     pub api_keys: Vec<ApiKeyInfo>,
     /// Number of entries.
     pub count: usize,
+}
+
+impl RoleInfo {
+    /// Returns all permissions of the role.
+    #[must_use]
+    pub fn all_permissions(&self) -> PermissionSet {
+        self.permissions.union(self.more_permissions)
+    }
+}
+
+impl ApiKeyInfo {
+    /// Returns all permissions of the key; `None` if it has its owner's.
+    #[must_use]
+    pub fn all_permissions(&self) -> Option<PermissionSet> {
+        self.permissions.map(|original| original.union(self.more_permissions))
+    }
 }

@@ -46,7 +46,7 @@ impl AuditKind {
                 Self::Login
             }
             ("session" | "local_user" | "radius" | "policy", _) => Self::Subscriber,
-            ("address", _) => Self::Lookup,
+            ("address" | "troubleshooting", _) => Self::Lookup,
             _ => Self::Change,
         }
     }

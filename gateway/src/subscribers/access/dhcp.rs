@@ -15,7 +15,8 @@ use lease_limits::LeaseLimiter;
 pub(super) use reconnect::Reconnects;
 pub(super) use settings::lease_s;
 
-use super::engine::{EventCounters, Ingress, NO_QUORUM, Pending, Wire};
+use super::engine::{Ingress, NO_QUORUM, Pending, Wire};
+use super::events::EventCounters;
 use super::exhausted::ExhaustedPools;
 use super::host_logins::{Admission, HostLogins, PendingLogin, Trigger, lease_of};
 use super::ipv6::probe_host;

@@ -3,14 +3,12 @@
 mod no_quorum;
 
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
+use super::events::EventCounters;
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
 use super::login::{LoginId, LoginOutcome, LoginRequest};
-use super::policing::LimitedLines;
 use super::pppoe::PppoeAccess;
-use super::refused::RefusedList;
 use super::statics::StaticAccess;
 use super::unconfirmed::UnconfirmedLogins;
-use crate::peer::counters::Echo;
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::UnknownSource;
@@ -21,9 +19,8 @@ use model::{
 };
 use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The drop reason of a request that needs a commit while there is no quorum.
 pub(super) const NO_QUORUM: &str = "no_quorum";
@@ -110,48 +107,6 @@ pub enum Pending {
     },
     /// Nothing waits for the outcome.
     Nothing,
-}
-
-/// Event and drop counters and recent refusals, shared with `/metrics` and the API.
-#[derive(Debug, Default)]
-pub struct EventCounters {
-    counts: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
-    /// Subscribers that were refused a session.
-    pub refused: RefusedList,
-    /// Access lines that exceed a limit.
-    pub limited: LimitedLines,
-    /// Completed LCP echoes that have not been reported yet.
-    echoes: Mutex<Vec<Echo>>,
-}
-
-impl EventCounters {
-    /// Adds one to `name{label}`.
-    pub fn add(&self, name: &'static str, label: &'static str) {
-        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        *counts.entry((name, label)).or_default() += 1;
-    }
-
-    pub(super) fn record_echo(&self, echo: Echo) {
-        /// More than all sessions produce between two reports.
-        const ECHOES_MAX: usize = 200_000;
-        let mut echoes = self.echoes.lock().unwrap_or_else(PoisonError::into_inner);
-        if echoes.len() < ECHOES_MAX {
-            echoes.push(echo);
-        }
-    }
-
-    /// Takes the echoes completed since the last call.
-    #[must_use]
-    pub fn take_echoes(&self) -> Vec<Echo> {
-        std::mem::take(&mut self.echoes.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Returns all counters as name, label and value.
-    #[must_use]
-    pub fn all(&self) -> Vec<(&'static str, &'static str, u64)> {
-        let map = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        map.iter().map(|((name, label), n)| (*name, *label, *n)).collect()
-    }
 }
 
 /// The state that the engine shares with its driver.

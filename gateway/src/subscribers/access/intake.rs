@@ -9,7 +9,7 @@
 //! subscriber has since opened with another owner.
 
 use super::FrameSocket;
-use super::engine::EventCounters;
+use super::events::EventCounters;
 use super::fair_queue::FairQueue;
 use super::tags::LearnedTpids;
 use crate::clock;

@@ -15,7 +15,8 @@ pub(super) use core::core_reply;
 pub(super) use reconfigure::Reconfigure;
 pub(super) use successor::transfer_lease;
 
-use super::engine::{EventCounters, Pending, Shared, Wire};
+use super::engine::{Pending, Shared, Wire};
+use super::events::EventCounters;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
 use dhcp::nd::{self, Advertiser};

@@ -1,6 +1,6 @@
 //! Delays the reply that brings a session up until the session is in the kernel, because traffic follows immediately.
 
-use super::engine::EventCounters;
+use super::events::EventCounters;
 use crate::context::NodeContext;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::Dataplane;

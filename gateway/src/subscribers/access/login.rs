@@ -1,7 +1,7 @@
 //! Subscriber authentication for PPPoE and IPoE, against local users or RADIUS. No I/O: RADIUS requests leave as
 //! outputs and return as outcomes.
 
-use super::engine::EventCounters;
+use super::events::EventCounters;
 use super::refused::Refused;
 use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
@@ -314,6 +314,8 @@ impl LoginChecker {
         reason: &str,
         state: &State,
     ) -> bool {
+        let message = || format!("login of {username:?} refused: {reason}");
+        self.counters.tracer.on_decision(&[username], host, message);
         self.counters.refused.note(Refused::new(username, host, agent, reason, state.time()))
     }
 

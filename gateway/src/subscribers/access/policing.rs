@@ -1,6 +1,6 @@
 //! Passes the limits of control-plane policing to the kernel, and reports the access lines that exceed a limit.
 
-use super::engine::EventCounters;
+use super::events::EventCounters;
 use super::refused::Refused;
 use crate::clock;
 use crate::context::NodeContext;

@@ -1,7 +1,8 @@
 //! Attachment learning from ARP and data packets: locates static subscribers, follows relayed subscribers between
 //! routers, and lists unknown hosts for admission.
 
-use super::engine::{EventCounters, Pending, Wire};
+use super::engine::{Pending, Wire};
+use super::events::EventCounters;
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use model::{Attachment, SessionKind, Tick, UnixMs};

@@ -7,6 +7,7 @@ use ::radius::{
     Action, Answer, Client as Engine, Config, DropReason, Event, GiveUp, PACKET_OCTETS_MAX,
     Request, Token,
 };
+use api::types::trace::Direction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -195,6 +196,7 @@ impl Driver {
                     None => return,
                 },
                 Some((socket, from, bytes)) = datagrams.recv() => {
+                    self.counters.tracer.on_radius(Direction::In, from, socket, &bytes);
                     let event = Event::Datagram { socket, from, octets: &bytes };
                     for action in self.engine.step(event, clock::now()) {
                         if let Action::Drop(reason) = &action {
@@ -241,6 +243,7 @@ impl Driver {
         let purpose = self.purpose.label();
         match action {
             Action::Send { socket, to, payload } => {
+                self.counters.tracer.on_radius(Direction::Out, to, socket, &payload);
                 if let Some(nas) = self.nas.as_ref().filter(|_| to.is_ipv4())
                     && let Some(node) = nas.relay_node()
                 {

@@ -8,6 +8,7 @@ use crate::settings::scan;
 use ::radius::coa::{Action, Command, Config, ErrorCause, Selector, Sender, Server, Token};
 use ::radius::{BadValue, Limits, Nas, RateLimit, attr};
 use api::types::config::{CoaSenderConfig, RadiusConfig};
+use api::types::trace::Direction;
 use model::{
     Authorisation, DhcpSettings, DownReason, Rate, Session, SessionId, SessionKind, Terms,
 };
@@ -90,6 +91,7 @@ impl Radius {
                         cfg.other_addresses = node_addresses(&store.state(), meta.dst_ip);
                         let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
                         let mut take = |datagram| {
+                            self.counters.tracer.on_radius(Direction::In, meta.addr, 0, datagram);
                             server.on_datagram(meta.addr, datagram, clock::now(), store.now(), &cfg)
                         };
                         (meta.dst_ip, datagrams.map(&mut take).collect())
@@ -126,6 +128,7 @@ impl Radius {
                 });
             }
             Action::Reply { to, payload } => {
+                self.counters.tracer.on_radius(Direction::Out, to, 0, &payload);
                 if let Err(error) = socket.answer(&payload, to, local_ip).await {
                     debug!(%error, %to, "cannot send a CoA response");
                 }

@@ -46,7 +46,8 @@ pub async fn list_api_keys(
         let key: KeyDoc = records::read(document)?;
         Some(ApiKeyInfo {
             id: id.to_owned(),
-            permissions: key.scope(),
+            permissions: key.scope().map(PermissionSet::original),
+            more_permissions: key.scope().unwrap_or_default().newer(),
             name: key.name,
             prefix: key.prefix,
             owner: key.owner,
@@ -115,8 +116,15 @@ pub async fn create_api_key(
         "name": name, "permissions": document.permissions, "expires_at": expires_at,
     }));
     let committed = api.commit(&(&caller).into(), vec![op], audit).await?;
-    let created =
-        ApiKeyCreated { id, name, key: Secret::new(key), prefix, permissions, expires_at };
+    let created = ApiKeyCreated {
+        id,
+        name,
+        key: Secret::new(key),
+        prefix,
+        permissions: permissions.map(PermissionSet::original),
+        more_permissions: permissions.unwrap_or_default().newer(),
+        expires_at,
+    };
     Ok((StatusCode::CREATED, Enveloped(created, Meta::at(committed.revision))))
 }
 

@@ -36,7 +36,8 @@ fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
         id: name.to_owned(),
         name: name.to_owned(),
         description: role.description.clone(),
-        permissions: role.permissions(),
+        permissions: role.permissions().original(),
+        more_permissions: role.permissions().newer(),
         customers_locked: false,
         builtin: false,
         revision,
@@ -127,7 +128,8 @@ pub async fn list_roles(
         id: role.name.to_owned(),
         name: role.name.to_owned(),
         description: role.description.to_owned(),
-        permissions: role.permissions,
+        permissions: role.permissions.original(),
+        more_permissions: role.permissions.newer(),
         customers_locked: role.customers_locked,
         builtin: true,
         revision: Revision(0),
@@ -163,7 +165,7 @@ pub async fn create_role(
     check(&caller, permissions, Some(&request.description))?;
     if request.name == support_role().name {
         // This replaces the permissions of the built-in role's users.
-        check(&caller, support_role().permissions, None)?;
+        check(&caller, support_role().permissions.original(), None)?;
     }
     let name = request.name;
     let role = RoleDoc { description: request.description, permissions: permissions.names() };

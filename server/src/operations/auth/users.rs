@@ -49,6 +49,13 @@ fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("user {id}"))
 }
 
+/// Returns the permissions needed to assign a role or to manage its users. Those that a built-in role gained after release
+/// 0.2.0 do not count, or an upgrade would lock out the roles and keys that manage users.
+fn permissions_to_manage(state: &raft_store::State, role: &str) -> Option<PermissionSet> {
+    let built_in = records::built_in(state, role).map(|role| role.permissions.original());
+    built_in.or_else(|| records::role_permissions(state, role))
+}
+
 /// Rejects access to a user or role with permissions that the caller lacks. Otherwise, changing an administrator's
 /// password would escalate privileges.
 fn check_no_escalation(
@@ -68,7 +75,7 @@ fn check_assignable(
     role: &str,
     caller: &Caller,
 ) -> Result<Option<DocumentOp>, ApiError> {
-    let permissions = records::role_permissions(state, role)
+    let permissions = permissions_to_manage(state, role)
         .ok_or_else(|| ApiError::invalid("role", format!("there is no role {role:?}")))?;
     check_no_escalation(caller, permissions, &format!("role {role}"))?;
     let is_custom = records::built_in(state, role).is_none();
@@ -241,7 +248,7 @@ pub(crate) async fn change_account(
     for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
         let user = state.api_user(id).ok_or_else(|| not_found(id))?;
-        let granted = records::role_permissions(&state, user.role.as_str()).unwrap_or_default();
+        let granted = permissions_to_manage(&state, user.role.as_str()).unwrap_or_default();
         check_no_escalation(caller, granted, &format!("user {id}"))?;
         let mut ops = Vec::new();
         let mut changed = user.clone();
@@ -307,7 +314,7 @@ pub async fn delete_user(
     let mut ops = Vec::new();
     let mut audit = AuditEvent::new("user.delete", format!("user/{id}"));
     if let Some(user) = user {
-        let granted = records::role_permissions(&state, user.role.as_str()).unwrap_or_default();
+        let granted = permissions_to_manage(&state, user.role.as_str()).unwrap_or_default();
         check_no_escalation(&caller, granted, &format!("user {id}"))?;
         audit = audit.before(user_json(user));
         ops = records::end_families(&state, &id);

@@ -6,7 +6,7 @@
 //! All leases of a group are proposed by its active node, which counts the committed ones and its own proposals.
 
 use super::LeaseView;
-use crate::subscribers::access::engine::EventCounters;
+use crate::subscribers::access::events::EventCounters;
 use crate::subscribers::access::policing::Limit;
 use api::types::config::LeaseLimits;
 use dhcp::wire::{Message, MessageType, code};
