@@ -1,9 +1,13 @@
-//! Browser test of the web console: support tasks for one caller, a failover in which the node that served the page
-//! dies, and a configuration rollback. It then checks every page for HTML injection and accessibility.
+//! Browser test of the web console: the jobs of a support desk and of an engineer, and a failover in which the node
+//! that served the page dies. It then checks every page for HTML injection and accessibility.
 
 mod browser;
+mod desk;
+mod forms;
+mod graphs;
 mod line;
 mod pages;
+mod troubleshooting;
 
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{ADMIN, DATA_NODES, GROUP, NodeName, Settings, eventually, user_name};
@@ -24,8 +28,10 @@ use std::time::Duration;
 /// Number of PPPoE subscribers that log in. The next index is a subscriber that the cluster does not know.
 const PPPOE: usize = 5;
 const UNKNOWN_USER: usize = PPPOE;
+/// Index of the subscriber that the support desk adds as a customer.
+const NEWCOMER: usize = UNKNOWN_USER + 1;
 const DHCP: usize = 2;
-const DHCP_FIRST: usize = UNKNOWN_USER + 1;
+const DHCP_FIRST: usize = NEWCOMER + 1;
 /// Index of the subscriber who calls the support desk.
 const CALLER: usize = 3;
 /// HTML injection payload appended to names: quotes, markup and two ways to run a script.
@@ -33,7 +39,7 @@ const MARKUP: &str = "\"'><img src=x onerror=ran=1><script>ran=1</script>";
 /// DNS name that resolves to all nodes.
 const NAME: &str = "console.test";
 /// Timeout of the whole run.
-const RUN_TIMEOUT: Duration = Duration::from_secs(300);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for a change to reach the cluster or a subscriber.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a node to restart.
@@ -45,6 +51,9 @@ pub struct ConsoleArgs {
     /// Path of axe-core's `axe.min.js`. Without it the accessibility checks are skipped.
     #[arg(long)]
     pub axe: Option<PathBuf>,
+    /// Save pictures of every page in this directory, in each size and colour scheme.
+    #[arg(long, value_name = "DIR")]
+    pub screenshots: Option<PathBuf>,
     /// Print only one line of JSON at the end.
     #[arg(long)]
     pub json: bool,
@@ -72,8 +81,10 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let lab = start_lab(args.json).await?;
     let owner = lab.cluster.owner().await?;
     let browser = Browser::start(&hosts(&lab, owner)).await?;
-    let mut site = Site { browser, lab, axe };
+    let mut site = Site { browser, lab, axe, screenshots: args.screenshots.clone() };
     site.log_in().await.context("login")?;
+    let guided = site.sets_up(args.json).await;
+    checks.note("engineer", "the set-up steps are shown until a subscriber is online", guided);
     let found = site.finds_caller().await;
     checks.note("support", "a subscriber is found by a username prefix", found);
     checks.note("support", "the line history shows traffic and LCP echoes", site.sees_line().await);
@@ -91,18 +102,34 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
         site.has_line_history(owner).await,
     );
     checks.note("engineer", "a configuration is rolled back", site.rolls_back().await);
+    let _radius = forms::start_radius()?;
+    site.uses_forms(checks).await;
+    support_jobs(checks, &site).await;
     site.check_all_pages(checks).await
 }
 
-/// Starts a cluster with subscribers, with the injection payload in every field that users or their devices control.
+async fn support_jobs(checks: &mut Checks, site: &Site) {
+    let mut note = |job, outcome| checks.note("support", job, outcome);
+    note("a new customer gets online with a plan and an address", site.adds_customer().await);
+    note("a customer is found by phone and MAC, and edited", site.edits_customer().await);
+    note("a list is imported after a preview", site.imports().await);
+    note("a filtered list is restricted and exported", site.changes_and_exports_list().await);
+    note("a customer is deleted", site.deletes_customer().await);
+    note("a PPPoE login is traced", site.traces_login().await);
+    note("a DHCP exchange is traced", site.traces_dhcp().await);
+    note("a login that RADIUS rejects is traced", site.traces_refused_login().await);
+    note("graphs show download, upload and the failover", site.sees_graphs().await);
+    note("tshark reads a capture from the console", site.captures().await);
+    note("a capture by bngctl continues across a failover", site.captures_failover().await);
+    note("traces and captures are audited", site.audits_troubleshooting().await);
+    site.lab.subscribers.load(Vec::new());
+}
+
+/// Starts a cluster with the injection payload in every field that users or their devices control.
 async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan = Plan { suffix: MARKUP, ..Plan::new(DHCP_FIRST, DHCP) };
     let settings = Settings { adjust: append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
-    lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
-    // This scenario measures no outages, and the browser needs the CPU.
-    lab.subscribers.probe(false);
-    lab.subscribers.connect(UNKNOWN_USER);
     let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": with_markup("label")});
     let echoes = ("pppoe.lcp_echo_interval", json!(2));
     let good =
@@ -153,6 +180,7 @@ struct Site {
     lab: Lab,
     /// Source code of axe-core.
     axe: Option<String>,
+    screenshots: Option<PathBuf>,
 }
 
 impl Site {
@@ -162,6 +190,20 @@ impl Site {
         self.browser.fill("Password", ADMIN.1).await?;
         self.browser.press("Log in").await?;
         self.browser.wait_for_text("Connected to ").await
+    }
+
+    /// Connects the subscribers, which completes the last step that the overview lists.
+    async fn sets_up(&self, quiet: bool) -> Result<String> {
+        let listed = self.browser.wait_for_text("Add an address pool: done").await;
+        self.lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
+        // This scenario measures no outages, and the browser needs the CPU.
+        self.lab.subscribers.probe(false);
+        self.lab.subscribers.connect(UNKNOWN_USER);
+        listed?;
+        self.browser.follow("Overview").await?;
+        let page = self.browser.page_text().await?;
+        ensure!(!page.contains("Set up this cluster"), "the steps are still shown");
+        Ok(String::new())
     }
 
     /// Searches for a subscriber with the search box that every page has.

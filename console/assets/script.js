@@ -1,5 +1,5 @@
 "use strict";
-// Progressive enhancement: live updates, a staleness indicator and keyboard shortcuts. Pages work without this script.
+// Live updates, a staleness indicator, confirmations and keyboard shortcuts.
 
 const clock = document.getElementById("clock");
 const live = document.querySelector("[data-live]");
@@ -70,7 +70,9 @@ function tick() {
 
 // Requests confirmation for destructive actions.
 document.addEventListener("submit", (event) => {
-  const question = event.target.dataset.ask;
+  const form = event.target;
+  const choices = () => Array.from(form.querySelectorAll("select"), (select) => select.selectedOptions[0].text);
+  const question = "askChoices" in form.dataset ? `${choices().join(": ")}?` : form.dataset.ask;
   if (question && !confirm(question)) event.preventDefault();
 });
 
@@ -93,6 +95,12 @@ document.addEventListener("keydown", (event) => {
   else return;
   event.preventDefault();
 });
+
+// On a phone, the menu starts closed.
+const narrow = matchMedia("(max-width: 48rem)");
+const fitMenu = () => document.getElementById("menu")?.toggleAttribute("open", !narrow.matches);
+narrow.addEventListener("change", fitMenu);
+fitMenu();
 
 connect();
 tick();

@@ -1,12 +1,18 @@
-//! Time series charts as SVG paths.
+//! Time series charts. The page carries their data, which `assets/charts.js` draws.
 
-use api::types::status::Point;
+use crate::client::User;
+use crate::clock::Clock;
+use crate::cluster::takeovers::{describe_takeover, takeovers};
+use crate::text::{self, url_encode};
+use api::types::history::HistoryList;
+use api::types::status::Series;
+use askama::Template;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
-/// Width and height of a chart's view box.
-pub(crate) const WIDTH: u32 = 300;
-pub(crate) const HEIGHT: u32 = 48;
+/// Maximum number of points of a line.
+const POINTS_MAX: u64 = 300;
 
 /// The time axis of a chart, in Unix seconds.
 #[derive(Clone, Copy)]
@@ -19,60 +25,240 @@ impl TimeSpan {
     pub(crate) fn ending_at(to: u64, length_s: u64) -> Self {
         Self { from: to.saturating_sub(length_s), to }
     }
+
+    pub(crate) fn length_s(self) -> u64 {
+        self.to.saturating_sub(self.from)
+    }
 }
 
-/// A chart with its caption values.
-pub(crate) struct Curve {
+/// A length of time to show: its seconds and its label.
+pub(crate) type Period = (u64, &'static str);
+
+pub(crate) const PERIODS: &[Period] = &[
+    (300, "5 min"),
+    (3600, "1 hour"),
+    (21_600, "6 hours"),
+    (86_400, "24 hours"),
+    (604_800, "7 days"),
+    (2_592_000, "30 days"),
+];
+
+/// The query parameter that selects a period, in seconds.
+#[derive(Clone, Copy, Default, Deserialize)]
+pub(crate) struct PeriodParam {
+    pub(crate) period: Option<u64>,
+}
+
+impl PeriodParam {
+    /// Returns the selected period. The default is a day, or less on a node that has not recorded that long.
+    pub(crate) fn or_default(self, periods: &[Period], recorded_s: u64) -> u64 {
+        let wanted = self.period.unwrap_or(recorded_s.min(86_400));
+        let lengths = || periods.iter().map(|(seconds, _)| *seconds);
+        lengths().find(|seconds| *seconds >= wanted).or(lengths().max()).unwrap_or(wanted)
+    }
+}
+
+/// The unit of a chart's values.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Unit {
+    Rate,
+    Count,
+    Percent,
+    Milliseconds,
+}
+
+impl Unit {
+    #[expect(clippy::cast_possible_truncation, reason = "a value for display")]
+    fn format(self, value: f64) -> String {
+        let whole = value.round() as u64;
+        match self {
+            Self::Rate => text::rate(whole),
+            Self::Count => text::count(whole),
+            Self::Percent => format!("{whole} %"),
+            Self::Milliseconds => format!("{whole} ms"),
+        }
+    }
+}
+
+/// The samples of one line.
+pub(crate) struct Line {
     pub(crate) name: &'static str,
-    pub(crate) now: String,
-    pub(crate) peak: String,
-    /// The `d` of an SVG path; empty when there are no points.
-    pub(crate) line: String,
+    /// Seconds between two samples.
+    pub(crate) step_s: u64,
+    /// Times and values, oldest first.
+    pub(crate) points: Vec<(u64, f64)>,
 }
 
-/// Builds the SVG path for the points within `span`. Gaps in the data stay gaps. If several
-/// points share an x coordinate, the highest is drawn.
-pub(crate) fn line(points: &[Point], span: TimeSpan, step_s: u64) -> String {
-    let points = points.iter().filter(|point| (span.from..=span.to).contains(&point.t));
-    let mut columns: BTreeMap<u64, f64> = BTreeMap::new();
-    for point in points {
-        let highest = columns.entry(x_of(point.t, span)).or_default();
-        *highest = highest.max(point.v);
-    }
-    let top = columns.values().copied().fold(0.0, f64::max);
-    let scale = if top > 0.0 { f64::from(HEIGHT - 2) / top } else { 0.0 };
-    let gap = 2 + 2 * x_of(span.from + step_s, span);
-    let mut path = String::new();
-    let mut last = None;
-    for (x, v) in columns {
-        let y = f64::from(HEIGHT - 1) - v * scale;
-        let command = if last.is_some_and(|last| x - last <= gap) { 'L' } else { 'M' };
-        // Writing to a `String` cannot fail.
-        let _ = write!(path, "{command}{x} {y:.0}");
-        last = Some(x);
-    }
-    path
+/// A failover or commit, drawn as a vertical line.
+#[derive(Serialize)]
+pub(crate) struct Mark {
+    at: u64,
+    is_failover: bool,
+    text: String,
 }
 
-/// Returns the x coordinate of a time.
-pub(crate) fn x_of(at: u64, span: TimeSpan) -> u64 {
-    at.saturating_sub(span.from) * u64::from(WIDTH) / span.to.saturating_sub(span.from).max(1)
+/// What the charts of one page share.
+pub(crate) struct Axis {
+    pub(crate) span: TimeSpan,
+    zone: String,
+    marks: Vec<Mark>,
+}
+
+impl Axis {
+    /// Returns the axis for the last `length_s` seconds, with the failovers and commits that the user may see.
+    pub(crate) async fn of(user: &User, clock: &Clock, length_s: u64) -> Self {
+        let span = TimeSpan::ending_at(clock.now.as_secs(), length_s);
+        let commits = user.get::<HistoryList>("/api/v1/config/history?limit=50&consistency=local");
+        let (commits, takeovers) = tokio::join!(commits, takeovers(user));
+        let commits = commits.into_iter().flat_map(|list| list.versions).map(|one| Mark {
+            at: one.created_at,
+            is_failover: false,
+            text: format!("{} committed version {}", one.created_by, one.version),
+        });
+        let takeovers =
+            takeovers.into_iter().flatten().filter(|one| one.from.is_some()).map(|one| Mark {
+                at: one.at,
+                is_failover: true,
+                text: format!("{} {}", one.to, describe_takeover(&one)),
+            });
+        let marks = takeovers.chain(commits).filter(|mark| mark.at > span.from).collect();
+        Self { span, zone: clock.zone().to_owned(), marks }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "chart.html")]
+pub(crate) struct Chart {
+    pub(crate) title: String,
+    /// The name, latest value and peak of each line.
+    pub(crate) summaries: Vec<(&'static str, String, String)>,
+    /// JSON for the script.
+    data: String,
+}
+
+/// Returns the mean of each of `count` steps from `start`, rounded to two decimals; `None` where there is no sample.
+fn resample(line: &Line, start: u64, step_s: u64, count: u64) -> Vec<Option<f64>> {
+    let mut sums = BTreeMap::<u64, (f64, f64)>::new();
+    for (at, value) in line.points.iter().filter(|(at, _)| *at >= start) {
+        let (sum, samples) = sums.entry((at - start) / step_s).or_default();
+        (*sum, *samples) = (*sum + value, *samples + 1.0);
+    }
+    (0..count)
+        .map(|step| sums.get(&step).map(|(sum, samples)| (100.0 * sum / samples).round() / 100.0))
+        .collect()
+}
+
+impl Chart {
+    /// Returns `None` if no line has a sample.
+    pub(crate) fn new(
+        title: impl Into<String>,
+        unit: Unit,
+        lines: &[Line],
+        axis: &Axis,
+    ) -> Option<Self> {
+        let TimeSpan { from, to } = axis.span;
+        let finest_s = lines.iter().map(|line| line.step_s).max()?.max(1);
+        // Sample times can be a second off, so a step of one second would have gaps.
+        let step_s = (axis.span.length_s() / POINTS_MAX).max(3).next_multiple_of(finest_s);
+        let first = lines.iter().filter_map(|line| line.points.first()).map(|(at, _)| *at).min()?;
+        // Samples fall in the middle of the steps, and the steps before the first one are left out.
+        let start = (first + from.saturating_sub(first).next_multiple_of(step_s))
+            .saturating_sub(finest_s / 2);
+        let count = to.saturating_sub(start) / step_s + 1;
+        let resampled: Vec<_> =
+            lines.iter().map(|line| (line.name, resample(line, start, step_s, count))).collect();
+        let summary = |(name, values): &(&'static str, Vec<Option<f64>>)| {
+            let values = || values.iter().flatten().copied();
+            Some((
+                *name,
+                unit.format(values().next_back()?),
+                unit.format(values().fold(0.0, f64::max)),
+            ))
+        };
+        let summaries: Vec<_> = resampled.iter().filter_map(summary).collect();
+        let data = json!({
+            "unit": unit, "from": from, "to": to, "start": start + step_s / 2, "step": step_s,
+            "lines": resampled, "marks": axis.marks, "zone": axis.zone,
+        });
+        (!summaries.is_empty()).then(|| Self {
+            title: title.into(),
+            summaries,
+            data: data.to_string(),
+        })
+    }
+
+    /// Charts recorded series, given by label and name. Those that do not exist or may not be read are left out.
+    pub(crate) async fn of_series(
+        user: &User,
+        title: impl Into<String>,
+        unit: Unit,
+        series: &[(&'static str, String)],
+        axis: &Axis,
+    ) -> Option<Self> {
+        let mut lines = Vec::new();
+        for (label, name) in series {
+            let path = format!(
+                "/api/v1/metrics/series?name={}&range_secs={}",
+                url_encode(name),
+                axis.span.length_s()
+            );
+            lines.extend(user.get::<Series>(&path).await.map(|series| Line {
+                name: label,
+                step_s: series.interval_secs.into(),
+                points: series.points.iter().map(|point| (point.t, point.v)).collect(),
+            }));
+        }
+        Self::new(title, unit, &lines, axis)
+    }
+
+    /// Charts the series `NAME.bps_down` and `NAME.bps_up`.
+    pub(crate) async fn of_traffic(
+        user: &User,
+        title: impl Into<String>,
+        name: &str,
+        axis: &Axis,
+    ) -> Option<Self> {
+        let series =
+            [("Download", format!("{name}.bps_down")), ("Upload", format!("{name}.bps_up"))];
+        Self::of_series(user, title, Unit::Rate, &series, axis).await
+    }
+
+    /// Charts the cluster's traffic and sessions.
+    pub(crate) async fn of_cluster(user: &User, axis: &Axis) -> Vec<Self> {
+        let sessions = [("Online", "sessions.total".to_owned())];
+        let traffic = Self::of_traffic(user, "Subscriber traffic", "subscribers", axis).await;
+        let sessions = Self::of_series(user, "Sessions", Unit::Count, &sessions, axis).await;
+        traffic.into_iter().chain(sessions).collect()
+    }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
+    pub(crate) fn axis(from: u64, to: u64) -> Axis {
+        Axis { span: TimeSpan { from, to }, zone: "UTC".to_owned(), marks: Vec::new() }
+    }
+
     #[test]
-    fn a_curve_is_scaled_to_the_view_box_and_breaks_at_gaps() {
-        let point = |t, v| Point { t, v, min: v, max: v };
-        let points = [point(0, 0.0), point(10, 10.0), point(11, 4.0), point(900, 10.0)];
-        assert_eq!(line(&points, TimeSpan { from: 0, to: 1000 }, 10), "M0 47L3 1M270 1");
-        assert_eq!(line(&[], TimeSpan { from: 0, to: 1000 }, 10), "");
+    fn samples_are_averaged_and_gaps_stay_gaps() {
+        let points = vec![(1000, 1.0), (1005, 2.0), (1010, 4.0), (1030, 3.0)];
+        let line = Line { name: "Download", step_s: 5, points };
+        assert_eq!(resample(&line, 998, 10, 4), [Some(1.5), Some(4.0), None, Some(3.0)]);
+        let chart = Chart::new("Traffic", Unit::Rate, &[line], &axis(0, 3000)).unwrap();
+        assert_eq!(chart.summaries, [("Download", "3 bit/s".to_owned(), "4 bit/s".to_owned())]);
+        let empty = Line { name: "Upload", step_s: 5, points: Vec::new() };
+        assert!(Chart::new("Traffic", Unit::Rate, &[empty], &axis(0, 3000)).is_none());
+    }
+
+    #[test]
+    fn the_default_period_is_the_shortest_that_covers_the_recording() {
+        let period = |period, recorded_s| PeriodParam { period }.or_default(PERIODS, recorded_s);
         assert_eq!(
-            line(&[point(10, 0.0)], TimeSpan { from: 0, to: 1000 }, 10),
-            "M3 47",
-            "no division by zero"
+            [period(None, 20), period(None, 4000), period(None, u64::MAX)],
+            [300, 21_600, 86_400]
         );
+        assert_eq!([period(Some(3600), 20), period(Some(u64::MAX), 20)], [3600, 2_592_000]);
     }
 }

@@ -9,6 +9,7 @@ use api::{Permission, PermissionSet};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::ConnectInfo;
+use axum::http::request::Builder;
 use axum::http::{Method, Request, StatusCode, header};
 use axum::response::Response;
 use model::Secret;
@@ -65,6 +66,12 @@ impl RequestError {
     }
 }
 
+/// Reads a JSON response.
+pub(crate) async fn parse<T: DeserializeOwned>(response: Response) -> Result<T, RequestError> {
+    let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
+    serde_json::from_slice(&bytes.map_err(RequestError::internal)?).map_err(RequestError::internal)
+}
+
 impl Console {
     pub(crate) fn new(api: Router) -> Self {
         Self(Arc::new(Shared { api, overview: Cache::default(), growth: Cache::default() }))
@@ -79,10 +86,7 @@ impl Console {
         path: &str,
         body: Option<&(impl Serialize + ?Sized)>,
     ) -> Result<T, RequestError> {
-        let response = self.open(peer, token, method, path, body).await?;
-        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
-        serde_json::from_slice(&bytes.map_err(RequestError::internal)?)
-            .map_err(RequestError::internal)
+        parse(self.open(peer, token, method, path, body).await?).await
     }
 
     /// Sends a request and returns the response unread, for bodies that are large or not JSON.
@@ -95,9 +99,6 @@ impl Console {
         body: Option<&(impl Serialize + ?Sized)>,
     ) -> Result<Response, RequestError> {
         let mut request = Request::builder().method(method).uri(path);
-        if let Some(token) = token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
-        }
         let body = match body {
             Some(body) => {
                 request = request.header(header::CONTENT_TYPE, "application/json");
@@ -105,6 +106,19 @@ impl Console {
             }
             None => Body::empty(),
         };
+        self.call(peer, token, request, body).await
+    }
+
+    async fn call(
+        &self,
+        peer: Option<SocketAddr>,
+        token: Option<&Secret>,
+        mut request: Builder,
+        body: Body,
+    ) -> Result<Response, RequestError> {
+        if let Some(token) = token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
+        }
         let mut request = request.body(body).map_err(RequestError::internal)?;
         if let Some(peer) = peer {
             request.extensions_mut().insert(ConnectInfo(peer));
@@ -117,10 +131,7 @@ impl Console {
         if status.is_success() {
             return Ok(response);
         }
-        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
-        let body = serde_json::from_slice(&bytes.map_err(RequestError::internal)?);
-        let body = body.map_err(RequestError::internal)?;
-        Err(RequestError { status, body: Box::new(body) })
+        Err(RequestError { status, body: parse(response).await? })
     }
 }
 
@@ -179,6 +190,17 @@ impl User {
         body: Option<&(impl Serialize + ?Sized)>,
     ) -> Result<Response, RequestError> {
         self.console.open(self.peer, Some(&self.token), method, path, body).await
+    }
+
+    /// Posts a file, and returns the raw response in the media type `accepted`.
+    pub(crate) async fn upload(
+        &self,
+        path: &str,
+        accepted: &str,
+        file: Body,
+    ) -> Result<Response, RequestError> {
+        let request = Request::post(path).header(header::ACCEPT, accepted);
+        self.console.call(self.peer, Some(&self.token), request, file).await
     }
 
     /// Returns the local node's Prometheus metrics; empty if they are unavailable.

@@ -17,31 +17,73 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 const CONTENT_SECURITY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                        form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Menu entries in order: path, label and permissions, any one of which makes the entry visible.
-const MENU: &[(&str, &str, &[Permission])] = &[
-    ("/", "Overview", &[Permission::ClusterRead]),
-    ("/subscribers", "Subscribers", &[Permission::SubscribersRead]),
-    ("/disturbances", "Outages", &[Permission::SubscribersRead]),
-    ("/cluster", "Cluster", &[Permission::ClusterRead]),
-    ("/capacity", "Capacity", &[Permission::DhcpRead, Permission::InterfacesRead]),
-    ("/configuration", "Configuration", &[Permission::BackupRead]),
-    ("/access", "Firewall", &[Permission::PolicyRead, Permission::RulesRead, Permission::NatRead]),
-    ("/journal", "Audit log", &[Permission::UsersRead, Permission::LogsView]),
-    ("/address", "IP lookup", &[Permission::NatRead]),
-    ("/people", "Users", &[]),
+/// A menu entry: path, label and permissions, any one of which makes the entry visible.
+type Entry = (&'static str, &'static str, &'static [Permission]);
+
+/// The menu, grouped by task.
+#[rustfmt::skip]
+const MENU: &[(&str, &[Entry])] = &[
+    ("Monitor", &[
+        ("/", "Overview", &[Permission::ClusterRead]),
+        ("/graphs", "Graphs", &[Permission::DashboardView]),
+        ("/capacity", "Capacity", &[Permission::DhcpRead, Permission::InterfacesRead]),
+    ]),
+    ("Support", &[
+        ("/subscribers", "Subscribers", &[Permission::SubscribersRead]),
+        ("/subscribers/customers", "Customers", &[Permission::SubscribersRead]),
+        ("/disturbances", "Outages", &[Permission::SubscribersRead]),
+        ("/address", "IP lookup", &[Permission::NatRead]),
+    ]),
+    ("Service", &[
+        ("/settings?at=plans", "Plans", &[Permission::BackupRead]),
+        ("/settings?at=pools", "Pools", &[Permission::BackupRead]),
+        ("/settings?at=radius", "RADIUS", &[Permission::BackupRead]),
+        ("/settings?at=walled_garden", "Walled garden", &[Permission::BackupRead]),
+    ]),
+    ("Network", &[
+        ("/cluster", "Cluster", &[Permission::ClusterRead]),
+        ("/settings?at=groups", "Groups", &[Permission::BackupRead]),
+        ("/settings?at=bgp", "BGP", &[Permission::BackupRead]),
+        ("/settings?at=ospf", "OSPF", &[Permission::BackupRead]),
+        ("/access", "Firewall", &[Permission::PolicyRead, Permission::RulesRead, Permission::NatRead]),
+    ]),
+    ("System", &[
+        ("/settings", "All settings", &[Permission::BackupRead]),
+        ("/configuration", "Configuration", &[Permission::BackupRead]),
+        ("/journal", "Audit log", &[Permission::UsersRead, Permission::LogsView]),
+        ("/people", "Users", &[]),
+    ]),
 ];
 
+/// The heading of a menu group, and the paths and labels of its entries.
+type MenuGroup = (&'static str, Vec<(&'static str, &'static str)>);
+
 /// Returns the menu entries that a role may see.
-fn menu(permissions: PermissionSet) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let is_shown = move |needs: &[Permission]| {
+fn menu(permissions: PermissionSet) -> Vec<MenuGroup> {
+    let is_shown = |(.., needs): &&Entry| {
         needs.is_empty() || needs.iter().any(|permission| permissions.contains(*permission))
     };
-    MENU.iter().filter(move |(.., needs)| is_shown(needs)).map(|(path, name, _)| (*path, *name))
+    let group = |(heading, entries): &(&'static str, &[Entry])| {
+        (
+            *heading,
+            entries
+                .iter()
+                .filter(is_shown)
+                .map(|(path, name, _)| (*path, *name))
+                .collect::<Vec<_>>(),
+        )
+    };
+    MENU.iter().map(group).filter(|(_, entries)| !entries.is_empty()).collect()
+}
+
+/// Returns the path of the menu entry that links to `path`, if there is one.
+pub(crate) fn menu_entry(path: &str) -> Option<&'static str> {
+    MENU.iter().flat_map(|(_, entries)| *entries).map(|(path, ..)| *path).find(|own| *own == path)
 }
 
 /// Returns the first page that a role may see.
 pub(crate) fn first_page(permissions: PermissionSet) -> &'static str {
-    menu(permissions).next().map_or("/people", |(path, _)| path)
+    menu(permissions).first().map_or("/people", |(_, entries)| entries[0].0)
 }
 
 /// Data for the layout template `page.html`.
@@ -89,7 +131,7 @@ impl Layout {
         }
     }
 
-    pub(crate) fn menu(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+    pub(crate) fn menu(&self) -> Vec<MenuGroup> {
         menu(self.permissions)
     }
 
@@ -138,6 +180,7 @@ fn page_of(target: &Uri) -> String {
     let mut parts = target.path().split('/').skip(1);
     let page = match (parts.next(), parts.next()) {
         (Some("customer"), Some(name)) => format!("/customer/{name}"),
+        (Some("subscribers"), Some("customers")) => "/subscribers/customers".to_owned(),
         (Some(first), Some(_)) => format!("/{first}"),
         _ => "/".to_owned(),
     };

@@ -12,15 +12,19 @@ mod client;
 mod clock;
 mod cluster;
 mod configuration;
+mod customers;
 mod download;
 mod firewall;
 mod form;
+mod graphs;
 mod ip_lookup;
 mod layout;
 mod live;
 mod login;
 mod outages;
 mod overview;
+mod settings;
+mod sorting;
 mod subscriber;
 mod subscribers;
 mod text;
@@ -43,6 +47,9 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(overview::routes())
         .merge(subscriber::routes())
         .merge(subscribers::routes())
+        .merge(customers::routes())
+        .merge(graphs::routes())
+        .merge(settings::routes())
         .merge(outages::routes())
         .merge(cluster::routes())
         .merge(capacity::routes())
@@ -55,14 +62,28 @@ pub fn over(api: Router, others: Router) -> Router {
         .layer(from_fn(layout::guard))
         .route("/console/style.css", get(async || asset("text/css", STYLE)))
         .route("/console/script.js", get(async || asset("text/javascript", SCRIPT)))
+        .route("/console/icon.svg", get(async || asset("image/svg+xml", ICON)))
         .with_state(console)
         .fallback_service(others)
 }
 
-const STYLE: &str = include_str!("../assets/style.css");
-const SCRIPT: &str = include_str!("../assets/script.js");
+const STYLE: &str = concat!(
+    include_str!("../assets/uplot/uPlot.min.css"),
+    "\n",
+    include_str!("../assets/style.css")
+);
+const SCRIPT: &str = concat!(
+    include_str!("../assets/script.js"),
+    include_str!("../assets/tables.js"),
+    include_str!("../assets/streams.js"),
+    include_str!("../assets/uplot/uPlot.iife.min.js"),
+    include_str!("../assets/charts.js"),
+);
+const ICON: &str = include_str!("../assets/icon.svg");
+/// Part of the assets' URLs, so that the pages of a new release do not use the cached assets of the old one.
+const ASSETS_VERSION: usize = STYLE.len() + SCRIPT.len();
 
-/// Serves a static asset. Browsers cache it for an hour, so they pick up an upgrade within that time.
+/// Serves a static asset, which browsers cache for an hour.
 fn asset(content_type: &'static str, content: &'static str) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "max-age=3600")], content)
 }

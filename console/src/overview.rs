@@ -2,11 +2,11 @@
 
 mod activity;
 mod alerts;
-mod charts;
+mod setup;
 mod websocket;
 
 use crate::capacity::{almost_full, growth};
-use crate::chart::{self, Curve, TimeSpan};
+use crate::chart::{Axis, Chart, PERIODS, PeriodParam};
 use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
 use crate::cluster::takeovers::{last, takeovers};
@@ -18,24 +18,16 @@ use activity::{Activity, activity};
 use alerts::{Alert, cluster_alerts, commit_alert, outage_alerts};
 use api::Permission;
 use api::types::address::PoolList;
-use api::types::history::{HistoryList, Pending};
+use api::types::history::Pending;
 use api::types::past::DisturbanceList;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
 use axum::Router;
+use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
-use charts::{Mark, curves, marks};
+use setup::Setup;
 use std::sync::Arc;
-
-/// Chart ranges in seconds, with their headings. A node that has just started uses a short one, as a full day would be
-/// mostly empty.
-const SPANS: [(u64, &str); 4] = [
-    (300, "Last 5 minutes"),
-    (1800, "Last 30 minutes"),
-    (21_600, "Last 6 hours"),
-    (86_400, "Last 24 hours"),
-];
 
 #[derive(Template)]
 #[template(path = "overview/takeover.html")]
@@ -74,10 +66,9 @@ struct RecentActivity<'a> {
 #[template(path = "overview.html")]
 struct Overview<'a> {
     layout: Layout,
-    span: &'static str,
+    period_s: u64,
     live: &'a LiveView,
-    curves: Vec<Curve>,
-    marks: Vec<Mark>,
+    charts: Vec<Chart>,
 }
 
 /// Renders the live content of the page with the user's permissions.
@@ -114,6 +105,7 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
         Fragment::of("recent", &RecentActivity { activity, clock: &clock })?,
     ];
     if let Ok(totals) = totals {
+        parts.push(Fragment::of("setup", &Setup::of(user, &status, &totals).await)?);
         parts.push(Fragment::of("totals", &Totals { totals })?);
     }
     Ok(Arc::new(LiveView { verdict, clock, parts }))
@@ -124,23 +116,15 @@ async fn latest(user: &User) -> Result<Arc<LiveView>, RequestError> {
     user.console.overview.get(user.permissions(), 1, render_live(user)).await
 }
 
-async fn show(user: User) -> Result<Response, RequestError> {
+async fn show(user: User, Query(period): Query<PeriodParam>) -> Result<Response, RequestError> {
     if user.missing_permission(Permission::ClusterRead).is_some() {
         return Ok(redirect(first_page(user.permissions())));
     }
     let live = latest(&user).await?;
     let layout = Layout::of(&user, "/", &*live.verdict.summary).await;
-    let to = layout.clock.now.as_secs();
-    let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= layout.up_s).unwrap_or(SPANS[3]);
-    let span = TimeSpan::ending_at(to, span_s);
-    let (curves, commits, takeovers) = tokio::join!(
-        curves(&user, span),
-        user.get::<HistoryList>("/api/v1/config/history?limit=50&consistency=local"),
-        takeovers(&user),
-    );
-    let commits = commits.map(|list| list.versions).unwrap_or_default();
-    let marks = marks(commits, &takeovers.unwrap_or_default(), span, &layout.clock);
-    Ok(html(&Overview { layout, span: name, live: &live, curves, marks }))
+    let period_s = period.or_default(PERIODS, layout.up_s);
+    let charts = Chart::of_cluster(&user, &Axis::of(&user, &layout.clock, period_s).await).await;
+    Ok(html(&Overview { layout, period_s, live: &live, charts }))
 }
 
 pub(crate) fn routes() -> Router<Console> {

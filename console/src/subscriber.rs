@@ -9,9 +9,10 @@ mod details;
 mod diagnosis;
 mod history;
 pub(crate) mod snapshot;
+mod troubleshoot;
 mod websocket;
 
-use crate::chart::{Curve, TimeSpan};
+use crate::chart::{Axis, Chart, PeriodParam};
 use crate::client::{Console, RequestError, User};
 use crate::form::{FormData, Forms};
 use crate::layout::{Layout, html};
@@ -45,12 +46,16 @@ const DAYS: usize = 14;
 struct Params {
     session: Option<SessionId>,
     done: Option<String>,
+    period: Option<u64>,
 }
 
 impl Params {
     fn success_message(&self) -> Option<&'static str> {
         match self.done.as_deref()? {
             "disconnect" => Some("Session disconnected. Most routers reconnect within a minute."),
+            "saved" => Some(
+                "Saved. The plan, routes and state apply at once, the rest from the next login.",
+            ),
             "rate" => Some("Rate changed."),
             "state" | "ban" | "allowed" => Some("Done."),
             _ => None,
@@ -65,7 +70,8 @@ struct Page {
     snapshot: Snapshot,
     live: LiveView,
     timeline: Timeline,
-    curves: Vec<Curve>,
+    period_s: u64,
+    charts: Vec<Chart>,
     customer_details: Vec<Detail>,
     days: Vec<UsageDay>,
     /// `None` if the role may not read the audit log.
@@ -82,6 +88,12 @@ struct Page {
 }
 
 impl Page {
+    /// Returns this page's URL up to its next query parameter.
+    fn link(&self) -> String {
+        let session = self.snapshot.session.as_ref().map(|one| format!("session={}&", one.id));
+        format!("/customer/{}?{}", url_encode(&self.snapshot.name), session.unwrap_or_default())
+    }
+
     fn last_refused(&self) -> &[RefusedLogin] {
         &self.snapshot.refused[..self.snapshot.refused.len().min(REFUSED)]
     }
@@ -106,9 +118,10 @@ async fn page(
         Snapshot::of(user, name, params.session, true)
     );
     let snapshot = snapshot?;
-    let now_s = layout.clock.now.as_secs();
-    let (curves, days, audit) = tokio::join!(
-        charts::load(user, snapshot.account(), TimeSpan::ending_at(now_s, history::DAY_S)),
+    let period_s = PeriodParam { period: params.period }.or_default(charts::PERIODS, u64::MAX);
+    let axis = Axis::of(user, &layout.clock, period_s).await;
+    let (charts, days, audit) = tokio::join!(
+        charts::load(user, snapshot.account(), &axis),
         days(user, snapshot.account()),
         user.get::<AuditList>("/api/v1/auth/audit?kind=subscriber&limit=1000"),
     );
@@ -127,7 +140,8 @@ async fn page(
         layout,
         snapshot,
         live,
-        curves,
+        period_s,
+        charts,
         days,
         ticket,
         forms,
@@ -159,4 +173,7 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/customer/{name}/state", post(actions::set_state))
         .route("/customer/{name}/allowed", post(actions::set_allowed))
         .route("/customer/{name}/ban", post(actions::ban))
+        .route("/customer/{name}/troubleshoot", get(troubleshoot::show))
+        .route("/customer/{name}/trace", post(troubleshoot::trace))
+        .route("/customer/{name}/capture", post(troubleshoot::capture))
 }

@@ -1,6 +1,5 @@
 //! Subscribers page: the session list and search. A search with exactly one match redirects to that subscriber.
 
-mod customers;
 mod export;
 mod refused;
 mod search;
@@ -10,6 +9,7 @@ mod waiting;
 use crate::client::{Console, RequestError, User};
 use crate::form::FormData;
 use crate::layout::{Layout, html, redirect};
+use crate::sorting::{ROWS, Sorting};
 use crate::subscriber::snapshot::RETRY_WINDOW_S;
 use crate::text::{count, plural, url_encode};
 use api::types::local_user::{RefusedList, RefusedLogin};
@@ -31,11 +31,10 @@ const TABS: &[(&str, &str)] = &[
     ("/subscribers/refused", "Refused"),
     ("/subscribers/waiting", "Pending"),
     ("/subscribers/most", "Top talkers"),
-    ("/subscribers/customers", "Customers"),
 ];
 
 /// Formats the non-empty values as `&name=value` query parameters.
-fn query_params<const N: usize>(values: [(&str, &str); N]) -> String {
+pub(crate) fn query_params<const N: usize>(values: [(&str, &str); N]) -> String {
     let query_params = values.iter().filter(|(_, value)| !value.is_empty());
     query_params.map(|(name, value)| format!("&{name}={}", url_encode(value))).collect()
 }
@@ -45,25 +44,22 @@ fn query_params<const N: usize>(values: [(&str, &str); N]) -> String {
 struct Params {
     #[serde(default)]
     search: String,
-    /// `pppoe`, `dhcp`, or empty for all.
+    /// `pppoe`, `dhcp`, `static`, or empty for all.
     #[serde(default)]
     kind: String,
-    /// `rate`, or empty for oldest first.
-    #[serde(default)]
-    order: String,
+    #[serde(skip)]
+    sorting: Sorting,
     /// Cursor: the last session of the previous page.
     after: Option<SessionId>,
 }
 
 /// Options of the session type filter.
-const KINDS: &[(&str, &str)] = &[("", "All"), ("pppoe", "PPPoE"), ("dhcp", "DHCP")];
-
-const ORDERS: &[(&str, &str)] = &[("", "Oldest session"), ("rate", "Highest current rate")];
+const KINDS: &[(&str, &str)] =
+    &[("", "All"), ("pppoe", "PPPoE"), ("dhcp", "DHCP"), ("static", "Static")];
 
 impl Params {
     fn form(&self) -> FormData {
-        let Self { search, kind, order, .. } = self.clone();
-        [("search", search), ("kind", kind), ("order", order)].into()
+        [("search", self.search.clone()), ("kind", self.kind.clone())].into()
     }
 
     /// Returns the filter as a query string for console links.
@@ -74,8 +70,8 @@ impl Params {
     /// Returns the filter as query parameters for the API.
     fn query(&self) -> String {
         let after = self.after.map(|after| after.to_string()).unwrap_or_default();
-        let (search, kind, order) = (self.search.trim(), &self.kind, &self.order);
-        query_params([("search", search), ("type", kind), ("order", order), ("after", &after)])
+        let filter = [("search", self.search.trim()), ("type", &self.kind), ("after", &after)];
+        format!("&partial=true{}{}", query_params(filter), self.sorting.query(self.sorting.offset))
     }
 }
 
@@ -140,7 +136,7 @@ fn highlights(refused: &[RefusedLogin], waiting: Option<usize>, now: UnixMs) -> 
 
 /// Renders a page of all online sessions.
 async fn all(user: &User, params: Params) -> Result<Response, RequestError> {
-    let list = format!("/api/v1/subscribers?limit=100{}", params.query());
+    let list = format!("/api/v1/subscribers?limit={ROWS}{}", params.query());
     let (mut layout, list, totals, refused, waiting) = tokio::join!(
         Layout::of(user, "/subscribers", ""),
         user.get::<SubscriberList>(&list),
@@ -170,7 +166,12 @@ async fn search(user: &User, params: Params) -> Result<Response, RequestError> {
     Ok(html(&Page { layout, highlights: Vec::new(), params, sessions, next, offline }))
 }
 
-async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+async fn show(
+    user: User,
+    Query(params): Query<Params>,
+    Query(sorting): Query<Sorting>,
+) -> Result<Response, RequestError> {
+    let params = Params { sorting, ..params };
     if params.search.trim().is_empty() {
         all(&user, params).await
     } else {
@@ -185,7 +186,6 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/subscribers/refused", get(refused::show))
         .route("/subscribers/waiting", get(waiting::show).post(waiting::allow))
         .route("/subscribers/most", get(top_talkers::show))
-        .route("/subscribers/customers", get(customers::show))
 }
 
 #[cfg(test)]

@@ -58,6 +58,17 @@ pub(crate) fn rate(bps: u64) -> String {
     scaled(bps, 1000, &["k", "M", "G", "T"]) + "bit/s"
 }
 
+/// Formats a rate for an input field, without rounding.
+pub(crate) fn rate_input(bps: u64) -> String {
+    match bps {
+        0 => "unlimited".to_owned(),
+        _ if bps.is_multiple_of(1_000_000_000) => format!("{}G", bps / 1_000_000_000),
+        _ if bps.is_multiple_of(1_000_000) => format!("{}M", bps / 1_000_000),
+        _ if bps.is_multiple_of(1000) => format!("{}k", bps / 1000),
+        _ => format!("{bps}bit"),
+    }
+}
+
 /// Formats a rate limit, where 0 means unlimited.
 pub(crate) fn limit(bps: u64) -> String {
     if bps == 0 { "unlimited".to_owned() } else { rate(bps) }
@@ -108,6 +119,14 @@ mod tests {
             [0, 1, 8412].map(|n| plural(n, "session")),
             ["0 sessions", "1 session", "8\u{202f}412 sessions"]
         );
+    }
+
+    #[test]
+    fn a_formatted_rate_parses_to_the_same_value() {
+        for bps in [0, 1, 999, 1500, 64_000, 100_000_000, 1_500_000_000, 2_000_000_000, 12_345_678]
+        {
+            assert_eq!(model::parse_rate(&rate_input(bps)), Ok(bps));
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod frames;
 mod recorder;
+mod subscribers;
 mod trace;
 
 use crate::host::{self, InterfaceCounters};
@@ -12,6 +13,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use gateway::clock;
+use gateway::member::Member;
 use model::Tick;
 use recorder::{Recorder, SERIES};
 use std::collections::BTreeMap;
@@ -50,7 +52,9 @@ pub const NAMES: [&str; 14] = [
 
 /// This node's metric history and the channel to its live streams.
 pub struct Live {
-    recorder: Mutex<Recorder>,
+    recorder: Mutex<Recorder<SERIES>>,
+    /// The series of subscribers, groups and pools, by name.
+    named: Mutex<BTreeMap<String, Recorder<1>>>,
     traces: Mutex<Traces>,
     frames: broadcast::Sender<Arc<LiveFrame>>,
     requests: AtomicU64,
@@ -63,6 +67,7 @@ impl Default for Live {
     fn default() -> Self {
         Self {
             recorder: Mutex::default(),
+            named: Mutex::default(),
             traces: Mutex::default(),
             frames: broadcast::Sender::new(FRAMES_BEHIND_MAX),
             requests: AtomicU64::new(0),
@@ -88,8 +93,29 @@ fn wall_s(at_s: u64) -> u64 {
 }
 
 impl Live {
-    fn recorder(&self) -> MutexGuard<'_, Recorder> {
+    fn recorder(&self) -> MutexGuard<'_, Recorder<SERIES>> {
         self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn named(&self) -> MutexGuard<'_, BTreeMap<String, Recorder<1>>> {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the names of all series.
+    pub fn names(&self) -> Vec<String> {
+        NAMES.map(str::to_owned).into_iter().chain(self.named().keys().cloned()).collect()
+    }
+
+    /// Adds a sample to the series of subscribers, groups and pools, and drops those of removed ones.
+    pub fn record_subscribers(&self, member: &Member) {
+        let values = subscribers::sample(member);
+        let mut named = self.named();
+        let mut before = std::mem::take(&mut *named);
+        for (name, value) in values {
+            let mut series = before.remove(&name).unwrap_or_default();
+            series.add(now_s(), [value]);
+            named.insert(name, series);
+        }
     }
 
     /// Returns the latest value of a series; 0 before the first sample.
@@ -112,10 +138,13 @@ impl Live {
     /// # Errors
     /// [`ApiError::NotFound`] for an unknown name.
     pub fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
-        let at = NAMES.iter().position(|name| *name == query.name);
-        let at = at.ok_or_else(|| ApiError::not_found("a series of that name"))?;
         let limit = usize::try_from(query.limit.unwrap_or(u32::MAX)).unwrap_or(usize::MAX);
-        let found = self.recorder().find(at, now_s(), u64::from(query.range_secs()), limit);
+        let range_s = u64::from(query.range_secs());
+        let found = match NAMES.iter().position(|name| *name == query.name) {
+            Some(at) => Some(self.recorder().find(at, now_s(), range_s, limit)),
+            None => self.named().get(&query.name).map(|one| one.find(0, now_s(), range_s, limit)),
+        };
+        let found = found.ok_or_else(|| ApiError::not_found("a series of that name"))?;
         let point = |(at_s, span): &(u64, recorder::Span)| Point {
             t: wall_s(*at_s),
             v: span.mean,

@@ -69,8 +69,10 @@ pub(crate) const DHCP_CLIENTS: PackageSet = PackageSet {
 };
 
 /// A browser and its WebDriver server.
-pub(crate) const BROWSER: PackageSet =
-    PackageSet { reason: "to test the web console", packages: &["chromium", "chromium-driver"] };
+pub(crate) const BROWSER: PackageSet = PackageSet {
+    reason: "to test the web console",
+    packages: &["chromium", "chromium-driver", "tshark"],
+};
 
 /// The managed services and their clients. Installing chrony makes it the host's NTP daemon.
 pub(crate) const MANAGED_SERVICES: PackageSet = PackageSet {

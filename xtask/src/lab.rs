@@ -174,7 +174,7 @@ impl LabTask {
             Self::Aaa { json } => scenario(&["aaa", "--long"], &[debian::RADIUS], *json),
             Self::Console { json } => {
                 let arguments = console::arguments(LogTarget::for_json(*json))?;
-                scenario(&arguments, &[debian::BROWSER], *json)
+                scenario(&arguments, &[debian::BROWSER, debian::RADIUS], *json)
             }
             Self::Clean => {
                 let lab = build(&[debian::BUILD, debian::LAB], Profile::Debug, LogTarget::Stdout)?;

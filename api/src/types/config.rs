@@ -22,6 +22,7 @@ mod relay;
 mod reservation;
 mod route;
 mod routing;
+mod schema_error;
 mod typed;
 mod updates;
 mod uplinks;
@@ -29,9 +30,9 @@ mod vpn;
 mod walled_garden;
 
 pub use change::{
-    ArchiveEntry, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
-    ConfigView, ConfirmPending, DeleteRequest, DiscardResponse, EditResponse, HistoryQuery,
-    RollbackRequest, SetRequest,
+    ApplyRequest, ArchiveEntry, ArchiveList, CommitRequest, CommitResponse, CompareResponse,
+    ConfigChange, ConfigView, ConfirmPending, DeleteRequest, DiscardResponse, EditResponse,
+    HistoryQuery, RollbackRequest, SetRequest,
 };
 
 pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport};
@@ -62,7 +63,7 @@ pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
 pub use routing::{BfdConfig, IpFamily, OspfConfig};
-pub use typed::{Explanation, explain, paths, typed};
+pub use typed::{Explanation, Setting, SettingKind, explain, paths, setting, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
     DEFAULT_INSTANCE, InstanceConfig, LeakConfig, LeakDirection, PacketMatch, ProbeKind, Sharing,

@@ -4,9 +4,10 @@
 use crate::lab::cluster::eventually;
 use crate::lab::topology::WORK_DIR;
 use anyhow::{Context as _, Result, bail, ensure};
+use base64::Engine as _;
 use serde_json::{Value, json};
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one WebDriver command, such as a page load.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of characters of page text included in an error.
-const ERROR_TEXT_CHARS: usize = 500;
+const ERROR_TEXT_CHARS: usize = 2000;
 /// WebDriver's code for the Enter key.
 pub(super) const ENTER: char = '\u{e007}';
 
@@ -25,7 +26,25 @@ pub(super) const ENTER: char = '\u{e007}';
 const FIND: &str = include_str!("find.js");
 /// Script that returns the page's text and the text alternatives of its images.
 const PAGE_TEXT: &str = "const pictures = document.querySelectorAll('[role=img]');
-    return [document.body.innerText, ...Array.from(pictures, (one) => one.getAttribute('aria-label'))].join(' ');";
+    return [document.querySelector('header')?.innerText, (document.querySelector('main') ?? document.body).innerText,
+        ...Array.from(pictures, (one) => one.getAttribute('aria-label'))].join(' ');";
+
+/// Script that returns the error shown at a field, if the field is marked as invalid.
+const FIELD_ERROR: &str = "const [field] = arguments;
+    return field.ariaInvalid === 'true' ? field.closest('label, .setting').querySelector('.bad').innerText : null;";
+/// Script that returns the option of a list whose text starts with the given one.
+const OPTION: &str = "const [list, text] = arguments;
+    return [...list.options].find((one) => one.text.startsWith(text));";
+
+/// Returns the directory for the browser's own files.
+fn home() -> PathBuf {
+    Path::new(WORK_DIR).join("browser")
+}
+
+/// Returns the id of an element, which WebDriver wraps in an object with a single field.
+fn id_of(element: &Value) -> Result<&str> {
+    element.as_object().and_then(|one| one.values().next()?.as_str()).context("no such element")
+}
 
 /// A browser with one window. Dropping it stops chromedriver; the browser exits with the lab's namespaces.
 pub(super) struct Browser {
@@ -41,7 +60,7 @@ impl Browser {
     /// # Errors
     /// Fails if the browser does not start.
     pub(super) async fn start(hosts: &str) -> Result<Self> {
-        let dir = Path::new(WORK_DIR).join("browser");
+        let dir = home();
         fs::create_dir_all(&dir)?;
         fs::write(dir.join("hosts"), hosts)?;
         let log = File::create(dir.join("chromedriver.log"))?;
@@ -63,6 +82,7 @@ impl Browser {
         let created = this.call("session", Some(&capabilities())).await?;
         let session = created["sessionId"].as_str().context("the driver opened no window")?;
         this.url = format!("{DRIVER}/session/{session}");
+        this.resize(1400, "light").await?;
         Ok(this)
     }
 
@@ -146,16 +166,78 @@ impl Browser {
         self.act(Target::named("field", label), "value", &json!({"text": text})).await
     }
 
+    /// Selects the option that starts with `option` in the list with this label.
+    pub(super) async fn choose(&self, label: &str, option: &str) -> Result<()> {
+        self.until(&format!("choice of {option:?} for {label:?}"), async |this| {
+            let found = this.run(OPTION, &json!([this.field(label).await?, option])).await?;
+            this.call(&format!("element/{}/click", id_of(&found)?), Some(&json!({})))
+                .await
+                .map(drop)
+        })
+        .await
+    }
+
+    /// Selects a file in the field with this label.
+    pub(super) async fn upload(&self, label: &str, file: &Path) -> Result<()> {
+        self.act(Target::named("field", label), "value", &json!({"text": file})).await
+    }
+
+    /// Sets each field according to its type, and presses Save. A checkbox is clicked.
+    pub(super) async fn submit(&self, fields: &[(&str, &str)]) -> Result<()> {
+        for (label, value) in fields {
+            let field = self.until(label, async |this| this.field(label).await).await?;
+            match self.run("return arguments[0].type;", &json!([field])).await?.as_str() {
+                Some("select-one") => self.choose(label, value).await?,
+                Some("checkbox") => {
+                    self.act(Target::named("field", label), "click", &json!({})).await?;
+                }
+                _ => self.fill(label, value).await?,
+            }
+        }
+        self.press("Save").await
+    }
+
+    /// Waits for an error at the field with this label, and returns it.
+    pub(super) async fn field_error(&self, label: &str) -> Result<String> {
+        self.until(&format!("an error at {label:?}"), async |this| {
+            let error = this.run(FIELD_ERROR, &json!([this.field(label).await?])).await?;
+            Ok(error.as_str().context("there is none")?.to_owned())
+        })
+        .await
+    }
+
+    async fn field(&self, label: &str) -> Result<Value> {
+        let found = self.run(FIND, &json!(["field", label, ""])).await?;
+        id_of(&found)?;
+        Ok(found)
+    }
+
+    /// Waits for a download with this extension to complete, and returns its path.
+    pub(super) async fn downloaded(&self, extension: &str) -> Result<PathBuf> {
+        self.until(&format!("a {extension} file is downloaded"), async |_| {
+            let mut files =
+                fs::read_dir(home().join("Downloads"))?.flatten().map(|file| file.path());
+            files.find(|file| file.extension() == Some(extension.as_ref())).context("no such file")
+        })
+        .await
+    }
+
+    /// Saves a picture of the whole page.
+    pub(super) async fn screenshot(&self, file: &Path) -> Result<()> {
+        let body =
+            json!({"cmd": "Page.captureScreenshot", "params": {"captureBeyondViewport": true}});
+        let picture = self.call("goog/cdp/execute", Some(&body)).await?;
+        let png = picture["data"].as_str().context("no picture")?;
+        Ok(fs::write(file, base64::prelude::BASE64_STANDARD.decode(png)?)?)
+    }
+
     /// Sends `action` to an element, retrying while the page is still loading.
     async fn act(&self, target: Target<'_>, action: &str, body: &Value) -> Result<()> {
         let Target { kind, name, row } = target;
         let place = if row.is_empty() { String::new() } else { format!(" in the row {row:?}") };
         self.until(&format!("{action} of the {kind} {name:?}{place}"), async |this| {
             let found = this.run(FIND, &json!([kind, name, row])).await?;
-            // WebDriver wraps the element id in an object with a single field.
-            let element = found.as_object().and_then(|one| one.values().next()?.as_str());
-            let element = element.context("no such element")?;
-            this.call(&format!("element/{element}/{action}"), Some(body)).await.map(drop)
+            this.call(&format!("element/{}/{action}", id_of(&found)?), Some(body)).await.map(drop)
         })
         .await
     }
@@ -183,14 +265,18 @@ impl Browser {
         .await
     }
 
-    async fn page_text(&self) -> Result<String> {
+    pub(super) async fn page_text(&self) -> Result<String> {
         let text = self.run(PAGE_TEXT, &json!([])).await?;
         let text = text.as_str().context("the page has no text")?;
         Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
     }
 
     /// Retries `attempt` until it succeeds. On timeout the error includes the current URL and page text.
-    async fn until<T>(&self, what: &str, attempt: impl AsyncFn(&Self) -> Result<T>) -> Result<T> {
+    pub(super) async fn until<T>(
+        &self,
+        what: &str,
+        attempt: impl AsyncFn(&Self) -> Result<T>,
+    ) -> Result<T> {
         let error = match eventually(what, TIMEOUT, || attempt(self)).await {
             Ok(done) => return Ok(done),
             Err(error) => error,
@@ -237,7 +323,8 @@ fn capabilities() -> Value {
         // Chromium's own resolver returns only one address per name from /etc/hosts; the system resolver returns all.
         "--disable-features=AsyncDns",
     ];
-    let chrome = json!({"args": flags});
+    let chrome =
+        json!({"args": flags, "prefs": {"download.default_directory": home().join("Downloads")}});
     let always = json!({"acceptInsecureCerts": true, "goog:chromeOptions": chrome});
     json!({"capabilities": {"alwaysMatch": always}})
 }

@@ -1,12 +1,14 @@
 //! Checks for every page: untrusted input is rendered as text, and the page is accessible.
 
 use super::browser::Browser;
-use super::{CALLER, DHCP_FIRST, Site, UNKNOWN_USER, with_markup};
+use super::forms::JOBS;
+use super::{CALLER, DHCP_FIRST, NEWCOMER, Site, UNKNOWN_USER, with_markup};
 use crate::access::checks::Checks;
 use crate::lab::cluster::user_name;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// Script that returns the menu entries.
 const MENU: &str = "return Array.from(document.querySelectorAll('nav[aria-label=Pages] a'), (one) => one.textContent);";
@@ -24,6 +26,7 @@ fn untrusted_on(page: &str) -> Vec<String> {
     match page {
         "Subscribers" => vec![with_markup(&user_name(0))],
         "Configuration" => vec![with_markup("good"), with_markup("bad")],
+        "Customers" => vec![with_markup("Full name"), with_markup("note")],
         "Firewall" => vec![with_markup("label")],
         "Audit log" => vec![with_markup(&user_name(CALLER))],
         _ => vec![],
@@ -68,7 +71,25 @@ impl Site {
         let opened = self.search_address(DHCP_FIRST).await;
         let host = with_markup(&format!("cpe{DHCP_FIRST}"));
         self.check_page(checks, "DHCP subscriber", opened, vec![host]).await;
+        self.check_forms(checks).await;
         Ok(())
+    }
+
+    /// Checks the pages that the menu does not link to directly.
+    async fn check_forms(&self, checks: &mut Checks) {
+        // The forms of the first five jobs share a template; the pool's has every kind of field.
+        for job in JOBS.iter().filter(|job| matches!(job.links, ["Pools" | "Firewall", _])) {
+            self.check_page(checks, job.links[1], self.follow_all(job.links).await, vec![]).await;
+        }
+        let (name, newcomer) = (user_name(NEWCOMER), with_markup(&user_name(NEWCOMER)));
+        let opened = self.follow_all(&["Customers", &name, "Edit customer"]).await;
+        self.check_page(checks, "Edit customer", opened, vec![newcomer]).await;
+        self.check_page(checks, "Import", self.previews_import().await, vec![]).await;
+        let opened = self.test_login("tester", "right").await;
+        self.check_page(checks, "Test login", opened, vec!["<img src=x>".to_owned()]).await;
+        let opened = self.traces_refused_login().await.map(drop);
+        let unknown = with_markup(&user_name(UNKNOWN_USER));
+        self.check_page(checks, "Trace", opened, vec![unknown]).await;
     }
 
     async fn refused(&self) -> Result<()> {
@@ -105,6 +126,10 @@ impl Site {
                 accessible,
             );
         }
+        if let Some(dir) = &self.screenshots {
+            let saved = self.browser.save_views(&dir.join(page.replace(' ', "-"))).await;
+            checks.note("pages", &format!("{page}: pictures saved"), saved.map(|()| String::new()));
+        }
     }
 }
 
@@ -119,6 +144,18 @@ impl Browser {
             injected == json!([false, 0]),
             "injection succeeded (script ran, elements created): {injected}"
         );
+        Ok(())
+    }
+
+    /// Saves a picture at each width and colour scheme, in files whose names start with `stem`.
+    async fn save_views(&self, stem: &Path) -> Result<()> {
+        for width in WIDTHS {
+            for scheme in SCHEMES {
+                self.resize(width, scheme).await?;
+                self.screenshot(format!("{}-{width}-{scheme}.png", stem.display()).as_ref())
+                    .await?;
+            }
+        }
         Ok(())
     }
 

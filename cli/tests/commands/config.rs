@@ -78,5 +78,5 @@ out  100  masquerade  yes  core  any  any  any  -",
     }
     // Renamed columns keep their old titles in CSV and for `--columns`.
     let csv = site.ok(&["firewall", "nat", "--csv", "--columns", "id,on,becomes"]);
-    assert_output(&csv, "id,on,becomes\nout,yes,'-");
+    assert_output(&csv, "id,on,becomes\nout,yes,");
 }

@@ -5,9 +5,9 @@ use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands not run here: they print a script, or need an NTP server, a GeoIP database, a real host, a new or damaged
+/// Commands not run here: they print a script, or need an NTP or RADIUS server, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 13] = [
+const SKIPPED: [&str; 14] = [
     "completions",
     "help",
     "cluster init",
@@ -19,6 +19,7 @@ const SKIPPED: [&str; 13] = [
     "group hold extend",
     "machine reboot",
     "node rejoin",
+    "radius test",
     "time restart",
     "time start",
     "webhook dismiss",
@@ -29,7 +30,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 140] = [
+const COMMANDS: [(&str, &str); 142] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -75,6 +76,8 @@ const COMMANDS: [(&str, &str); 140] = [
     ("session past", "user0@dev"),
     ("session line", "user0@dev"),
     ("session disturbances", ""),
+    ("session trace", "user0@dev --seconds 1"),
+    ("session capture", "user0@dev --seconds 1 -w DIR/user0.pcapng"),
     ("subscriber list", ""),
     ("subscriber show", "u1"),
     ("subscriber set", "u1 --down 5M --up 5M"),
@@ -197,7 +200,7 @@ async fn every_command_prints_json_with_the_json_flag() {
     let mut site = Site::start().await;
     site.env.push(("EDITOR", "true".to_owned()));
     let dir = site.home.path().to_str().unwrap().to_owned();
-    site.file("tree.json", r#"{"system":{"name":"x"}}"#);
+    site.file("tree.json", &site.ok(&["config", "show", "--json"]));
     site.file("customers.csv", "user,note\nu1,new\n");
     batch(&site).await;
     let (joined, added) = add(&site, "bng2", &["--json"]).await;

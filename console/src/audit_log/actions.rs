@@ -1,5 +1,6 @@
 //! Descriptions of audit actions.
 
+use crate::text::{count, plural};
 use api::types::{AuditEntry, AuditKind};
 use serde_json::Value;
 
@@ -30,10 +31,12 @@ const WITH_OBJECT: &[(&str, &str)] = &[
     ("address.ask", "looked up"),
     ("group.end_hold", "ended the hold on"),
     ("group.failover", "failed over"),
-    ("local_user.import", "imported customers into"),
     ("member.promote", "promoted"),
     ("session.disconnect", "disconnected"),
     ("session.rate", "changed the rate of"),
+    ("troubleshooting.capture", "captured the packets of"),
+    ("troubleshooting.radius", "made a RADIUS test login as"),
+    ("troubleshooting.trace", "traced the logins of"),
     ("user.register", "registered"),
 ];
 
@@ -66,6 +69,25 @@ fn describe_edit(entry: &AuditEntry) -> String {
     }
 }
 
+/// Describes an import or a bulk change of customers.
+fn describe_customers(entry: &AuditEntry) -> Option<String> {
+    let number = |name: &str| entry.after[name].as_u64().unwrap_or_default();
+    let customers = plural(number("count"), "customer");
+    match (&*entry.action, entry.after["state"].as_str(), entry.after["plan"].as_str()) {
+        ("local_user.import", ..) => {
+            let (added, changed) = (number("added"), number("changed"));
+            let customers = plural(added + changed, "customer");
+            Some(format!("imported {customers} ({} new, {} changed)", count(added), count(changed)))
+        }
+        ("local_user.bulk", Some(state), _) => Some(format!("set {customers} to {state}")),
+        ("local_user.bulk", None, Some(plan)) => {
+            Some(format!("gave {customers} the plan {plan:?}"))
+        }
+        ("local_user.bulk", None, None) => Some(format!("removed {customers}")),
+        _ => None,
+    }
+}
+
 /// Whether the action is a login, a logout or a related step.
 pub(super) fn is_login(action: &str) -> bool {
     AuditKind::of(action) == AuditKind::Login
@@ -93,6 +115,9 @@ pub(crate) fn describe(entry: &AuditEntry) -> String {
     let action = entry.action.as_str();
     if let Some(label) = without_object(action) {
         return label.to_owned();
+    }
+    if let Some(text) = describe_customers(entry) {
+        return text;
     }
     if action == COMMIT {
         let why = entry.after["comment"].as_str().filter(|why| !why.is_empty());
@@ -126,6 +151,13 @@ mod tests {
     fn a_description_names_the_action_and_its_object() {
         let rows = [
             ("login", "user/ann", json!(null), json!(null), "logged in"),
+            (
+                "local_user.import",
+                "local_user",
+                json!(null),
+                json!({ "added": 7, "changed": 2 }),
+                "imported 9 customers (7 new, 2 changed)",
+            ),
             (
                 "session.rate",
                 "session/42",

@@ -51,6 +51,14 @@ pub(crate) fn last(takeovers: &[Takeover], now: UnixMs) -> Option<String> {
     Some(format!("Last failover {duration} ago{gap}."))
 }
 
+/// Describes a failover, such as `took over south from n1, 21 ms`.
+pub(crate) fn describe_takeover(takeover: &Takeover) -> String {
+    let group = &takeover.group;
+    let Some(from) = &takeover.from else { return format!("became active for {group}") };
+    let gap = gap(takeover).map(|gap| format!(", {gap}")).unwrap_or_default();
+    format!("took over {group} from {from}{gap}")
+}
+
 /// Test fixtures.
 #[cfg(test)]
 pub(crate) mod example {

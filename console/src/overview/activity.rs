@@ -1,7 +1,7 @@
 //! Recent activity on the overview: user actions, mass outages and failovers. Individual sessions are never listed.
 
 use crate::audit_log::actions::{describe, is_activity};
-use crate::cluster::takeovers::gap;
+use crate::cluster::takeovers::describe_takeover;
 use crate::outages::lost_and_back;
 use api::types::AuditEntry;
 use api::types::past::{Disturbance, Takeover};
@@ -23,7 +23,9 @@ pub(super) struct Activity {
 
 /// Whether two records are the same action by the same user, and can share an entry.
 fn is_same(one: &AuditEntry, other: &AuditEntry) -> bool {
-    one.user_id == other.user_id && one.action == other.action && !one.action.starts_with("config.")
+    // Commits, imports and bulk changes each say what they did.
+    let is_summary = one.action.starts_with("config.") || one.object == "local_user";
+    one.user_id == other.user_id && one.action == other.action && !is_summary
 }
 
 /// Collapses a run of similar records, newest first, into one entry.
@@ -42,14 +44,6 @@ impl From<Disturbance> for Activity {
         let what = lost_and_back(&lost);
         Self { at_s: lost.started_at, who: lost.interface, what, link: "/disturbances" }
     }
-}
-
-/// Describes a failover, such as `took over south from n1, 21 ms`.
-pub(super) fn describe_takeover(takeover: &Takeover) -> String {
-    let group = &takeover.group;
-    let Some(from) = &takeover.from else { return format!("became active for {group}") };
-    let gap = gap(takeover).map(|gap| format!(", {gap}")).unwrap_or_default();
-    format!("took over {group} from {from}{gap}")
 }
 
 impl From<&Takeover> for Activity {

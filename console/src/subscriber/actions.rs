@@ -5,9 +5,9 @@ use crate::client::{RequestError, User};
 use crate::firewall;
 use crate::form::{FormData, Forms, invalid, redirect_or_render};
 use crate::layout::redirect;
-use crate::text::url_encode;
+use crate::text::{rate_input, url_encode};
 use api::types::local_user::{
-    LocalUser, LocalUserRequest, StateChanged, StateRequest, UserState, customer_name,
+    LocalUser, LocalUserRequest, StateChanged, StateRequest, customer_name,
 };
 use api::types::policy::BanChanged;
 use api::types::{Disconnected, RateChanged, RateRequest};
@@ -17,17 +17,6 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use model::{SessionId, parse_rate};
 use std::net::Ipv4Addr;
-
-/// Formats a rate for an input field, without rounding.
-fn format_rate(bps: u64) -> String {
-    match bps {
-        0 => "unlimited".to_owned(),
-        _ if bps.is_multiple_of(1_000_000_000) => format!("{}G", bps / 1_000_000_000),
-        _ if bps.is_multiple_of(1_000_000) => format!("{}M", bps / 1_000_000),
-        _ if bps.is_multiple_of(1000) => format!("{}k", bps / 1000),
-        _ => format!("{bps}bit"),
-    }
-}
 
 /// Fills the rate form with the rejected input, or else the session's rate, or else the customer's.
 pub(super) fn rate_form(snapshot: &Snapshot, forms: &Forms) -> FormData {
@@ -39,7 +28,7 @@ pub(super) fn rate_form(snapshot: &Snapshot, forms: &Forms) -> FormData {
     let customer = snapshot.customer.as_ref().and_then(|c| c.rate_down.zip(c.rate_up));
     match session.or(customer) {
         Some((down, up)) => {
-            FormData::from([("rate_down", format_rate(down)), ("rate_up", format_rate(up))])
+            FormData::from([("rate_down", rate_input(down)), ("rate_up", rate_input(up))])
         }
         None => FormData::default(),
     }
@@ -56,7 +45,8 @@ async fn finish(
     let session = session(&sent).ok();
     let session_param = session.map(|id| format!("&session={id}")).unwrap_or_default();
     let next = redirect(&format!("/customer/{}?done={action}{session_param}", url_encode(name)));
-    let same = async |forms| page(user, name, &Params { session, done: None }, forms).await;
+    let same =
+        async |forms| page(user, name, &Params { session, ..Params::default() }, forms).await;
     redirect_or_render(done, next, action, sent, same).await
 }
 
@@ -132,9 +122,9 @@ pub(super) async fn set_state(
     Form(sent): Form<FormData>,
 ) -> Result<Response, RequestError> {
     let name = customer_name(&name);
-    let is_active = sent.has("state", "active");
-    let request =
-        StateRequest { state: if is_active { UserState::Active } else { UserState::Suspended } };
+    let request = StateRequest {
+        state: sent.text("state").parse().map_err(|why: String| invalid("state", why))?,
+    };
     let path = format!("/api/v1/subscribers/users/{}/state", url_encode(&name));
     let done = user.send::<StateChanged>(Method::PUT, &path, Some(&request)).await;
     finish(&user, &name, "state", sent, done.map(drop)).await
@@ -166,17 +156,4 @@ pub(super) async fn ban(
 ) -> Result<Response, RequestError> {
     let done = try_ban(&user, &sent).await;
     finish(&user, &customer_name(&name), "ban", sent, done).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_formatted_rate_parses_to_the_same_value() {
-        for bps in [0, 1, 999, 1500, 64_000, 100_000_000, 1_500_000_000, 2_000_000_000, 12_345_678]
-        {
-            assert_eq!(parse_rate(&format_rate(bps)), Ok(bps));
-        }
-    }
 }

@@ -20,6 +20,9 @@ fn is_about(entry: &AuditEntry, snapshot: &Snapshot) -> bool {
     match kind {
         // Match by username, which also covers sessions that have ended.
         "session" => entry.before["username"] == *snapshot.name,
+        "local_user" if id.is_empty() => entry.after["usernames"]
+            .as_array()
+            .is_some_and(|names| names.iter().any(|name| *name == *snapshot.name)),
         "local_user" | "radius_user" => id == snapshot.name,
         // Skip PPPoE sessions: their address may have belonged to another subscriber earlier.
         "subscriber" => session.is_some_and(|session| {
@@ -40,10 +43,13 @@ fn describe(entry: &AuditEntry) -> String {
         ("local_user.state", after) if after["state"] == "suspended" => {
             "suspended the customer".to_owned()
         }
-        ("local_user.state", _) => "reactivated the customer".to_owned(),
-        ("local_user.put" | "radius.user_update", _) => {
-            "changed the plan, rate, address or password".to_owned()
+        ("local_user.state", after) if after["state"] == "restricted" => {
+            "restricted the customer".to_owned()
         }
+        ("local_user.bulk", _) => crate::audit_log::actions::describe(entry),
+        ("local_user.put", _) if entry.before.is_null() => "added the customer".to_owned(),
+        ("local_user.state", _) => "reactivated the customer".to_owned(),
+        ("local_user.put" | "radius.user_update", _) => "edited the customer".to_owned(),
         ("local_user.remove" | "radius.user_remove", _) => "removed the customer".to_owned(),
         ("policy.ban", after) if after["banned"] == Value::Bool(true) => {
             "banned the address".to_owned()

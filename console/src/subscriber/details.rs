@@ -31,7 +31,8 @@ pub(crate) fn rates(down: u64, up: u64) -> String {
 /// Formats the rate limit of a customer's plan.
 pub(crate) fn plan_rate(customer: &LocalUser) -> String {
     let rate = customer.rate_down.zip(customer.rate_up);
-    rate.map_or_else(|| "Pool default".to_owned(), |(down, up)| rates(down, up))
+    let inherited = if customer.plan.is_empty() { "Pool default" } else { "Set by the plan" };
+    rate.map_or_else(|| inherited.to_owned(), |(down, up)| rates(down, up))
 }
 
 fn details<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Detail> {
@@ -91,9 +92,13 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
 pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
     let is_suspended = customer.state == UserState::Suspended;
     details([
+        ("Name", Some(customer.full_name.clone())),
+        ("Phone", Some(customer.phone.clone())),
         ("Plan", Some(customer.plan.clone())),
-        ("Plan rate", Some(plan_rate(customer))),
+        ("Rate limit", Some(plan_rate(customer))),
         ("Static address", to_text(customer.address)),
+        ("Static prefix", customer.prefix.clone()),
+        ("Routed networks", Some(customer.routes.join(", "))),
         ("Assigned pool", customer.pool.clone()),
         ("Valid through", customer.last_day.clone()),
         ("Suspended", is_suspended.then(|| "yes".to_owned())),

@@ -1,13 +1,20 @@
 //! Session history: terminate causes, drop count, and the online timeline of the last 24 hours.
 
 use super::Snapshot;
-use crate::chart::{TimeSpan, x_of};
+use crate::chart::TimeSpan;
 use crate::text;
 use api::types::past::PastSession;
 use model::UnixMs;
 use std::collections::BTreeMap;
 
 pub(super) const DAY_S: u64 = 86_400;
+/// Width of the timeline's view box.
+pub(super) const WIDTH: u64 = 300;
+
+/// Returns the x coordinate of a time.
+fn x_of(at: u64, span: TimeSpan) -> u64 {
+    at.saturating_sub(span.from) * WIDTH / span.length_s().max(1)
+}
 
 /// Describes a terminate cause.
 pub(crate) fn why(reason: &str) -> &str {

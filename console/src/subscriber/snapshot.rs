@@ -131,6 +131,10 @@ impl Snapshot {
         self.customer.as_ref().is_some_and(|customer| customer.state == UserState::Suspended)
     }
 
+    pub(super) fn is_restricted(&self) -> bool {
+        self.customer.as_ref().is_some_and(|customer| customer.state == UserState::Restricted)
+    }
+
     /// Whether this is a static subscriber, which has no login to disconnect or suspend: its address is allowed or
     /// blocked.
     pub(super) fn is_static(&self) -> bool {

@@ -4,7 +4,7 @@ use super::Params;
 use crate::client::{RequestError, User};
 use crate::text::{plural, url_encode};
 use api::types::SubscriberList;
-use api::types::local_user::{LocalUserList, RefusedList, UserState, customer_name};
+use api::types::local_user::{LocalUser, LocalUserList, RefusedList, UserState, customer_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A match without a session.
@@ -44,12 +44,22 @@ impl Matches {
         let name_matches = |name: &&str| name.to_lowercase().contains(&wanted);
         let customers = || self.customers.users.iter().map(|customer| customer.username.as_str());
         let mut names = self.online();
+        let has_contact =
+            |customer: &&LocalUser| customer.full_name.to_lowercase().contains(&wanted);
+        names.extend(
+            self.customers
+                .users
+                .iter()
+                .filter(has_contact)
+                .map(|customer| customer.username.as_str()),
+        );
         names.extend(customers().filter(name_matches));
         if names.is_empty() {
             let refused = self.refused.refused.iter().map(|login| login.username.as_str());
             names.extend(customers().chain(refused).filter(|name| !name.is_empty()));
         }
-        let is_all = params.after.is_none() && params.kind.is_empty();
+        let is_all =
+            params.after.is_none() && params.kind.is_empty() && params.sorting.order.is_empty();
         names.first().copied().filter(|_| is_all && names.len() == 1)
     }
 
@@ -94,7 +104,6 @@ mod tests {
     use super::*;
     use crate::subscriber::snapshot::example::{customer, refusal};
     use api::types::SubscriberSummary;
-    use api::types::local_user::LocalUser;
     use serde_json::json;
 
     fn matches(online: &[&str], customers: Vec<LocalUser>, is_refused: bool) -> Matches {

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
 
 mod bonds;
+mod capture;
 mod cluster_ports;
 mod conntrack_cleanup;
 mod differential;

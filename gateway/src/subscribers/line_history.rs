@@ -18,6 +18,7 @@ use dataplane::Counters;
 use futures::future::join_all;
 use history::{History, Total};
 use model::{GroupId, NodeId, SessionId};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::debug;
@@ -178,6 +179,12 @@ impl LineHistory {
             day.merge(other, now);
         }
         day.steps(now)
+    }
+
+    /// Returns each group's current download and upload rates in bit/s. Takes time proportional to the sessions.
+    #[must_use]
+    pub fn group_rates(&self) -> BTreeMap<GroupId, [u64; 2]> {
+        self.history().group_rates(self.context.store.now())
     }
 
     /// Returns a session's current download and upload rates in bit/s.

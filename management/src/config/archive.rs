@@ -1,6 +1,7 @@
 //! Archive of configuration versions. The newest is stored in full and each older one as a delta against its successor,
 //! so the oldest can always be dropped.
 
+use super::running::normalised;
 use super::store::{ConfigStore, hash};
 use super::stored::{self, running_tree, version};
 use super::tree::Tree;
@@ -201,7 +202,7 @@ fn unknown(version: impl std::fmt::Display) -> ApiError {
 /// [`ApiError::NotFound`].
 pub(super) fn archived_tree(state: &State, number: u64) -> Result<Tree, ApiError> {
     let version = versions(state).find(|version| version.number() == number);
-    version.and_then(|version| version.tree()).ok_or_else(|| unknown(number))
+    version.and_then(|version| version.tree()).map(normalised).ok_or_else(|| unknown(number))
 }
 
 /// Returns the tree `back` versions before the newest, including secrets.
@@ -209,6 +210,7 @@ pub(super) fn tree_back(state: &State, back: usize) -> Result<Tree, ApiError> {
     let version = versions(state).nth(back);
     version
         .and_then(|v| v.tree())
+        .map(normalised)
         .ok_or_else(|| ApiError::not_found(format!("version {back} back")))
 }
 

@@ -6,11 +6,13 @@ use super::commit::{Plan, comment_error, dry_run, empty_response, reject, timeou
 use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
-use super::{Amendment, permissions, secrets, tree};
+use super::{Amendment, Planner, permissions, secrets, tree};
 use crate::audit::{Actor, AuditEvent, Write};
 use crate::caller::Meta;
 use api::ApiError;
-use api::types::config::{CommitResponse, CompareResponse, ConfirmPending, SetRequest, keys, text};
+use api::types::config::{
+    ApplyRequest, CommitResponse, CompareResponse, ConfirmPending, SetRequest, keys, text, typed,
+};
 use api::types::history::{ArmRequest, CheckResponse, DiffResponse};
 use gateway::settings::RUNNING;
 use gateway::settings::document;
@@ -185,6 +187,33 @@ impl ConfigStore {
         actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
         let plan = |state: &State| amendments(&running_tree(state)?, values);
+        self.amend_if_changed(comment, actor, &plan).await
+    }
+
+    /// Like [`ConfigStore::change`], for input from users: values are coerced to their types, masked secrets are kept,
+    /// and null deletes a key.
+    ///
+    /// # Errors
+    /// As [`ConfigStore::amend`].
+    pub async fn apply_values(
+        &self,
+        ApplyRequest { changes, comment }: &ApplyRequest,
+        actor: &Actor,
+    ) -> Result<(CommitResponse, Meta), ApiError> {
+        reject(comment_error("comment", comment))?;
+        self.amend_if_changed(comment, actor, &|state| {
+            let running = running_tree(state)?;
+            Ok(Amendment::between(&running, &edited(&running, changes)?))
+        })
+        .await
+    }
+
+    async fn amend_if_changed(
+        &self,
+        comment: &str,
+        actor: &Actor,
+        plan: &Planner<'_>,
+    ) -> Result<(CommitResponse, Meta), ApiError> {
         let state = self.fresh().await?;
         let planned = plan(&state)?;
         if planned.is_empty() {
@@ -192,7 +221,7 @@ impl ConfigStore {
             return Ok((empty_response(stored::version(&state)), stored::unchanged(&state)));
         }
         let before = Arc::clone(&state);
-        let (response, meta) = self.amend_on(state, Some(planned), comment, actor, &plan).await?;
+        let (response, meta) = self.amend_on(state, Some(planned), comment, actor, plan).await?;
         Ok((self.with_deadline(&before, response)?, meta))
     }
 
@@ -260,6 +289,23 @@ impl ConfigStore {
         let (confirmed, meta) = self.confirm(&state, &pending, revision, subject, actor).await?;
         Ok((Some(confirmed.version), meta))
     }
+}
+
+fn edited(running: &Tree, changes: &[SetRequest]) -> Result<Tree, ApiError> {
+    let invalid = |error: &dyn std::fmt::Display| ApiError::invalid("path", error.to_string());
+    let mut new = running.clone();
+    for SetRequest { path, value } in changes {
+        let keys = keys(path).map_err(|e| invalid(&e))?;
+        if !value.is_null() {
+            tree::set(&mut new, &keys, typed(&keys, value.clone()).into())
+                .map_err(|e| invalid(&e))?;
+        } else if new.at(&keys).is_some() {
+            tree::delete(&mut new, &keys).map_err(|e| invalid(&e))?;
+        }
+    }
+    tree::check_depth(running, &new)?;
+    secrets::keep(&mut new, running).map_err(|errors| ApiError::Invalid { errors })?;
+    Ok(new)
 }
 
 /// Returns amendments for the values that differ from the tree. An empty string equals an absent value.

@@ -6,12 +6,12 @@
 use super::compile::{group_configs, pool_config};
 use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
-use api::types::config::{GroupConfig, ReservationConfig};
+use api::types::config::{GroupConfig, ReservationConfig, rate_text};
 use api::types::firewall::{ById, FirewallConfig};
 use gateway::settings::{self, Running};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use model::{GroupId, Pool};
+use model::{GroupId, Pool, parse_rate};
 use raft_store::State;
 use serde_json::Result;
 use std::collections::BTreeMap;
@@ -40,6 +40,21 @@ pub(super) fn tree(state: &State) -> Result<Tree> {
     let tree = built.tree.clone();
     *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(built));
     Ok(tree)
+}
+
+/// Returns a committed tree as it would appear while running, so that a comparison shows no defaults and no other
+/// spellings. A tree that this build cannot parse is returned unchanged.
+pub(super) fn normalised(tree: Tree) -> Tree {
+    let Ok(mut config) = serde_json::from_value::<Configuration>((&tree).into()) else {
+        return tree;
+    };
+    let pools = config.pools.values_mut();
+    for rate in pools.flat_map(|pool| [&mut pool.rate_down, &mut pool.rate_up]) {
+        if let Some(Ok(bps)) = rate.as_deref().map(parse_rate) {
+            *rate = (bps > 0).then(|| rate_text(bps));
+        }
+    }
+    Tree::of(&config).unwrap_or(tree)
 }
 
 impl RunningTree {

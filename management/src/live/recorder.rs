@@ -5,9 +5,14 @@ use std::collections::VecDeque;
 /// Number of series.
 pub(super) const SERIES: usize = super::NAMES.len();
 
-/// Name, resolution in seconds, and capacity of each tier. They cover 30 minutes, 6 hours, 7 days and 30 days.
-const TIERS: [(&str, u64, usize); 4] =
+/// The name, resolution in seconds, and capacity of a tier.
+type TierSize = (&'static str, u64, usize);
+
+/// The tiers of the node's series. They cover 30 minutes, 6 hours, 7 days and 30 days.
+const TIERS: [TierSize; 4] =
     [("live", 1, 1800), ("short", 10, 2160), ("mid", 60, 10_080), ("long", 300, 8640)];
+/// The tiers of a group's or pool's series, of which there are many. They cover an hour, a day and 30 days.
+const COARSE_TIERS: [TierSize; 3] = [("short", 5, 720), ("mid", 120, 720), ("long", 1800, 1440)];
 
 /// Aggregate of one series over an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -19,29 +24,29 @@ pub(super) struct Span {
 
 /// Aggregates of all series for the interval that starts at `at_s`.
 #[derive(Clone, Debug, PartialEq)]
-struct Row {
+struct Row<const N: usize> {
     at_s: u64,
-    spans: [Span; SERIES],
+    spans: [Span; N],
 }
 
 /// The interval that is still being aggregated.
 #[derive(Clone, Debug)]
-struct OpenRow {
-    row: Row,
+struct OpenRow<const N: usize> {
+    row: Row<N>,
     samples: u32,
 }
 
 #[derive(Debug)]
-struct Tier {
+struct Tier<const N: usize> {
     name: &'static str,
     interval_s: u64,
     capacity: usize,
-    rows: VecDeque<Row>,
-    open: Option<OpenRow>,
+    rows: VecDeque<Row<N>>,
+    open: Option<OpenRow<N>>,
 }
 
-impl Tier {
-    fn add(&mut self, at_s: u64, values: &[f64; SERIES]) {
+impl<const N: usize> Tier<N> {
+    fn add(&mut self, at_s: u64, values: &[f64; N]) {
         let begins = at_s - at_s % self.interval_s;
         if let Some(open) = self.open.take_if(|open| open.row.at_s != begins) {
             if self.rows.len() == self.capacity {
@@ -71,29 +76,39 @@ pub(super) struct QueryResult {
     pub(super) points: Vec<(u64, Span)>,
 }
 
-/// All series in all tiers.
+/// `N` series in all tiers.
 #[derive(Debug)]
-pub(super) struct Recorder {
-    tiers: [Tier; 4],
-    newest: Option<(u64, [f64; SERIES])>,
+pub(super) struct Recorder<const N: usize> {
+    tiers: Vec<Tier<N>>,
+    newest: Option<(u64, [f64; N])>,
 }
 
-impl Default for Recorder {
+impl Default for Recorder<SERIES> {
     fn default() -> Self {
-        let tier = |(name, interval_s, capacity)| Tier {
+        Self::new(&TIERS)
+    }
+}
+
+impl Default for Recorder<1> {
+    fn default() -> Self {
+        Self::new(&COARSE_TIERS)
+    }
+}
+
+impl<const N: usize> Recorder<N> {
+    fn new(sizes: &[TierSize]) -> Self {
+        let tier = |&(name, interval_s, capacity)| Tier {
             name,
             interval_s,
             capacity,
             rows: VecDeque::new(),
             open: None,
         };
-        Self { tiers: TIERS.map(tier), newest: None }
+        Self { tiers: sizes.iter().map(tier).collect(), newest: None }
     }
-}
 
-impl Recorder {
     /// Adds the values of one second. `at_s` must not decrease.
-    pub(super) fn add(&mut self, at_s: u64, values: [f64; SERIES]) {
+    pub(super) fn add(&mut self, at_s: u64, values: [f64; N]) {
         for tier in &mut self.tiers {
             tier.add(at_s, &values);
         }
@@ -101,14 +116,14 @@ impl Recorder {
     }
 
     /// Returns the latest values and their time.
-    pub(super) fn newest(&self) -> Option<(u64, [f64; SERIES])> {
+    pub(super) fn newest(&self) -> Option<(u64, [f64; N])> {
         self.newest
     }
 
     /// Returns the last `count` completed seconds, oldest first.
-    pub(super) fn seconds(&self, count: usize) -> impl Iterator<Item = (u64, [f64; SERIES])> {
+    pub(super) fn seconds(&self, count: usize) -> impl Iterator<Item = (u64, [f64; N])> {
         let rows = &self.tiers[0].rows;
-        let means = |row: &Row| (row.at_s, row.spans.map(|span| span.mean));
+        let means = |row: &Row<N>| (row.at_s, row.spans.map(|span| span.mean));
         rows.iter().skip(rows.len().saturating_sub(count)).map(means)
     }
 
@@ -121,12 +136,12 @@ impl Recorder {
         range_s: u64,
         limit: usize,
     ) -> QueryResult {
-        let reach = |tier: &&Tier| {
+        let reach = |tier: &&Tier<N>| {
             tier.interval_s * u64::try_from(tier.capacity).unwrap_or(u64::MAX) >= range_s
         };
-        let tier = self.tiers.iter().find(reach).unwrap_or(&self.tiers[3]);
+        let tier = self.tiers.iter().find(reach).unwrap_or(&self.tiers[self.tiers.len() - 1]);
         let from = now_s.saturating_sub(range_s);
-        let point = |row: &Row| Some((row.at_s, *row.spans.get(series)?));
+        let point = |row: &Row<N>| Some((row.at_s, *row.spans.get(series)?));
         let newest = tier.rows.iter().rev().take_while(|row| row.at_s >= from);
         let mut points: Vec<_> = newest.take(limit).filter_map(point).collect();
         points.reverse();
@@ -144,7 +159,7 @@ mod tests {
 
     #[test]
     fn queries_use_the_finest_covering_tier_and_report_min_and_max() {
-        let mut recorder = Recorder::default();
+        let mut recorder = Recorder::<SERIES>::default();
         for second in 0..7200_u32 {
             recorder.add(u64::from(second), values(second));
         }
@@ -170,7 +185,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_gaps_yield_no_points() {
-        let mut recorder = Recorder::default();
+        let mut recorder = Recorder::<SERIES>::default();
         // Two months, ten seconds apart: more than any tier keeps.
         for n in 0..525_600_u64 {
             recorder.add(n * 10, [0.0; SERIES]);

@@ -4,8 +4,8 @@ use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, OptionalBody, Pa
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::config::{
-    ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView, DeleteRequest,
-    DiscardResponse, EditResponse, HistoryQuery, RollbackRequest, SetRequest,
+    ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView,
+    DeleteRequest, DiscardResponse, EditResponse, HistoryQuery, RollbackRequest, SetRequest,
 };
 use api::types::{Configuration, Envelope, ErrorBody};
 use axum::Json;
@@ -185,6 +185,27 @@ pub async fn set_config(
     Ok(Enveloped(edit, meta))
 }
 
+/// Change running values at once
+///
+/// Validates and commits the changes in one step, all or nothing. An open candidate is kept, and gets the same changes.
+#[utoipa::path(
+    post, path = "/api/v1/system/config/apply", tag = "configuration",
+    request_body = ApplyRequest,
+    responses(
+        (status = 200, description = "The new version", body = Envelope<CommitResponse>),
+        WriteErrors,
+    ),
+    security(("jwt" = ["backup:write"])),
+)]
+pub async fn apply_config(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<ApplyRequest>,
+) -> ApiResult<CommitResponse> {
+    let (done, meta) = configuration(&api)?.apply_values(&request, &(&caller).into()).await?;
+    Ok(Enveloped(done, meta))
+}
+
 /// Delete a key from the candidate
 ///
 /// Deletes the whole subtree. Nothing is applied.
@@ -305,7 +326,7 @@ pub(crate) fn routes() -> Routes {
         show_config_version,
         show_config_schema,
     ];
-    let tree = routes![load_config].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
+    let tree = routes![load_config, apply_config].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
     let mut all = reads.merge(routes![set_config, delete_config]).merge(tree).merge(routes![
         commit_config,
         rollback_config,

@@ -20,7 +20,6 @@ use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::errors::internal;
 use management::host;
-use management::live;
 use management::service::Api;
 use management::telemetry;
 use model::{Node, NodeRole};
@@ -123,16 +122,17 @@ pub async fn metrics_now(
     responses((status = 200, description = "The names", body = Envelope<MetricNames>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn metric_names(_: Read<NoQuery>) -> ApiResult<MetricNames> {
-    let names: Vec<_> = live::NAMES.iter().map(|name| (*name).to_owned()).collect();
+pub async fn metric_names(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<MetricNames> {
+    let names = api.process.live.names();
     Ok(Enveloped(MetricNames { count: names.len(), names }, Meta::default()))
 }
 
 /// Show the history of a metric
 ///
 /// Each node records its own series in memory: 30 minutes at 1-second resolution, 6 hours at 10 seconds, 7 days at 1
-/// minute, and 30 days at 5 minutes. The finest resolution that covers `range_secs` is returned. The history is lost
-/// when the daemon restarts.
+/// minute, and 30 days at 5 minutes. The finest resolution that covers `range_secs` is returned. The series
+/// `subscribers.*`, `group.*` and `pool.*` cover the whole cluster, and have an hour at 5 seconds, a day at 2 minutes and
+/// 30 days at 30 minutes. The history is lost when the daemon restarts.
 #[utoipa::path(
     get, path = "/api/v1/metrics/series", tag = "system", params(SeriesQuery),
     responses(

@@ -15,6 +15,18 @@ pub struct SetRequest {
     pub value: Value,
 }
 
+/// Changes values of the running configuration at once, without the candidate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyRequest {
+    /// The values to set, in order. A null value deletes its key.
+    pub changes: Vec<SetRequest>,
+    /// Comment stored with the archived version.
+    #[serde(default)]
+    #[schema(max_length = 255)]
+    pub comment: String,
+}
+
 /// Deletes a key and its subtree from the candidate configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

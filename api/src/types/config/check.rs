@@ -1,17 +1,17 @@
 //! Configuration validation: JSON Schema first, then semantic checks across values.
 
 use super::reservation::address;
-use super::{Configuration, GroupConfig, PoolConfig, ServiceName};
+use super::{Configuration, GroupConfig, PoolConfig, ServiceName, schema_error};
 use crate::types::FieldError;
 use crate::types::init::{
     ERRORS_MAX, GroupInit, GroupPlan, NatInit, PoolInit, RateInit, plan_network,
 };
 use crate::types::zone::is_zone;
 use jsonschema::Validator;
-use jsonschema::paths::LocationSegment;
 use model::{GroupService, Pool, PoolOptions, VlanSet, parse_rate};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
+use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema as _};
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
@@ -20,7 +20,7 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     Configuration::schemas(&mut schemas);
     let mut schemas: serde_json::Map<_, _> = schemas
         .into_iter()
-        .filter_map(|(name, schema)| Some((name, serde_json::to_value(schema).ok()?)))
+        .filter_map(|(name, schema)| Some((name, with_order(&schema)?)))
         .collect();
     schemas.values_mut().for_each(inline_single_one_of);
     json!({
@@ -32,6 +32,17 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
 
 static VALIDATOR: LazyLock<Validator> =
     LazyLock::new(|| jsonschema::draft202012::new(&SCHEMA).expect("the generated schema is valid"));
+
+/// Converts a schema to JSON, whose keys are sorted. `x-order` keeps the declared order of the properties, for forms.
+fn with_order(schema: &RefOr<Schema>) -> Option<Value> {
+    let mut value = serde_json::to_value(schema).ok()?;
+    if let RefOr::T(Schema::Object(object)) = schema
+        && !object.properties.is_empty()
+    {
+        value["x-order"] = object.properties.keys().map(String::as_str).collect();
+    }
+    Some(value)
+}
 
 /// Inlines every `oneOf` that has a single alternative. Otherwise the validator reports errors inside it only as "no
 /// alternative matches".
@@ -56,14 +67,20 @@ pub(super) fn schema() -> &'static Value {
 }
 
 pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
-    let errors: Vec<_> =
-        VALIDATOR.iter_errors(tree).take(ERRORS_MAX).map(|error| field_error(&error)).collect();
+    let errors: Vec<_> = VALIDATOR
+        .iter_errors(tree)
+        .take(ERRORS_MAX)
+        .map(|error| schema_error::field_error(&error))
+        .collect();
     if !errors.is_empty() {
         return Err(errors);
     }
     // The schema matches the types, except for what it cannot express (rates, addresses).
     let config: Configuration = serde_path_to_error::deserialize(tree).map_err(|error| {
-        vec![FieldError::new(error.path().to_string(), error.inner().to_string())]
+        let message = error.inner().to_string();
+        let kind = message.strip_prefix("invalid ").and_then(|rest| rest.strip_suffix(" syntax"));
+        let plain = kind.map(|kind| format!("is not a valid {kind}"));
+        vec![FieldError::new(error.path().to_string(), plain.unwrap_or(message))]
     })?;
     let mut errors = config.value_errors();
     let pools = match config.plan() {
@@ -113,26 +130,6 @@ fn size_errors(Configuration { bgp, ospf, uplinks, vpn, .. }: &Configuration) ->
     let full = maps.into_iter().filter(|(_, count, max)| count > max);
     full.map(|(path, _, max)| FieldError::new(path, format!("must have at most {max} entries")))
         .collect()
-}
-
-fn field_error(error: &jsonschema::ValidationError<'_>) -> FieldError {
-    let mut path = String::new();
-    for segment in error.instance_path() {
-        match segment {
-            LocationSegment::Property(key) if path.is_empty() => path.push_str(&key),
-            LocationSegment::Property(key) => {
-                path.push('.');
-                path.push_str(&key);
-            }
-            LocationSegment::Index(i) => path.push_str(&format!("[{i}]")),
-        }
-    }
-    FieldError::new(path, masked(error).to_string())
-}
-
-/// Formats an error without the value, which may be a secret.
-fn masked<'a>(error: &'a jsonschema::ValidationError<'a>) -> impl std::fmt::Display + 'a {
-    error.masked_with("the value")
 }
 
 /// Formats a rate as an operator would write it, such as `100mbit`.

@@ -182,6 +182,110 @@ pub fn explain(keys: &[String]) -> Option<Explanation> {
     })
 }
 
+/// A configuration key as a form shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// Its meaning.
+    pub description: String,
+    /// Its type.
+    pub kind: SettingKind,
+    /// Whether its section must have it.
+    pub is_required: bool,
+    /// The value that applies if it is absent; null if the schema names none.
+    pub default: Value,
+    /// An example; null if the schema has none.
+    pub example: Value,
+}
+
+/// The type of a [`Setting`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettingKind {
+    /// Text.
+    Text,
+    /// Text that is never shown.
+    Secret,
+    /// A whole number.
+    Number,
+    /// True or false.
+    Flag,
+    /// One of these words.
+    Choice(Vec<&'static str>),
+    /// Several of these words.
+    Choices(Vec<&'static str>),
+    /// A list of texts or numbers.
+    List,
+    /// A section.
+    Section {
+        /// Its keys, in their declared order.
+        keys: Vec<&'static str>,
+        /// Whether an absent section turns a feature off, instead of meaning its defaults.
+        is_optional: bool,
+    },
+    /// Entries under names that the user chooses.
+    Map,
+    /// A list of sections.
+    Other,
+}
+
+fn words(list: Option<&'static Value>) -> Vec<&'static str> {
+    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
+}
+
+fn setting_kind(outer: &'static Value) -> SettingKind {
+    let schema = resolve(outer);
+    let choices = words(schema.get("enum"));
+    if let Some(items) = schema.get("items") {
+        return match setting_kind(items) {
+            SettingKind::Choice(choices) => SettingKind::Choices(choices),
+            SettingKind::Text | SettingKind::Number => SettingKind::List,
+            SettingKind::Secret
+            | SettingKind::Flag
+            | SettingKind::Choices(_)
+            | SettingKind::List
+            | SettingKind::Section { .. }
+            | SettingKind::Map
+            | SettingKind::Other => SettingKind::Other,
+        };
+    }
+    if schema.get("properties").is_some() {
+        SettingKind::Section {
+            keys: words(schema.get("x-order")),
+            is_optional: outer.get("oneOf").is_some(),
+        }
+    } else if has_type(schema, "object") {
+        SettingKind::Map
+    } else if !choices.is_empty() {
+        SettingKind::Choice(choices)
+    } else if has_type(schema, "boolean") {
+        SettingKind::Flag
+    } else if has_type(schema, "integer") {
+        SettingKind::Number
+    } else if text(schema, "format") == "password" {
+        SettingKind::Secret
+    } else {
+        SettingKind::Text
+    }
+}
+
+/// Returns the setting at `keys`; `None` if there is no such key.
+#[must_use]
+pub fn setting(keys: &[String]) -> Option<Setting> {
+    let schema = schema_at(keys)?;
+    let is_required = keys.split_last().is_some_and(|(last, parents)| {
+        schema_at(parents)
+            .is_some_and(|parent| words(resolve(parent).get("required")).contains(&&**last))
+    });
+    let fact =
+        |name| schema.get(name).or_else(|| resolve(schema).get(name)).cloned().unwrap_or_default();
+    Some(Setting {
+        description: description(schema),
+        kind: setting_kind(schema),
+        is_required,
+        default: fact("default"),
+        example: fact("example"),
+    })
+}
+
 /// Maximum depth of the listed paths.
 const DEPTH_MAX: usize = 6;
 

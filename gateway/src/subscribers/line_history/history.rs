@@ -28,6 +28,7 @@ pub(super) struct Total<'a> {
 /// A session's last sample. Pairs are download and upload.
 #[derive(Clone, Copy, Debug)]
 struct Count {
+    group: GroupId,
     bytes: [u64; 2],
     at: UnixMs,
     bps: [u64; 2],
@@ -64,10 +65,10 @@ impl History {
         coverage.last = now;
         let since = coverage.since;
         for Total { id, account, started_at, bytes } in totals {
-            let first = Count { bytes: [0; 2], at: started_at, bps: [0; 2] };
+            let first = Count { group, bytes: [0; 2], at: started_at, bps: [0; 2] };
             let count = self.counts.entry(id).or_insert(first);
             if count.at < since || count.at > now {
-                *count = Count { bytes, at: now, bps: [0; 2] };
+                *count = Count { group, bytes, at: now, bps: [0; 2] };
                 continue;
             }
             let ms = now.0 - count.at.0;
@@ -107,6 +108,16 @@ impl History {
     pub(super) fn rate(&self, id: SessionId, now: UnixMs) -> [u64; 2] {
         let count = self.counts.get(&id).filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS);
         count.map_or([0; 2], |count| count.bps)
+    }
+
+    /// Returns the sums of the current rates, for the groups that have sessions with traffic.
+    pub(super) fn group_rates(&self, now: UnixMs) -> BTreeMap<GroupId, [u64; 2]> {
+        let mut sums = BTreeMap::<GroupId, [u64; 2]>::new();
+        for count in self.counts.values().filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS) {
+            let sum = sums.entry(count.group).or_default();
+            *sum = [0, 1].map(|direction| sum[direction].saturating_add(count.bps[direction]));
+        }
+        sums
     }
 
     pub(super) fn day(&self, name: &str) -> Option<&Day> {

@@ -56,7 +56,8 @@ fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
         run(&mut state, Command::Documents(vec![op].into()));
     }
     let mut want = vec![(0, json!({"system": {"name": "v0"}}))];
-    want.push((1, json!({"routes": {}, "system": {"name": "v1"}})));
+    // Its empty `routes` is the default, which a tree leaves out.
+    want.push((1, json!({"system": {"name": "v1"}})));
     let keep = 8;
     for n in 2..20 {
         let has_parts = n > 5;

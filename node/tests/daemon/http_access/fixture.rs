@@ -234,6 +234,14 @@ impl Fixture {
             ("PUT", "subscribers/users/{username}") => json!({ "password": "x" }),
             ("PUT", "subscribers/users/{username}/state") => json!({ "state": "suspended" }),
             ("POST", "subscribers/import") => json!("username,password\nann,x\n"),
+            ("POST", "subscribers/bulk") => json!({ "usernames": ["alice"], "state": "suspended" }),
+            ("POST", "subscribers/trace" | "subscribers/capture") => {
+                json!({ "name": "ann", "seconds": 1 })
+            }
+            ("POST", "radius/test") => json!({ "username": "ann", "password": "x" }),
+            ("POST", "system/config/apply") => {
+                json!({ "changes": [{ "path": "system.name", "value": "z" }] })
+            }
             ("POST", "subscribers/disconnect-by-interface") => json!({ "interface": "port9" }),
             ("POST", "auth/api-keys") => json!({ "name": "spare" }),
             ("POST", "auth/roles") => json!({ "name": "noc", "permissions": ["users:write"] }),

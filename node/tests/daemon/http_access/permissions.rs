@@ -31,7 +31,8 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 12] = [
+const REFUSED: [(&str, u16, &str); 13] = [
+    ("POST /api/v1/radius/test", 409, "server"),
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
     ("POST /api/v1/ddns/records/{id}/update", 409, "is disabled"),

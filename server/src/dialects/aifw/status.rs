@@ -108,8 +108,8 @@ struct Names {
     names: Vec<String>,
 }
 
-async fn series_names() -> AifwResult<Bare<Names>> {
-    let Enveloped(list, _) = status::metric_names(read(NoQuery {})).await?;
+async fn series_names(api: State<Arc<Api>>) -> AifwResult<Bare<Names>> {
+    let Enveloped(list, _) = status::metric_names(api, read(NoQuery {})).await?;
     let mut names = list.names;
     names.sort();
     Ok(Bare(Names { names }))

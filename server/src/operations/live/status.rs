@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// Interval between samples.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between samples of the subscribers' traffic. It is below the finest resolution, so that no point is missing.
+const SUBSCRIBERS_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of connections in one frame.
 const CONNECTIONS_MAX: u32 = 50;
 
@@ -25,7 +27,7 @@ pub async fn record(api: Arc<Api>) {
     let daemon = Arc::clone(&api.process);
     let mut sampler = Sampler::default();
     let mut view: Option<View> = None;
-    let mut at = clock::now();
+    let (mut at, mut subscribers_at) = (clock::now(), clock::now());
     loop {
         // Skip missed ticks, for example after a VM pause.
         at = (at + INTERVAL).max(clock::now());
@@ -33,6 +35,10 @@ pub async fn record(api: Arc<Api>) {
             daemon.live.record(values);
         }
         if let Some(member) = daemon.member.get() {
+            if at >= subscribers_at {
+                subscribers_at = at + SUBSCRIBERS_INTERVAL;
+                daemon.live.record_subscribers(member);
+            }
             let now = View::of(member);
             let events = view.as_ref().map(|before| now.since(before)).unwrap_or_default();
             view = Some(now);

@@ -190,6 +190,7 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
         ("PUT", "subscribers/users/bob", json!({ "password": "first" })),
         ("PUT", "subscribers/users/02:00:00:00:00:01", json!({})),
         ("PUT", "subscribers/users/ann/state", json!({ "state": "active" })),
+        ("POST", "subscribers/bulk", json!({ "usernames": ["ann"], "state": "suspended" })),
         ("DELETE", ann, Value::Null),
     ] {
         assert_denied(node.call(method, path, &eve, body.clone()).await, "role support");
@@ -197,7 +198,7 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
     }
     let needs = json!(["subscribers:write"]);
     let writes = operations().into_iter().filter(|op| op.credentials().any(|(_, n)| *n == needs));
-    assert_eq!(writes.count(), 7, "decide above whether support may use the new operation");
+    assert_eq!(writes.count(), 8, "decide above whether support may use the new operation");
 
     // A custom role of that name has all that its permissions say.
     node.add_role("support", &["subscribers:write"]).await;

@@ -1,0 +1,250 @@
+//! Settings pages: a list or a form for any part of the configuration, derived from its schema. Saving commits at once.
+
+mod form;
+mod label;
+mod list;
+mod radius;
+
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, Pagination, invalid};
+use crate::layout::{Layout, html, menu_entry, redirect, with_error_status};
+use crate::text::url_encode;
+use api::types::config::{
+    ApplyRequest, CommitResponse, ConfigView, SetRequest, SettingKind, keys, path, setting,
+};
+use api::{ApiError, Permission};
+use askama::Template;
+use axum::extract::Query;
+use axum::http::Method;
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Form, Router};
+use form::{Control, SettingsForm};
+use list::List;
+use radius::TestLogin;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// Stands for the name of a new entry in the schema's paths.
+const NEW: &str = "new";
+/// The form field with that name. Configuration keys never start with an underscore.
+const NAME: &str = "_name";
+/// Longest commit comment, in bytes.
+const COMMENT_BYTES_MAX: usize = 255;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Params {
+    /// Path in the configuration; empty for the index.
+    at: String,
+    /// Whether to add an entry to the map at that path.
+    new: bool,
+    /// Whether a change has just been saved.
+    saved: bool,
+}
+
+impl Params {
+    fn keys(&self) -> Result<Vec<String>, RequestError> {
+        if self.at.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut keys = keys(&self.at).map_err(|error| invalid("at", error.to_string()))?;
+        keys.extend(self.new.then(|| NEW.to_owned()));
+        Ok(keys)
+    }
+}
+
+fn link(keys: &[String]) -> String {
+    format!("/settings?at={}", url_encode(&path(keys)))
+}
+
+/// Returns the URL of the form for an entry of a top-level map, such as a pool.
+pub(crate) fn entry_link(map: &str, name: &str) -> String {
+    link(&[map.to_owned(), name.to_owned()])
+}
+
+fn value_at<'a>(tree: &'a Value, keys: &[String]) -> Option<&'a Value> {
+    keys.iter().try_fold(tree, |value, key| value.get(key)).filter(|value| !value.is_null())
+}
+
+fn child(keys: &[String], key: &str) -> Vec<String> {
+    [keys, &[key.to_owned()]].concat()
+}
+
+fn is_map(keys: &[String]) -> bool {
+    setting(keys).is_some_and(|setting| setting.kind == SettingKind::Map)
+}
+
+fn is_entry(keys: &[String]) -> bool {
+    keys.split_last().is_some_and(|(_, parents)| is_map(parents))
+}
+
+/// Returns the path of the page that shows `keys`: the entry or top-level section that contains it.
+fn page_of(keys: &[String]) -> &[String] {
+    let length = (2..=keys.len()).rev().find(|length| is_entry(&keys[..*length]));
+    &keys[..length.unwrap_or(1).min(keys.len())]
+}
+
+/// Returns the path of the page that lists the entry `keys`, or else `keys`.
+fn listing_page(keys: &[String]) -> &[String] {
+    if is_entry(keys) { page_of(&keys[..keys.len() - 1]) } else { keys }
+}
+
+#[derive(Template)]
+#[template(path = "settings/index.html")]
+struct Index {
+    layout: Layout,
+    /// The link, name and description of each top-level section.
+    sections: Vec<(String, String, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "settings.html")]
+struct Page {
+    layout: Layout,
+    about: String,
+    /// The URL of this page, and of the one that lists it.
+    link: String,
+    back: Option<String>,
+    is_new: bool,
+    form: SettingsForm,
+    lists: Vec<List>,
+    test: Option<TestLogin>,
+    denied: Option<String>,
+}
+
+async fn running(user: &User) -> Result<Value, RequestError> {
+    Ok(user.get::<ConfigView>("/api/v1/system/config").await?.config)
+}
+
+async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<Page, RequestError> {
+    let (keys, tree) = (params.keys()?, running(user).await?);
+    let unknown = || ApiError::not_found(params.at.clone());
+    let own = setting(&keys).ok_or_else(unknown)?;
+    let is_missing = is_entry(&keys) && !params.new && value_at(&tree, &keys).is_none();
+    if is_missing || !matches!(own.kind, SettingKind::Section { .. } | SettingKind::Map) {
+        return Err(unknown().into());
+    }
+    let open = menu_entry(&link(&keys[..keys.len().min(1)])).unwrap_or("/settings");
+    let mut layout = Layout::of(user, open, label::title(&keys, params.new)).await;
+    layout.done = params.saved.then(|| "Saved. The change is in effect on all nodes.".to_owned());
+    let form = SettingsForm::of(&keys, &tree, params.new);
+    let mut maps: Vec<_> = form.maps.iter().filter(|_| !params.new).collect();
+    // Nested lists first, such as RADIUS servers before attribute mappings.
+    maps.sort_by_key(|map| std::cmp::Reverse(map.len()));
+    let new = if params.new { "&new=true" } else { "" };
+    Ok(Page {
+        about: label::plain(&own.description),
+        link: format!("/settings?at={}{new}", url_encode(&params.at)),
+        back: is_entry(&keys).then(|| link(listing_page(&keys))),
+        is_new: params.new,
+        lists: maps.iter().map(|map| List::of(map, keys.len(), &tree, pagination)).collect(),
+        test: (keys == ["radius"]).then(|| TestLogin::of(user, &tree)),
+        denied: user.missing_permission(Permission::BackupWrite),
+        form,
+        layout,
+    })
+}
+
+async fn index(user: &User) -> Index {
+    let mut sections = Vec::new();
+    if let Some(SettingKind::Section { keys, .. }) = setting(&[]).map(|root| root.kind) {
+        for keys in keys.into_iter().map(|key| [key.to_owned()]) {
+            let about = setting(&keys).map(|section| label::plain(&section.description));
+            sections.push((link(&keys), label::title(&keys, false), about.unwrap_or_default()));
+        }
+    }
+    Index { layout: Layout::of(user, "/settings", "All settings").await, sections }
+}
+
+async fn show(
+    user: User,
+    Query(params): Query<Params>,
+    Query(pagination): Query<Pagination>,
+) -> Result<Response, RequestError> {
+    if params.at.is_empty() {
+        return Ok(html(&index(&user).await));
+    }
+    Ok(html(&page(&user, &params, &pagination).await?))
+}
+
+/// Commits changes to `keys`, and redirects to the page that shows them.
+async fn apply(
+    user: &User,
+    keys: &[String],
+    verb: &str,
+    changes: Vec<SetRequest>,
+) -> Result<Response, RequestError> {
+    let mut comment = format!("{} {verb}", path(keys));
+    comment.truncate(comment.floor_char_boundary(COMMENT_BYTES_MAX));
+    let request = ApplyRequest { changes, comment };
+    user.send::<CommitResponse>(Method::POST, "/api/v1/system/config/apply", Some(&request))
+        .await?;
+    Ok(redirect(&format!("{}&saved=true", link(listing_page(keys)))))
+}
+
+/// Renders the form again, with the submitted values and the errors about `keys`.
+async fn rejected(
+    user: &User,
+    params: &Params,
+    keys: &[String],
+    sent: &FormData,
+    refused: &RequestError,
+) -> Result<Response, RequestError> {
+    let mut page = page(user, params, &Pagination::default()).await?;
+    page.form.show_rejected(keys, sent, refused);
+    Ok(with_error_status(refused, &page))
+}
+
+async fn save(
+    user: User,
+    Query(params): Query<Params>,
+    Form(sent): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let (mut keys, tree) = (params.keys()?, running(&user).await?);
+    let form = SettingsForm::of(&keys, &tree, params.new);
+    if let Some(name) = keys.last_mut().filter(|_| params.new) {
+        sent.text(NAME).clone_into(name);
+    }
+    let mut changes = form.changes(&keys, &sent);
+    let done = match (params.new, value_at(&tree, &keys)) {
+        (true, _) if sent.text(NAME).is_empty() || sent.text(NAME).contains('"') => {
+            Err(invalid(NAME, "is required, and must not contain double quotes"))
+        }
+        (true, Some(_)) => Err(invalid(NAME, "is taken")),
+        (true, None) => {
+            changes.insert(0, SetRequest { path: path(&keys), value: json!({}) });
+            apply(&user, &keys, "added", changes).await
+        }
+        (false, _) => apply(&user, &keys, "changed", changes).await,
+    };
+    match done {
+        Ok(next) => Ok(next),
+        Err(refused) => rejected(&user, &params, &keys, &sent, &refused).await,
+    }
+}
+
+async fn delete(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let keys = params.keys()?;
+    let changes = vec![SetRequest { path: path(&keys), value: Value::Null }];
+    match apply(&user, &keys, "removed", changes).await {
+        Ok(next) => Ok(next),
+        Err(refused) => rejected(&user, &params, &keys, &FormData::default(), &refused).await,
+    }
+}
+
+async fn test_radius(user: User, Form(sent): Form<FormData>) -> Result<Response, RequestError> {
+    let params = Params { at: "radius".to_owned(), ..Params::default() };
+    let mut page = page(&user, &params, &Pagination::default()).await?;
+    if let Some(test) = &mut page.test {
+        test.run(&user, sent).await;
+    }
+    Ok(html(&page))
+}
+
+pub(crate) fn routes() -> Router<Console> {
+    Router::new()
+        .route("/settings", get(show).post(save))
+        .route("/settings/delete", post(delete))
+        .route("/settings/radius-test", post(test_radius))
+}

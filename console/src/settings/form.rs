@@ -1,0 +1,360 @@
+//! The form for one section of the configuration and the sections in it.
+//!
+//! The form carries the value that each field was shown with, and only edited fields are sent to the API. So two users can
+//! edit different fields of a section at the same time.
+
+use super::{NAME, child, label, value_at};
+use crate::client::RequestError;
+use crate::form::FormData;
+use api::types::FieldError;
+use api::types::config::{SetRequest, Setting, SettingKind, path, setting};
+use serde_json::Value;
+
+/// Prefix of the hidden fields with the shown values.
+const SHOWN: &str = "_shown.";
+/// The checkboxes that remove an optional section.
+const REMOVE: &str = "_remove";
+/// Keys that name another object, and the map that has those objects.
+const REFERENCES: [(&str, &str); 5] = [
+    ("group", "groups"),
+    ("next", "pools"),
+    ("plan", "plans"),
+    ("reject_plan", "plans"),
+    ("timeout_plan", "plans"),
+];
+
+/// How a field is edited.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Control {
+    Text,
+    Secret,
+    Number,
+    Checkbox,
+    Select(Vec<String>),
+    Checkboxes(Vec<&'static str>),
+    /// A list with one item on each line.
+    Lines,
+}
+
+#[derive(Debug)]
+pub(super) struct Field {
+    /// Its keys within the form's section, joined by dots.
+    pub(super) name: String,
+    pub(super) label: String,
+    pub(super) about: String,
+    pub(super) control: Control,
+    pub(super) is_required: bool,
+    /// The default or an example.
+    pub(super) placeholder: String,
+    /// The stored value when the form was first shown.
+    pub(super) shown: String,
+    pub(super) value: String,
+    pub(super) error: Option<String>,
+}
+
+/// The fields of one section.
+#[derive(Debug, Default)]
+pub(super) struct Fieldset {
+    /// The section's keys within the form's section, joined by dots.
+    pub(super) name: String,
+    pub(super) legend: String,
+    pub(super) about: String,
+    pub(super) is_removable: bool,
+    pub(super) is_open: bool,
+    pub(super) fields: Vec<Field>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SettingsForm {
+    pub(super) fieldsets: Vec<Fieldset>,
+    /// The paths of the maps in the section, which are edited on pages of their own.
+    pub(super) maps: Vec<Vec<String>>,
+    /// The name of a new entry, and its error.
+    pub(super) name: String,
+    pub(super) name_error: Option<String>,
+    /// The errors that belong to no field.
+    pub(super) errors: Vec<String>,
+}
+
+/// Formats a value for editing.
+pub(super) fn text(value: &Value) -> String {
+    match value {
+        Value::Null | Value::Object(_) => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join("\n"),
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}
+
+fn control(key: &str, setting: &Setting, tree: &Value) -> Option<Control> {
+    let objects = REFERENCES
+        .iter()
+        .find(|(known, _)| *known == key)
+        .and_then(|(_, map)| tree[map].as_object());
+    Some(match &setting.kind {
+        SettingKind::Text => {
+            objects.map_or(Control::Text, |all| Control::Select(all.keys().cloned().collect()))
+        }
+        SettingKind::Secret => Control::Secret,
+        SettingKind::Number => Control::Number,
+        // A checkbox cannot say "not set", which may differ from both values.
+        SettingKind::Flag if setting.default.is_null() => {
+            Control::Select(vec!["true".into(), "false".into()])
+        }
+        SettingKind::Flag => Control::Checkbox,
+        SettingKind::Choice(words) => {
+            Control::Select(words.iter().map(|word| (*word).to_owned()).collect())
+        }
+        SettingKind::Choices(words) => Control::Checkboxes(words.clone()),
+        SettingKind::List => Control::Lines,
+        SettingKind::Section { .. } | SettingKind::Map | SettingKind::Other => return None,
+    })
+}
+
+impl Field {
+    fn new(
+        keys: &[String],
+        setting: &Setting,
+        mut control: Control,
+        stored: Option<&Value>,
+    ) -> Self {
+        let shows_default = matches!(control, Control::Checkbox | Control::Checkboxes(_));
+        let value =
+            stored.or(shows_default.then_some(&setting.default)).map(text).unwrap_or_default();
+        if let Control::Select(options) = &mut control
+            && !value.is_empty()
+            && !options.contains(&value)
+        {
+            options.push(value.clone());
+        }
+        let placeholder = match (text(&setting.default), text(&setting.example)) {
+            (_, example) if !example.is_empty() => format!("e.g. {example}"),
+            (default, _) => default,
+        };
+        Self {
+            name: keys.join("."),
+            label: label::of(keys.last().map_or("", String::as_str)),
+            about: label::plain(&setting.description),
+            is_required: setting.is_required && keys.len() == 1,
+            control,
+            placeholder,
+            shown: value.clone(),
+            value,
+            error: None,
+        }
+    }
+
+    pub(super) fn has(&self, word: &str) -> bool {
+        self.value.lines().any(|line| line == word)
+    }
+
+    /// Returns the submitted value in the form of [`text`].
+    fn submitted(&self, sent: &FormData) -> String {
+        match self.control {
+            Control::Checkbox => sent.has(&self.name, "true").to_string(),
+            // Spaces count in secrets, and in the lines of FRR's configuration.
+            Control::Checkboxes(_) | Control::Secret | Control::Lines => {
+                sent.all(&self.name).join("\n").replace("\r\n", "\n")
+            }
+            Control::Text | Control::Number | Control::Select(_) => {
+                sent.text(&self.name).to_owned()
+            }
+        }
+    }
+
+    fn was(&self, sent: &FormData) -> Option<String> {
+        sent.all(&format!("{SHOWN}{}", self.name)).pop().map(|text| text.replace("\r\n", "\n"))
+    }
+
+    /// Converts submitted text to JSON. The API turns text into numbers and booleans.
+    fn parse(&self, text: String) -> Value {
+        let lines = || text.lines().filter(|line| !line.trim().is_empty());
+        match self.control {
+            Control::Checkboxes(_) => lines().collect(),
+            _ if text.is_empty() => Value::Null,
+            Control::Lines if self.name.starts_with("custom") => lines().collect(),
+            Control::Lines => lines()
+                .flat_map(|line| line.split(','))
+                .map(str::trim)
+                .filter(|item| !item.is_empty())
+                .collect(),
+            Control::Text
+            | Control::Secret
+            | Control::Number
+            | Control::Checkbox
+            | Control::Select(_) => text.into(),
+        }
+    }
+}
+
+impl SettingsForm {
+    /// Builds the form for the section at `keys` with the values of `tree`, or without them for a new entry.
+    pub(super) fn of(keys: &[String], tree: &Value, is_new: bool) -> Self {
+        let mut form = Self::default();
+        form.add(keys, keys.len(), tree, is_new);
+        form.fieldsets.retain(|fieldset| !fieldset.fields.is_empty());
+        form
+    }
+
+    fn add(&mut self, keys: &[String], depth: usize, tree: &Value, is_new: bool) {
+        let stored = |keys: &[String]| value_at(tree, keys).filter(|_| !is_new);
+        let Some(section) = setting(keys) else { return };
+        let SettingKind::Section { keys: members, is_optional } = section.kind else {
+            return self.maps.extend((section.kind == SettingKind::Map).then(|| keys.to_vec()));
+        };
+        let (at, is_set) = (self.fieldsets.len(), stored(keys).is_some());
+        self.fieldsets.push(Fieldset {
+            name: keys[depth..].join("."),
+            legend: label::of_path(&keys[depth..]),
+            about: label::plain(&section.description),
+            is_removable: is_optional && is_set,
+            is_open: is_set,
+            fields: Vec::new(),
+        });
+        for key in members {
+            let keys = child(keys, key);
+            let Some(member) = setting(&keys) else { continue };
+            match control(key, &member, tree) {
+                Some(control) => self.fieldsets[at].fields.push(Field::new(
+                    &keys[depth..],
+                    &member,
+                    control,
+                    stored(&keys),
+                )),
+                None => self.add(&keys, depth, tree, is_new),
+            }
+        }
+    }
+
+    /// Returns the changes that a submitted form makes to the section at `keys`.
+    pub(super) fn changes(&self, keys: &[String], sent: &FormData) -> Vec<SetRequest> {
+        let change = |name: &str, value| {
+            let keys: Vec<&str> = keys.iter().map(String::as_str).chain(name.split('.')).collect();
+            SetRequest { path: path(&keys), value }
+        };
+        let fields = self.fieldsets.iter().flat_map(|fieldset| &fieldset.fields);
+        let edited = fields.filter_map(|field| {
+            let text = field.submitted(sent);
+            (field.was(sent)? != text).then(|| change(&field.name, field.parse(text)))
+        });
+        let removed =
+            self.fieldsets.iter().filter(|set| set.is_removable && sent.has(REMOVE, &set.name));
+        edited.chain(removed.map(|set| change(&set.name, Value::Null))).collect()
+    }
+
+    /// Shows the submitted values, and each error at its field. `keys` is the section that was to change.
+    pub(super) fn show_rejected(
+        &mut self,
+        keys: &[String],
+        sent: &FormData,
+        refused: &RequestError,
+    ) {
+        let mut errors = refused.body.errors.clone();
+        if errors.is_empty() {
+            self.errors.push(refused.body.message.clone());
+        }
+        let mut take = |wanted: &[String]| {
+            let is_about = |error: &FieldError| {
+                let path = error.path.strip_suffix(']').and_then(|path| path.rsplit_once('['));
+                wanted.iter().any(|wanted| wanted == path.map_or(&*error.path, |(list, _)| list))
+            };
+            errors.iter().position(is_about).map(|at| errors.remove(at).message)
+        };
+        sent.text(NAME).clone_into(&mut self.name);
+        if !self.name.is_empty() || sent.has(NAME, "") {
+            self.name_error = take(&[NAME.to_owned(), format!("{}.name", keys.join("."))]);
+        }
+        for fieldset in &mut self.fieldsets {
+            for field in &mut fieldset.fields {
+                if let Some(shown) = field.was(sent) {
+                    (field.value, field.shown) = (field.submitted(sent), shown);
+                }
+                // Errors quote the keys that contain dots, or not.
+                field.error = take(
+                    &[keys.join("."), path(keys)]
+                        .map(|section| format!("{section}.{}", field.name)),
+                );
+                fieldset.is_open |= field.error.is_some() || field.value != field.shown;
+            }
+        }
+        self.errors
+            .extend(errors.into_iter().map(|error| format!("{}: {}", error.path, error.message)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::ApiError;
+    use api::types::config::{keys, paths};
+    use serde_json::json;
+
+    fn tree() -> Value {
+        json!({
+            "groups": { "south": {} },
+            "pools": { "home": { "group": "south", "lease_s": 600, "dns": ["192.0.2.1"], "nat": { "public": "203.0.113.0/30" } } },
+        })
+    }
+
+    /// Returns what a browser submits after these edits.
+    fn submit(form: &SettingsForm, edits: &[(&str, &str)]) -> FormData {
+        let mut sent =
+            edits.iter().fold(FormData::default(), |sent, (name, value)| sent.with(name, *value));
+        for field in form.fieldsets.iter().flat_map(|fieldset| &fieldset.fields) {
+            sent = sent.with(&format!("{SHOWN}{}", field.name), &field.shown);
+            if !edits.iter().any(|(name, _)| *name == field.name) {
+                sent = sent.with(&field.name, &field.value);
+            }
+        }
+        sent
+    }
+
+    #[test]
+    fn only_edited_fields_are_sent() {
+        let at = keys("pools.home").unwrap();
+        let form = SettingsForm::of(&at, &tree(), false);
+        assert_eq!(form.fieldsets[0].fields[0].control, Control::Select(vec!["south".into()]));
+        assert_eq!(
+            form.maps.iter().map(|map| path(map)).collect::<Vec<_>>(),
+            ["pools.home.reservations", "pools.home.relays"]
+        );
+        let edits = [
+            ("dns", "192.0.2.1, 192.0.2.2\r\n"),
+            ("lease_s", ""),
+            ("ipv6.links", "2001:db8::/40"),
+            (REMOVE, "nat"),
+        ];
+        let changes = form.changes(&at, &submit(&form, &edits));
+        let want = json!([
+            { "path": "pools.home.dns", "value": ["192.0.2.1", "192.0.2.2"] },
+            { "path": "pools.home.lease_s", "value": null },
+            { "path": "pools.home.ipv6.links", "value": "2001:db8::/40" },
+            { "path": "pools.home.nat", "value": null },
+        ]);
+        assert_eq!(json!(changes), want);
+    }
+
+    #[test]
+    fn an_untouched_form_of_any_section_changes_nothing() {
+        for at in paths().iter().map(|path| keys(path).unwrap()) {
+            let form = SettingsForm::of(&at, &tree(), false);
+            assert_eq!(form.changes(&at, &submit(&form, &[])), [], "{at:?}");
+        }
+    }
+
+    #[test]
+    fn errors_stand_at_their_field() {
+        let at = keys("pools.home").unwrap();
+        let mut form = SettingsForm::of(&at, &tree(), false);
+        let sent = submit(&form, &[("ipv6.dns", "x")]);
+        let errors = vec![
+            FieldError::new("pools.home.ipv6.dns[0]", "is no address"),
+            FieldError::new("pools.other.range", "overlaps"),
+        ];
+        form.show_rejected(&at, &sent, &ApiError::Invalid { errors }.into());
+        let ipv6 = form.fieldsets.iter().find(|fieldset| fieldset.name == "ipv6").unwrap();
+        let dns = ipv6.fields.iter().find(|field| field.error.is_some()).unwrap();
+        assert_eq!((ipv6.is_open, &*dns.name, &*dns.value), (true, "ipv6.dns", "x"));
+        assert_eq!(form.errors, ["pools.other.range: overlaps"]);
+    }
+}

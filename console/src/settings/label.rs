@@ -1,0 +1,133 @@
+//! Turns configuration keys into labels.
+
+use super::is_entry;
+
+/// Keys whose words alone make a poor label.
+const LABELS: &[(&str, &str)] = &[
+    ("ac_name", "AC-Name"),
+    ("asn", "AS number"),
+    ("ddns", "Dynamic DNS"),
+    ("delegated_len", "Delegated prefix length"),
+    ("custom6", "Custom (OSPFv3)"),
+    ("neighbors", "Neighbours"),
+    ("prefix_len", "Prefix length"),
+    ("rate_down", "Download rate"),
+    ("rate_up", "Upload rate"),
+];
+
+/// Words that are not written in lower case.
+const SPELLINGS: &[&str] = &[
+    "API",
+    "BFD",
+    "BGP",
+    "CoA",
+    "DHCP",
+    "DNS",
+    "ID",
+    "IP",
+    "IPsec",
+    "IPv4",
+    "IPv6",
+    "LCP",
+    "MAC",
+    "MRU",
+    "MTU",
+    "NAS",
+    "NAT",
+    "NTP",
+    "OSPF",
+    "PADO",
+    "PPPoE",
+    "RADIUS",
+    "TLS",
+    "TTL",
+    "URL",
+    "VLAN",
+    "VLANs",
+    "VPN",
+    "VRID",
+    "WireGuard",
+];
+
+/// Returns a key's label, such as `Hold down (seconds)` for `hold_down_s`.
+pub(super) fn of(key: &str) -> String {
+    if let Some((_, label)) = LABELS.iter().find(|(known, _)| *known == key) {
+        return (*label).to_owned();
+    }
+    let word = |word| match word {
+        "s" => "(seconds)",
+        "ms" => "(ms)",
+        word => {
+            SPELLINGS.iter().copied().find(|known| known.eq_ignore_ascii_case(word)).unwrap_or(word)
+        }
+    };
+    let words = key.split('_').map(word).collect::<Vec<_>>().join(" ");
+    let mut chars = words.chars();
+    chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect()
+}
+
+/// Returns the label of nested keys, such as `Authentication servers`.
+pub(super) fn of_path(keys: &[String]) -> String {
+    let labels = keys
+        .iter()
+        .enumerate()
+        .map(|(at, key)| if at == 0 { of(key) } else { in_sentence(&of(key)) });
+    labels.collect::<Vec<_>>().join(" ")
+}
+
+/// Removes the capital of a label, unless its first word is always written with one.
+fn in_sentence(label: &str) -> String {
+    let first = label.split(' ').next().unwrap_or_default();
+    if SPELLINGS.contains(&first) {
+        label.to_owned()
+    } else {
+        label.replacen(first, &first.to_lowercase(), 1)
+    }
+}
+
+/// Returns what one entry of the map at `keys` is called, such as `pool` or `RADIUS authentication server`.
+pub(super) fn entry(keys: &[String]) -> String {
+    let start = (1..=keys.len()).rev().find(|length| is_entry(&keys[..*length])).unwrap_or(0);
+    let plural = in_sentence(&of_path(&keys[start..]));
+    let stem = plural.strip_suffix("ies").map(|stem| format!("{stem}y"));
+    let singular = plural.strip_suffix("ses").map(|stem| format!("{stem}s"));
+    stem.or(singular).unwrap_or_else(|| plural.strip_suffix('s').unwrap_or(&plural).to_owned())
+}
+
+/// Returns the title of the page for `keys`.
+pub(super) fn title(keys: &[String], is_new: bool) -> String {
+    match keys.split_last().filter(|_| is_entry(keys)) {
+        Some((_, map)) if is_new => format!("New {}", entry(map)),
+        Some((name, map)) => format!("Edit {} {name}", entry(map)),
+        None => of_path(keys),
+    }
+}
+
+/// Removes the markup of a description.
+pub(super) fn plain(description: &str) -> String {
+    description.replace('`', "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::types::config::keys;
+
+    #[test]
+    fn keys_become_words() {
+        assert_eq!(
+            ["hold_down_s", "dns_servers", "rate_up"].map(of),
+            ["Hold down (seconds)", "DNS servers", "Upload rate"]
+        );
+        for (path, is_new, want) in [
+            ("walled_garden", false, "Walled garden"),
+            ("pools.home", false, "Edit pool home"),
+            ("radius.authentication.servers.new", true, "New RADIUS authentication server"),
+            ("pools.home.reservations.new", true, "New reservation"),
+            ("firewall.aliases.new", true, "New firewall alias"),
+            ("uplinks.policies.a", false, "Edit uplinks policy a"),
+        ] {
+            assert_eq!(title(&keys(path).unwrap(), is_new), want);
+        }
+    }
+}

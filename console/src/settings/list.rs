@@ -1,0 +1,103 @@
+//! The table of a map's entries, such as all pools.
+
+use super::{child, form, label, link, value_at};
+use crate::form::{Paged, Pagination};
+use crate::text::url_encode;
+use api::types::config::{SettingKind, path, setting};
+use serde_json::Value;
+
+/// Maximum number of columns besides the name.
+const COLUMNS_MAX: usize = 7;
+
+pub(super) struct Row {
+    pub(super) name: String,
+    pub(super) link: String,
+    pub(super) cells: Vec<String>,
+}
+
+pub(super) struct List {
+    /// The map's path, which also names the list for its pager.
+    pub(super) path: String,
+    /// Empty if the list is the whole page.
+    pub(super) title: String,
+    pub(super) about: String,
+    /// What one entry is called.
+    pub(super) entry: String,
+    pub(super) add_link: String,
+    pub(super) columns: Vec<String>,
+    pub(super) rows: Paged<Row>,
+}
+
+impl List {
+    /// Lists the map at `keys`, on the page for its first `page_depth` keys. Columns that no entry sets are left out.
+    pub(super) fn of(
+        keys: &[String],
+        page_depth: usize,
+        tree: &Value,
+        pagination: &Pagination,
+    ) -> Self {
+        let entries = value_at(tree, keys).and_then(Value::as_object).into_iter().flatten();
+        let entries = Paged::of(entries.collect(), pagination.page(&path(keys)));
+        let any_entry = child(keys, super::NEW);
+        let members = match setting(&any_entry).map(|entry| entry.kind) {
+            Some(SettingKind::Section { keys, .. }) => Some(keys),
+            _ => None,
+        };
+        let is_shown = |key: &&str| {
+            let is_secret =
+                setting(&child(&any_entry, key)).is_some_and(|one| one.kind == SettingKind::Secret);
+            !is_secret && entries.rows.iter().any(|(_, entry)| !summary(&entry[*key]).is_empty())
+        };
+        let columns: Vec<&str> =
+            members.iter().flatten().copied().filter(is_shown).take(COLUMNS_MAX).collect();
+        // Entries that are single values have no form.
+        let editor =
+            |keys: &[String]| format!("/configuration?at={}#tree", url_encode(&path(keys)));
+        let row = |(name, entry): &(&String, &Value)| match members {
+            Some(_) => Row {
+                name: (*name).clone(),
+                link: link(&child(keys, name)),
+                cells: columns.iter().map(|key| summary(&entry[*key])).collect(),
+            },
+            None => Row {
+                name: (*name).clone(),
+                link: editor(&child(keys, name)),
+                cells: vec![summary(entry)],
+            },
+        };
+        let Paged { page, pages, total, .. } = entries;
+        Self {
+            path: path(keys),
+            title: label::of_path(&keys[page_depth..]),
+            about: setting(keys).map(|map| label::plain(&map.description)).unwrap_or_default(),
+            entry: label::entry(keys),
+            add_link: if members.is_some() {
+                format!("{}&new=true", link(keys))
+            } else {
+                editor(keys)
+            },
+            rows: Paged { rows: entries.rows.iter().map(row).collect(), page, pages, total },
+            columns: if members.is_some() {
+                columns.into_iter().map(label::of).collect()
+            } else {
+                vec!["Value".to_owned()]
+            },
+        }
+    }
+
+    /// Returns the pager's URL on the page `page`, without the page number.
+    pub(super) fn pager(&self, page: &str) -> String {
+        format!("{page}&list={}&page=", url_encode(&self.path))
+    }
+}
+
+/// Formats a value for a table cell.
+fn summary(value: &Value) -> String {
+    match value {
+        Value::Bool(is_on) => if *is_on { "yes" } else { "no" }.to_owned(),
+        Value::Object(members) => if members.is_empty() { "" } else { "set" }.to_owned(),
+        Value::Null | Value::Number(_) | Value::String(_) | Value::Array(_) => {
+            form::text(value).replace('\n', ", ")
+        }
+    }
+}

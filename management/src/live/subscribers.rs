@@ -1,0 +1,38 @@
+//! Samples subscribers' traffic and the use of pools. Every node has these for the whole cluster.
+
+use super::float;
+use gateway::member::Member;
+
+/// Maximum number of series; each takes 100 kB.
+const SERIES_MAX: usize = 512;
+
+fn percent(used: u64, total: u64) -> f64 {
+    100.0 * float(used) / float(total.max(1))
+}
+
+/// Returns the name and current value of each series.
+pub(super) fn sample(member: &Member) -> Vec<(String, f64)> {
+    let (state, rates) = (member.context.store.state(), member.line_history.group_rates());
+    let traffic = |name: &str, [down, up]: [u64; 2]| {
+        [(format!("{name}.bps_down"), float(down)), (format!("{name}.bps_up"), float(up))]
+    };
+    let total = [0, 1]
+        .map(|direction| rates.values().map(|rate| rate[direction]).fold(0, u64::saturating_add));
+    let mut values = traffic("subscribers", total).to_vec();
+    for group in state.groups() {
+        values.extend(traffic(
+            &format!("group.{}", group.name),
+            rates.get(&group.id).copied().unwrap_or_default(),
+        ));
+    }
+    for name in state.pools().map(|pool| &pool.name).take(SERIES_MAX) {
+        let used = state
+            .pool_usage(name)
+            .map(|pool| percent(pool.total.saturating_sub(pool.free), pool.total));
+        values.extend(used.map(|used| (format!("pool.{name}.addresses_percent"), used)));
+        let used = state.nat_usage(name).map(|nat| percent(nat.used, nat.blocks));
+        values.extend(used.map(|used| (format!("pool.{name}.blocks_percent"), used)));
+    }
+    values.truncate(SERIES_MAX);
+    values
+}
