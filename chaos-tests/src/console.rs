@@ -1,6 +1,7 @@
 //! Browser test of the web console: the jobs of a support desk and of an engineer, and a failover in which the node
 //! that served the page dies. It then checks every page for HTML injection and accessibility.
 
+mod aifw;
 mod browser;
 mod desk;
 mod forms;
@@ -105,7 +106,10 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let _radius = forms::start_radius()?;
     site.uses_forms(checks).await;
     support_jobs(checks, &site).await;
-    site.check_all_pages(checks).await
+    site.check_all_pages(checks).await?;
+    let moved = aifw::moves_group(&site.lab).await;
+    checks.note("cluster", "AiFw's Demote and Promote move the group", moved);
+    Ok(())
 }
 
 async fn support_jobs(checks: &mut Checks, site: &Site) {

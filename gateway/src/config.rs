@@ -3,6 +3,7 @@
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
+mod api;
 mod core;
 mod hold;
 pub(crate) mod paths;
@@ -149,7 +150,7 @@ struct RawConfig {
     node: RawNode,
     cluster: RawCluster,
     #[serde(default)]
-    api: RawApi,
+    api: api::RawApi,
     #[serde(default)]
     storage: RawStorage,
     dataplane: Option<Spanned<RawDataplane>>,
@@ -197,14 +198,6 @@ fn default_raft_port() -> u16 {
 
 fn default_lease_port() -> u16 {
     7401
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RawApi {
-    listen: Option<SocketAddr>,
-    tls_cert: Option<Spanned<PathBuf>>,
-    tls_key: Option<Spanned<PathBuf>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -289,18 +282,8 @@ impl Config {
             paths::check_addresses(&raw.cluster).map_err(|(offset, key, p)| at(offset, key, p))?;
         let disk_slow = disk_slow(raw.node.disk_slow_ms.as_ref(), raw.cluster.profile)
             .map_err(|(offset, p)| at(offset, "node.disk_slow_ms", p))?;
-        let api_listen = raw.api.listen.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 8443)));
-        let api_tls = match (raw.api.tls_cert, raw.api.tls_key) {
-            (Some(cert), Some(key)) => Some((cert.into_inner(), key.into_inner())),
-            (None, None) => None,
-            (Some(cert), None) => {
-                return Err(at(cert.span().start, "api.tls_cert", "also needs api.tls_key".into()));
-            }
-            (None, Some(key)) => {
-                let problem = "also needs api.tls_cert";
-                return Err(at(key.span().start, "api.tls_key", problem.into()));
-            }
-        };
+        let api_listen = raw.api.address().map_err(|(offset, key, p)| at(offset, key, p))?;
+        let api_tls = raw.api.tls().map_err(|(offset, key, p)| at(offset, key, p))?;
         let dataplane = match (raw.node.role, raw.dataplane) {
             (NodeRole::Witness, Some(d)) => {
                 let problem =

@@ -49,6 +49,9 @@ pub struct PureNasOutput {
     /// Result message.
     #[schema(example = "== Added 172.16.0.4 to allowed_clients set ==")]
     pub output: String,
+    /// Why the action failed; absent if it succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// A rejected request: a missing key or an invalid argument.

@@ -5,6 +5,7 @@
 mod access;
 mod aliases;
 mod blocked;
+mod cluster;
 mod config;
 mod countries;
 mod ddns;
@@ -28,7 +29,7 @@ mod vlans;
 mod vpn;
 
 use crate::dialects::declined_except;
-use crate::http::access::ExtraMethod;
+use crate::http::access::ExtraRoute;
 use crate::http::extract::{Body, Read};
 use crate::http::router::{self, App};
 use api::types::timestamp;
@@ -44,11 +45,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 
-/// Extra methods that AiFw has on documented paths.
-pub(crate) const EXTRA_METHODS: [ExtraMethod; 2] = [
-    ExtraMethod { path: "/api/v1/interfaces/{name}/role", method: "DELETE", like: "PUT" },
-    ExtraMethod { path: "/api/v1/rules/block-logging", method: "POST", like: "PUT" },
-];
+/// Returns the operations that AiFw has beyond its reference.
+pub(crate) fn extra_routes() -> impl Iterator<Item = ExtraRoute> {
+    let like_put = |method, path| ExtraRoute { method, path, like: ("PUT", path) };
+    let methods = [
+        like_put("DELETE", "/api/v1/interfaces/{name}/role"),
+        like_put("POST", "/api/v1/rules/block-logging"),
+    ];
+    methods.into_iter().chain(cluster::EXTRA_ROUTES)
+}
 
 /// Paths that this dialect serves although the native API declines them.
 const IMPLEMENTED: [&str; 6] = [
@@ -188,6 +193,7 @@ pub(crate) fn router(app: App) -> Router {
         access::routes(),
         aliases::routes(),
         blocked::routes(),
+        cluster::routes(),
         config::routes(),
         countries::routes(),
         ddns::routes(),

@@ -257,6 +257,18 @@ pub(crate) async fn freeradius_postauth(
     Ok(StatusCode::CREATED)
 }
 
+/// Tells the kind of a report without `status_type` from the fields that only later reports have.
+fn implied_status(fields: &Fields) -> AccountingStatus {
+    let has = |name| fields.get(name).is_some_and(|text| !matches!(text, "" | "0"));
+    if has("stop_time") || has("terminate_cause") {
+        AccountingStatus::Stop
+    } else if has("update_time") || has("session_time") {
+        AccountingStatus::Interim
+    } else {
+        AccountingStatus::Start
+    }
+}
+
 fn report(fields: &Fields) -> Result<AccountingReport, DialectError> {
     let mut validator = Validator::new(fields);
     let status = match fields.get("status_type") {
@@ -267,10 +279,7 @@ fn report(fields: &Fields) -> Result<AccountingReport, DialectError> {
             validator.reject("status_type", format!("\"{other:.40}\" is not a valid choice."));
             AccountingStatus::Interim
         }
-        None => {
-            validator.required("status_type");
-            AccountingStatus::Interim
-        }
+        None => implied_status(fields),
     };
     validator.required("session_id");
     validator.required("nas_ip_address");
@@ -333,8 +342,8 @@ pub(crate) async fn freeradius_account(
 #[derive(Deserialize, ToSchema)]
 #[expect(dead_code, reason = "only describes the body")]
 pub(crate) struct ReportForm {
-    /// `Start`, `Interim-Update` or `Stop`.
-    status_type: String,
+    /// `Start`, `Interim-Update` or `Stop`. Without it, a report with `stop_time` or `terminate_cause` is a stop.
+    status_type: Option<String>,
     /// Unique session ID; the same in all reports of a session.
     unique_id: String,
     /// Start of the session. Defaults to now minus `session_time`.

@@ -54,8 +54,8 @@ pub(crate) fn is_path(path: &str) -> bool {
 enum DialectError {
     /// The request was rejected before processing: `{"error": …}`.
     Request(&'static str),
-    /// An error of the operation. Sent as `{"error": …}` if the request could not be processed, and otherwise as
-    /// `{"success": false, "output": "Error: …"}`.
+    /// An error of the operation. Sent as `{"error": …}`, and also with `success` and `output` if the request could be
+    /// processed.
     Action(ApiError),
 }
 
@@ -103,8 +103,8 @@ impl IntoResponse for DialectError {
                 | ApiError::Conflict { .. }
                 | ApiError::AlreadyInitialised
                 | ApiError::NotEligible { .. } => {
-                    let output = format!("Error: {error}");
-                    return Json(PureNasOutput { success: false, output }).into_response();
+                    let (output, error) = (format!("Error: {error}"), Some(error.to_string()));
+                    return Json(PureNasOutput { success: false, output, error }).into_response();
                 }
             },
         };
@@ -126,7 +126,7 @@ fn kbits(text: &str, error: &'static str) -> Result<u64, DialectError> {
 /// Returns the success message if the action succeeded.
 fn output<T>(done: ApiResult<T>, text: &str) -> Done<PureNasOutput> {
     done?;
-    Ok(Json(PureNasOutput { success: true, output: format!("== {text} ==") }))
+    Ok(Json(PureNasOutput { success: true, output: format!("== {text} =="), error: None }))
 }
 
 /// List subscribers

@@ -39,12 +39,12 @@ enum Rule {
     DenyAll,
 }
 
-/// An undocumented method on a documented path.
-pub(crate) struct ExtraMethod {
-    pub(crate) path: &'static str,
+/// An operation that is not in the OpenAPI document.
+pub(crate) struct ExtraRoute {
     pub(crate) method: &'static str,
-    /// The documented method whose access rule applies.
-    pub(crate) like: &'static str,
+    pub(crate) path: &'static str,
+    /// The method and path of the documented operation whose access rule applies.
+    pub(crate) like: (&'static str, &'static str),
 }
 
 /// Access rules from the OpenAPI document, by path and method.
@@ -82,13 +82,11 @@ impl Rules {
         Self { callers, versioned }
     }
 
-    /// Adds methods to documented paths.
-    pub(crate) fn with(mut self, extra: &[ExtraMethod]) -> Self {
-        for ExtraMethod { path, method, like } in extra {
-            if let Some(methods) = self.callers.get_mut(*path)
-                && let Some(rule) = methods.get(*like).copied()
-            {
-                methods.insert((*method).to_owned(), rule);
+    /// Adds undocumented operations.
+    pub(crate) fn with(mut self, extra: impl Iterator<Item = ExtraRoute>) -> Self {
+        for ExtraRoute { method, path, like } in extra {
+            if let Some(&rule) = self.callers.get(like.1).and_then(|methods| methods.get(like.0)) {
+                self.callers.entry(path.to_owned()).or_default().insert(method.to_owned(), rule);
             }
         }
         self

@@ -106,7 +106,7 @@ pub fn routers(api: Arc<Api>) -> Routers {
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
     });
-    let more = rules.clone().with(&dialects::aifw::EXTRA_METHODS);
+    let more = rules.clone().with(dialects::aifw::extra_routes());
     let aifw = App { shared: shared.clone(), rules: Arc::new(more) };
     let own = App { shared, rules: Arc::new(rules) };
     Routers { own: native_router(own, paths, document), aifw: dialects::aifw::router(aifw) }

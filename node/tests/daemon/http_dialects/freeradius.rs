@@ -224,10 +224,26 @@ async fn a_report_is_read_as_freeradius_writes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reports_without_a_status_type_start_update_and_stop_a_session() {
+    let site = start().await;
+    for (more, status, seconds, is_stopped) in [
+        ("session_time=0&terminate_cause=", 201, 0, false),
+        ("session_time=60", 200, 60, false),
+        ("session_time=90&terminate_cause=User_Request", 200, 90, true),
+    ] {
+        let form = format!("session_id=s&unique_id=u&nas_ip_address=192.0.2.1&{more}");
+        assert_eq!(post(&site, "accounting/", FORM, form).await.status, status, "{more}");
+        let stored = sessions(&site, "").await.json()[0].take();
+        assert_eq!(stored["session_time"].as_u64().unwrap_or(0), seconds, "{stored}");
+        assert_eq!(stored["stop_time"].is_string(), is_stopped, "{stored}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn validation_errors_are_reported_per_field() {
     let site = start().await;
     let reply = json(&site, "accounting", "{}").await;
-    for field in ["status_type", "session_id", "unique_id", "nas_ip_address"] {
+    for field in ["session_id", "unique_id", "nas_ip_address"] {
         assert_eq!(reply.field_error(field), "This field is required.");
     }
     let body = json!({

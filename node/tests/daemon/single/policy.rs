@@ -40,6 +40,7 @@ impl Site {
     async fn error(&self, path: &str) -> String {
         let body = self.get(path).await;
         assert_eq!(body["success"], false, "{path}: {body}");
+        assert_eq!(body["output"], format!("Error: {}", body["error"].as_str().unwrap()));
         body["output"].as_str().unwrap().to_owned()
     }
 

@@ -305,11 +305,16 @@ async fn socket(
     let second = text(&Frame::StatusUpdate(Box::new(current)));
     let rest = stream::unfold((frames, builder), async |(mut frames, mut builder)| {
         loop {
-            // Skip cluster events, which AiFw does not have.
-            if let LiveFrame::Node(NodeFrame::StatusUpdate(current)) = &*frames.next().await? {
-                let update = builder.update(StatusUpdate::clone(current)).await;
-                return Some((text(&Frame::StatusUpdate(Box::new(update))), (frames, builder)));
-            }
+            let next = match &*frames.next().await? {
+                LiveFrame::Node(NodeFrame::StatusUpdate(current)) => {
+                    let update = builder.update(StatusUpdate::clone(current)).await;
+                    text(&Frame::StatusUpdate(Box::new(update)))
+                }
+                // The Cluster dashboard reloads at these.
+                LiveFrame::Cluster(event) => serde_json::to_string(event).unwrap_or_default(),
+                LiveFrame::Node(_) => continue,
+            };
+            return Some((next, (frames, builder)));
         }
     });
     let texts = stream::iter([first, second]).chain(rest);

@@ -1,0 +1,229 @@
+//! The Cluster pages. A group appears as a CARP address, the active node as primary and Raft as pfsync.
+
+use super::{AifwError, AifwResult, Bare, Done, read, time};
+use crate::http::access::ExtraRoute;
+use crate::http::extract::{Enveloped, NoQuery, OptionalBody, PathArg};
+use crate::http::router::App;
+use crate::http::routes::{delete, get, post, put};
+use crate::operations::{cluster, groups};
+use api::types::past::TakeoverQuery;
+use api::types::{ClusterStatus, FailoverRequest, GroupStatus, NodeStatus};
+use api::{ApiError, ReadLevel};
+use axum::Router;
+use axum::extract::State;
+use gateway::clock;
+use gateway::config::Profile;
+use management::caller::Caller;
+use management::service::Api;
+use model::NodeRole;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+const READ: (&str, &str) = ("GET", "/api/v1/cluster");
+const MOVE: (&str, &str) = ("POST", "/api/v1/groups/{name}/failover");
+
+/// These paths are not in AiFw's reference, so the OpenAPI document has no access rules for them.
+pub(super) const EXTRA_ROUTES: [ExtraRoute; 17] = [
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/status", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/nodes", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/carp", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/pfsync", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/health", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/health-summary", like: READ },
+    ExtraRoute { method: "GET", path: "/api/v1/cluster/failover-history", like: READ },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/snapshot/force", like: READ },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/promote", like: MOVE },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/demote", like: MOVE },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/nodes", like: MOVE },
+    ExtraRoute { method: "PUT", path: "/api/v1/cluster/nodes/{id}", like: MOVE },
+    ExtraRoute { method: "DELETE", path: "/api/v1/cluster/nodes/{id}", like: MOVE },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/carp", like: MOVE },
+    ExtraRoute { method: "PUT", path: "/api/v1/cluster/carp/{id}", like: MOVE },
+    ExtraRoute { method: "DELETE", path: "/api/v1/cluster/carp/{id}", like: MOVE },
+    ExtraRoute { method: "PUT", path: "/api/v1/cluster/pfsync", like: MOVE },
+];
+
+/// The period that the failover history covers.
+const HISTORY_S: u64 = 24 * 3600;
+
+/// The cluster as seen from the responding node.
+struct View {
+    me: String,
+    status: ClusterStatus,
+}
+
+impl View {
+    async fn of(api: &State<Arc<Api>>) -> AifwResult<Self> {
+        let Enveloped(status, _) = cluster::cluster_status(api.clone(), read(NoQuery {})).await?;
+        Ok(Self { me: api.member()?.context.config.name.clone(), status })
+    }
+
+    fn data_nodes(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.status.nodes.iter().filter(|node| node.role == NodeRole::Data)
+    }
+
+    fn peers(&self) -> impl Iterator<Item = &NodeStatus> {
+        self.data_nodes().filter(|node| node.name != self.me)
+    }
+
+    fn role(&self, node: &str) -> &'static str {
+        if self.status.nodes.len() == 1 {
+            "standalone"
+        } else if self.status.groups.iter().any(|group| is_active(group, node)) {
+            "primary"
+        } else {
+            "secondary"
+        }
+    }
+
+    /// Describes why a node could not take over.
+    fn problems<'a>(&'a self, node: &'a NodeStatus) -> impl Iterator<Item = String> + 'a {
+        let name = &node.name;
+        let ineligible = self.status.groups.iter().filter_map(move |group| {
+            let one = group.nodes.iter().find(|one| one.name == *name && !one.eligible)?;
+            let reason = one.reason.as_deref().unwrap_or("unknown");
+            Some(format!("{name} cannot be active for {}: {reason}", group.name))
+        });
+        let down = (!node.reachable).then(|| format!("{name} is unreachable"));
+        down.into_iter().chain(ineligible.filter(|_| node.reachable))
+    }
+}
+
+fn is_active(group: &GroupStatus, node: &str) -> bool {
+    group.owner.as_deref() == Some(node)
+}
+
+async fn status(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
+    let view = View::of(&api).await?;
+    Ok(Bare(json!({
+        "role": view.role(&view.me),
+        "peer_reachable": view.peers().any(|peer| peer.reachable),
+        "pfsync_state_count": api.process.tracked_flows(),
+        "last_snapshot_hash": format!("revision {}", view.status.revision),
+    })))
+}
+
+/// Lists the data nodes. The web interface takes any node with another role for the peer, so witnesses are left out.
+async fn nodes(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
+    let (view, now) = (View::of(&api).await?, time(clock::wall().as_secs()));
+    let node = |node: &NodeStatus| {
+        let health = match (node.reachable, view.problems(node).next()) {
+            (false, _) => "unreachable",
+            (true, Some(_)) => "degraded",
+            (true, None) => "healthy",
+        };
+        json!({
+            "id": node.id.to_string(), "name": node.name, "address": node.api_addr.ip(),
+            "role": view.role(&node.name), "health": health, "last_seen": node.reachable.then_some(&now),
+        })
+    };
+    Ok(Bare(view.data_nodes().map(node).collect()))
+}
+
+async fn virtual_addresses(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
+    let (view, state) = (View::of(&api).await?, api.member()?.context.store.state());
+    let address = |group: &GroupStatus| {
+        let record = state.group_by_name(&group.name)?;
+        Some(json!({
+            "id": group.name, "vhid": group.vrid, "virtual_ip": record.core_address,
+            "prefix": record.core_prefix_len, "interface": "core", "password": "",
+            "status": if is_active(group, &view.me) { "master" } else { "backup" },
+        }))
+    };
+    Ok(Bare(view.status.groups.iter().filter_map(address).collect()))
+}
+
+/// Returns null on a node without a peer.
+async fn replication(api: State<Arc<Api>>) -> AifwResult<Bare<Option<Value>>> {
+    let profile = match api.member()?.context.config.profile {
+        Profile::Fastest | Profile::Fast => "aggressive",
+        Profile::Default => "tight",
+        Profile::Wan => "conservative",
+    };
+    Ok(Bare(View::of(&api).await?.peers().next().map(|peer| {
+        json!({
+            "id": "raft", "sync_interface": "cluster", "sync_peer": peer.api_addr.ip(), "enabled": true,
+            "defer": false, "latency_profile": profile, "dhcp_link": true,
+            "heartbeat_iface": null, "heartbeat_interval_ms": null,
+        })
+    })))
+}
+
+async fn health_summary(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
+    let view = View::of(&api).await?;
+    let warnings: Vec<_> = view.status.nodes.iter().flat_map(|node| view.problems(node)).collect();
+    Ok(Bare(
+        json!({ "missing_peer_keys": [], "loopback_key_missing": false, "warnings": warnings }),
+    ))
+}
+
+/// Lists the takeovers that changed this node's role for a group.
+async fn history(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
+    let me = api.member()?.context.config.name.clone();
+    let since = clock::wall().as_secs().saturating_sub(HISTORY_S);
+    let Enveloped(all, _) = groups::list_takeovers(api, read(TakeoverQuery::default())).await?;
+    let role = |is_active| if is_active { "primary" } else { "secondary" };
+    let events = all.takeovers.into_iter().filter(|one| one.at >= since).filter_map(|one| {
+        let (was_active, is_active) = (one.from.as_ref() == Some(&me), one.to == me);
+        (was_active != is_active).then(|| {
+            json!({
+                "id": format!("{}-{}", one.group, one.epoch), "ts": time(one.at),
+                "from_role": role(was_active), "to_role": role(is_active),
+                "cause": one.reason.as_deref().unwrap_or("unknown"),
+                "detail": format!("{} moved to {}", one.group, one.to),
+            })
+        })
+    });
+    Ok(Bare(events.collect()))
+}
+
+/// Waits until this node has applied all that is committed, as every linearizable read does.
+async fn catch_up(api: State<Arc<Api>>) -> AifwResult<Done> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    Ok(Done(format!("This node is up to date, at revision {}", state.applied())))
+}
+
+/// Moves every group that this node can serve to it, or every group away from it. Stops at the first refusal.
+async fn move_groups(caller: Caller, api: State<Arc<Api>>, to_here: bool) -> AifwResult<Done> {
+    let View { me, status } = View::of(&api).await?;
+    let is_served = |group: &&GroupStatus| group.nodes.iter().any(|node| node.name == me);
+    let mut moved = 0;
+    for group in status.groups.iter().filter(is_served) {
+        if is_active(group, &me) != to_here {
+            let request = OptionalBody(FailoverRequest { to: to_here.then(|| me.clone()) });
+            groups::failover_group(
+                caller.clone(),
+                api.clone(),
+                PathArg(group.name.clone()),
+                request,
+            )
+            .await?;
+            moved += 1;
+        }
+    }
+    Ok(Done(format!("Groups moved: {moved}")))
+}
+
+fn read_only(instead: &str) -> AifwError {
+    ApiError::conflict(format!("this cannot be changed here: {instead}")).into()
+}
+
+pub(super) fn routes() -> Router<App> {
+    let members = async || read_only("use bngctl cluster add or bngctl cluster remove");
+    let groups = async || read_only("change the section groups of the configuration");
+    let always_on = async || read_only("replication is always on and has no settings");
+    Router::new()
+        .route("/api/v1/cluster/status", get(status))
+        .route("/api/v1/cluster/nodes", get(nodes).merge(post(members)))
+        .route("/api/v1/cluster/nodes/{id}", put(members).merge(delete(members)))
+        .route("/api/v1/cluster/carp", get(virtual_addresses).merge(post(groups)))
+        .route("/api/v1/cluster/carp/{id}", put(groups).merge(delete(groups)))
+        .route("/api/v1/cluster/pfsync", get(replication).merge(put(always_on)))
+        // There are no user-defined checks. The summary has the results of the built-in ones.
+        .route("/api/v1/cluster/health", get(async || Bare(json!([]))))
+        .route("/api/v1/cluster/health-summary", get(health_summary))
+        .route("/api/v1/cluster/failover-history", get(history))
+        .route("/api/v1/cluster/snapshot/force", post(catch_up))
+        .route("/api/v1/cluster/promote", post(|caller, api| move_groups(caller, api, true)))
+        .route("/api/v1/cluster/demote", post(|caller, api| move_groups(caller, api, false)))
+}
