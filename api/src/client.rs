@@ -9,6 +9,7 @@ mod firewall;
 mod interfaces;
 mod local_users;
 mod network;
+mod node_url;
 mod operations;
 mod past;
 mod policy;
@@ -46,8 +47,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Delay between retries while a node is starting.
 const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Default port of the API.
-const DEFAULT_PORT: u16 = 8443;
 
 /// Method of verifying a node's TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -326,7 +325,7 @@ impl Client {
     /// [`ClientError::NoUrl`], [`ClientError::Url`] and [`ClientError::Tls`].
     pub fn new(config: ClientConfig) -> Result<Self, ClientError> {
         let urls: Arc<[Url]> =
-            config.urls.iter().map(|u| parse_url(u)).collect::<Result<_, _>>()?;
+            config.urls.iter().map(|u| node_url::parse(u)).collect::<Result<_, _>>()?;
         if urls.is_empty() {
             return Err(ClientError::NoUrl);
         }
@@ -554,55 +553,5 @@ fn root_cause(e: &dyn Error) -> String {
         [] => e.to_string(),
         [.., before, last] if !before.contains(last.as_str()) => format!("{before}: {last}"),
         [.., last] => last.clone(),
-    }
-}
-
-fn parse_url(text: &str) -> Result<Url, ClientError> {
-    let bad = |reason: &str| ClientError::Url { url: text.to_owned(), reason: reason.to_owned() };
-    let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-    let mut url: Url = full.parse().map_err(|_| bad("it cannot be parsed"))?;
-    let host = url.host_str().ok_or_else(|| bad("it has no host"))?;
-    let bare = host.trim_matches(['[', ']']);
-    let loopback =
-        bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|a| a.is_loopback());
-    match url.scheme() {
-        "https" => {}
-        "http" if loopback => {}
-        "http" => return Err(bad("plain HTTP would expose the token; use https")),
-        _ => return Err(bad("the scheme must be https")),
-    }
-    if url.scheme() == "https" && url.port().is_none() && !full.ends_with(":443") {
-        url.set_port(Some(DEFAULT_PORT)).map_err(|()| bad("it cannot have a port"))?;
-    }
-    if url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() {
-        return Err(bad("only scheme, host, port and path are allowed"));
-    }
-    Ok(url)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_gets_defaults_or_is_rejected() {
-        let rows: &[(&str, Option<&str>)] = &[
-            ("https://192.0.2.1:8443", Some("https://192.0.2.1:8443/")),
-            ("192.0.2.1", Some("https://192.0.2.1:8443/")),
-            ("bng1.example.net", Some("https://bng1.example.net:8443/")),
-            ("[2001:db8::1]:9000", Some("https://[2001:db8::1]:9000/")),
-            ("https://host:443", Some("https://host/")),
-            ("http://127.0.0.1:80", Some("http://127.0.0.1/")),
-            ("http://[::1]:8080/", Some("http://[::1]:8080/")),
-            ("http://192.0.2.1:8443", None),
-            ("ftp://192.0.2.1", None),
-            ("https://", None),
-            ("https://u:p@192.0.2.1", None),
-            ("https://192.0.2.1/?x=1", None),
-        ];
-        for (text, want) in rows {
-            let got = parse_url(text).ok();
-            assert_eq!(got.as_ref().map(Url::as_str), *want, "{text}");
-        }
     }
 }

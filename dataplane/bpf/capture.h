@@ -81,7 +81,7 @@ static __always_inline bool is_capturing(void)
 static __always_inline __be32 captured_address(const struct captured *c)
 {
 	const __u8 *at = c->frame + 2 * ETH_ALEN;
-	const struct iphdr *ip;
+	__be32 address;
 
 	for (int tags = 0; tags < 2; tags++) {
 		if (*(__be16 *)at == bpf_htons(ETH_P_8021Q) || *(__be16 *)at == bpf_htons(ETH_P_8021AD))
@@ -89,8 +89,10 @@ static __always_inline __be32 captured_address(const struct captured *c)
 	}
 	if (*(__be16 *)at != bpf_htons(ETH_P_IP))
 		return 0;
-	ip = (const void *)(at + TYPE_LEN);
-	return c->is_sent ? ip->daddr : ip->saddr;
+	at += TYPE_LEN + (c->is_sent ? __builtin_offsetof(struct iphdr, daddr) : __builtin_offsetof(struct iphdr, saddr));
+	/* Aligned to two bytes only, and some architectures' verifiers refuse a wider load. */
+	__builtin_memcpy(&address, __builtin_assume_aligned(at, 2), sizeof(address));
+	return address;
 }
 
 /* Returns how many bytes to keep of the frame whose head is in the scratch entry; 0 if it is not wanted. */
@@ -171,7 +173,7 @@ static __noinline int capture_xdp(struct xdp_md *ctx, bool is_sent)
 static __noinline int capture_skb(struct __sk_buff *skb)
 {
 	struct captured *c = only_entry(&capture_scratch);
-	__u64 bytes;
+	__u64 bytes, last;
 
 	if (!c || (bpf_skb_load_bytes(skb, 0, c->frame, CAPTURE_HEAD_BYTES) &&
 		   bpf_skb_load_bytes(skb, 0, c->frame, sizeof(struct ethhdr))))
@@ -181,8 +183,10 @@ static __noinline int capture_skb(struct __sk_buff *skb)
 	bytes = capture_wanted();
 	if (bytes > skb->len)
 		bytes = skb->len;
-	asm volatile("" : "+r"(bytes));
-	if (bytes < 1 || bytes > CAPTURE_BYTES_MAX || bpf_skb_load_bytes(skb, 0, c->frame, bytes))
+	/* The verifier of Linux 6.1 learns nothing from `bytes != 0`, so one comparison checks both bounds. */
+	last = bytes - 1;
+	asm volatile("" : "+r"(last));
+	if (last >= CAPTURE_BYTES_MAX || bpf_skb_load_bytes(skb, 0, c->frame, last + 1))
 		return 0;
 	c->kept_bytes = bytes;
 	return capture_submit();

@@ -2,7 +2,9 @@
 
 use crate::forwarding::{ENCAPS, both_ways};
 use crate::frame::{Encap, udp};
-use crate::lab::{ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, run_both_paths};
+use crate::lab::{
+    ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, run_nft_optional_both_paths,
+};
 use dataplane::{CaptureHost, boottime_now};
 use model::Tick;
 use std::time::Duration;
@@ -23,7 +25,7 @@ fn captured(lab: &Lab) -> Vec<(bool, usize, Vec<u8>)> {
 
 #[test]
 fn a_capture_has_each_frame_once_as_it_is_on_the_wire() {
-    run_both_paths("cap", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("cap", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
         lab.dp().set_capture(&[CLIENT], WHOLE, later()).unwrap();
         for encap in ENCAPS {
@@ -42,7 +44,7 @@ fn a_capture_has_each_frame_once_as_it_is_on_the_wire() {
 
 #[test]
 fn a_capture_keeps_to_its_hosts_its_length_and_its_deadline() {
-    run_both_paths("caplim", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("caplim", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
         let routed = |address| CaptureHost { address: Some(address), ..CLIENT };
         for (host, snap_bytes, until, kept) in [
