@@ -19,6 +19,7 @@ use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use gateway::clock;
 use gateway::settings::{document, scan, users};
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::caller::{Caller, Meta};
@@ -27,7 +28,9 @@ use management::service::Api;
 use model::{Collection, DownReason, Revision, SessionId, Subscriber};
 use raft_store::{Command, DocumentBatch, Expect, LEVEL_CUSTOMERS, LEVEL_KEPT_PASSWORDS, Refusal};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Maximum number of attempts when sessions end concurrently with a change.
 const ATTEMPTS_MAX: u64 = 5;
@@ -66,6 +69,30 @@ async fn disconnect_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiEr
         }
     };
     stream::iter(sessions).map(disconnect).buffer_unordered(DISCONNECTS_MAX).try_collect().await
+}
+
+/// Disconnects customers whose suspension is committed. Waits out a leader election, which a large change can cause:
+/// a repeated request would find nothing changed and leave them online.
+async fn disconnect_suspended(api: &Api, names: BTreeSet<String>) -> Result<(), ApiError> {
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+    if names.is_empty() {
+        return Ok(());
+    }
+    let attempt = async || {
+        let state = api.read(ReadLevel::Linearizable).await?;
+        disconnect_all(api, customers::session_ids(&state, names.clone()).await?).await
+    };
+    let deadline = clock::now() + TIMEOUT;
+    while let Err(error) = attempt().await {
+        if clock::now() >= deadline {
+            return Err(ApiError::conflict(format!(
+                "the change is saved, but suspended customers may still be online ({error}); disconnect them"
+            )));
+        }
+        clock::until(Some(clock::now() + RETRY_INTERVAL)).await;
+    }
+    Ok(())
 }
 
 /// Makes one attempt to set a customer's state. Returns the number of ended sessions and the revision, or `None` after
@@ -229,8 +256,7 @@ pub async fn put_local_user(
     let write = Write { ops, also: vec![Command::PutSubscriber(user)], ..Write::default() };
     let committed = api.commit(&(&caller).into(), write, audit).await?;
     if is_newly_suspended {
-        let sessions = customers::session_ids(&state, [username].into()).await?;
-        disconnect_all(&api, sessions).await?;
+        disconnect_suspended(&api, [username].into()).await?;
     }
     Ok(Enveloped(info, Meta::at(committed.revision)))
 }

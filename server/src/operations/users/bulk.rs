@@ -1,6 +1,6 @@
 //! Changes to several customers at once.
 
-use super::disconnect_all;
+use super::disconnect_suspended;
 use crate::http::extract::{ApiResult, Body, Enveloped};
 use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
@@ -121,8 +121,7 @@ pub async fn change_users(
     let audit = AuditEvent::new("local_user.bulk", "local_user").after(after);
     let committed = api.commit(&(&caller).into(), write, audit).await?;
     if suspends {
-        let state = api.read(ReadLevel::Linearizable).await?;
-        disconnect_all(&api, customers::session_ids(&state, changed).await?).await?;
+        disconnect_suspended(&api, changed).await?;
     }
     Ok(Enveloped(done, Meta::at(committed.revision)))
 }

@@ -1,6 +1,6 @@
 //! Import of customers from a file.
 
-use super::disconnect_all;
+use super::disconnect_suspended;
 use crate::http::extract::{ApiResult, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
 use crate::http::stream::json_lines;
@@ -15,9 +15,9 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use futures::stream;
 use gateway::settings::{running, scan};
-use management::audit::AuditEvent;
+use management::audit::{AuditEvent, WriteError};
 use management::caller::{Caller, Meta};
-use management::customers::{self, ImportPlan};
+use management::customers::ImportPlan;
 use management::errors::{internal, refused};
 use management::service::Api;
 use model::Revision;
@@ -28,6 +28,9 @@ use tokio::sync::{Semaphore, watch};
 
 /// Imports that run at the same time. Each holds its file in memory several times over.
 static IMPORTS: Semaphore = Semaphore::const_new(2);
+
+/// Attempts to commit an import while the leader changes.
+const WRITE_ATTEMPTS: u32 = 4;
 
 type Progress = watch::Sender<ImportProgress>;
 
@@ -83,9 +86,15 @@ async fn import(
     progress.send_replace(ImportProgress::Writing);
     let audit = AuditEvent::new("local_user.import", "local_user")
         .after(json!({ "added": report.added, "changed": report.changed }));
-    let committed = api.commit(&caller.into(), command, audit).await?;
-    let state = api.read(ReadLevel::Linearizable).await?;
-    disconnect_all(api, customers::session_ids(&state, suspended).await?).await?;
+    let (actor, mut attempts) = (caller.into(), 1..WRITE_ATTEMPTS);
+    let committed = loop {
+        match api.commit(&actor, command.clone(), audit.clone()).await {
+            // Nothing was written. On busy nodes, an entry this large can itself cause the election.
+            Err(WriteError::Failed(ApiError::NoLeader { .. })) if attempts.next().is_some() => {}
+            outcome => break outcome?,
+        }
+    };
+    disconnect_suspended(api, suspended).await?;
     Ok(Enveloped(report, Meta::at(committed.revision)))
 }
 
