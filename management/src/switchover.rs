@@ -22,8 +22,10 @@ pub async fn switch(
     to: Option<NodeId>,
 ) -> Result<peer::Failover, ApiError> {
     let store = &member.context.store;
-    let leader = store.status().borrow().leader.filter(|_| store.has_leader());
-    let leader = leader.ok_or(ApiError::NoLeader { retry_after_s: 1 })?;
+    // Release the status before `has_leader` reads it too: a writer that waits between the two would block both.
+    let leader = store.status().borrow().leader;
+    let leader =
+        leader.filter(|_| store.has_leader()).ok_or(ApiError::NoLeader { retry_after_s: 1 })?;
     if leader == member.context.me {
         return member.manager.switch(group, to, MoveReason::Operator).await.map_err(|e| match e {
             SwitchError::NotLeader => ApiError::NoLeader { retry_after_s: 1 },
