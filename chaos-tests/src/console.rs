@@ -204,10 +204,14 @@ impl Site {
         self.lab.subscribers.probe(false);
         self.lab.subscribers.connect(UNKNOWN_USER);
         listed?;
-        self.browser.follow("Overview").await?;
-        let page = self.browser.page_text().await?;
-        ensure!(!page.contains("Set up this cluster"), "the steps are still shown");
-        Ok(String::new())
+        // A node caches the overview for a second.
+        eventually("the steps disappear", TIMEOUT, || async {
+            self.browser.follow("Overview").await?;
+            let page = self.browser.page_text().await?;
+            ensure!(!page.contains("Set up this cluster"), "they are still shown");
+            Ok(String::new())
+        })
+        .await
     }
 
     /// Searches for a subscriber with the search box that every page has.

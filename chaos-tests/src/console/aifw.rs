@@ -37,13 +37,20 @@ pub(super) async fn moves_group(lab: &Lab) -> Result<String> {
         })
         .await?;
         call(node, Method::POST, action).await?;
-        let is_active = lab.cluster.owner().await? == node;
-        ensure!(is_active == (action == "promote"), "{action} did not move {GROUP}");
-        let status = get("status").await?;
-        ensure!(status["role"] == role && status["peer_reachable"] == true, "{status}");
-        let (addresses, history) = (get("carp").await?, get("failover-history").await?);
-        ensure!(addresses[0]["status"] == address, "{addresses}");
-        ensure!(history[0]["to_role"] == role && history[0]["cause"] == "operator", "{history}");
+        eventually("the pages show the move", TIMEOUT, || async {
+            let is_active = lab.cluster.owner().await? == node;
+            ensure!(is_active == (action == "promote"), "{action} did not move {GROUP}");
+            let status = get("status").await?;
+            ensure!(status["role"] == role && status["peer_reachable"] == true, "{status}");
+            let (addresses, history) = (get("carp").await?, get("failover-history").await?);
+            ensure!(addresses[0]["status"] == address, "{addresses}");
+            ensure!(
+                history[0]["to_role"] == role && history[0]["cause"] == "operator",
+                "{history}"
+            );
+            Ok(())
+        })
+        .await?;
     }
     let nodes = get("nodes").await?;
     ensure!(nodes[node.0]["role"] == "primary" && nodes[2].is_null(), "{nodes}");

@@ -61,7 +61,8 @@ impl Site {
         for part in ["555 01", &mac_of(NEWCOMER).to_string()[9..]] {
             browser.follow("Overview").await?;
             self.search(part).await?;
-            browser.wait_for_text(&with_markup(&user_name(NEWCOMER))).await?;
+            let name = with_markup(&user_name(NEWCOMER));
+            browser.wait_for_text(&format!("{name} has been online")).await?;
         }
         browser.follow("Edit customer").await?;
         browser.submit(&[("Note", &with_markup("note"))]).await?;
