@@ -206,8 +206,12 @@ impl DhcpAccess {
         // The customer record applies only to clients without an existing session.
         let user =
             session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
-        let known =
-            pool_choice::Known { host, grant, session: session.map(|session| &**session), user };
+        let known = pool_choice::ClientContext {
+            host,
+            grant,
+            session: session.map(|session| &**session),
+            user,
+        };
         let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
         let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
         else {

@@ -161,7 +161,8 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let known = super::pool_choice::Known { host: from, grant, session: None, user: None };
+        let known =
+            super::pool_choice::ClientContext { host: from, grant, session: None, user: None };
         let candidates = super::pool_choice::candidates(state, wire.group, known);
         let pools = || candidates.iter().copied().filter(|pool| !pool.is_routed());
         let preferred = grant

@@ -7,9 +7,9 @@ use model::{
 };
 use raft_store::State;
 
-/// What is known of a client.
+/// A client's line, RADIUS reply, session and customer record, which together select its pool.
 #[derive(Clone, Copy)]
-pub(super) struct Known<'a> {
+pub(super) struct ClientContext<'a> {
     pub(super) host: Attachment,
     pub(super) grant: Option<&'a Grant>,
     pub(super) session: Option<&'a Session>,
@@ -21,7 +21,7 @@ pub(super) struct Known<'a> {
 pub(super) fn candidates<'a>(
     state: &'a State,
     group: GroupId,
-    Known { host, grant, user, .. }: Known<'_>,
+    ClientContext { host, grant, user, .. }: ClientContext<'_>,
 ) -> Vec<&'a Pool> {
     let (scope, authorisation) =
         ((group, GroupService::Dhcp), grant.map(|grant| &grant.authorisation));
@@ -47,11 +47,11 @@ pub(super) fn candidates<'a>(
 pub(super) fn for_client<'a>(
     state: &'a State,
     group: GroupId,
-    known: Known<'_>,
+    known: ClientContext<'_>,
     payload: &[u8],
     fits: impl Fn(&&'a Pool) -> bool,
 ) -> Option<&'a Pool> {
-    let Known { host, grant, session, user } = known;
+    let ClientContext { host, grant, session, user } = known;
     let fits =
         |pool: &&'a Pool| (pool.group, pool.service) == (group, GroupService::Dhcp) && fits(pool);
     let pools = || candidates(state, group, known).into_iter().filter(fits).collect::<Vec<_>>();
@@ -70,7 +70,7 @@ pub(super) fn for_client<'a>(
         .or_else(|| of_address(user?.address));
     // The named pools may not fit the relay agent through which the client asks.
     preferred.filter(fits).or_else(|| choose(state, &pools(), payload)).or_else(|| {
-        let defaults = candidates(state, group, Known { grant: None, user: None, ..known });
+        let defaults = candidates(state, group, ClientContext { grant: None, user: None, ..known });
         choose(state, &defaults.into_iter().filter(fits).collect::<Vec<_>>(), payload)
     })
 }
