@@ -51,7 +51,7 @@ const SHAPERS: [&str; DATA_NODES] = ["policer", "htb"];
 /// Leading bytes of the private pool and of its public CGNAT range.
 const PRIVATE_NET: &[u8] = &[100, 66];
 const PUBLIC_NET: &[u8] = &[203, 0, 113];
-const PRIVATE_POOL: &str = "private";
+pub(crate) const PRIVATE_POOL: &str = "private";
 const PUBLIC_RANGE: &str = "203.0.113.8-203.0.113.9";
 const PORTS_PER_BLOCK: u32 = 1024;
 
@@ -76,9 +76,9 @@ struct Site {
     blocks: BTreeMap<usize, NatBlock>,
     /// IPv6 addresses of each subscriber, as first seen.
     ipv6: Vec<Addresses>,
-    dhclient6: Option<dhclient6::Dhclient6>,
-    /// DHCP relay agent for the clients behind a router.
-    relay: Option<relayed::Relay>,
+    dhclient6: Vec<(dhclient6::Dhclient6, &'static str)>,
+    /// DHCP relay agents for the clients behind a router.
+    relays: Vec<relayed::Relay>,
     host6: Option<host6::Host6>,
 }
 
@@ -121,8 +121,8 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
         routing: None,
         blocks: BTreeMap::new(),
         ipv6: Vec::new(),
-        dhclient6: None,
-        relay: None,
+        dhclient6: Vec::new(),
+        relays: Vec::new(),
         host6: None,
     };
 

@@ -98,6 +98,15 @@ static __always_inline bool is_dhcp_request(struct iphdr *ip, void *end)
 	return (void *)(udp + 1) <= end && udp->dest == bpf_htons(DHCP_SERVER_PORT);
 }
 
+/* Whether a relay agent sends this to a DHCPv6 server, which it may know by a global address. */
+static __always_inline bool is_relayed6(struct ipv6hdr *ip, void *end)
+{
+	struct udphdr *udp = (void *)(ip + 1);
+
+	return ip->nexthdr == IPPROTO_UDP && (void *)(udp + 1) <= end && udp->dest == bpf_htons(DHCP6_SERVER_PORT) &&
+	       udp->source == udp->dest;
+}
+
 /*
  * Whether the daemon handles this IPv6 packet: neighbour discovery, echo request or DHCPv6, without extension
  * headers.
@@ -384,6 +393,8 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 
 		if ((void *)(ip6 + 1) > end || ip6->version != 6)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
+		if (!key.sid && is_relayed6(ip6, end))
+			return set_verdict(packet, control(packet, &port));
 		if (stays_on_link(&ip6->daddr))
 			return set_verdict(packet, is_control6(ip6, end) ? control(packet, &port) :
 								       drop_xdp(DROP_LINK_LOCAL));

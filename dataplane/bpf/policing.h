@@ -80,6 +80,19 @@ struct dhcp_packet {
 	__u8 option_value;
 };
 
+/* The start of a DHCPv6 relay message, RFC 8415 section 9. */
+struct relay6_packet {
+	struct ipv6hdr ip;
+	struct udphdr udp;
+	__u8 type;
+	__u8 hop_count;
+	__u8 link[16];
+	__u8 peer[16];
+};
+
+#define DHCP6_RELAY_FORWARD 12
+#define ADDRESS6_TAIL_AT (16 - ETH_ALEN)
+
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, CONTROL_KINDS);
@@ -148,6 +161,20 @@ static __always_inline __u32 classify_dhcp(struct dhcp_packet *dhcp, void *end, 
 	return CONTROL_DHCP;
 }
 
+/*
+ * If a router has relayed this DHCPv6 message, the end of the client's address stands for the host. A lightweight relay
+ * agent (RFC 6221) keeps the client's source address and MAC address.
+ */
+static __always_inline bool take_relayed_host(struct relay6_packet *relay, void *end, struct up_key *host)
+{
+	if ((void *)(relay->peer + sizeof(relay->peer)) > end || relay->ip.nexthdr != IPPROTO_UDP ||
+	    relay->type != DHCP6_RELAY_FORWARD ||
+	    same_mac(relay->peer + ADDRESS6_TAIL_AT, relay->ip.saddr.in6_u.u6_addr8 + ADDRESS6_TAIL_AT))
+		return false;
+	copy_mac(host->mac, relay->peer + ADDRESS6_TAIL_AT);
+	return true;
+}
+
 /* Returns the kind of a control frame, and completes `host` to the key of the session that the frame claims. */
 static __always_inline __u32 classify(void *payload, void *end, __u16 type, struct up_key *host)
 {
@@ -177,6 +204,8 @@ static __always_inline __u32 classify(void *payload, void *end, __u16 type, stru
 	}
 	if (type == ETH_P_IP)
 		return classify_dhcp(payload, end, host);
+	if (take_relayed_host(payload, end, host))
+		return CONTROL_DHCPV6;
 	address = bpf_map_lookup_elem(&ipv6_hosts, host);
 	if (address)
 		host->address = *address;

@@ -347,6 +347,10 @@ impl Command {
             Self::PutPool(pool) if pool.nat.as_ref().is_some_and(|nat| nat.extra_blocks > 0) => {
                 LEVEL_EXTRA_BLOCKS
             }
+            Self::PutPool(pool) if pool.is_routed() && pool.ipv6.is_some() => LEVEL_RELAYED_IPV6,
+            Self::EditPool { pool, .. } if pool.is_routed() && pool.ipv6.is_some() => {
+                LEVEL_RELAYED_IPV6
+            }
             Self::PutPool(pool) if pool.is_routed() => LEVEL_ROUTED,
             Self::PutPool(pool) if pool.ipv6.is_some() => LEVEL_ACCESS,
             Self::PutPool(pool) if pool.reservations.is_empty() => 0,

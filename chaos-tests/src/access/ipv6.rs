@@ -58,14 +58,15 @@ impl Site {
             let found = self.spoofed(range.start).await;
             checks.note(SECTION, &format!("spoofed sources are dropped: {service}"), found);
         }
-        let host = self.clients.iter().find(|host| !host.is_routed);
-        let host = host.filter(|_| is_installed("dhclient"));
-        let Some(host) = host else {
-            return checks.skip(SECTION, "dhclient -6", "no DHCPv4 client host is available");
-        };
-        match Dhclient6::start(host.namespace()) {
-            Ok(client) => self.dhclient6 = Some(client),
-            Err(error) => checks.note(SECTION, "dhclient -6 starts", Err(error)),
+        for (is_routed, path) in [(false, "directly"), (true, "through dhcrelay")] {
+            let host = self.clients.iter().find(|host| host.is_routed == is_routed);
+            let name = format!("dhclient -6 starts {path}");
+            match host.filter(|_| is_installed("dhclient")).map(|h| Dhclient6::start(h.namespace()))
+            {
+                Some(Ok(client)) => self.dhclient6.push((client, path)),
+                Some(Err(error)) => checks.note(SECTION, &name, Err(error)),
+                None => checks.skip(SECTION, &name, "no DHCPv4 client host is available"),
+            }
         }
         self.check_dhclient6(checks, "after connecting").await;
     }
@@ -170,13 +171,14 @@ impl Site {
 
     /// Checks that `dhclient -6` binds or renews, and that its delegated prefix reaches the target.
     async fn check_dhclient6(&self, checks: &mut Checks, when: &str) {
-        let Some(client) = &self.dhclient6 else { return };
-        let before = client.answers();
-        let found = eventually("dhclient has leases and can ping", RENEW, || async {
-            ensure!(client.answers() > before, "no reply; events: {:?}", client.events());
-            client.ping()
-        });
-        let name = format!("dhclient -6 has an address and a routed prefix: {when}");
-        checks.note(SECTION, &name, found.await);
+        let before: Vec<_> = self.dhclient6.iter().map(|(client, _)| client.answers()).collect();
+        for ((client, path), before) in self.dhclient6.iter().zip(before) {
+            let found = eventually("dhclient has leases and can ping", RENEW, || async {
+                ensure!(client.answers() > before, "no reply; events: {:?}", client.events());
+                client.ping()
+            });
+            let name = format!("dhclient -6 has an address and a routed prefix {path}: {when}");
+            checks.note(SECTION, &name, found.await);
+        }
     }
 }

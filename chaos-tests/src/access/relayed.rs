@@ -1,11 +1,12 @@
-//! DHCP clients behind a router with ISC's relay agent. They go through the same checks as directly attached clients.
+//! DHCP and DHCPv6 clients behind a router with ISC's relay agent. They go through the same checks as directly attached clients.
 
 use super::checks::Checks;
 use super::clients::{Program, RealClient, inside, is_installed};
 use super::dhcp::TestClient;
 use super::{LEASE_S, Site};
 use crate::lab::cluster::GROUP;
-use crate::lab::topology::WORK_DIR;
+use crate::lab::netns::{ip_batch, run};
+use crate::lab::topology::{VRID, WORK_DIR};
 use anyhow::{Context as _, Result};
 use api::types::config::{CommitRequest, SetRequest};
 use model::MacAddr;
@@ -24,6 +25,8 @@ const OUTSIDE: Ipv4Addr = Ipv4Addr::new(100, 65, 200, 1);
 const GATEWAY: &str = "100.65.0.1";
 /// The router's LAN.
 const NET: &str = "100.70.0";
+const NET6: &str = "2001:db8:0:6f";
+const DELEGATED: &str = "2001:db8:7f00::/40";
 const CLIENTS: [(Program, &str, u8); 2] =
     [(Program::Dhclient, "routed-dhclient", 1), (Program::Udhcpc, "routed-udhcpc", 2)];
 
@@ -38,12 +41,29 @@ impl Drop for Relay {
 }
 
 impl Relay {
-    fn start(ns: &str) -> Result<Self> {
-        let out = File::create(Path::new(WORK_DIR).join(AGENT))?;
+    fn start(ns: &str, family: &str, options: &[&str]) -> Result<Self> {
+        let out = File::create(Path::new(WORK_DIR).join(format!("{AGENT}{family}")))?;
         let mut command = inside(ns);
-        command.args([AGENT, "-4", "-d", "--no-pid", "-a", "-id", "lan", "-iu", "acc", GATEWAY]);
+        command.args([AGENT, family, "-d", "--no-pid"]).args(options);
         let command = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
         command.spawn().map(Self).context("cannot start dhcrelay")
+    }
+
+    /// Gives the router and one client their IPv6 routes, and starts the DHCPv6 relay agent.
+    fn start6(router: &str, (client, mac): (&str, MacAddr)) -> Result<Self> {
+        let gateway = MacAddr::virtual_router(VRID).link_local();
+        let net = format!("--net=/run/netns/{router}");
+        run("nsenter", &[&net, "sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/all/forwarding"])?;
+        // A real router learns the prefix's route from the replies that it relays; dhcrelay does not.
+        let lines = format!(
+            "addr add {NET6}::1/64 dev lan nodad\naddr add fe80::1/64 dev lan nodad\n\
+             addr add fe80::1/64 dev acc nodad\nroute replace default via {gateway} dev acc\n\
+             route add {DELEGATED} via {} dev lan\n",
+            mac.link_local()
+        );
+        ip_batch(Some(router), &lines)?;
+        ip_batch(Some(client), "route add default via fe80::1 dev acc\n")?;
+        Self::start(router, "-6", &["-I", "-l", "lan", "-u", "acc"])
     }
 }
 
@@ -61,6 +81,7 @@ impl Site {
             "group": GROUP, "service": "dhcp", "range": format!("{NET}.10-{NET}.250"),
             "prefix_len": 24, "gateway": format!("{NET}.1"), "lease_s": LEASE_S,
             "relays": {format!("{NET}.1"): {"interface": "port1", "mac": MAC.to_string()}},
+            "ipv6": {"addresses": format!("{NET6}::1:0/112"), "delegated": DELEGATED},
         });
         let set = SetRequest { path: "pools.behind".into(), value: pool };
         let cluster = &self.lab.cluster;
@@ -70,10 +91,17 @@ impl Site {
         let topology = cluster.topology();
         let (outside, inside) = (format!("{OUTSIDE}/16"), format!("{NET}.1/24"));
         let router = topology.add_router("router", MAC, [&outside, &inside, GATEWAY])?;
-        self.relay = Some(Relay::start(&router)?);
+        self.relays.push(Relay::start(
+            &router,
+            "-4",
+            &["-a", "-id", "lan", "-iu", "acc", GATEWAY],
+        )?);
         for (program, name, n) in CLIENTS {
             let mac = MacAddr([0x02, 0x75, 0, 0, 1, n]);
             let ns = topology.add_behind(&router, name, mac)?;
+            if program == Program::Dhclient {
+                self.relays.push(Relay::start6(&router, (&ns, mac))?);
+            }
             let client = RealClient::start_in(ns, program, name, mac)?;
             self.clients.push(TestClient::new(client, true));
         }

@@ -42,6 +42,14 @@ fn dhcp(on: Encap, src: MacAddr, client: MacAddr, message_type: u8) -> Vec<u8> {
     on.data(VMAC, src, &ipv4(UDP, ADDRESS, GATEWAY, &datagram))
 }
 
+/// Returns a DHCPv6 message that a router relays for `client` to a global address.
+fn relay_forward(on: Encap, client: MacAddr) -> Vec<u8> {
+    let global = |host| (Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, host), 547);
+    let mut packet = udp6(global(2), global(1), 12 << 24, 40);
+    packet[66..82].copy_from_slice(&client.link_local().octets());
+    on.data(VMAC, ROUTER_MAC, &packet)
+}
+
 /// Returns a control frame that claims the session with [`SID`] or [`ADDRESS`].
 fn frame(kind: ControlKind, on: Encap, src: MacAddr) -> Vec<u8> {
     let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
@@ -129,9 +137,10 @@ fn a_flood_of_each_kind_is_limited_and_reported_and_spares_other_lines() {
 fn one_host_cannot_use_up_the_limit_of_a_shared_vlan_or_of_its_relay() {
     run_nft_optional("copp-host", Setup::default(), async |lab: &mut Lab| {
         let daemon = Daemon::start(lab);
-        let senders: [fn(MacAddr) -> Vec<u8>; 2] = [
+        let senders: [fn(MacAddr) -> Vec<u8>; 3] = [
             |host| frame(ControlKind::Padi, line(100, 0), host),
             |host| dhcp(line(100, 0), ROUTER_MAC, host, 1),
+            |host| relay_forward(line(100, 0), host),
         ];
         for from in senders {
             let passed = daemon.passed(lab, (0..FLOOD).map(|_| from(CLIENT_MAC))).await;

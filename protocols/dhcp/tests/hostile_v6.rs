@@ -30,6 +30,7 @@ fn link() -> LinkConfig {
         dns: vec![Ipv6Addr::LOCALHOST],
         domain: "isp.example".to_owned(),
         rapid_commit: true,
+        is_routed: false,
         signer: None,
         captive_portal: String::new(),
     }

@@ -84,6 +84,7 @@ impl Sim {
             dns: vec![],
             domain: String::new(),
             rapid_commit: true,
+            is_routed: false,
             signer: None,
             captive_portal: String::new(),
         };

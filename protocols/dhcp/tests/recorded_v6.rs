@@ -70,6 +70,7 @@ fn setup(case: &Path) -> LinkConfig {
         dns: vec!["2001:db8::53".parse().unwrap(), "2001:db8::54".parse().unwrap()],
         domain: "isp.example".to_owned(),
         rapid_commit: true,
+        is_routed: false,
         signer: None,
         captive_portal: String::new(),
     };

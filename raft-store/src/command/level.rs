@@ -94,3 +94,6 @@ pub const LEVEL_PLANS: u32 = 9;
 
 /// IPv6 neighbours, networks and static routes in the configuration, and exceptions in stored blocklists.
 pub const LEVEL_IPV6_ROUTING: u32 = 9;
+
+/// Level that adds IPv6 to pools behind relay agents.
+pub(crate) const LEVEL_RELAYED_IPV6: u32 = 9;

@@ -100,8 +100,9 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
 
 /// Validates a pool's DHCP relay agents.
 fn check_relays(pool: &Pool) -> Result<(), Refusal> {
-    if pool.is_routed() && (pool.service != GroupService::Dhcp || pool.ipv6.is_some()) {
-        return invalid("only a DHCP pool without IPv6 can lie behind routers");
+    let has_links = pool.ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some());
+    if pool.is_routed() && (pool.service != GroupService::Dhcp || has_links) {
+        return invalid("only a DHCP pool without IPv6 link prefixes can be behind routers");
     }
     if pool.relays.len() > LIST_MAX {
         return invalid(format!("a pool has at most {LIST_MAX} relay agents"));

@@ -294,8 +294,8 @@ fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
         };
         let problem = if pool.service != GroupService::Dhcp {
             "only a DHCP pool can have relay agents"
-        } else if pool.ipv6.is_some() {
-            "a pool with relay agents cannot have IPv6"
+        } else if pool.ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()) {
+            "the routers advertise the link's prefix themselves: remove ipv6.links, and use ipv6.addresses or ipv6.delegated"
         } else if pool.relays.keys().any(|address| pool.range.contains(*address)) {
             "a relay agent's address is inside the range and could be leased to a client"
         } else if !pools.iter().any(is_transit) {
@@ -464,6 +464,9 @@ mod tests {
         let at = |rest: &str| format!("pools.village.relays.{rest}");
         let want = [at("\"100.65.8.2\".interface"), at("\"100.65.8.3\".mac"), at("here")].to_vec();
         assert_eq!(paths(&wrong), want);
+        tree["pools"]["village"]["ipv6"] = json!({"links": "2001:db8:100::/40"});
+        assert_eq!(paths(&tree), ["pools.village.relays"]);
+        tree["pools"]["village"]["ipv6"] = json!({"delegated": "2001:db8:100::/40"});
         tree["pools"]["home"]["relays"] = json!({"100.64.0.1": router});
         assert_eq!(paths(&tree), ["pools.home.relays"], "PPPoE cannot be relayed");
     }

@@ -256,6 +256,11 @@ impl Engine {
             return self.counters.add("pppoe_drop", NO_QUORUM);
         }
         if let Some(ipv6) = &mut self.ipv6
+            && ipv6.on_router_frame(&mut self.wire, from, &frame, state, now)
+        {
+            return;
+        }
+        if let Some(ipv6) = &mut self.ipv6
             && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
         {
             return ipv6.on_packet(&mut self.wire, &incoming, state, now);

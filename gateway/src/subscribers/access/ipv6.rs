@@ -7,6 +7,7 @@
 mod core;
 mod presence;
 mod reconfigure;
+mod relayed;
 mod settings;
 mod successor;
 
@@ -22,7 +23,8 @@ use crate::subscribers::proposer::OpOutcome;
 use dhcp::nd::{self, Advertiser};
 use dhcp::v6::wire::{IaKind, Message, MessageType, SERVER_PORT};
 use dhcp::v6::{
-    Action, Binding, Commit, Datagram, Holding, Lease, Leases, Outcome, Server, accepts_reconfigure,
+    Action, Binding, Commit, Datagram, Holding, Lease, Leases, Outcome, Relayed, Server,
+    accepts_reconfigure,
 };
 use dhcp::{ClientKey, Token};
 use ether::{Frame, Ipv6, Udp6, ethertype, ip_protocol};
@@ -53,6 +55,8 @@ const LINK_PREFERRED_S: u32 = 2700;
 pub(super) struct SubscriberPacket<'a> {
     /// The sender's session.
     pub(super) session: &'a Session,
+    /// The frame's sender: the subscriber, or its router.
+    from: Attachment,
     /// Whether the frame's outer tag was an S-tag.
     pub(super) s_tag: bool,
     /// The packet, starting at the IPv6 header.
@@ -82,8 +86,8 @@ impl<'a> SubscriberPacket<'a> {
             }
             _other => return None,
         };
-        let is_valid = session.attachment == from && session.ipv6.is_some();
-        is_valid.then_some(Self { session, s_tag: frame.s_tag, packet })
+        let is_valid = session.station() == from && session.ipv6.is_some();
+        is_valid.then_some(Self { session, from, s_tag: frame.s_tag, packet })
     }
 }
 
@@ -201,11 +205,14 @@ pub(crate) fn is_served(group: &Group, state: &State) -> bool {
     state.pools().any(|pool| pool.group == group.id && pool.ipv6.is_some())
 }
 
-/// Returns whether the subscriber gets advertisements. A PPP link needs IPv6CP to be open.
+/// Returns whether the subscriber gets advertisements. A PPP link needs IPv6CP to be open, and a routed
+/// subscriber gets them from its own router.
 fn gets_advertisements(session: &Session) -> bool {
     session.ipv6.as_ref().is_some_and(|ipv6| match session.kind {
         SessionKind::Pppoe(_) => ipv6.interface_id.is_some(),
-        SessionKind::Dhcp(_) | SessionKind::Static(_) => session.attachment.is_known(),
+        SessionKind::Dhcp(_) | SessionKind::Static(_) => {
+            session.attachment.is_known() && session.station() == session.attachment
+        }
     })
 }
 
@@ -284,8 +291,11 @@ impl Ipv6Access {
             Ok(_) => return self.counters.add("ipv6_drop", "not_dhcp"),
             Err(error) => return self.counters.add("ipv6_drop", error.label()),
         };
+        if !relayed::is_server(udp.dst, wire, state) {
+            return self.counters.add("dhcpv6_drop", "other_server");
+        }
         let mut cfg = self.link_config(Some(incoming.session), pool, state);
-        if MessageType::of(udp.payload) == Some(MessageType::Confirm) {
+        if Relayed::decode(udp.payload).is_ok_and(|all| all.message.kind == MessageType::Confirm) {
             // Only the session's own address is valid on this link.
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
@@ -299,7 +309,7 @@ impl Ipv6Access {
             cfg.preferred_s = cfg.preferred_s.min(cfg.valid_s);
         }
         let view = LeaseView { state, session: incoming.session };
-        let from = incoming.session.attachment;
+        let from = incoming.from;
         let datagram = Datagram { from, src: udp.src, dst: udp.dst, payload: udp.payload };
         let server = self.servers.entry(pool.name.clone()).or_default();
         let actions = server.on_message(&view, &datagram, now, &cfg);
@@ -319,14 +329,18 @@ impl Ipv6Access {
             match action {
                 Action::Reply { to, payload } => {
                     let packet = Udp6 {
-                        src: wire.vmac.link_local(),
+                        src: if to.server.is_multicast() {
+                            wire.vmac.link_local()
+                        } else {
+                            to.server
+                        },
                         dst: to.ip,
                         src_port: SERVER_PORT,
                         dst_port: to.port,
                         hop_limit: HOP_LIMIT,
                         payload: &payload,
                     };
-                    send(wire, session, s_tag, &packet.emit());
+                    send_to(wire, session, to.attachment, s_tag, &packet.emit());
                 }
                 Action::Commit { token, request } => {
                     let pool_name = pool.name.clone();
@@ -558,7 +572,11 @@ pub(super) fn probe_host(wire: &mut Wire, to: Attachment, s_tag: bool, address: 
 
 /// Sends an IPv6 packet to a subscriber as link-layer unicast. RFC 6085.
 fn send(wire: &mut Wire, session: &Session, s_tag: bool, packet: &[u8]) {
-    let to = session.attachment;
+    send_to(wire, session, session.station(), s_tag, packet);
+}
+
+/// Like [`send`], through one of the subscriber's routers.
+fn send_to(wire: &mut Wire, session: &Session, to: Attachment, s_tag: bool, packet: &[u8]) {
     if let SessionKind::Pppoe(pppoe) = &session.kind {
         let ppp = [&PPP_IPV6, packet].concat();
         let payload = pppoe::emit_session(pppoe.sid, &ppp);

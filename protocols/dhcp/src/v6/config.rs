@@ -12,6 +12,8 @@ pub struct LinkConfig {
     pub server_id: Vec<u8>,
     /// The on-link prefix. Without one, CONFIRM is not answered.
     pub on_link: Option<Ipv6Net>,
+    /// Whether the link is behind trusted relay agents, whose own addresses need not be in `on_link`.
+    pub is_routed: bool,
     /// Address pool; `None` disables address assignment.
     pub addresses: Option<Pool>,
     /// Prefix pool; `None` disables prefix delegation.

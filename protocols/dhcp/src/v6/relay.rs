@@ -2,6 +2,7 @@
 
 use super::WireError;
 use super::wire::{Message, Options, code};
+use model::MacAddr;
 use std::net::Ipv6Addr;
 
 /// Maximum number of relay agents between client and server. RFC 8415 §7.6, `HOP_COUNT_LIMIT`.
@@ -10,6 +11,8 @@ pub(crate) const RELAYS_MAX: usize = 8;
 const RELAY_FORWARD: u8 = 12;
 const RELAY_REPLY: u8 = 13;
 const HEADER_OCTETS: usize = 34;
+/// The hardware type of Ethernet, RFC 826.
+const ETHERNET: u8 = 1;
 
 /// The encapsulation that one relay agent adds, in either direction. RFC 8415 §9.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +108,31 @@ impl Relayed {
         let option = |code| relay.options.get(code).unwrap_or_default().to_vec();
         let (interface_id, remote_id) = (option(code::INTERFACE_ID), option(code::REMOTE_ID));
         RelayInfo { interface_id, remote_id }
+    }
+
+    /// Returns the MAC addresses that a relayed client may have, the most reliable first.
+    ///
+    /// The first-hop relay agent's statement (RFC 6939) is final. Without one, the client's link-local address and its
+    /// DUID may each contain a MAC address.
+    #[must_use]
+    pub fn client_macs(&self) -> Vec<MacAddr> {
+        let Some(first_hop) = self.relays.last() else { return vec![] };
+        let mac = |octets: &[u8]| octets.try_into().ok().map(MacAddr);
+        if let Some(stated) = first_hop.options.get(code::CLIENT_LINK_LAYER) {
+            return stated.strip_prefix(&[0, ETHERNET]).and_then(mac).into_iter().collect();
+        }
+        let of_address = match first_hop.peer.octets() {
+            [.., a, b, c, 0xff, 0xfe, d, e, f] => Some(MacAddr([a ^ 0x02, b, c, d, e, f])),
+            _other => None,
+        };
+        // RFC 8415 §11.2 and §11.4.
+        let of_duid = match self.message.options.get(code::CLIENT_ID) {
+            Some([0, 1, 0, ETHERNET, _, _, _, _, rest @ ..] | [0, 3, 0, ETHERNET, rest @ ..]) => {
+                mac(rest)
+            }
+            Some(_) | None => None,
+        };
+        of_address.into_iter().chain(of_duid).collect()
     }
 
     /// Returns the link address from the relay agent nearest to the client that supplies one.

@@ -21,6 +21,8 @@ pub struct Destination {
     pub ip: Ipv6Addr,
     /// UDP destination port: 546, or 547 at a relay agent.
     pub port: u16,
+    /// The address to which the request was sent.
+    pub server: Ipv6Addr,
 }
 
 /// An identity association with a lease in it.
@@ -117,6 +119,6 @@ fn send(request: &Request, kind: MessageType, options: Options) -> Action {
         })
         .collect();
     let port = if relays.is_empty() { CLIENT_PORT } else { SERVER_PORT };
-    let to = Destination { attachment: request.from, ip: request.src, port };
+    let to = Destination { attachment: request.from, ip: request.src, port, server: request.dst };
     Action::Reply { to, payload: Relayed { relays, message }.encode_reply() }
 }

@@ -31,6 +31,7 @@ pub(crate) struct Request {
     pub(crate) kind: MessageType,
     pub(crate) from: Attachment,
     pub(crate) src: Ipv6Addr,
+    pub(crate) dst: Ipv6Addr,
     /// The message as received, with its relay encapsulations. The fields below are extracted from it.
     pub(crate) relayed: Relayed,
     /// Its client identifier is the DUID, empty in an INFORMATION-REQUEST without one.
@@ -58,6 +59,7 @@ impl Request {
             return Err(DropReason::Unicast);
         }
         if let (Some(link), Some(on_link)) = (relayed.link(), cfg.on_link)
+            && !cfg.is_routed
             && !on_link.contains(link)
         {
             return Err(DropReason::ForeignRelay(link));
@@ -75,6 +77,7 @@ impl Request {
             kind,
             from: d.from,
             src: d.src,
+            dst: d.dst,
             key: ClientKey { attachment: d.from, client_id },
             relay_info,
             ias,

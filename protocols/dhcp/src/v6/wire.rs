@@ -60,6 +60,8 @@ pub mod code {
     pub const IA_PREFIX: u16 = 26;
     /// The relay agent's identifier for the subscriber, RFC 4649.
     pub const REMOTE_ID: u16 = 37;
+    /// The client's link-layer address as the first relay agent saw it, RFC 6939.
+    pub const CLIENT_LINK_LAYER: u16 = 79;
 }
 
 const HEADER_OCTETS: usize = 4;

@@ -44,9 +44,9 @@ pub(super) fn ops(
                 authorisation: grant
                     .map(|grant| Box::new(grant.authorisation.clone()))
                     .or_else(|| login?.authorisation.clone()),
-                // Relayed pools have no IPv6, even if RADIUS assigns it.
+                // Only a pool with IPv6 says that its routers forward it.
                 ipv6: grant
-                    .filter(|_| router.is_none())
+                    .filter(|_| router.is_none() || pool.ipv6.is_some())
                     .and_then(|grant| grant.ipv6.clone())
                     .map(Box::new),
                 router,

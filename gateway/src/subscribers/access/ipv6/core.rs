@@ -17,12 +17,18 @@ pub(in crate::subscribers::access) fn core_reply(
 ) -> Option<Vec<u8>> {
     let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::IPV6)?;
     let vmac = group.virtual_mac();
-    let cfg = RouterConfig { mac: Some(vmac), ..RouterConfig::new(vmac.link_local()) };
-    let event = nd::Event::Packet(frame.payload);
-    let answer = Advertiser::new(None, 0).step(event, now, &cfg).pop()?;
-    let nd::Action::Send(payload) = answer else { return None };
+    let payload = neighbour_reply(vmac, frame.payload, now)?;
     let (dst, payload) = (frame.src, payload.as_slice());
     Some(Frame { dst, src: vmac, payload, ..frame }.emit())
+}
+
+/// Builds the reply to an IPv6 packet, if that is a neighbour solicitation for the virtual MAC's link-local address.
+pub(super) fn neighbour_reply(vmac: MacAddr, packet: &[u8], now: Tick) -> Option<Vec<u8>> {
+    let cfg = RouterConfig { mac: Some(vmac), ..RouterConfig::new(vmac.link_local()) };
+    match Advertiser::new(None, 0).step(nd::Event::Packet(packet), now, &cfg).pop()? {
+        nd::Action::Send(reply) => Some(reply),
+        nd::Action::Drop(_) => None,
+    }
 }
 
 /// Builds an unsolicited neighbour advertisement for the virtual MAC's link-local address.

@@ -59,6 +59,7 @@ impl Ipv6Access {
         LinkConfig {
             server_id: self.server_id.clone(),
             on_link: parts(Ipv6Use::Address).map(|parts| parts.net),
+            is_routed: session.is_some_and(|session| session.station() != session.attachment),
             addresses: parts(Ipv6Use::Address),
             prefixes: parts(Ipv6Use::Delegated),
             preferred_s: pool.lease_s - pool.lease_s / 5,

@@ -66,6 +66,7 @@ impl Fixture {
             dns: vec!["2001:db8::53".parse().unwrap()],
             domain: "isp.example".to_owned(),
             rapid_commit: true,
+            is_routed: false,
             signer: None,
             captive_portal: String::new(),
         };

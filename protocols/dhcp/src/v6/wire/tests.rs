@@ -100,3 +100,27 @@ fn relay_encapsulation_depth_is_limited() {
     assert_eq!(Relayed::decode(&[12; 34]), Err(WireError::NothingRelayed));
     assert!(matches!(Relayed::decode(&[13; 33]), Err(WireError::Truncated { .. })));
 }
+
+#[test]
+fn a_relayed_client_is_identified_by_the_agent_or_else_by_its_address_and_duid() {
+    let mac = |n| model::MacAddr([2, 0, 0, 0, 0, n]);
+    let (eui64, random) = (mac(2).link_local(), "fe80::1234".parse().unwrap());
+    let with_time: &[u8] = &[0, 1, 0, 1, 9, 9, 9, 9, 2, 0, 0, 0, 0, 3];
+    let without_time: &[u8] = &[0, 3, 0, 1, 2, 0, 0, 0, 0, 4];
+    let rows: [(Option<&[u8]>, _, _, _); 6] = [
+        (Some(&[0, 1, 2, 0, 0, 0, 0, 1]), eui64, with_time, vec![mac(1)]),
+        (Some(&[0, 1, 2]), eui64, with_time, vec![]),
+        (None, eui64, with_time, vec![mac(2), mac(3)]),
+        (None, random, without_time, vec![mac(4)]),
+        (None, random, &without_time[..9], vec![]),
+        (None, random, &[0, 2, 0, 1, 2, 0, 0, 0, 0, 4], vec![]),
+    ];
+    for (stated, peer, duid, want) in rows {
+        let mut message = Message::new(MessageType::Solicit, 1);
+        message.options.push(code::CLIENT_ID, duid);
+        let mut options = Options::default();
+        stated.into_iter().for_each(|stated| options.push(code::CLIENT_LINK_LAYER, stated));
+        let relays = vec![Relay { hop_count: 0, link: Ipv6Addr::UNSPECIFIED, peer, options }];
+        assert_eq!(Relayed { relays, message }.client_macs(), want, "{stated:?} {peer} {duid:?}");
+    }
+}

@@ -3,7 +3,13 @@
 use super::statics::arp;
 use super::*;
 use dataplane::SessionEntry;
-use model::{Line, Relay};
+use dhcp::nd::wire::{Message, Packet};
+use dhcp::v6::Relayed;
+use dhcp::v6::client::{Action, Client, Config, Event};
+use dhcp::v6::wire::{ALL_SERVERS, Options, SERVER_PORT, code};
+use ether::Udp6;
+use model::{Ipv6Net, Line, PoolIpv6, Relay};
+use std::net::Ipv6Addr;
 
 const ROUTER: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
 const SECOND_ROUTER: MacAddr = MacAddr([2, 0, 0, 0, 9, 2]);
@@ -17,7 +23,18 @@ fn fixture() -> Fixture {
     let relay = |mac| Relay { line: Line { port: PORT, vlans: Vlans::NONE }, mac: Some(mac) };
     let second = Ipv4Addr::new(100, 66, 0, 200);
     let relays = [(AGENT, relay(ROUTER)), (second, relay(SECOND_ROUTER))].into();
-    fixture.run(Command::PutPool(Pool { relays, ..pool("behind", GroupService::Dhcp, 66, 10) }));
+    let ipv6 = Some(Box::new(PoolIpv6 {
+        links: None,
+        addresses: super::ipv6::net("2001:db8:0:66::1:0/112"),
+        delegated: super::ipv6::net("2001:db8:7600::/40"),
+        delegated_len: 56,
+        dns: vec![],
+    }));
+    fixture.run(Command::PutPool(Pool {
+        relays,
+        ipv6,
+        ..pool("behind", GroupService::Dhcp, 66, 10)
+    }));
     fixture.take_over();
     fixture
 }
@@ -141,4 +158,123 @@ fn relay_address_gets_no_arp_reply_and_direct_clients_use_their_own_pool() {
     let actions = client.step(dhcp::client::Event::Start, fixture.now);
     dhcp_exchange(&mut fixture, &mut client, actions);
     assert_eq!(client.address().map(|a| a.octets()[1]), Some(65));
+}
+
+fn ipv6_frame(src: MacAddr, payload: &[u8]) -> Vec<u8> {
+    let (dst, vlans) = (group().virtual_mac(), Vlans::NONE);
+    Frame { dst, src, vlans, s_tag: false, ethertype: ethertype::IPV6, payload }.emit()
+}
+
+/// A DHCPv6 relay agent that states its client's MAC address.
+#[derive(Clone, Copy)]
+struct Agent6 {
+    router: MacAddr,
+    client: MacAddr,
+    server: Ipv6Addr,
+}
+
+const AGENT6: Agent6 = Agent6 { router: ROUTER, client: MAC, server: ALL_SERVERS };
+
+impl Agent6 {
+    /// Relays a client's message and returns the replies.
+    fn relay(self, fixture: &mut Fixture, payload: &[u8]) -> Vec<Vec<u8>> {
+        let mut options = Options::default();
+        options.push(code::CLIENT_LINK_LAYER, &[&[0, 1], &self.client.0[..]].concat());
+        let (link, peer) = ("2001:db8:0:66::1".parse().unwrap(), "fe80::77".parse().unwrap());
+        let relays = vec![dhcp::v6::Relay { hop_count: 0, link, peer, options }];
+        let payload = &Relayed { relays, ..Relayed::decode(payload).unwrap() }.encode_forward();
+        let (src, src_port, dst_port) = (self.router.link_local(), SERVER_PORT, SERVER_PORT);
+        let packet = Udp6 { src, dst: self.server, src_port, dst_port, hop_limit: 8, payload };
+        let unwrap = |bytes: Vec<u8>| {
+            let frame = Frame::parse(&bytes).unwrap();
+            let udp = Udp6::parse(frame.payload).unwrap().unwrap();
+            assert_eq!((frame.dst, udp.dst, udp.dst_port), (self.router, src, SERVER_PORT));
+            assert!(self.server.is_multicast() || udp.src == self.server, "from {}", udp.src);
+            Relayed::decode(udp.payload).unwrap().message.encode()
+        };
+        fixture.frame(&ipv6_frame(self.router, &packet.emit())).into_iter().map(unwrap).collect()
+    }
+
+    /// Runs a client until it is silent. Returns the prefix that it has bound.
+    fn lease(
+        self,
+        fixture: &mut Fixture,
+        client: &mut Client,
+        event: Event<'_>,
+    ) -> Option<Ipv6Net> {
+        let mut actions = client.step(event, fixture.now);
+        while let Some(action) = actions.pop() {
+            match action {
+                Action::Send(payload) => {
+                    for reply in self.relay(fixture, &payload) {
+                        actions.extend(client.step(Event::Message(&reply), fixture.now));
+                    }
+                }
+                Action::Bound { address, prefix, .. } => return address.and(prefix),
+                Action::Lost => {}
+            }
+        }
+        None
+    }
+
+    fn start(self, fixture: &mut Fixture) -> (Client, Option<Ipv6Net>) {
+        let mut client = Client::new(Config::new(vec![0, 2, 0, 0, 0, 9, self.client.0[5]]), 7);
+        let prefix = self.lease(fixture, &mut client, Event::Start);
+        (client, prefix)
+    }
+}
+
+#[test]
+fn relayed_clients_get_their_own_prefixes_and_renew_through_the_second_router_after_failover() {
+    let mut fixture = fixture();
+    let neighbour = MacAddr([2, 0, 0, 0, 0, 10]);
+    let addresses = [MAC, neighbour].map(|mac| bound(&mut fixture, mac).address().expect("bound"));
+    let (mut client, prefix) = AGENT6.start(&mut fixture);
+    let server = "2001:db8:0:66::1:1".parse().unwrap();
+    let (_, other) = Agent6 { client: neighbour, server, ..AGENT6 }.start(&mut fixture);
+    for (prefix, address) in [prefix, other].into_iter().zip(addresses) {
+        let session = fixture.state.session_by_ipv6(prefix.expect("bound").address());
+        assert_eq!(session.map(|session| session.address), Some(address));
+    }
+    assert_eq!(fixture.deliver(), Vec::<Vec<u8>>::new(), "no router advertisements");
+
+    fixture.take_over();
+    fixture.now = client.deadline().expect("T1");
+    let second = Agent6 { router: SECOND_ROUTER, ..AGENT6 };
+    assert_eq!(second.lease(&mut fixture, &mut client, Event::Deadline), prefix);
+}
+
+#[test]
+fn relayed_dhcpv6_needs_a_trusted_router_a_session_and_our_address() {
+    let mut fixture = fixture();
+    let address = bound(&mut fixture, MAC).address().expect("bound");
+    let stranger = MacAddr([2, 0, 0, 0, 0, 66]);
+    let agents = [
+        Agent6 { router: stranger, ..AGENT6 },
+        Agent6 { router: MAC, ..AGENT6 },
+        Agent6 { client: stranger, ..AGENT6 },
+        Agent6 { server: "2001:db8:ffff::547".parse().unwrap(), ..AGENT6 },
+    ];
+    for agent in agents {
+        let mut client = Client::new(Config::new(super::ipv6::DUID.to_vec()), 7);
+        let actions = client.step(Event::Start, fixture.now);
+        let [Action::Send(solicit)] = &actions[..] else { panic!("{actions:?}") };
+        assert_eq!(agent.relay(&mut fixture, solicit), Vec::<Vec<u8>>::new());
+    }
+    assert_eq!(count(&fixture, "dhcpv6_drop", "no_session"), 1);
+    assert_eq!(count(&fixture, "dhcpv6_drop", "other_server"), 1);
+    let session = fixture.state.session_by_address(address).unwrap();
+    assert_eq!(session.ipv6.as_ref().map(|ipv6| ipv6.delegated), Some(None));
+}
+
+#[test]
+fn a_trusted_router_resolves_the_ipv6_gateway_without_a_session() {
+    let mut fixture = fixture();
+    let target = group().virtual_mac().link_local();
+    for (src, replies) in [(ROUTER, 1), (MAC, 0)] {
+        let message = Message::NeighborSolicitation { target, mac: Some(src) };
+        let packet = Packet { src: src.link_local(), dst: target, message }.encode();
+        assert_eq!(fixture.frame(&ipv6_frame(src, &packet)).len(), replies, "{src}");
+    }
+    assert_eq!(fixture.state.sessions().len(), 0);
 }
