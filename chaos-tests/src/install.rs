@@ -3,6 +3,7 @@
 
 mod host_management;
 mod services;
+mod vpn;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};

@@ -29,6 +29,7 @@ pub mod silence;
 pub mod stalls;
 pub mod subscribers;
 pub mod topology;
+pub(crate) mod vpn;
 pub mod wall_clock;
 pub mod wire;
 

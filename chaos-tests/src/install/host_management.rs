@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 
 /// Required programs and their Debian packages.
-const NEEDED: [(&str, &str); 8] = [
+const NEEDED: [(&str, &str); 12] = [
     ("/usr/sbin/unbound", "unbound"),
     ("/usr/sbin/chronyd", "chrony"),
     ("/usr/bin/dig", "bind9-dnsutils"),
@@ -20,6 +20,10 @@ const NEEDED: [(&str, &str); 8] = [
     ("/usr/sbin/sshd", "openssh-server"),
     ("/usr/lib/frr/frr-reload.py", "frr-pythontools"),
     ("/usr/sbin/charon-systemd", "charon-systemd"),
+    ("/usr/sbin/swanctl", "strongswan-swanctl"),
+    ("/usr/lib/ipsec/plugins/libstrongswan-kernel-libipsec.so", "libcharon-extra-plugins"),
+    ("/usr/bin/wg-quick", "wireguard-tools"),
+    ("/usr/bin/wireguard-go", "wireguard-go"),
 ];
 /// Installs version 1 of a test package and makes a local directory with version 2 the only apt source.
 const SOURCES: &str = r#"set -e

@@ -38,7 +38,7 @@ const PUBLIC: &str = "203.0.113.16/28";
 const UPSTREAM: &str = "dns.lab.example";
 const RECORD: (&str, &str) = ("www.lab.example", "198.51.100.80");
 /// The services that must run on each data node. OSPF follows later.
-const RUNNING: [&str; 5] = ["time", "dns", "bgp", "zebra", "ipsec"];
+const RUNNING: [&str; 4] = ["time", "dns", "bgp", "zebra"];
 
 /// The core router and a resolver behind it, killed on drop.
 pub(super) struct Peers {
@@ -98,14 +98,14 @@ impl Peers {
 }
 
 impl Admin<'_> {
-    fn commit(&self, values: &[(&str, Value)]) -> Result<()> {
+    pub(super) fn commit(&self, values: &[(&str, Value)]) -> Result<()> {
         for (path, value) in values {
             self.request_ok("POST", "system/config/set", &json!({ "path": path, "value": value }))?;
         }
         self.request_ok("POST", "system/config/commit", &json!({})).map(drop)
     }
 
-    fn all_run(&self, names: &[&str]) -> Result<()> {
+    pub(super) fn all_run(&self, names: &[&str]) -> Result<()> {
         let nodes = self.get("services")?["nodes"].take();
         let all = nodes
             .as_array()
@@ -147,29 +147,18 @@ impl Site {
             ("dns", json!({ "enabled": true, "dnssec": false, "forwarding_servers": [format!("10.254.0.254@853#{UPSTREAM}")] })),
             // The machines share the host's clock.
             ("time", json!({ "enabled": true, "clock_discipline": false, "local_stratum": 10 })),
-            ("vpn.address", json!("203.0.113.250")),
         ])?;
-        admin.request_ok(
-            "POST",
-            "vpn/ipsec",
-            &json!({ "remote_addr": "198.51.100.1", "remote_networks": ["192.168.7.0/24"] }),
-        )?;
         until("the services work on both data nodes", TIMEOUT, || {
             admin.all_run(&RUNNING)?;
             nodes.iter().try_for_each(Admin::serves)?;
             ensure!(peers.bgp()?.0 == DATA_NODES, "the router lacks a path");
-            let (bgp, site) = (
-                admin.get("routing/bgp/summary")?,
-                admin.get("vpn/ipsec")?["tunnels"][0]["state"].take(),
-            );
+            let bgp = admin.get("routing/bgp/summary")?;
             ensure!(bgp["neighbors"][0]["state"] == "Established", "{bgp}");
-            ensure!(site["node"].is_string() && site["problem"].is_null(), "{site}");
             Ok(())
         })
         .await?;
-        self.print("NTP, DNS over TLS, BGP and strongSwan run as units");
-        // The units deny the TUN device that the userspace implementations need.
-        self.print("SKIPPED: traffic through WireGuard and IPsec under the units; the labs companions and core test it without systemd");
+        self.print("NTP, DNS over TLS and BGP run as units");
+        self.vpn(admin).await?;
         self.reinstall(&nodes[1], &peers)?;
         flowing(subscribers).await?;
         self.restart_bgp(&peers).await?;

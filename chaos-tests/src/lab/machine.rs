@@ -9,10 +9,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use nix::unistd::{Pid, pivot_root};
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -296,6 +297,11 @@ fn mount_system_dirs(root: &Path) -> Result<()> {
         fs::write(&inside, "")?;
         bind(&Path::new("/dev").join(device), &inside)?;
     }
+    // With Debian's permissions, which the host's node may lack.
+    let tun = root.join("dev/net/tun");
+    fs::create_dir(root.join("dev/net"))?;
+    mknod(&tun, SFlag::S_IFCHR, Mode::empty(), makedev(10, 200))?;
+    fs::set_permissions(tun, fs::Permissions::from_mode(0o666))?;
     // PrivateDevices= does not work without it.
     symlink("pts/ptmx", root.join("dev/ptmx"))?;
     Ok(())

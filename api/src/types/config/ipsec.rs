@@ -18,8 +18,7 @@ const KEY_CHARS_MIN: usize = 16;
 pub struct IpsecConfig {
     /// `false` disables all IPsec tunnels.
     pub enabled: bool,
-    /// Use strongSwan's user-space ESP, for a kernel without ESP support. Requires `/dev/net/tun`, which the packaged
-    /// systemd unit does not allow.
+    /// Use strongSwan's user-space ESP, for a kernel without ESP support.
     #[serde(skip_serializing_if = "super::is_default")]
     pub userspace: bool,
     /// Tunnels, by an ID made of letters, digits, `-` and `_`.

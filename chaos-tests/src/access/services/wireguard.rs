@@ -4,35 +4,19 @@ use super::{Site, TIMEOUT};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::netns::run;
-use crate::lab::topology::{WORK_DIR, node_ns};
+use crate::lab::topology::node_ns;
+use crate::lab::vpn::{CORE, TUNNEL_GATEWAY, VPN_ADDRESS, WireGuardPeer};
 use anyhow::{Result, ensure};
 use api::types::config::{PeerConfig, TunnelConfig};
 use dataplane::boottime_now;
 use serde_json::json;
 
-/// The VPN endpoint address; the core routes it to the group.
-const VPN_ADDRESS: &str = "203.0.113.250";
-/// The gateway's address inside the tunnel.
-const INSIDE: &str = "10.10.0.1";
-const CORE: &str = "--net=/run/netns/tdm-core";
-
 /// A peer that is up. Dropping it takes it down.
 pub(super) struct Peer {
     id: String,
-    file: String,
+    _device: WireGuardPeer,
     /// A subscriber that it reaches through the tunnel.
     subscriber: String,
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        let _ = run("nsenter", &[CORE, "wg-quick", "down", &self.file]);
-    }
-}
-
-fn ping(target: &str) -> Result<()> {
-    run("nsenter", &[CORE, "fping", "-q", "-r", "0", "-t", "300", "-S", "10.10.0.2", target])
-        .map(drop)
 }
 
 impl Peer {
@@ -40,7 +24,7 @@ impl Peer {
     pub(super) async fn is_reachable(&self) -> Result<String> {
         let since = boottime_now();
         until("the peer's ping succeeds", 2 * TIMEOUT, || {
-            ping(INSIDE).and_then(|()| ping(&self.subscriber))
+            WireGuardPeer::ping(TUNNEL_GATEWAY).and_then(|()| WireGuardPeer::ping(&self.subscriber))
         })
         .await?;
         Ok(format!("after {} ms", boottime_now().since(since).as_millis()))
@@ -59,16 +43,16 @@ impl Site {
         self.set("vpn.address", json!(VPN_ADDRESS)).await?;
         let subscriber = self.address_of(&self.client).await?.to_string();
         let split_routes = vec![subscriber.clone()];
-        let tunnel =
-            TunnelConfig { split_routes, ..TunnelConfig::new(format!("{INSIDE}/24"), 51820) };
+        let tunnel = TunnelConfig {
+            split_routes,
+            ..TunnelConfig::new(format!("{TUNNEL_GATEWAY}/24"), 51820)
+        };
         let tunnel = self.cluster.request(async |c| c.create_tunnel(&tunnel).await).await?.id;
         let peer = PeerConfig { name: "laptop".into(), ..PeerConfig::default() };
         let id = self.cluster.request(async |c| c.create_peer(&tunnel, &peer).await).await?.id;
         let files = self.cluster.request(async |c| c.peer_files(&tunnel, &id).await).await?;
-        let file = format!("{WORK_DIR}/tdm-peer.conf");
-        std::fs::write(&file, files.split_tunnel.expose())?;
-        run("nsenter", &[CORE, "wg-quick", "up", &file])?;
-        let peer = Peer { id, file, subscriber };
+        let peer =
+            Peer { id, _device: WireGuardPeer::up(files.split_tunnel.expose())?, subscriber };
         checks.note(
             "vpn",
             "a peer connects with the exported configuration",
@@ -113,7 +97,7 @@ impl Site {
     /// Checks the tunnel after a planned failover, then removes the peer and the tunnel.
     pub(super) async fn check_tunnel_ends(&self, checks: &mut Checks, peer: Peer) {
         let moved = async {
-            until("the peer's ping succeeds", 2 * TIMEOUT, || ping(INSIDE))
+            until("the peer's ping succeeds", 2 * TIMEOUT, || WireGuardPeer::ping(TUNNEL_GATEWAY))
                 .await
                 .and(self.reports_peer().await)
         };
@@ -121,7 +105,7 @@ impl Site {
         let revoked = async {
             self.cluster.request(async |c| c.delete_peer("wg0", &peer.id).await).await?;
             until("the peer loses access", TIMEOUT, || {
-                ensure!(ping(INSIDE).is_err(), "ping succeeded");
+                ensure!(WireGuardPeer::ping(TUNNEL_GATEWAY).is_err(), "ping succeeded");
                 Ok(())
             })
             .await?;
