@@ -308,7 +308,7 @@ static __always_inline struct cached_up *cache_entry_up(struct xdp_md *ctx, cons
 	key.ports = key_ports(ctx, &u);
 	key.line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
 		    (__u64)(class & ~ECN_MASK) << 56;
-	return cache_entry(&flows_up, &key, packet->stamp, changes_state(&u, u.ports[1]));
+	return cache_entry(true, &key, packet->stamp, changes_state(&u, u.ports[1]));
 }
 
 /* Looks up the access port for an interface and outer VLAN; false if there is none. */

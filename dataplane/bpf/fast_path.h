@@ -405,7 +405,7 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6)
 		set_key4(&key, ip);
 	key.ports = key_ports(ctx, &u);
 	key.line = u.protocol;
-	cached = cache_entry(&flows_down, &key, stamp, changes_state(&u, u.ports[0]));
+	cached = cache_entry(false, &key, stamp, changes_state(&u, u.ports[0]));
 	if (!cached)
 		return XDP_PASS;
 	if (!is_valid(&cached->head, stamp)) {

@@ -5,6 +5,10 @@
  * Most packets belong to a flow seen moments ago, and lookups in the large maps miss the CPU caches. An entry is
  * valid for a few ticks, or until the daemon changes a map. The fence and the rate limit are still checked for every
  * packet.
+ *
+ * With many flows, a packet still waits for memory: for its entry, and for its session's counters. The cache is
+ * therefore set-associative, with a directory that is small enough to stay in the CPU cache. It gives the addresses of
+ * both, so that the CPU fetches them at the same time.
  */
 #ifndef TANDEM_FLOW_CACHE_H
 #define TANDEM_FLOW_CACHE_H
@@ -14,11 +18,10 @@
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
 /* Only a miss refreshes a flow and its mapping, so this must stay below all their timeouts. */
 #define CACHE_TICKS 8
-/* Entries that a flow may use. If other flows have taken them all in this tick, it is not cached. */
-#define CACHE_PROBES 3
+#define CACHE_WAYS 16
 #define STAMP_FILLED 0x80000000u
 
-/* Cache entries per CPU and direction. The loader sets it by name. */
+/* Cache entries per CPU and direction, a multiple of CACHE_WAYS. The loader sets it by name. */
 const volatile __u32 known_places = 1024;
 
 /* All packet fields that affect the forwarding decision. */
@@ -67,6 +70,19 @@ struct cached_down {
 };
 
 _Static_assert(sizeof(struct cached_up) == 128 && sizeof(struct cached_down) == 128, "entries must fill exactly two cache lines");
+_Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_offsetof(struct cached_down, session.index),
+	       "cache_entry() reads the index of both");
+
+/* Hints about an entry: some bits of its key's hash, and the low bits of its session's index. */
+struct cache_way {
+	__u16 tag;
+	__u16 index;
+};
+
+/* The directory of CACHE_WAYS entries. Way 0 holds no flow; its tag is the way that was filled last. */
+struct cache_set {
+	struct cache_way ways[CACHE_WAYS];
+};
 
 /*
  * One array holds the entries of all CPUs, which saves the indirection of a per-CPU array. BPF_F_MMAPABLE makes it
@@ -87,6 +103,14 @@ struct {
 	__type(key, __u32);
 	__type(value, struct cached_down);
 } flows_down SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1024 / CACHE_WAYS);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, struct cache_set);
+} sets_up SEC(".maps"), sets_down SEC(".maps");
 
 /* Generation counter that the daemon increments after changing a map. */
 struct {
@@ -132,43 +156,72 @@ static __always_inline void *cache_scratch(void *cache)
 	return head;
 }
 
+/* Returns the way with this tag, or 0. */
+static __always_inline __u32 find_way(const struct cache_set *set, __u16 tag)
+{
+	for (__u32 way = 1; way < CACHE_WAYS; way++)
+		if (set->ways[way].tag == tag)
+			return way;
+	return 0;
+}
+
 /*
  * Returns a flow's entry. Unless it is valid, the caller fills it and then sets the stamp. A packet that changes the
- * flow's state gets the scratch entry, and the next packet must miss too.
+ * flow's state gets the scratch entry, and the next packet must miss too. A new flow replaces the oldest of its set,
+ * unless that was filled in this tick.
  */
-static __always_inline void *cache_entry(void *cache, const struct cache_key *key, __u64 stamp, bool changes_state)
+static __always_inline void *cache_entry(bool is_up, const struct cache_key *key, __u64 stamp, bool changes_state)
 {
 	__u64 hash = mix(mix(key->addresses[0] + key->addresses[2] * GOLDEN, key->addresses[1] + key->addresses[3] * GOLDEN),
 			 key->ports);
-	__u32 first = bpf_get_smp_processor_id() * known_places + 1;
-	struct cache_head *spare = NULL;
+	void *cache = is_up ? (void *)&flows_up : (void *)&flows_down;
+	__u32 sets = known_places / CACHE_WAYS, at, index;
+	struct counters *counters;
+	struct cache_head *head;
+	struct cache_set *set;
+	struct cache_way *hint;
+	__u64 way;
+	__u16 tag;
 
-	for (int i = 0; i < CACHE_PROBES; i++) {
-		struct cache_head *head;
-		__u32 at;
-
-		hash = mix(hash, 0);
-		at = first + ((hash >> 32) * (known_places - 1) >> 32);
-		head = bpf_map_lookup_elem(cache, &at);
-		if (!head)
-			return NULL;
-		/* Fetch the entry's second CPU cache line together with the first. */
-		(void)*(volatile __u8 *)(head + 1);
-		if (!is_valid(head, stamp) || (changes_state && is_same(&head->key, key))) {
-			head->stamp = 0;
-			spare = head;
-			break;
-		}
-		if (is_same(&head->key, key))
-			return head;
-		if (head->stamp != stamp)
-			spare = head;
-	}
-	if (!spare || changes_state)
+	hash = mix(hash, key->line);
+	tag = hash >> 16 | 1;
+	at = bpf_get_smp_processor_id() * sets + ((hash >> 32) * sets >> 32);
+	set = bpf_map_lookup_elem(is_up ? (void *)&sets_up : (void *)&sets_down, &at);
+	if (!set)
+		return NULL;
+	way = find_way(set, tag);
+	if (!way && changes_state)
 		return cache_scratch(cache);
-	spare->stamp = 0;
-	spare->key = *key;
-	return spare;
+	if (!way)
+		way = set->ways[0].tag = set->ways[0].tag % (CACHE_WAYS - 1) + 1;
+	/* Keeps the compiler from dropping the mask. */
+	asm volatile("" : "+r"(way));
+	hint = &set->ways[way & (CACHE_WAYS - 1)];
+	at = at * CACHE_WAYS + way;
+	index = hint->index;
+	head = bpf_map_lookup_elem(cache, &at);
+	counters = bpf_map_lookup_elem(&session_flows, &index);
+	if (!head || !counters)
+		return NULL;
+	/* Start to fetch the counters and the entry's second CPU cache line. */
+	(void)*(volatile __u64 *)(is_up ? &counters->up : &counters->down);
+	index = *(volatile __u32 *)&((struct cached_up *)head)->session.index;
+	if (is_same(&head->key, key)) {
+		if (changes_state) {
+			head->stamp = 0;
+			return cache_scratch(cache);
+		}
+		hint->index = index;
+		if (!is_valid(head, stamp))
+			head->stamp = 0;
+		return head;
+	}
+	if (changes_state || head->stamp == stamp)
+		return cache_scratch(cache);
+	hint->tag = tag;
+	head->stamp = 0;
+	head->key = *key;
+	return head;
 }
 
 #endif

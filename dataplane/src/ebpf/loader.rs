@@ -41,6 +41,8 @@ const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress
 /// Flow cache entries per direction (`bpf/flow_cache.h`): the total, and the minimum and maximum per CPU.
 const FLOWS_MAX: u32 = 1 << 17;
 const FLOWS_PER_CPU: (u32, u32) = (1 << 12, 1 << 16);
+/// Entries in a set of the flow cache, as in `bpf/flow_cache.h`.
+const CACHE_WAYS: u32 = 16;
 
 static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
 
@@ -143,6 +145,8 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         .default_map_pin_directory(&pins)
         .map_max_entries("flows_up", total_entries)
         .map_max_entries("flows_down", total_entries)
+        .map_max_entries("sets_up", total_entries / CACHE_WAYS)
+        .map_max_entries("sets_down", total_entries / CACHE_WAYS)
         .map_max_entries("cpu_queues", cpus)
         .map_max_entries("flow_table", flows)
         .override_global("known_places", &entries, true)
@@ -221,14 +225,7 @@ fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {
 fn flow_cache_size() -> (u32, u32) {
     let cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
     let cpus = cpus.unwrap_or(1).max(1);
-    (cpus, (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1))
-}
-
-/// Opens the fences that another process pinned.
-pub(crate) fn pinned_fences(pin_dir: &Path) -> Result<Fences, DataplaneError> {
-    let path = pin_dir.join(format!("layout{LAYOUT}")).join("fences");
-    let map = MapData::from_pin(path).map_err(map_error("fences"))?;
-    Fences::try_from(Map::Array(map)).map_err(map_error("fences"))
+    (cpus, (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1).next_multiple_of(CACHE_WAYS))
 }
 
 /// Returns a program of the object, converted to its program type.
