@@ -6,12 +6,13 @@ mod writes;
 
 use crate::access::checks::Checks;
 use crate::access::{self, Bngctl};
-use crate::lab::cluster::{NodeName, Settings, eventually, sibling};
+use crate::lab::cluster::{NodeName, Settings, eventually, sibling, user_name};
 use crate::lab::netns;
 use crate::lab::subscribers::Plan;
+use crate::lab::topology::{WORK_DIR, mgmt};
 use crate::scenario::{DATA_NODES, Lab};
 use anyhow::{Context as _, Result, ensure};
-use api::types::ClusterStatus;
+use api::types::{ClusterStatus, InitRequest};
 use dataplane::boottime_now;
 use nix::sys::signal::Signal;
 use raft_store::LEVEL_SUPPORTED;
@@ -116,9 +117,23 @@ async fn scenario(checks: &mut Checks, args: &UpgradeArgs) -> Result<()> {
             let found = site.writers.check_new_settings(&site.upgraded, site.level()).await;
             note("new settings wait for their level", found);
         }
+        if site.upgraded.contains(&node) && node != WITNESS {
+            note(
+                "a trace and a capture name the older data node",
+                site.check_troubleshooting(node),
+            );
+        }
     }
     checks.note("run", "one node at a time is active on the wire", site.check_wire());
     Ok(())
+}
+
+/// Adds CGNAT and IPv6, without the settings that a former release lacks.
+fn adjust(request: &mut InitRequest) {
+    access::adjust(request);
+    for nat in request.pools.iter_mut().filter_map(|pool| pool.nat.as_mut()) {
+        nat.extra_blocks = 0;
+    }
 }
 
 /// Returns the cluster level that a node reports.
@@ -141,7 +156,7 @@ impl Site {
         };
         let settings = Settings {
             bngd: old_bngd.clone(),
-            adjust: access::adjust,
+            adjust,
             ..Settings::plain(PPPOE, LEASE_S, "policer")?
         };
         let lab = Lab::start_connected(plan, settings, args.json).await?;
@@ -239,6 +254,27 @@ impl Site {
         }
         let leader = if self.upgraded.contains(&WITNESS) { "new" } else { "old" };
         Ok(format!("{want}, with the {leader} build leading"))
+    }
+
+    /// Runs a trace and a capture through an upgraded data node.
+    fn check_troubleshooting(&self, through: NodeName) -> Result<String> {
+        let old = (0..DATA_NODES).map(NodeName).find(|node| !self.upgraded.contains(node));
+        let (url, user) = (format!("https://{}:8443", mgmt(through.0)), user_name(0));
+        let run = |args: &[&str]| {
+            let (global, limit) =
+                (["--insecure", "--url", &url, "session"], ["--seconds", "1", &user]);
+            self.bngctl.run(&[&global, args, &limit].concat())
+        };
+        let file = format!("{WORK_DIR}/upgrade.pcapng");
+        run(&["capture", "-w", &file])?;
+        for output in
+            [run(&["trace"])?, String::from_utf8_lossy(&std::fs::read(file)?).into_owned()]
+        {
+            let named = output.split_once(": it runs an older release").map(|(before, _)| before);
+            let named = named.and_then(|before| before.rsplit(' ').next());
+            ensure!(named == old.map(|node| node.to_string()).as_deref(), "it names {named:?}");
+        }
+        Ok(old.map_or_else(|| "there is none".to_owned(), |node| node.to_string()))
     }
 
     fn check_wire(&self) -> Result<String> {

@@ -49,12 +49,26 @@ pub enum RequestError {
         /// The timeout that expired.
         timeout: Duration,
     },
+    /// The node's release does not have this request.
+    #[error("it runs an older release; upgrade it")]
+    Unsupported,
     /// The node is unknown or unreachable, or it rejected the request.
     #[error(transparent)]
-    Call(#[from] CallError),
+    Call(CallError),
     /// The request could not be encoded, or the response could not be decoded.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
+}
+
+impl From<CallError> for RequestError {
+    /// A release responds to a request that it does not have with its parser's error.
+    fn from(error: CallError) -> Self {
+        if matches!(&error, CallError::Refused(why) if why.starts_with("unknown variant")) {
+            Self::Unsupported
+        } else {
+            Self::Call(error)
+        }
+    }
 }
 
 /// Any request, as it appears on the wire.

@@ -65,10 +65,8 @@ impl Poller {
         let mut results = Vec::new();
         for (index, (source, response)) in self.sources.iter_mut().zip(responses).enumerate() {
             if std::mem::replace(&mut source.is_up, response.is_ok()) || response.is_ok() {
-                results.push((
-                    index,
-                    response.map_err(|error| describe(&source.name, &error.to_string())),
-                ));
+                results
+                    .push((index, response.map_err(|error| format!("{}: {error}", source.name))));
             }
         }
         results
@@ -109,15 +107,6 @@ fn remark(message: String) -> TraceEvent {
 
 fn missing(error: &str) -> String {
     format!("nothing is recorded on {error}")
-}
-
-/// Describes a node's failure. A release without these requests responds with its parser's error.
-fn describe(node: &str, error: &str) -> String {
-    if error.starts_with("unknown variant") {
-        format!("{node}: it runs an older release; upgrade it")
-    } else {
-        format!("{node}: {error}")
-    }
 }
 
 /// Starts a login trace. It ends at its limits, or soon after the stream is dropped.

@@ -187,11 +187,12 @@ impl Sample {
 }
 
 /// Samples all fences in two rounds. A value that is equal in both rounds held for the time between them.
-async fn sample(views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
+async fn sample(mut views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
     let mut tick = tokio::time::interval(SAMPLE_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     while !shared.stop.load(Ordering::Acquire) {
         tick.tick().await;
+        views.iter_mut().for_each(FenceView::follow_upgrade);
         let first = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
         let again = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
         if let Some(at) = both_open(&first, &again) {
