@@ -10,6 +10,7 @@ mod line;
 mod pages;
 mod troubleshooting;
 
+use crate::access::PRIVATE_POOL;
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{ADMIN, DATA_NODES, GROUP, NodeName, Settings, eventually, user_name};
 use crate::lab::subscribers::Plan;
@@ -123,16 +124,21 @@ async fn support_jobs(checks: &mut Checks, site: &Site) {
     note("a DHCP exchange is traced", site.traces_dhcp().await);
     note("a login that RADIUS rejects is traced", site.traces_refused_login().await);
     note("graphs show download, upload and the failover", site.sees_graphs().await);
+    note("a graph shows the use of a pool and its port blocks", site.sees_pool_graph().await);
+    // For IPv6 traffic.
+    site.lab.subscribers.probe(true);
     note("tshark reads a capture from the console", site.captures().await);
     note("a capture by bngctl continues across a failover", site.captures_failover().await);
     note("traces and captures are audited", site.audits_troubleshooting().await);
+    site.lab.subscribers.probe(false);
     site.lab.subscribers.load(Vec::new());
 }
 
 /// Starts a cluster with the injection payload in every field that users or their devices control.
 async fn start_lab(quiet: bool) -> Result<Lab> {
-    let plan = Plan { suffix: MARKUP, ..Plan::new(DHCP_FIRST, DHCP) };
-    let settings = Settings { adjust: append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
+    let plan =
+        Plan { suffix: MARKUP, private: DHCP_FIRST, ipv6: true, ..Plan::new(DHCP_FIRST, DHCP) };
+    let settings = Settings { adjust, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
     let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": with_markup("label")});
     let echoes = ("pppoe.lcp_echo_interval", json!(2));
@@ -143,8 +149,17 @@ async fn start_lab(quiet: bool) -> Result<Lab> {
     Ok(lab)
 }
 
-/// Appends the payload to the usernames, as the simulated subscribers do.
-fn append_markup(request: &mut InitRequest) {
+/// Gives the PPPoE users CGNAT and IPv6, and appends the payload to their names, as the simulated subscribers do.
+fn adjust(request: &mut InitRequest) {
+    crate::access::adjust(request);
+    for pool in &mut request.pools {
+        if pool.name == PRIVATE_POOL {
+            pool.range = "100.66.0.2-100.66.0.51".into();
+        } else {
+            // The lab's own hosts would get IPv6-only sessions.
+            pool.ipv6 = None;
+        }
+    }
     for user in &mut request.subscribers {
         user.username += MARKUP;
     }

@@ -1,13 +1,18 @@
-//! Checks that the graphs show download and upload as they are on the wire.
+//! Checks that the graphs show download and upload as they are on the wire, and the use of a pool.
 
-use super::{CALLER, Site};
+use super::{CALLER, PPPOE, Site};
+use crate::access::PRIVATE_POOL;
+use crate::access::checks::until;
 use crate::lab::cluster::{GROUP, eventually};
 use crate::lab::subscribers::Load;
 use anyhow::{Context as _, Result, ensure};
+use dataplane::boottime_now;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const LOAD: Load = Load { session: CALLER, up_bps: 400_000, down_bps: 4_000_000 };
+/// Addresses and port blocks of the CGNAT pool.
+const PRIVATE_POOL_SIZE: [f64; 2] = [50.0, 126.0];
 /// Timeout for a whole sample with the load to reach the page.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Script that returns the data of the drawn graph with this title.
@@ -35,19 +40,43 @@ impl Site {
             .await
     }
 
-    /// Checks that the latest values of a graph are within a fifth of [`LOAD`].
-    async fn shows_load(&self, title: &str) -> Result<()> {
+    /// Checks that the latest values of a graph's two lines are within a fifth of these.
+    async fn shows(&self, title: &str, values: [f64; 2]) -> Result<()> {
         let data = self.graph(title).await?;
-        for (line, want) in [LOAD.down_bps, LOAD.up_bps].into_iter().enumerate() {
+        for (line, want) in values.into_iter().enumerate() {
             let values = data["lines"][line][1].as_array().context("a line is missing")?;
             let got = values.iter().rev().find_map(Value::as_f64).context("a line is empty")?;
-            ensure!((got / want as f64 - 1.0).abs() < 0.2, "{title}: {got} bit/s, not {want}");
+            ensure!((got / want - 1.0).abs() < 0.2, "{title}: {got}, not {want}");
         }
         Ok(())
     }
 
+    async fn shows_load(&self, title: &str) -> Result<()> {
+        self.shows(title, [LOAD.down_bps as f64, LOAD.up_bps as f64]).await
+    }
+
+    pub(super) async fn sees_pool_graph(&self) -> Result<String> {
+        let want = PRIVATE_POOL_SIZE.map(|total| 100.0 * PPPOE as f64 / total);
+        eventually("the graph shows the pool's sessions", TIMEOUT, || async {
+            self.browser.follow("Graphs").await?;
+            self.shows(&format!("Pool {PRIVATE_POOL}"), want).await
+        })
+        .await?;
+        Ok(format!("{:.1} % of the port blocks", want[1]))
+    }
+
     /// Starts the caller's traffic, which continues afterwards, and reads it from the graphs.
     pub(super) async fn sees_graphs(&self) -> Result<String> {
+        // A probe tells the sender of the download the caller's public port.
+        let since = boottime_now();
+        self.lab.subscribers.probe(true);
+        let probed = until("the caller's probe arrives", TIMEOUT, || {
+            ensure!(self.lab.subscribers.shared().seen[CALLER].up.last() > since, "none has");
+            Ok(())
+        });
+        let probed = probed.await;
+        self.lab.subscribers.probe(false);
+        probed?;
         self.lab.subscribers.load(vec![LOAD]);
         eventually("the graphs show the load", TIMEOUT, || async {
             self.browser.follow("Graphs").await?;

@@ -23,15 +23,17 @@ fn tshark(file: &Path, filter: &str, fields: &[&str]) -> Result<BTreeSet<String>
     Ok(String::from_utf8(output.stdout)?.lines().map(str::to_owned).collect())
 }
 
-/// Checks that a capture has well-formed frames of the caller alone, with its UDP traffic in both directions on each
-/// of `nodes` nodes.
+/// Checks that a capture has well-formed frames of the caller alone, with its IPv6 and private IPv4 traffic in both
+/// directions on each of `nodes` nodes.
 fn check_capture(file: &Path, nodes: usize) -> Result<String> {
     let filter = format!("_ws.malformed || !(eth.addr == {})", mac_of(CALLER));
     let wrong = tshark(file, &filter, &["frame.number", "frame.protocols"])?;
     ensure!(wrong.is_empty(), "malformed or foreign frames: {wrong:?}");
     let fields = ["frame.interface_name", "frame.packet_flags_direction"];
-    let paths = tshark(file, "pppoes && udp", &fields)?;
-    ensure!(paths.len() == 2 * nodes, "UDP was captured on {paths:?}");
+    for family in ["ip.addr == 100.66.0.0/16", "ipv6"] {
+        let paths = tshark(file, &format!("pppoes && udp && {family}"), &fields)?;
+        ensure!(paths.len() == 2 * nodes, "{family} was captured on {paths:?}");
+    }
     Ok(format!("{} bytes", file.metadata()?.len()))
 }
 
@@ -57,8 +59,14 @@ impl Site {
 
     pub(super) async fn traces_login(&self) -> Result<String> {
         self.troubleshoots(&user_name(CALLER)).await?;
-        let messages =
-            ["PADI", "PADS", "LCP Configure-Ack", "IPCP Configure-Nak", "started: address"];
+        let messages = [
+            "PADI",
+            "PADS",
+            "LCP Configure-Ack",
+            "IPCP Configure-Nak",
+            "IPv6CP",
+            "started: address",
+        ];
         self.trace(CALLER, &messages).await
     }
 
