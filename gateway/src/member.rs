@@ -399,10 +399,11 @@ fn start_lease(
     plane: Option<Arc<Dataplane>>,
 ) -> Result<lease::Handle, MemberError> {
     let fence: Arc<dyn Fn(GroupId, Tick) + Send + Sync> = Arc::new(move |group, until| {
-        if let Some(plane) = &plane
-            && let Err(error) = plane.set_fence(group, until)
-        {
-            error!(%group, %error, "cannot update the kernel's fence");
+        match plane.as_ref().map(|plane| plane.set_fence(group, until)) {
+            // A group that is being added or removed has no fence that could be open.
+            Some(Err(DataplaneError::UnknownGroup(_))) if until <= clock::now() => {}
+            Some(Err(error)) => error!(%group, %error, "cannot update the kernel's fence"),
+            Some(Ok(())) | None => {}
         }
     });
     let settings = lease::Settings {
