@@ -265,10 +265,11 @@ fn clocks_together() -> (Tick, u64) {
     (best.1, best.2)
 }
 
-// Classic BPF, linux/filter.h: load half-word absolute and indexed, load byte, jumps, return.
+// Classic BPF, linux/filter.h: absolute and indexed loads, jumps, return.
 const LDX_IMM: u16 = 0x01;
 const LDH_ABS: u16 = 0x28;
 const LDB_ABS: u16 = 0x30;
+const LDW_IND: u16 = 0x40;
 const LDH_IND: u16 = 0x48;
 const LDB_IND: u16 = 0x50;
 const ALU_AND: u16 = 0x54;
@@ -298,7 +299,7 @@ const CORE_FILTER: [CbpfInsn; 9] = [
 
 /// Passes the control frames of an access port. X holds the length of the tags still in the frame: the kernel strips
 /// the outer one before it runs the filter.
-const ACCESS_FILTER: [CbpfInsn; 44] = [
+const ACCESS_FILTER: [CbpfInsn; 50] = [
     // A group bit in the source address marks session traffic that `access_xdp` accepted. It may look like DHCP once it
     // is decapsulated, but has not passed control-plane policing.
     (LDB_ABS, 0, 0, 6),
@@ -324,7 +325,7 @@ const ACCESS_FILTER: [CbpfInsn; 44] = [
     (JEQ, 11, 22, 0x0800),
     // 20: IPv6 to a link-local or multicast address: an echo request, neighbour discovery, or UDP to port 547.
     (LDH_IND, 0, 0, 38),
-    (JGE, 0, 20, 0xfe80),
+    (JGE, 0, 22, 0xfe80),
     (LDB_IND, 0, 0, 20),
     (JEQ, 5, 0, 17),
     (JEQ, 0, 17, 58),
@@ -347,6 +348,13 @@ const ACCESS_FILTER: [CbpfInsn; 44] = [
     (LDH_IND, 0, 0, 16),
     (JEQ, 1, 0, 67),
     // 42: refuse; 43: accept.
+    (RET, 0, 0, 0),
+    (RET, 0, 0, WHOLE),
+    // 44: IPv6 to another address: UDP from a relay agent to a DHCPv6 server.
+    (LDB_IND, 0, 0, 20),
+    (JEQ, 0, 2, 17),
+    (LDW_IND, 0, 0, 54),
+    (JEQ, 1, 0, 547 << 16 | 547),
     (RET, 0, 0, 0),
     (RET, 0, 0, WHOLE),
 ];

@@ -12,6 +12,7 @@ fn run(program: &[CbpfInsn], frame: &[u8]) -> Option<u32> {
         match code {
             LDX_IMM => x = k,
             LDH_ABS => a = half(k)?,
+            LDW_IND => a = half(x + k)? << 16 | half(x + k + 2)?,
             LDH_IND => a = half(x + k)?,
             LDB_ABS => a = byte(k)?,
             LDB_IND => a = byte(x + k)?,
@@ -105,6 +106,7 @@ fn the_access_filter_passes_pppoe_and_control_frames_and_nothing_else() {
         ("echo reply", &[], 0x86dd, &ipv6(0xfe80, 58, &[129, 0, 0, 0]), false),
         ("dhcpv6, two tags", &[s, c], 0x86dd, &ipv6(0xff02, 17, &dhcpv6), true),
         ("dhcpv6 to the internet", &[], 0x86dd, &ipv6(0x2001, 17, &dhcpv6), false),
+        ("relayed dhcpv6", &[s, c], 0x86dd, &ipv6(0x2001, 17, &[2, 35, 2, 35, 0, 8, 0, 0]), true),
         ("dhcpv6 in pppoe", &[c], 0x8864, &in_pppoe(&ipv6(0xff02, 17, &dhcpv6)), true),
         ("solicitation in pppoe", &[], 0x8864, &in_pppoe(&ipv6(0xff02, 58, &[135, 0])), true),
         ("ipv6 of an unknown session", &[c], 0x8864, &in_pppoe(&ipv6(0x2001, 17, &[0; 8])), true),

@@ -67,7 +67,7 @@ fn a_routed_subscriber_moves_only_between_its_pools_routers() {
 }
 
 #[test]
-fn a_routed_pool_needs_its_level_and_dhcp_without_ipv6() {
+fn a_routed_pool_needs_its_level_and_dhcp_without_link_prefixes() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
     assert_eq!(cluster.refused(Command::PutPool(routed(&[40]))), Refusal::LevelTooLow);
@@ -85,11 +85,18 @@ fn a_routed_pool_needs_its_level_and_dhcp_without_ipv6() {
     multicast_relays.values_mut().for_each(|relay| relay.mac = Some(multicast_mac));
     for bad in [
         Pool { relays: relays.clone(), ..ppp_pool() },
-        Pool { relays: relays.clone(), ipv6, ..dhcp_pool() },
         Pool { relays: multicast_relays, ..dhcp_pool() },
     ] {
         assert!(matches!(cluster.refused(Command::PutPool(bad)), Refusal::Invalid(_)));
     }
     cluster.done(Command::PutPool(routed(&[40])));
     assert!(matches!(cluster.op(through(lease(1, b"", None), 40)), OpReply::Session(_)));
+
+    let with_links = Command::PutPool(Pool { ipv6: ipv6.clone(), ..routed(&[40]) });
+    let ipv6 = ipv6.map(|ipv6| Box::new(model::PoolIpv6 { links: None, ..*ipv6 }));
+    let without = Command::PutPool(Pool { ipv6, ..routed(&[40]) });
+    assert_eq!(cluster.refused(without.clone()), Refusal::LevelTooLow);
+    cluster.done(Command::RaiseLevel { level: crate::LEVEL_SUPPORTED });
+    assert!(matches!(cluster.refused(with_links), Refusal::Invalid(_)));
+    cluster.done(without);
 }

@@ -135,7 +135,8 @@ impl DhcpAccess {
         now: Tick,
     ) {
         let is_known = state.sessions_by_attachment(wire.group, &from).next().is_some();
-        let has_ipv6 = state.pools_of(wire.group, GroupService::Dhcp).any(|p| p.ipv6.is_some());
+        let mut pools = state.pools_of(wire.group, GroupService::Dhcp);
+        let has_ipv6 = pools.any(|pool| pool.ipv6.is_some() && !pool.is_routed());
         if is_known || !has_ipv6 || state.level() < LEVEL_HOSTS {
             return self.counters.add("ipv6_drop", "no_session");
         }
