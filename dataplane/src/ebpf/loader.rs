@@ -136,13 +136,11 @@ pub(crate) struct Loaded {
     pub(crate) route_changes: Array<MapData, u32>,
 }
 
-/// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`. A new flow table gets room for `flows` entries.
-pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError> {
-    let pins = prepare_pins(pin_dir)?;
+fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let (cpus, entries) = flow_cache_size();
     let total_entries = cpus * entries;
     let mut ebpf = EbpfLoader::new()
-        .default_map_pin_directory(&pins)
+        .default_map_pin_directory(pins)
         .map_max_entries("flows_up", total_entries)
         .map_max_entries("flows_down", total_entries)
         .map_max_entries("sets_up", total_entries / CACHE_WAYS)
@@ -160,6 +158,13 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         let tc: &mut SchedClassifier = program(&mut ebpf, name)?;
         tc.load().map_err(|e| load_error(&e))?;
     }
+    Ok(ebpf)
+}
+
+/// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`. A new flow table gets room for `flows` entries.
+pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError> {
+    let pins = prepare_pins(pin_dir)?;
+    let mut ebpf = load_programs(&pins, flows)?;
     let maps = Maps {
         groups: take(&mut ebpf, "group_info")?,
         vmacs: take(&mut ebpf, "vmacs")?,
