@@ -147,6 +147,12 @@ pub enum ApiError {
         /// The package.
         package: String,
     },
+    /// A server that the operator has configured is unreachable or refuses the request.
+    #[error("{message}")]
+    Upstream {
+        /// The server and the cause.
+        message: String,
+    },
     /// The operation timed out. A write may or may not have been applied.
     #[error("The request timed out; the outcome is unknown")]
     Timeout,
@@ -230,6 +236,7 @@ impl ApiError {
             Self::Overloaded { .. } => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
             Self::DiskFull => (StatusCode::SERVICE_UNAVAILABLE, "disk_full"),
             Self::NotInstalled { .. } => (StatusCode::SERVICE_UNAVAILABLE, "not_installed"),
+            Self::Upstream { .. } => (StatusCode::BAD_GATEWAY, "upstream"),
             Self::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
             Self::Internal { .. } => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         }
@@ -272,6 +279,7 @@ impl ApiError {
             | Self::OutOfService { .. }
             | Self::DiskFull
             | Self::NotInstalled { .. }
+            | Self::Upstream { .. }
             | Self::Timeout
             | Self::Internal { .. } => None,
         }

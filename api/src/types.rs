@@ -4,6 +4,7 @@
 //! be older than the node.
 
 pub mod address;
+pub mod alerts;
 mod auth;
 pub mod clock;
 mod cluster;
@@ -23,6 +24,7 @@ mod instant;
 pub mod interface;
 pub mod local_user;
 pub mod machine;
+pub mod mail;
 pub mod network;
 pub mod ntp;
 pub mod operations;
@@ -34,6 +36,7 @@ pub mod radius;
 mod rate;
 pub mod route;
 pub mod routing;
+pub mod s3_backup;
 pub mod service;
 pub mod status;
 mod subscriber;

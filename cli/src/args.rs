@@ -13,12 +13,14 @@ use crate::key::KeyCommand;
 use crate::lease::LeaseCommand;
 use crate::login::LoginArgs;
 use crate::machine::MachineCommand;
+use crate::mail::MailCommand;
 use crate::nat::NatCommand;
 use crate::node::NodeCommand;
 use crate::policy::PolicyCommand;
 use crate::pool::PoolCommand;
 use crate::radius::RadiusCommand;
 use crate::role::RoleCommand;
+use crate::s3::S3Command;
 use crate::service::{DnsCommand, ServiceCommand, TimeCommand};
 use crate::session::SessionCommand;
 use crate::subscriber::SubscriberCommand;
@@ -151,6 +153,12 @@ pub(crate) enum Command {
     /// Webhooks for subscriber events.
     #[command(subcommand)]
     Webhook(WebhookCommand),
+    /// Email about failovers, alerts and backups.
+    #[command(subcommand)]
+    Mail(MailCommand),
+    /// Scheduled encrypted backups to an S3 bucket.
+    #[command(subcommand)]
+    S3(S3Command),
     Top(TopArgs),
     SupportBundle(BundleArgs),
     /// Print a shell completion script.

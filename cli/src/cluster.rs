@@ -2,7 +2,7 @@
 
 pub(crate) mod clock;
 mod paths;
-mod recovery;
+pub(crate) mod recovery;
 
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};

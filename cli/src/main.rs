@@ -16,6 +16,7 @@ mod key;
 mod lease;
 mod login;
 mod machine;
+mod mail;
 mod nat;
 mod node;
 mod output;
@@ -29,6 +30,7 @@ mod radius;
 mod reference;
 mod role;
 mod routing;
+mod s3;
 mod service;
 mod session;
 mod subscriber;
@@ -99,6 +101,8 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Dns(command) => service::dns(&cli.global, command).await,
         Command::Events(command) => events::run(&cli.global, command).await,
         Command::Webhook(command) => webhook::run(&cli.global, command).await,
+        Command::Mail(command) => mail::run(&cli.global, command).await,
+        Command::S3(command) => s3::run(&cli.global, command).await,
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,
         Command::Version => system::version(&cli.global).await,

@@ -3,6 +3,7 @@
 
 pub mod assignments;
 pub mod audit;
+pub mod backup;
 pub mod blocklists;
 pub mod caller;
 pub mod config;
@@ -14,9 +15,11 @@ pub mod errors;
 pub mod events;
 pub mod host;
 pub mod interfaces;
+mod job;
 pub mod join;
 pub mod live;
 pub mod machine;
+pub mod mail;
 pub mod metrics;
 mod outbound;
 pub mod password;
@@ -49,9 +52,11 @@ pub fn above() -> ManagementHandler {
 }
 
 /// Starts a member's background management tasks.
-pub fn start(member: &Member) {
+pub fn start(member: &Arc<Member>) {
     tokio::spawn(config::watch(member.context.clone()));
     tokio::spawn(webhook::run(member.context.clone()));
+    tokio::spawn(mail::run(Arc::downgrade(member), member.context.clone()));
+    tokio::spawn(backup::run(member.context.clone()));
     tokio::spawn(blocklists::run(member.context.clone()));
     ddns::start(&member.context);
     tokio::spawn(plans::run(member.context.clone()));

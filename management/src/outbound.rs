@@ -1,5 +1,6 @@
-//! HTTP client for operator-configured URLs.
+//! Requests to servers that the operator has configured.
 
+use api::ApiError;
 use std::time::Duration;
 
 /// Returns a client with the given timeouts for the whole request and for connecting.
@@ -20,4 +21,10 @@ pub(crate) fn web_client(
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("tandem/", env!("CARGO_PKG_VERSION")))
         .build()
+}
+
+/// Returns the error for a failed request. The cause may quote the server, so it is shortened to one line.
+pub(crate) fn failure(server: &str, cause: &str) -> ApiError {
+    let cause: String = cause.replace(char::is_control, " ").chars().take(300).collect();
+    ApiError::Upstream { message: format!("{server}: {cause}") }
 }

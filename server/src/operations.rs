@@ -19,11 +19,13 @@ pub mod interfaces;
 mod items;
 pub mod live;
 pub mod machine;
+pub mod mail;
 pub mod maintenance;
 pub mod network;
 pub mod policy;
 pub mod pools;
 pub mod radius;
+pub mod s3_backup;
 pub mod services;
 pub mod static_routes;
 pub mod status;
@@ -71,6 +73,8 @@ pub(crate) fn ordinary() -> Routes {
         time::routes(),
         dns::routes(),
         ddns::routes(),
+        mail::routes(),
+        s3_backup::routes(),
         vpn::routes(),
         uplinks::routes(),
         updates::routes(),
@@ -80,7 +84,10 @@ pub(crate) fn ordinary() -> Routes {
 
 /// Returns the operations that write a store or many customers, or change membership, and so need a longer timeout.
 pub(crate) fn long() -> Routes {
-    cluster::long_routes().merge(maintenance::long_routes()).merge(users::long_routes())
+    cluster::long_routes()
+        .merge(maintenance::long_routes())
+        .merge(users::long_routes())
+        .merge(s3_backup::long_routes())
 }
 
 /// Returns the operations that need no credential.

@@ -114,6 +114,10 @@ pub(crate) const RADIUS: PackageSet = PackageSet {
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
+/// An SMTP server.
+pub(crate) const MAIL: PackageSet =
+    PackageSet { reason: "to test email", packages: &["python3-aiosmtpd"] };
+
 /// Collectors for the assignment log.
 pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };

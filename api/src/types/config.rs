@@ -9,6 +9,7 @@ mod dns;
 mod ipsec;
 mod ipv6;
 mod lenient;
+mod mail;
 mod node;
 mod ntp;
 mod options;
@@ -22,6 +23,7 @@ mod relay;
 mod reservation;
 mod route;
 mod routing;
+mod s3_backup;
 mod schema_error;
 mod typed;
 mod updates;
@@ -45,6 +47,7 @@ pub use dns::{
 };
 pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
+pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
@@ -63,6 +66,7 @@ pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
 pub use routing::{BfdConfig, IpFamily, OspfConfig};
+pub use s3_backup::S3BackupConfig;
 pub use typed::{Explanation, Setting, SettingKind, explain, paths, setting, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
@@ -132,6 +136,12 @@ pub struct Configuration {
     /// Webhook delivery.
     #[serde(skip_serializing_if = "is_default")]
     pub webhooks: WebhooksConfig,
+    /// Email about failovers, alerts and backups.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mail: MailConfig,
+    /// Scheduled encrypted backups to an S3 bucket.
+    #[serde(skip_serializing_if = "is_default")]
+    pub s3_backup: S3BackupConfig,
     /// Archive of previous configurations.
     #[serde(skip_serializing_if = "is_default")]
     pub archive: ArchiveConfig,

@@ -70,6 +70,8 @@ pub struct BackupRequest {
 }
 
 impl BackupRequest {
+    const KEY_PREFIX: &str = "tandem-backup-key-1:";
+
     /// Generates a random backup key.
     ///
     /// # Errors
@@ -77,7 +79,14 @@ impl BackupRequest {
     pub fn new_key() -> io::Result<Secret> {
         let mut bytes = [0_u8; 32];
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        Ok(Secret::new(format!("tandem-backup-key-1:{}", hex::encode(bytes))))
+        Ok(Secret::new(format!("{}{}", Self::KEY_PREFIX, hex::encode(bytes))))
+    }
+
+    /// Returns whether this has the form of a backup key.
+    #[must_use]
+    pub fn is_key(key: &Secret) -> bool {
+        let digits = key.expose().trim().strip_prefix(Self::KEY_PREFIX);
+        digits.is_some_and(|digits| hex::decode_to_slice(digits, &mut [0; 32]).is_ok())
     }
 }
 

@@ -60,7 +60,7 @@ fn create(path: &Path) -> Result<File, CliError> {
 }
 
 /// Reads the backup key, creating it if the file does not exist.
-fn backup_key(path: &Path) -> Result<Secret, CliError> {
+pub(crate) fn backup_key(path: &Path) -> Result<Secret, CliError> {
     if path.exists() {
         return Ok(Secret::new(read_file(path)?.trim()));
     }

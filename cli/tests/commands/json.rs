@@ -5,9 +5,9 @@ use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands not run here: they print a script, or need an NTP or RADIUS server, a GeoIP database, a real host, a new or damaged
+/// Commands not run here: they print a script, or need an NTP, RADIUS, SMTP or S3 server, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 14] = [
+const SKIPPED: [&str; 19] = [
     "completions",
     "help",
     "cluster init",
@@ -18,8 +18,13 @@ const SKIPPED: [&str; 14] = [
     "group hold end",
     "group hold extend",
     "machine reboot",
+    "mail test",
     "node rejoin",
     "radius test",
+    "s3 backup",
+    "s3 import",
+    "s3 list",
+    "s3 test",
     "time restart",
     "time start",
     "webhook dismiss",
@@ -30,7 +35,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 142] = [
+const COMMANDS: [(&str, &str); 144] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -167,6 +172,8 @@ const COMMANDS: [(&str, &str); 142] = [
     ("config load", "DIR/tree.json"),
     ("config edit", ""),
     ("config discard", ""),
+    ("s3 key", "DIR/s3.key"),
+    ("s3 status", ""),
     // Nothing listens on this port.
     ("webhook add", "http://127.0.0.1:1/x --event session.up"),
     ("webhook remove", "ID"),

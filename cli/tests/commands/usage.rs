@@ -36,6 +36,8 @@ async fn exit_codes_are_as_documented() {
         (5, &["webhook", "remove", "00000000"], "00000000 not found"),
         (6, &["cluster", "token", "--ttl", "1"], "ttl_s"),
         (6, &["group", "failover", "south"], "no other node"),
+        (6, &["mail", "test"], "mail.host"),
+        (6, &["s3", "list"], "s3_backup.bucket"),
         (6, &["webhook", "add", "nowhere", "--event", "session.up"], "url"),
         (
             7,

@@ -10,6 +10,9 @@ const COMMIT: &str = "config.commit";
 const WITHOUT_OBJECT: &[(&str, &str)] = &[
     ("cluster.backup", "created a cluster backup"),
     ("cluster.clock", "corrected the cluster clock"),
+    ("cluster.s3_backup", "stored a cluster backup in S3"),
+    ("mail.test", "sent a test email"),
+    ("s3_backup.test", "tested the S3 bucket"),
     ("cluster.join_token", "created a join token"),
     ("cluster.leader", "transferred leadership"),
     ("config.confirm", "confirmed the configuration"),

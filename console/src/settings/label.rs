@@ -13,6 +13,7 @@ const LABELS: &[(&str, &str)] = &[
     ("prefix_len", "Prefix length"),
     ("rate_down", "Download rate"),
     ("rate_up", "Upload rate"),
+    ("s3_backup", "Backup to S3"),
 ];
 
 /// Words that are not written in lower case.

@@ -70,6 +70,8 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("nodes.*.router_id", 9),
     ("ospf", 9),
     ("vpn.open_ports", 9),
+    ("mail", 9),
+    ("s3_backup", 9),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

@@ -28,6 +28,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("dns", &[]),
     ("firewall", &[]),
     ("groups", &[]),
+    ("mail", &[]),
     ("nodes", &[]),
     ("ospf", &[]),
     ("plans", &[]),
@@ -36,6 +37,8 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("pppoe", &[]),
     ("radius", &[]),
     ("routes", &[]),
+    // Whoever chooses the bucket and the key can read every secret of the cluster.
+    ("s3_backup", &[P::HaManage]),
     ("system", &[]),
     ("time", &[]),
     ("updates", &[P::UpdatesInstall]),

@@ -6,7 +6,7 @@ use api::types::{Configuration, FieldError};
 use serde_json::Value;
 
 /// Placeholder for a secret in every response.
-pub(super) const MASK: &str = "********";
+pub const MASK: &str = "********";
 
 /// Returns the tree with each secret replaced by [`MASK`].
 #[must_use]

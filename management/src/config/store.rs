@@ -174,6 +174,18 @@ impl ConfigStore {
         .await
     }
 
+    /// Loads the running configuration of another state, such as a backup's, as the candidate.
+    ///
+    /// # Errors
+    /// As [`ConfigStore::set`].
+    pub async fn load_from(
+        &self,
+        other: &State,
+        actor: &Actor,
+    ) -> Result<(EditResponse, Meta), ApiError> {
+        self.replace(&Value::from(&running_tree(other)?), actor).await
+    }
+
     /// Removes one key of the candidate.
     ///
     /// # Errors

@@ -1,42 +1,29 @@
 //! Disaster recovery operations: restore from a backup, recover on a single surviving node, and rejoin after losing the
 //! store.
 
-use super::files::{file_error, load_identity};
+use super::files::load_identity;
 use super::{Daemon, START_TIMEOUT, recovery};
 use api::types::JoinResponse;
-use api::types::operations::{BackupInfo, RecoverRequest, Recovering, Restored};
+use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::{ApiError, ByteStream, JoinTicket};
-use futures::StreamExt as _;
 use gateway::clock;
 use gateway::cluster::ownership;
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
 use management::audit::{Actor, AuditEvent, Journal};
+use management::backup;
 use management::errors::internal;
 use model::{ClusterId, NodeId, Revision, Secret};
 use raft_store::{ClusterCa, Identity, State};
-use std::io::Write as _;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// Largest accepted backup, so that an upload cannot fill the disk.
-const BACKUP_BYTES_MAX: u64 = 8 << 30;
 /// Timeout of the health probe to a member of the old cluster.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which a member that has not responded counts as lost.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between automatic rejoin attempts.
 const RETRY: Duration = Duration::from_secs(5);
-
-/// A temporary file, deleted on drop.
-struct TempFile(PathBuf);
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        let _best_effort = std::fs::remove_file(&self.0);
-    }
-}
 
 impl Daemon {
     /// Creates a cluster from a backup, with this node as its only member.
@@ -53,12 +40,7 @@ impl Daemon {
         if self.belongs() {
             return Err(ApiError::AlreadyInitialised);
         }
-        let file = TempFile(self.config.data_dir.join("restore.tmp"));
-        let info = receive(backup, &file.0).await?;
-        let (path, key, former) = (file.0.clone(), key.clone(), info.cluster_id.clone());
-        let read = move || raft_store::read_backup(&path, key.expose(), &former);
-        let state = tokio::task::spawn_blocking(read).await.map_err(internal)?;
-        let state = state.map_err(|e| ApiError::invalid("", e.to_string()))?;
+        let (info, state) = backup::file::read(&self.config.data_dir, backup, key.clone()).await?;
         if !force {
             self.ensure_old_cluster_is_down(&state).await?;
         }
@@ -272,35 +254,6 @@ async fn check_open_store(
         )));
     }
     Ok(state)
-}
-
-/// Writes an uploaded backup to `path` without its header line, and returns the parsed header.
-async fn receive(mut backup: ByteStream, path: &std::path::Path) -> Result<BackupInfo, ApiError> {
-    let mut file = std::fs::File::create(path).map_err(|e| internal(file_error(path)(e)))?;
-    let (mut line, mut info, mut bytes) = (Vec::new(), None, 0_u64);
-    while let Some(chunk) = backup.next().await {
-        let chunk = chunk.map_err(|e| ApiError::BadRequest { message: e.to_string() })?;
-        let mut rest: &[u8] = &chunk;
-        if info.is_none() {
-            let end = rest.iter().position(|byte| *byte == b'\n');
-            line.extend_from_slice(&rest[..end.unwrap_or(rest.len())]);
-            if line.len() > BackupInfo::HEADER_BYTES_MAX {
-                return Err(ApiError::invalid("", "this is not a Tandem backup"));
-            }
-            let Some(end) = end else { continue };
-            info = Some(
-                BackupInfo::parse(&String::from_utf8_lossy(&line))
-                    .map_err(|why| ApiError::invalid("", why))?,
-            );
-            rest = &rest[end + 1..];
-        }
-        bytes += rest.len() as u64;
-        if bytes > BACKUP_BYTES_MAX {
-            return Err(ApiError::TooLarge);
-        }
-        file.write_all(rest).map_err(|e| internal(file_error(path)(e)))?;
-    }
-    info.ok_or_else(|| ApiError::invalid("", "the backup is empty"))
 }
 
 /// Writes the audit record of a recovery as soon as the cluster accepts writes again.

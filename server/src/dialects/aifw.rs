@@ -15,9 +15,11 @@ mod forms;
 mod interfaces;
 mod ipsec;
 mod live;
+mod mail;
 mod nat;
 mod ntp;
 mod rules;
+mod s3_backup;
 mod schedules;
 mod static_routes;
 mod status;
@@ -202,9 +204,11 @@ pub(crate) fn router(app: App) -> Router {
         interfaces::routes(),
         ipsec::routes(),
         live::routes(),
+        mail::routes(),
         nat::routes(),
         ntp::routes(),
         rules::routes(),
+        s3_backup::routes(),
         schedules::routes(),
         static_routes::routes(),
         status::routes(),

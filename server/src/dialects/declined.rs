@@ -178,17 +178,6 @@ const DECLINED: &[Declined] = &[
         paths: &[("POST", "config/import-opnsense"), ("POST", "config/preview-opnsense")],
     },
     Declined {
-        what: "Backup to S3 (every node has the configuration; export it from /api/v1/config/export)",
-        reads: Some(Permission::BackupRead),
-        writes: Some(Permission::BackupWrite),
-        paths: &[
-            ("GET PUT", "backup/s3/config"),
-            ("GET", "backup/s3/list"),
-            ("POST", "backup/s3/test"),
-            ("POST", "backup/s3/import"),
-        ],
-    },
-    Declined {
         what: "This setting of another product",
         reads: Some(Permission::SettingsRead),
         writes: Some(Permission::SettingsWrite),
@@ -202,12 +191,6 @@ const DECLINED: &[Declined] = &[
             ("GET PUT", "settings/ids-alerts"),
             ("GET PUT", "settings/{section}"),
         ],
-    },
-    Declined {
-        what: "Email notification (use webhooks or Prometheus alerts)",
-        reads: Some(Permission::SettingsRead),
-        writes: Some(Permission::SettingsWrite),
-        paths: &[("GET PUT", "notify/smtp/config"), ("POST", "notify/smtp/test")],
     },
     Declined {
         what: "Updating from a file (it would run as root; the host installs only signed packages from its repositories)",

@@ -97,6 +97,7 @@ impl IntoResponse for DialectError {
                 | ApiError::Overloaded { .. }
                 | ApiError::DiskFull
                 | ApiError::NotInstalled { .. }
+                | ApiError::Upstream { .. }
                 | ApiError::Timeout => error.to_string(),
                 ApiError::NotFound { .. }
                 | ApiError::Invalid { .. }

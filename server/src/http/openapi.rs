@@ -49,6 +49,8 @@ const REPLICATED: [&str; 9] = [
         (name = "time", description = "NTP service on the data nodes"),
         (name = "dns", description = "DNS resolver on the data nodes"),
         (name = "ddns", description = "Dynamic DNS updates (RFC 2136)"),
+        (name = "mail", description = "Email about failovers, alerts and backups"),
+        (name = "backup", description = "Scheduled encrypted backups to an S3 bucket"),
         (name = "vpn", description = "WireGuard and IPsec tunnels that terminate on the gateway"),
         (name = "uplinks", description = "Multi-WAN: monitored gateways, gateway groups and policy routing"),
         (name = "updates", description = "Package updates, reboot and shutdown of the responding node's host"),

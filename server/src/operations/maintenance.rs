@@ -8,7 +8,6 @@ use api::types::operations::{
 };
 use api::types::{Envelope, ErrorBody, JoinResponse};
 use api::{ApiError, BACKUP_KEY_HEADER, REVISION_HEADER, ReadLevel};
-use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -17,23 +16,14 @@ use gateway::clock;
 use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
-use management::errors::{host_error, internal};
+use management::errors::host_error;
 use management::service::Api;
 use management::switchover::{STATUS_TIMEOUT, check_dispensable};
 use model::{Node, NodeId, NodeRole, Secret};
-use raft_store::{BackupError, Command, MemberError, TransferError};
+use raft_store::{Command, MemberError, TransferError};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
-use std::io::{Read as _, Seek as _, SeekFrom};
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use utoipa::OpenApi;
-
-/// Chunk size for reading and sending a backup.
-const CHUNK_BYTES: usize = 256 << 10;
-/// Counter that keeps the temporary files of concurrent backups apart.
-static BACKUPS: AtomicU64 = AtomicU64::new(0);
 
 fn name_of(state: &raft_store::State, id: NodeId) -> Result<String, ApiError> {
     let node = state.node(id).ok_or_else(|| ApiError::not_found(format!("member {id}")))?;
@@ -58,45 +48,6 @@ fn transfer_error(error: TransferError) -> ApiError {
         // The store has stopped, so nothing was changed.
         TransferError::Stopped => ApiError::Stopping,
     }
-}
-
-/// Writes a backup to an unlinked file; returns its header and the open file.
-fn write_backup(
-    state: &raft_store::State,
-    key: &Secret,
-    path: &Path,
-) -> Result<(BackupInfo, std::fs::File), ApiError> {
-    let written = raft_store::write_backup(state, key.expose(), path);
-    let opened = std::fs::File::open(path);
-    // The open file stays readable, and nothing is left behind if the process dies.
-    let _best_effort = std::fs::remove_file(path);
-    written.map_err(|e| match e {
-        BackupError::Key => ApiError::invalid("key", e.to_string()),
-        BackupError::Io(_) => host_error(internal(e)),
-        BackupError::Empty | BackupError::Unreadable(_) => internal(e),
-    })?;
-    let mut file = opened.map_err(internal)?;
-    let (mut digest, mut octets) = (Sha256::new(), 0_u64);
-    let mut chunk = vec![0; CHUNK_BYTES];
-    loop {
-        let len = file.read(&mut chunk).map_err(internal)?;
-        if len == 0 {
-            break;
-        }
-        digest.update(&chunk[..len]);
-        octets += len as u64;
-    }
-    file.seek(SeekFrom::Start(0)).map_err(internal)?;
-    let info = BackupInfo {
-        format: BackupInfo::FORMAT.to_owned(),
-        cluster_id: state.cluster_id().cloned().ok_or(ApiError::NotInitialised)?,
-        revision: state.applied(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        created_at: state.time().as_secs(),
-        octets,
-        sha256: hex::encode(digest.finalize()),
-    };
-    Ok((info, file))
 }
 
 /// Drain or undrain a member
@@ -238,19 +189,14 @@ pub async fn make_backup(
         AuditEvent::new("cluster.backup", "cluster").after(json!({ "revision": state.applied() }));
     // Write the audit record before any data is sent.
     let pending = api.journal()?.begin(&(&caller).into(), audit).await;
-    let number = BACKUPS.fetch_add(1, Ordering::Relaxed);
-    let path = api.process.config.data_dir.join(format!("backup-{number}.tmp"));
-    let write = move || write_backup(&state, &request.key, &path);
-    let written = tokio::task::spawn_blocking(write).await.map_err(internal)?;
+    let written =
+        management::backup::file::write(&api.process.config.data_dir, state, request.key).await;
     let outcome =
         written.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("failed: {e}"));
     api.journal()?.end(pending, &outcome, Value::Null).await;
-    let (info, file) = written?;
-    let mut line = serde_json::to_vec(&info).map_err(internal)?;
-    line.push(b'\n');
-    let revision = HeaderValue::from(info.revision.0);
-    let line = futures::stream::once(std::future::ready(Ok(Bytes::from(line))));
-    let body = axum::body::Body::from_stream(line.chain(api::file_stream(file, CHUNK_BYTES)));
+    let backup = written?;
+    let revision = HeaderValue::from(backup.info.revision.0);
+    let body = axum::body::Body::from_stream(backup.content);
     let kind = HeaderValue::from_static("application/octet-stream");
     let mut response = body.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, kind);

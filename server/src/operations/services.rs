@@ -7,6 +7,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::{WriteErrors, configuration};
 use crate::operations::dhcp::caught_up;
 use api::ApiError;
+use api::types::config::ApplyRequest;
 use api::types::config::SetRequest;
 use api::types::service::{
     NodeServices, ServiceInfo, ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched,
@@ -18,8 +19,10 @@ use gateway::peer::{PeerRequest, Request, request};
 use gateway::services::{DAEMONS, Daemon, has_managed_services};
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
+use management::config::MASK;
 use management::service::Api;
 use management::switchover::STATUS_TIMEOUT;
+use model::Secret;
 use model::{Node, NodeRole};
 use serde::Serialize;
 
@@ -70,6 +73,30 @@ pub(super) async fn change_settings<T: Serialize + Sync>(
     let (warnings, meta) = change(api, &values, caller).await?;
     let state = caught_up(api, meta).await?;
     Ok((with_warnings("Applied on every data node", &warnings), state, meta))
+}
+
+/// Replaces a whole section, in which masked secrets are kept. Returns the updated state.
+pub(super) async fn replace_section<T: Serialize + Sync>(
+    api: &Api,
+    section: &str,
+    settings: &T,
+    caller: &Caller,
+) -> Result<(Arc<raft_store::State>, Meta), ApiError> {
+    let value = serde_json::to_value(settings).map_err(|e| ApiError::internal(e.to_string()))?;
+    let changes = vec![SetRequest { path: section.to_owned(), value }];
+    let request = ApplyRequest { changes, comment: String::new() };
+    let (_, meta) = configuration(api)?.apply_values(&request, &caller.into()).await?;
+    Ok((caught_up(api, meta).await?, meta))
+}
+
+/// Returns the placeholder for a secret, if there is one.
+pub(super) fn masked(secret: Option<&Secret>) -> Option<Secret> {
+    secret.map(|_| Secret::new(MASK))
+}
+
+/// Returns a secret from a request, or the stored one for the placeholder.
+pub(super) fn unmasked(given: Option<Secret>, stored: Option<&Secret>) -> Option<Secret> {
+    if given.as_ref().is_some_and(|given| given.expose() == MASK) { stored.cloned() } else { given }
 }
 
 /// Joins a result message and its warnings.

@@ -41,6 +41,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::MANAGED_SERVICES,
         debian::RADIUS,
         debian::COLLECTORS,
+        debian::MAIL,
         debian::ROUTING,
         debian::BROWSER,
         debian::KEA,

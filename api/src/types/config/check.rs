@@ -102,6 +102,8 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.dns.errors());
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors());
+    errors.extend(config.mail.errors(config.mail.enabled));
+    errors.extend(config.s3_backup.errors(config.s3_backup.enabled));
     errors.extend(size_errors(&config));
     errors.extend(config.bgp_errors());
     errors.extend(config.ospf_errors());

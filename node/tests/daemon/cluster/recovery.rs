@@ -11,7 +11,7 @@ use raft_store::{Command, LEVEL_SUPPORTED, State};
 use std::io::Write as _;
 use std::sync::Arc;
 
-const KEY: &str =
+pub(super) const KEY: &str =
     "tandem-backup-key-1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 fn sessions(member: &Member) -> Vec<SessionId> {

@@ -313,6 +313,9 @@ impl Fixture {
             ("PUT", "time/config") => json!({ "enabled": true }),
             (_, "geoip" | "geoip/{id}") => json!({ "country_code": "NZ", "action": "block" }),
             ("PUT", "settings/pf-tuning") => json!({ "max_states": 100_000 }),
+            ("PUT", "notify/smtp/config") => json!({ "port": 465 }),
+            ("PUT", "backup/s3/config") => json!({}),
+            ("POST", "backup/s3/import") => json!({ "key": "none" }),
             ("PUT", "dhcp/ddns") => json!({ "ttl": 60 }),
             ("PUT", "ddns/config") => json!({ "poll_interval_secs": 60 }),
             // The update result of an enabled record could change the state at any time.

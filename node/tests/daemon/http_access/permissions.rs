@@ -31,7 +31,12 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 13] = [
+const REFUSED: [(&str, u16, &str); 18] = [
+    ("POST /api/v1/notify/smtp/test", 422, "mail.host"),
+    ("GET /api/v1/backup/s3/list", 422, "s3_backup.bucket"),
+    ("POST /api/v1/backup/s3/test", 422, "s3_backup.bucket"),
+    ("POST /api/v1/backup/s3/run", 422, "s3_backup.bucket"),
+    ("POST /api/v1/backup/s3/import", 422, "s3_backup.bucket"),
     ("POST /api/v1/radius/test", 409, "server"),
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),

@@ -2,6 +2,7 @@
 //! are read-only.
 
 use super::{AifwResult, bad_request};
+use model::Secret;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -44,6 +45,19 @@ pub(super) fn to_form(settings: &impl Serialize, names: &[&str], fixed: Form) ->
     let settings = serde_json::to_value(settings).unwrap_or_default();
     let set = names.iter().map(|name| ((*name).to_owned(), settings[*name].clone()));
     fixed.into_iter().chain(set).collect()
+}
+
+/// Returns a text field; `null` counts as empty.
+pub(super) fn text(form: &Form, name: &str) -> String {
+    form.get(name).and_then(Value::as_str).unwrap_or_default().trim().to_owned()
+}
+
+/// Returns a secret field. `null` keeps the `current` secret, and an empty text removes it.
+pub(super) fn secret(form: &Form, name: &str, current: Option<Secret>) -> Option<Secret> {
+    match form.get(name).and_then(Value::as_str) {
+        Some(text) => (!text.is_empty()).then(|| Secret::new(text)),
+        None => current,
+    }
 }
 
 /// Returns the fields of a JSON object.

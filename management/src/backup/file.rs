@@ -1,0 +1,150 @@
+//! The backup file: a header line in JSON, then a snapshot that is encrypted with the backup key.
+
+use crate::errors::{host_error, internal};
+use api::types::operations::BackupInfo;
+use api::{ApiError, ByteStream};
+use futures::StreamExt as _;
+use model::Secret;
+use raft_store::{BackupError, State};
+use sha2::{Digest as _, Sha256};
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Chunk size for reading and sending a backup.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Largest accepted backup, so that an upload cannot fill the disk.
+const BACKUP_BYTES_MAX: u64 = 8 << 30;
+
+/// A temporary file, deleted on drop.
+struct TempFile(PathBuf);
+
+impl Drop for TempFile {
+    fn drop(&mut self) {
+        let _best_effort = std::fs::remove_file(&self.0);
+    }
+}
+
+impl TempFile {
+    /// Numbers start again in each process, so a file that a crash left behind is reused.
+    fn new(dir: &Path) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(dir.join(format!("backup-{}.tmp", NEXT.fetch_add(1, Ordering::Relaxed))))
+    }
+}
+
+/// A backup that is ready to be sent.
+pub struct Backup {
+    /// Its header.
+    pub info: BackupInfo,
+    /// Size of `content`.
+    pub bytes: u64,
+    /// The whole file.
+    pub content: ByteStream,
+}
+
+/// Makes a backup, with a temporary file in `dir`.
+///
+/// # Errors
+/// Fails if the key is malformed or the disk is full.
+pub async fn write(dir: &Path, state: Arc<State>, key: Secret) -> Result<Backup, ApiError> {
+    let dir = dir.to_owned();
+    let written = tokio::task::spawn_blocking(move || write_file(&state, &key, &dir));
+    let (info, file) = written.await.map_err(internal)??;
+    let mut line = serde_json::to_vec(&info).map_err(internal)?;
+    line.push(b'\n');
+    let bytes = line.len() as u64 + info.octets;
+    let line = futures::stream::once(std::future::ready(Ok(line.into())));
+    Ok(Backup { info, bytes, content: line.chain(api::file_stream(file, CHUNK_BYTES)).boxed() })
+}
+
+/// Reads a backup, with a temporary file in `dir`.
+///
+/// # Errors
+/// [`ApiError::Invalid`] if it is no backup, is damaged or has another key.
+pub async fn read(
+    dir: &Path,
+    content: ByteStream,
+    key: Secret,
+) -> Result<(BackupInfo, State), ApiError> {
+    let file = TempFile::new(dir);
+    let info = receive(content, &file.0).await?;
+    let cluster = info.cluster_id.clone();
+    let read = move || {
+        let file = file;
+        raft_store::read_backup(&file.0, key.expose(), &cluster)
+    };
+    let state = tokio::task::spawn_blocking(read).await.map_err(internal)?;
+    Ok((info, state.map_err(|e| ApiError::invalid("", e.to_string()))?))
+}
+
+/// Writes a backup to an unlinked file; returns its header and the open file.
+fn write_file(
+    state: &State,
+    key: &Secret,
+    dir: &Path,
+) -> Result<(BackupInfo, std::fs::File), ApiError> {
+    let temporary = TempFile::new(dir);
+    let written = raft_store::write_backup(state, key.expose(), &temporary.0);
+    let opened = std::fs::File::open(&temporary.0);
+    // The open file stays readable, and nothing is left behind if the process dies.
+    drop(temporary);
+    written.map_err(|e| match e {
+        BackupError::Key => ApiError::invalid("key", e.to_string()),
+        BackupError::Io(_) => host_error(internal(e)),
+        BackupError::Empty | BackupError::Unreadable(_) => internal(e),
+    })?;
+    let mut file = opened.map_err(internal)?;
+    let (mut digest, mut octets) = (Sha256::new(), 0_u64);
+    let mut chunk = vec![0; CHUNK_BYTES];
+    loop {
+        let len = file.read(&mut chunk).map_err(internal)?;
+        if len == 0 {
+            break;
+        }
+        digest.update(&chunk[..len]);
+        octets += len as u64;
+    }
+    file.seek(SeekFrom::Start(0)).map_err(internal)?;
+    let info = BackupInfo {
+        format: BackupInfo::FORMAT.to_owned(),
+        cluster_id: state.cluster_id().cloned().ok_or(ApiError::NotInitialised)?,
+        revision: state.applied(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        created_at: state.time().as_secs(),
+        octets,
+        sha256: hex::encode(digest.finalize()),
+    };
+    Ok((info, file))
+}
+
+/// Writes an uploaded backup to `path` without its header line, and returns the parsed header.
+async fn receive(mut backup: ByteStream, path: &Path) -> Result<BackupInfo, ApiError> {
+    let failed = |error| internal(format!("{}: {error}", path.display()));
+    let mut file = std::fs::File::create(path).map_err(failed)?;
+    let (mut line, mut info, mut bytes) = (Vec::new(), None, 0_u64);
+    while let Some(chunk) = backup.next().await {
+        let chunk = chunk.map_err(|e| ApiError::BadRequest { message: e.to_string() })?;
+        let mut rest: &[u8] = &chunk;
+        if info.is_none() {
+            let end = rest.iter().position(|byte| *byte == b'\n');
+            line.extend_from_slice(&rest[..end.unwrap_or(rest.len())]);
+            if line.len() > BackupInfo::HEADER_BYTES_MAX {
+                return Err(ApiError::invalid("", "this is not a Tandem backup"));
+            }
+            let Some(end) = end else { continue };
+            info = Some(
+                BackupInfo::parse(&String::from_utf8_lossy(&line))
+                    .map_err(|why| ApiError::invalid("", why))?,
+            );
+            rest = &rest[end + 1..];
+        }
+        bytes += rest.len() as u64;
+        if bytes > BACKUP_BYTES_MAX {
+            return Err(ApiError::TooLarge);
+        }
+        file.write_all(rest).map_err(failed)?;
+    }
+    info.ok_or_else(|| ApiError::invalid("", "the backup is empty"))
+}
