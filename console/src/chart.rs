@@ -98,7 +98,7 @@ pub(crate) struct Mark {
     text: String,
 }
 
-/// What the charts of one page share.
+/// The time axis and markers that the charts of one page share.
 pub(crate) struct Axis {
     pub(crate) span: TimeSpan,
     zone: String,

@@ -153,7 +153,7 @@ struct block {
 	__u16 count;    /* of all blocks */
 };
 
-/* What forwarding needs to know of a session, apart from CGNAT. */
+/* A session's upstream forwarding state, apart from CGNAT. */
 struct up_path {
 	__u64 rate_bps;
 	__u64 burst_ns;

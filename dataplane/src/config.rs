@@ -368,13 +368,13 @@ pub struct Services {
     pub ports: BTreeSet<u16>,
     /// The VPN endpoint, if any.
     pub tunnels: Option<VpnEndpoint>,
-    /// What restricted sessions can reach.
+    /// The destinations that restricted sessions can reach.
     pub walled_garden: WalledGarden,
     /// The cluster's address for RADIUS, if it has one.
     pub nas: Option<NasAddress>,
 }
 
-/// What restricted sessions can reach besides the node's own services.
+/// The destinations that restricted sessions can reach besides the node's own services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WalledGarden {
     /// Networks that they reach with any protocol.

@@ -45,7 +45,7 @@ pub struct StationIds {
     pub called: String,
 }
 
-/// What RADIUS sets for a DHCP client besides its address and DNS servers.
+/// A DHCP client's settings from RADIUS, besides its address and DNS servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhcpSettings {
     /// Default router.

@@ -106,7 +106,7 @@ pub struct PoolOptions {
     pub realms: Vec<String>,
 }
 
-/// What the selectors of a pool are compared with.
+/// The attributes of a login that a pool's selectors match.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PoolSelection<'a> {
     /// Outer VLAN; 0 for none.

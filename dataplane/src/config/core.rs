@@ -58,7 +58,7 @@ impl Core {
     }
 }
 
-/// What a node on a routed core needs to know of the groups.
+/// The groups' networks and relay tunnels on a routed core.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoutedGroups {
     /// The networks that the core routes to each group.

@@ -30,7 +30,7 @@ pub(crate) struct FirewallState {
     classifier: Classifier,
 }
 
-/// What the eBPF programs need to know of the firewall, apart from its rules.
+/// The firewall's settings for the eBPF programs, apart from its rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FirewallSettings {
     /// Whether a rule applies to forwarded traffic, so that flows must be in the flow table.

@@ -144,7 +144,7 @@ fn interface(end: SocketAddr) -> Interface {
     if Host::of(end.ip()) == Host::Core { Interface::Core } else { Interface::Access }
 }
 
-/// What the model says of a flow.
+/// The model's prediction for a flow.
 #[derive(Clone, Debug)]
 struct Flow {
     sent: Tuple,

@@ -1,4 +1,4 @@
-//! What a household behind CGNAT would notice: its neighbours, a full port block, tunnels, and packet sizes.
+//! CGNAT as a household sees it: its neighbours, a full port block, tunnels, and packet sizes.
 
 use crate::firewall::{filter, rule, set};
 use crate::frame::{ACK, FIN, RST, SYN, ipv4};

@@ -79,7 +79,7 @@ impl fmt::Display for Resource {
     }
 }
 
-/// What a record says of its resources.
+/// The event that a record reports for its resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Assign,

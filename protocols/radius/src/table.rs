@@ -12,7 +12,7 @@ use model::{DhcpSettings, Quota, parse_rate};
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
-/// What an attribute means.
+/// The meaning of an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meaning {
     /// The download rate.

@@ -22,7 +22,7 @@ pub(super) struct AddressRequest<'a> {
     pub(super) address: Option<Ipv4Addr>,
     /// Required pool.
     pub(super) pool: Option<&'a str>,
-    /// What selects a pool if none is required.
+    /// The attributes that select a pool if none is required.
     pub(super) selection: PoolSelection<'a>,
     /// Whether the required address comes from RADIUS, and may thus lie outside all pools.
     pub(super) is_framed: bool,

@@ -1,4 +1,4 @@
-//! What ends with time: sessions, and the quarantine of declined addresses.
+//! Expiry of sessions, and of the quarantine of declined addresses.
 
 use super::State;
 use super::apply::Effects;

@@ -1,4 +1,4 @@
-//! Which pools a new session may draw from, and which addresses it may have outside all pools.
+//! Pool selection for a new session, and the addresses that it may have outside all pools.
 
 use super::State;
 use crate::command::LEVEL_PLANS;

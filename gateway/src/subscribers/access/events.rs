@@ -1,4 +1,4 @@
-//! What the access engines record for operators.
+//! Counters and other records that the access engines keep for operators.
 
 use super::policing::LimitedLines;
 use super::refused::RefusedList;

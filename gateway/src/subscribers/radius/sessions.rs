@@ -34,7 +34,7 @@ pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// For how long after its start a session's delegated prefix is assumed not to have been reported.
 const NEW_SESSION_S: u64 = 30;
 
-/// What a session can get after its Start record: an IPv6 address, a delegated prefix, and a number of port blocks.
+/// The assignments that a session can get after its Start record: an IPv6 address, a delegated prefix, and a number of port blocks.
 type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize);
 
 fn late_assignments(session: &Session) -> LateAssignments {

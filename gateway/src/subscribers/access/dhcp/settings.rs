@@ -14,7 +14,7 @@ const MTU_BYTES: u16 = 1500;
 /// The option with the captive portal API. RFC 8910 §2.1.
 const CAPTIVE_PORTAL: u8 = 114;
 
-/// What sets a client apart from the others of its pool.
+/// A client's own settings, which override those of its pool.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Client<'a> {
     pub(super) authorisation: Option<&'a Authorisation>,
