@@ -121,13 +121,6 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	if (!p || !read4(ip, end, &u) || !eligible4(ip, end, &u) ||
 	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
 		return XDP_PASS;
-	e.address = ip->saddr;
-	e.port = u.ports[0];
-	e.protocol = u.protocol;
-	e.effect = packet_effect(u.protocol, u.tcp, u.ports[1]);
-	e.remote = ip->daddr;
-	e.remote_port = u.ports[1];
-	e.tick = p->tick;
 	set_mapped(&p->tuple.source, ip->saddr);
 	set_mapped(&p->tuple.destination, ip->daddr);
 	set_transport(p, &u);
@@ -139,7 +132,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
 	route_up4(ctx, cached, route_tick);
-	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, e.tick)))
+	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, p->tick)))
 		return XDP_PASS;
 	if (found == FLOW_UNKNOWN) {
 		verdict = accept_flow(p, cached->session.index);
@@ -148,14 +141,16 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	}
 	if (found == FLOW_NEW_SOURCE)
 		return is_private(cached->rewrite.source) ? XDP_PASS : XDP_REDIRECT;
+	e.address = unmapped(&p->tuple.source);
 	/* Networks routed to a subscriber have no port block. */
 	if (!block->size || e.address != cached->session.address)
 		return is_private(e.address) ? XDP_PASS : XDP_REDIRECT;
-	if (found == FLOW_NEW_DESTINATION) {
-		e.remote = cached->rewrite.destination;
-		e.remote_port = cached->rewrite.destination_port;
-		e.effect = packet_effect(e.protocol, p->tcp, e.remote_port);
-	}
+	e.port = p->tuple.source_port;
+	e.protocol = p->tuple.protocol;
+	e.remote = unmapped(found == FLOW_NEW_DESTINATION ? &p->address : &p->tuple.destination);
+	e.remote_port = found == FLOW_NEW_DESTINATION ? p->port : p->tuple.destination_port;
+	e.effect = packet_effect(e.protocol, p->tcp, e.remote_port);
+	e.tick = p->tick;
 	return map_source(cached, block, &e);
 }
 

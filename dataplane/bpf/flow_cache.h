@@ -198,9 +198,9 @@ static __always_inline void *cache_entry(bool is_up, const struct cache_key *key
 	asm volatile("" : "+r"(way));
 	hint = &set->ways[way & (CACHE_WAYS - 1)];
 	at = at * CACHE_WAYS + way;
-	index = hint->index;
 	head = bpf_map_lookup_elem(cache, &at);
-	counters = bpf_map_lookup_elem(&session_flows, &index);
+	at = hint->index;
+	counters = bpf_map_lookup_elem(&session_flows, &at);
 	if (!head || !counters)
 		return NULL;
 	/* Start to fetch the counters and the entry's second CPU cache line. */
