@@ -12,6 +12,8 @@ use std::path::Path;
 
 /// Maximum routes returned. Use the routing daemon to inspect a full Internet table.
 const ROUTES_MAX: usize = 10_000;
+/// How much of a route listing is read. This is enough for `ROUTES_MAX` among the host routes of 65,535 subscribers.
+const ROUTES_BYTES_MAX: u64 = 12 << 20;
 
 /// A network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -221,6 +223,14 @@ fn is_to_subscriber(route: &HostRoute) -> bool {
     is_host && is_ipv4 && by_kernel && route.kind == "unicast" && route.table == "main"
 }
 
+/// Ends a JSON listing that was cut off at `bytes_max` after its last whole route.
+fn whole_routes(mut json: String, bytes_max: u64) -> String {
+    if let Some(at) = json.rfind(r#",{"dst":"#).filter(|_| json.len() as u64 >= bytes_max) {
+        json.replace_range(at.., "]");
+    }
+    json
+}
+
 /// Returns up to 10,000 routes from all tables, IPv4 first. Omits subscriber host routes and the kernel's broadcast and
 /// multicast routes.
 ///
@@ -229,7 +239,8 @@ fn is_to_subscriber(route: &HostRoute) -> bool {
 pub async fn routes() -> Result<Vec<HostRoute>, DataplaneError> {
     let mut routes = Vec::new();
     for family in ["-4", "-6"] {
-        let text = IP.run(&["-j", family, "route", "show", "table", "all"], "").await?;
+        let args = ["-j", family, "route", "show", "table", "all"];
+        let text = whole_routes(IP.head(&args, ROUTES_BYTES_MAX).await?, ROUTES_BYTES_MAX);
         routes.extend(parse_routes(&text)?.into_iter().filter(|route| !is_to_subscriber(route)));
     }
     routes.truncate(ROUTES_MAX);

@@ -45,6 +45,7 @@ use crate::netfilter::conntrack::FlowCleaner;
 use crate::netfilter::nft::{Nft, RuleContext};
 use crate::qos::{self, Htb, PortTrees, Ports};
 use crate::routing::pools::{Routes, Via};
+use crate::routing::static_routes::StaticRoutes;
 use crate::session_table::{IndexedSession, Step, Table};
 use crate::sys::mutex::lock;
 use attach::{attach_tc_programs, attach_xdp_programs, attachments, open_shaper};
@@ -83,6 +84,7 @@ pub(crate) struct Kernel {
     pub(crate) devices: Mutex<Devices>,
     pub(crate) fast_ports: Mutex<FastPathPorts>,
     pub(crate) routes: Routes,
+    pub(crate) discard_routes: StaticRoutes,
     pub(crate) nft: Nft,
     pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
@@ -160,6 +162,7 @@ impl Kernel {
             devices: Mutex::new(devices),
             fast_ports: Mutex::new(fast_ports),
             routes: Routes::open().await?,
+            discard_routes: StaticRoutes::open_discards()?,
             nft,
             firewall: Mutex::default(),
             steered_cpus: OnceLock::new(),

@@ -341,7 +341,11 @@ impl Site {
             Ok(())
         })
         .await?;
-        until("the nodes use both routers", within, || self.routers.are_used()).await
+        until("the nodes use both routers", within, || {
+            (0..DATA_NODES).try_for_each(|node| routers::has_installed(node, self.args.routes))?;
+            self.routers.are_used()
+        })
+        .await
     }
 
     /// Waits until routing has converged and all subscribers carry traffic, with IPv6 too.

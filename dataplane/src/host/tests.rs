@@ -118,3 +118,13 @@ fn unnumbered_neighbours_and_asdot_numbers_are_parsed() {
         assert_eq!(read.map(|read| read.0), number, "{text:?}");
     }
 }
+
+#[test]
+fn a_route_listing_that_was_cut_off_keeps_its_whole_routes() {
+    let json = r#"[{"dst":"default","nexthops":[{"dev":"a"},{"dev":"b"}]},{"dst":"10.0.0.0/8"},{"dst":"11.0.0.0/8","nexthops":[{"dev":"a"},{"dev":"b"}]}]"#;
+    let count = |bytes_max: usize| {
+        let head = json.chars().take(bytes_max).collect();
+        parse_routes(&whole_routes(head, bytes_max as u64)).unwrap().len()
+    };
+    assert_eq!([json.len() + 1, json.len() - 3, json.len() - 45].map(count), [3, 2, 2]);
+}

@@ -5,7 +5,6 @@ use crate::config::core::RoutedGroups;
 use crate::ebpf::abi::{GROUPS_MAX, GroupNetworkValue, RelayValue};
 use crate::ebpf::map::{ignore_missing, map_error};
 use crate::error::DataplaneError;
-use crate::routing::static_routes::StaticRoutes;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use aya::maps::lpm_trie::Key;
@@ -52,7 +51,9 @@ impl Kernel {
         self.put_group_networks(routed, &pools.union(&nat).copied().collect())?;
         let unrouted: Vec<IpNet> =
             routed.networks.keys().filter(|net| !pools.contains(net)).copied().collect();
-        StaticRoutes::set_discards(&unrouted, &Vec::from_iter(self.cfg.core.interfaces())).await
+        self.discard_routes
+            .set_discards(&unrouted, &Vec::from_iter(self.cfg.core.interfaces()))
+            .await
     }
 
     /// Returns the networks that have a pool route, and the public CGNAT networks.

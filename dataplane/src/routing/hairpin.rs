@@ -7,7 +7,7 @@
 
 use crate::error::DataplaneError;
 use crate::routing::pools::{DUMMY, ROUTE_PROTOCOL, Routes, route_key, via_onlink};
-use crate::sys::rtnl::{failed, ignore_missing};
+use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -30,7 +30,7 @@ impl Routes {
             via_onlink(ours().destination_prefix(network, len).output_interface(core), DUMMY)
                 .build()
         };
-        let listed = self.dump(ours().build()).await?;
+        let listed = dump_routes(&self.handle, ours().build()).await?;
         let installed = listed.iter().filter_map(route_key).filter(|key| key.interface == core);
         let installed: BTreeSet<_> = installed.map(|key| (key.prefix_len, key.network)).collect();
         let refused = |e| failed("route the public CGNAT networks".to_owned(), &e);

@@ -4,7 +4,7 @@
 use crate::diff::Difference;
 use crate::error::DataplaneError;
 use crate::routing::pools::{Routes, locked_mtu};
-use crate::sys::rtnl::{failed, ignore_missing};
+use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use futures::future::join_all;
 use ipnet::IpNet;
 use netlink_packet_route::route::{
@@ -47,12 +47,18 @@ impl Routes {
         let mut routes = Vec::new();
         for protocol in [PROTOCOL, EXTERNAL_PROTOCOL] {
             routes.extend(
-                self.dump(RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build())
-                    .await?,
+                dump_routes(
+                    &self.handle,
+                    RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build(),
+                )
+                .await?,
             );
             routes.extend(
-                self.dump(RouteMessageBuilder::<Ipv6Addr>::new().protocol(protocol).build())
-                    .await?,
+                dump_routes(
+                    &self.handle,
+                    RouteMessageBuilder::<Ipv6Addr>::new().protocol(protocol).build(),
+                )
+                .await?,
             );
         }
         Ok(routes.iter().filter_map(parse).collect())

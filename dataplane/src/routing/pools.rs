@@ -3,7 +3,7 @@
 use crate::config::{GroupConfig, NasAddress, PoolRoute};
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
-use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
+use crate::sys::rtnl::{SocketThread, connect_for_routes, dump_routes, failed, ignore_missing};
 use futures::TryStreamExt;
 use netlink_packet_route::address::{AddressAttribute, AddressScope};
 use netlink_packet_route::route::{
@@ -29,16 +29,10 @@ const LAST_METRIC: u32 = u32::MAX;
 #[derive(Debug)]
 pub(crate) struct Routes {
     pub(crate) handle: Handle,
-    task: tokio::task::JoinHandle<()>,
+    _thread: SocketThread,
     pub(crate) loopback: u32,
     /// Core addresses that are local to this host, which the kernel rejects as next hops.
     local_core_addresses: Mutex<BTreeSet<Ipv4Addr>>,
-}
-
-impl Drop for Routes {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// A pool route and the interface that it points at.
@@ -84,7 +78,7 @@ impl Via<'_> {
 impl Routes {
     /// Opens a netlink socket and brings the loopback interface up.
     pub(crate) async fn open() -> Result<Self, DataplaneError> {
-        let (handle, task) = connect_strictly()?;
+        let (handle, _thread) = connect_for_routes()?;
         let loopback = crate::interfaces::setup::Links::index("lo")?;
         let up = rtnetlink::LinkUnspec::new_with_index(loopback).up().build();
         handle
@@ -93,7 +87,7 @@ impl Routes {
             .execute()
             .await
             .map_err(|e| failed("set the loopback interface up".to_owned(), &e))?;
-        Ok(Self { handle, task, loopback, local_core_addresses: Mutex::default() })
+        Ok(Self { handle, _thread, loopback, local_core_addresses: Mutex::default() })
     }
 
     /// Puts the gateways on the loopback interface and routes each pool to its port.
@@ -207,24 +201,7 @@ impl Routes {
     /// Lists our pool routes.
     pub(crate) async fn list(&self) -> Result<BTreeSet<RouteKey>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL).build();
-        Ok(self.dump(query).await?.iter().filter_map(route_key).collect())
-    }
-
-    /// Lists the routes that have the family, table and protocol of `query`.
-    pub(super) async fn dump(
-        &self,
-        query: RouteMessage,
-    ) -> Result<Vec<RouteMessage>, DataplaneError> {
-        let (table, protocol) = (query.header.table, query.header.protocol);
-        let routes = self.handle.route().get(query).execute().try_collect::<Vec<_>>().await;
-        // A table does not exist before its first route.
-        let mut routes = match routes {
-            Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::ENOENT => Vec::new(),
-            routes => routes.map_err(|e| failed("list routes".to_owned(), &e))?,
-        };
-        // Before Linux 4.20 the kernel ignores the dump filter.
-        routes.retain(|route| (route.header.table, route.header.protocol) == (table, protocol));
-        Ok(routes)
+        Ok(dump_routes(&self.handle, query).await?.iter().filter_map(route_key).collect())
     }
 
     /// Returns the IPv4 addresses of the loopback interface.

@@ -3,7 +3,7 @@
 use crate::config::Ipv6Route;
 use crate::error::DataplaneError;
 use crate::routing::pools::{ROUTE_PROTOCOL, Routes, locked_mtu};
-use crate::sys::rtnl::{failed, ignore_missing};
+use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use model::Ipv6Net;
 use netlink_packet_route::address::AddressHeaderFlags;
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
@@ -54,7 +54,7 @@ impl Routes {
     /// Lists our IPv6 routes with their interfaces.
     pub(crate) async fn list_ipv6(&self) -> Result<BTreeSet<(Ipv6Net, u32)>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL).build();
-        Ok(self.dump(query).await?.iter().filter_map(key_of).collect())
+        Ok(dump_routes(&self.handle, query).await?.iter().filter_map(key_of).collect())
     }
 }
 

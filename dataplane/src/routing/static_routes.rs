@@ -10,8 +10,9 @@ use crate::interfaces::setup::Links;
 use crate::routing::hairpin::HOP_MAC;
 use crate::routing::host_routes::ip;
 use crate::routing::pools::DUMMY;
-use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect_strictly, failed, ignore_missing};
-use futures::TryStreamExt as _;
+use crate::sys::rtnl::{
+    STATIC_ROUTE_PROTOCOL, SocketThread, connect_for_routes, dump_routes, failed, ignore_missing,
+};
 use ipnet::IpNet;
 use model::StaticRoute;
 use netlink_packet_route::route::{
@@ -23,6 +24,7 @@ use nix::net::if_::if_indextoname;
 use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use tokio::sync::Mutex;
 
 /// Protocol number of inter-group routes.
 const INTERGROUP_PROTOCOL: u8 = 184;
@@ -41,13 +43,9 @@ pub const INTERGROUP_TABLE: u32 = 18_400;
 pub struct StaticRoutes {
     protocol: u8,
     handle: Handle,
-    task: tokio::task::JoinHandle<()>,
-}
-
-impl Drop for StaticRoutes {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    _thread: SocketThread,
+    /// The routes that may be ours in the kernel; `None` until they have been listed.
+    installed: Mutex<Option<BTreeSet<StaticRoute>>>,
 }
 
 /// The outcome of [`StaticRoutes::set`].
@@ -77,6 +75,11 @@ impl StaticRoutes {
     /// [`DataplaneError::Netlink`].
     pub fn open_intergroup() -> Result<Self, DataplaneError> {
         Self::of(INTERGROUP_PROTOCOL)
+    }
+
+    /// Opens a handle for [`set_discards`](Self::set_discards).
+    pub(crate) fn open_discards() -> Result<Self, DataplaneError> {
+        Self::of(DISCARD_PROTOCOL)
     }
 
     /// Adds policy rules that consult [`INTERGROUP_TABLE`] first for packets from these interfaces and for locally
@@ -111,16 +114,16 @@ impl StaticRoutes {
     /// Routes exactly these networks to each core interface, so that FRR can redistribute them. As with hairpin routes,
     /// `core_egress` translates such packets or drops them. An interface that is down is skipped.
     pub(crate) async fn set_discards(
+        &self,
         networks: &[IpNet],
         core: &[&str],
     ) -> Result<(), DataplaneError> {
-        let this = Self::of(DISCARD_PROTOCOL)?;
         let mut wanted = BTreeSet::new();
         for (metric, name) in (DISCARD_METRIC..).zip(core) {
             for gateway in DISCARD_HOPS {
                 let networks =
                     networks.iter().filter(|net| net.addr().is_ipv4() == gateway.is_ipv4());
-                let hop = this.handle.neighbours().add(Links::index(name)?, gateway);
+                let hop = self.handle.neighbours().add(Links::index(name)?, gateway);
                 let hop = hop.link_layer_address(&HOP_MAC).replace();
                 if networks.clone().next().is_some() && hop.execute().await.is_ok() {
                     wanted.extend(networks.map(|&destination| StaticRoute {
@@ -133,16 +136,18 @@ impl StaticRoutes {
                 }
             }
         }
-        this.set(&wanted).await.map(drop)
+        self.set(&wanted).await.map(drop)
     }
 
     fn of(protocol: u8) -> Result<Self, DataplaneError> {
-        // There may be many host routes, so let the kernel filter the dumps.
-        let (handle, task) = connect_strictly()?;
-        Ok(Self { protocol, handle, task })
+        let (handle, _thread) = connect_for_routes()?;
+        Ok(Self { protocol, handle, _thread, installed: Mutex::default() })
     }
 
     /// Replaces this handle's routes. A rejected route does not block the others, and the next call retries it.
+    ///
+    /// Only the first call lists the kernel's routes, which is slow with a full BGP table. Later ones find a missing
+    /// route by adding it.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`] if the routes cannot be listed.
@@ -150,9 +155,12 @@ impl StaticRoutes {
         &self,
         wanted: &BTreeSet<StaticRoute>,
     ) -> Result<RoutesReport, DataplaneError> {
-        let installed = self.list().await?;
-        let installed: BTreeSet<_> =
-            installed.into_iter().map(|route| normalize(route, wanted)).collect();
+        let mut known = self.installed.lock().await;
+        // After an error or a cancellation, the next call lists them again.
+        let mut installed = match known.take() {
+            Some(installed) => installed,
+            None => self.list().await?.into_iter().map(|route| normalize(route, wanted)).collect(),
+        };
         let mut done = RoutesReport::default();
         for route in installed.difference(wanted) {
             // The route was deleted along with its interface.
@@ -162,18 +170,42 @@ impl StaticRoutes {
                 .map_err(|e| failed(format!("remove route {}", route.destination), &e))?;
             done.drift.stale += 1;
         }
-        for route in wanted.difference(&installed) {
-            match self.add(route).await {
-                Ok(()) => done.drift.missing += 1,
+        installed.retain(|route| wanted.contains(route));
+        for route in wanted {
+            match self.add(route, installed.contains(route)).await {
+                Ok(is_new) => {
+                    done.drift.missing += u64::from(is_new);
+                    installed.insert(route.clone());
+                }
                 Err(why) => done.refused.push((route.clone(), why)),
             }
         }
+        *known = Some(installed);
         Ok(done)
     }
 
-    async fn add(&self, route: &StaticRoute) -> Result<(), String> {
+    /// Adds a route, and returns whether it was missing. Unless it `may_exist`, an existing route is another program's.
+    async fn add(&self, route: &StaticRoute, may_exist: bool) -> Result<bool, String> {
         let message = message(route, self.protocol).map_err(|e| e.to_string())?;
-        self.handle.route().add(message).execute().await.map_err(|e| chain(&e))
+        match self.handle.route().add(message).execute().await {
+            Err(rtnetlink::Error::NetlinkError(e))
+                if may_exist && e.raw_code() == -libc::EEXIST =>
+            {
+                Ok(false)
+            }
+            added => added.map(|()| true).map_err(|e| chain(&e)),
+        }
+    }
+
+    /// Returns the routes that the last [`set`](Self::set) left in the kernel, or before the first one, lists them.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub async fn installed(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
+        match &*self.installed.lock().await {
+            Some(installed) => Ok(installed.clone()),
+            None => self.list().await,
+        }
     }
 
     /// Lists this handle's routes in the kernel.
@@ -188,12 +220,8 @@ impl StaticRoutes {
                 .protocol(RouteProtocol::Other(self.protocol))
                 .build();
             query.header.address_family = family;
-            let mut routes = self.handle.route().get(query).execute();
-            while let Some(route) =
-                routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
-            {
-                found.extend(ours(&route, self.protocol));
-            }
+            let routes = dump_routes(&self.handle, query).await?;
+            found.extend(routes.iter().filter_map(|route| ours(route, self.protocol)));
         }
         Ok(found)
     }

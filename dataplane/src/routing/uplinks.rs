@@ -4,7 +4,7 @@
 
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::{Links, read_sysctl, sysctl};
-use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
+use crate::sys::rtnl::{SocketThread, connect_for_routes, dump_routes, failed, ignore_missing};
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use model::firewall::PortRange;
@@ -23,6 +23,8 @@ pub const FIRST_TABLE: u32 = 18_500;
 const END: u32 = 18_999;
 /// High metric, so that an operator's default route in a routing instance's table takes precedence.
 const METRIC: u32 = 18_500;
+/// In a dump, table 0 stands for all.
+const ALL_TABLES: [(u32, bool); 2] = [(0, false), (0, true)];
 
 /// A policy routing rule. A selector that is `None` matches anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,14 +65,10 @@ pub type Defaults = BTreeMap<(u32, bool), Vec<Hop>>;
 #[derive(Debug)]
 pub struct UplinkRoutes {
     handle: Handle,
-    task: tokio::task::JoinHandle<()>,
+    _thread: SocketThread,
     written: Defaults,
-}
-
-impl Drop for UplinkRoutes {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    /// The tables that may have our routes. Searching all would visit the routing daemons' routes too.
+    tables: BTreeSet<(u32, bool)>,
 }
 
 fn family(is_v6: bool) -> AddressFamily {
@@ -148,8 +146,8 @@ impl UplinkRoutes {
     /// # Errors
     /// [`DataplaneError::Netlink`].
     pub fn open() -> Result<Self, DataplaneError> {
-        let (handle, task) = connect_strictly()?;
-        Ok(Self { handle, task, written: Defaults::new() })
+        let (handle, _thread) = connect_for_routes()?;
+        Ok(Self { handle, _thread, written: Defaults::new(), tables: ALL_TABLES.into() })
     }
 
     /// Replaces our policy rules; returns whether anything changed.
@@ -205,19 +203,16 @@ impl UplinkRoutes {
     ) -> Result<BTreeMap<u32, String>, DataplaneError> {
         let failed = |e| failed("set the routes of uplinks".to_owned(), &e);
         let mut installed = BTreeMap::new();
-        for is_v6 in [false, true] {
-            let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(0).protocol(PROTOCOL);
+        self.tables.extend(wanted.keys());
+        for &(table, is_v6) in &self.tables {
+            let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).protocol(PROTOCOL);
             let mut query = query.build();
             query.header.address_family = family(is_v6);
-            let mut all = self.handle.route().get(query).execute();
-            while let Some(route) = all.try_next().await.map_err(failed)? {
+            for route in dump_routes(&self.handle, query).await? {
                 let table = route.attributes.iter().find_map(|attribute| {
                     if let RouteAttribute::Table(table) = attribute { Some(*table) } else { None }
                 });
-                if route.header.protocol == PROTOCOL && route.header.address_family == family(is_v6)
-                {
-                    installed.extend(table.map(|table| ((table, is_v6), route)));
-                }
+                installed.extend(table.map(|table| ((table, is_v6), route)));
             }
         }
         let mut refused = BTreeMap::new();
@@ -243,6 +238,7 @@ impl UplinkRoutes {
             route.header.flags = Default::default();
             ignore_missing(self.handle.route().del(route).execute().await).map_err(failed)?;
         }
+        self.tables = wanted.keys().copied().collect();
         Ok(refused)
     }
 }

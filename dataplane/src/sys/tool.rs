@@ -5,8 +5,8 @@ use crate::sys::monitor;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
 
 /// Debian's program directories.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
@@ -40,21 +40,15 @@ impl Tool {
             .find(|path| path.is_file())
     }
 
-    /// Runs the tool with `script` on standard input and returns its standard output.
-    ///
-    /// # Errors
-    /// [`DataplaneError::ToolMissing`], [`DataplaneError::ToolSlow`], or [`DataplaneError::Tool`] with its error
-    /// output.
-    pub async fn run(self, args: &[&str], script: &str) -> Result<String, DataplaneError> {
-        let missing = |source| DataplaneError::ToolMissing {
-            program: self.program,
-            package: self.package,
-            source,
-        };
+    fn missing(self, source: std::io::Error) -> DataplaneError {
+        DataplaneError::ToolMissing { program: self.program, package: self.package, source }
+    }
+
+    fn spawn(self, args: &[&str]) -> Result<Child, DataplaneError> {
         // Resolve the path here. A bare name with a custom `PATH` makes std use `fork`, which stalls all threads while
         // it copies the page tables.
-        let path = self.path().ok_or_else(|| missing(nix::errno::Errno::ENOENT.into()))?;
-        let mut child = Command::new(path)
+        let path = self.path().ok_or_else(|| self.missing(nix::errno::Errno::ENOENT.into()))?;
+        let child = Command::new(path)
             .arg0(self.program)
             .args(args)
             .env("PATH", PATH)
@@ -63,8 +57,44 @@ impl Tool {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(missing)?;
+            .map_err(|e| self.missing(e))?;
         child.id().into_iter().for_each(monitor::own_tool);
+        Ok(child)
+    }
+
+    async fn within_timeout<T>(
+        self,
+        io: impl Future<Output = std::io::Result<T>>,
+    ) -> Result<T, DataplaneError> {
+        tokio::time::timeout(Duration::from_secs(TOOL_TIMEOUT_S), io)
+            .await
+            .map_err(|_| DataplaneError::ToolSlow {
+                program: self.program,
+                bound_s: TOOL_TIMEOUT_S,
+            })?
+            .map_err(|e| self.missing(e))
+    }
+
+    /// Returns the first bytes of the tool's standard output, and then kills it. Its exit status is ignored.
+    pub(crate) async fn head(
+        self,
+        args: &[&str],
+        bytes_max: u64,
+    ) -> Result<String, DataplaneError> {
+        let (mut child, mut bytes) = (self.spawn(args)?, Vec::new());
+        if let Some(stdout) = child.stdout.take() {
+            self.within_timeout(stdout.take(bytes_max).read_to_end(&mut bytes)).await?;
+        }
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Runs the tool with `script` on standard input and returns its standard output.
+    ///
+    /// # Errors
+    /// [`DataplaneError::ToolMissing`], [`DataplaneError::ToolSlow`], or [`DataplaneError::Tool`] with its error
+    /// output.
+    pub async fn run(self, args: &[&str], script: &str) -> Result<String, DataplaneError> {
+        let mut child = self.spawn(args)?;
         let mut stdin = child.stdin.take();
         let feed = async {
             if let Some(pipe) = stdin.as_mut() {
@@ -74,13 +104,7 @@ impl Tool {
             drop(stdin);
         };
         let both = async { tokio::join!(feed, child.wait_with_output()).1 };
-        let output = tokio::time::timeout(Duration::from_secs(TOOL_TIMEOUT_S), both)
-            .await
-            .map_err(|_| DataplaneError::ToolSlow {
-                program: self.program,
-                bound_s: TOOL_TIMEOUT_S,
-            })?
-            .map_err(missing)?;
+        let output = self.within_timeout(both).await?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }

@@ -188,7 +188,7 @@ impl Reconciler {
         route: &StaticRoute,
     ) -> Result<Option<String>, DataplaneError> {
         let key = |route: &StaticRoute| (route.destination, route.metric, route.table);
-        let installed = self.routes.list().await?;
+        let installed = self.routes.installed().await?;
         let is_installed = installed.iter().any(|other| key(other) == key(route));
         Ok(if is_installed { None } else { other_default_route().await })
     }

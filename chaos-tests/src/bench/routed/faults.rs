@@ -9,13 +9,15 @@ use crate::lab::netns::{ip_batch, run};
 use crate::lab::probe::Percentiles;
 use crate::lab::topology::node_ns;
 use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoutedFault {
     Planned,
     /// The daemon dies. Its FRR runs on and withdraws nothing.
     Kill,
-    /// All ports of the active node go dark. The routers keep their carrier, so only BFD tells them.
+    /// All ports of the active node go dark, and its FRR halts. The routers keep their carrier, so only BFD tells them.
     Power,
     /// One link of the active node loses its carrier at both ends.
     Link,
@@ -70,6 +72,17 @@ pub(super) fn set_ports(ports: &[String], state: &str) -> Result<()> {
     )
 }
 
+/// Signals a node's FRR. Without power it would not use the CPUs and kernel locks that the lab's routers share with it.
+fn signal_frr(node: NodeName, signal: Signal) -> Result<()> {
+    for pid in run("ip", &["netns", "pids", &node_ns(node.0)])?.lines() {
+        let program = std::fs::read_link(format!("/proc/{pid}/exe"));
+        if program.is_ok_and(|program| program.starts_with("/usr/lib/frr")) {
+            kill(Pid::from_raw(pid.parse()?), signal)?;
+        }
+    }
+    Ok(())
+}
+
 impl Site {
     /// Waits until the first group is served by another node than `from`.
     pub(super) async fn moved_from(&self, from: NodeName) -> Result<()> {
@@ -105,6 +118,9 @@ impl Site {
                 set_ports(&ports, "down")?
             }
         }
+        if fault == RoutedFault::Power {
+            signal_frr(node, Signal::SIGSTOP)?;
+        }
         if matches!(fault, RoutedFault::Planned | RoutedFault::Kill | RoutedFault::Power) {
             self.moved_from(node).await?;
             self.routers
@@ -114,6 +130,9 @@ impl Site {
         self.flowing().await?;
         let (up, down) = self.lab.subscribers.gaps(&mark);
         let survival = connections.judge().await.survival().context("no connections")?;
+        if fault == RoutedFault::Power {
+            signal_frr(node, Signal::SIGCONT)?;
+        }
         set_ports(&ports, "up")?;
         if fault == RoutedFault::Kill {
             drop(services);

@@ -19,6 +19,7 @@ pub(super) const ROUTERS: usize = 2;
 const SERVERS: &str = "tdm-core";
 /// The first of the further routes; they are /24s, up to 26.66.63.0.
 const FIRST_ROUTE: Ipv4Addr = Ipv4Addr::new(11, 0, 0, 0);
+const SAMPLED_ROUTES: usize = 200;
 
 /// Returns a router's namespace.
 pub(super) fn router_ns(router: usize) -> String {
@@ -136,6 +137,10 @@ fn build(topology: &Topology) -> Result<()> {
     )
 }
 
+fn further_route(n: u32) -> Ipv4Addr {
+    Ipv4Addr::from(FIRST_ROUTE.to_bits() + (n << 8))
+}
+
 fn bird_config(bfd_ms: u32, routes: u32) -> Result<String> {
     let mut text = format!(
         "router id 10.254.254.1;\nlog stderr {{ warning, error }};\nprotocol device {{}}\n\
@@ -170,11 +175,7 @@ fn bird_config(bfd_ms: u32, routes: u32) -> Result<String> {
     }
     text += "protocol static { ipv4;\n";
     for n in 0..routes {
-        writeln!(
-            text,
-            "route {}/24 unreachable;",
-            Ipv4Addr::from(FIRST_ROUTE.to_bits() + (n << 8))
-        )?;
+        writeln!(text, "route {}/24 unreachable;", further_route(n))?;
     }
     Ok(text + "}\n")
 }
@@ -253,6 +254,17 @@ pub(super) fn route(ns: &str, network: &str) -> String {
         ["-4", "route", "get", "fibmatch", address]
     };
     run("ip", &[&["-n", ns], &query[..]].concat()).unwrap_or_default()
+}
+
+/// Checks that a node's kernel has a sample of BIRD's further routes. FRR installs them long after it has received
+/// them. Counting all would keep a CPU in the kernel for so long that BFD sessions fail.
+pub(super) fn has_installed(node: usize, routes: u32) -> Result<()> {
+    let sample = (0..routes).step_by(routes as usize / SAMPLED_ROUTES + 1);
+    for network in sample.map(|n| format!("{}/24", further_route(n))) {
+        let found = route(&node_ns(node), &network);
+        ensure!(found.starts_with(&network), "{} has no route to {network}", node_name(node));
+    }
+    Ok(())
 }
 
 impl Routers {
