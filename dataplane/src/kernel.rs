@@ -13,6 +13,7 @@ mod maps_guard;
 pub(crate) mod policy;
 mod reconcile;
 pub(crate) mod repair;
+mod route_audit;
 mod routed_core;
 mod routes6;
 mod slots;
@@ -85,6 +86,7 @@ pub(crate) struct Kernel {
     pub(crate) fast_ports: Mutex<FastPathPorts>,
     pub(crate) routes: Routes,
     pub(crate) discard_routes: StaticRoutes,
+    route_audit: route_audit::RouteAudit,
     pub(crate) nft: Nft,
     pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
@@ -163,6 +165,7 @@ impl Kernel {
             fast_ports: Mutex::new(fast_ports),
             routes: Routes::open().await?,
             discard_routes: StaticRoutes::open_discards()?,
+            route_audit: route_audit::RouteAudit::default(),
             nft,
             firewall: Mutex::default(),
             steered_cpus: OnceLock::new(),
@@ -203,6 +206,7 @@ impl Kernel {
                 });
             }
         }
+        self.route_audit.request();
         let vias = self.vias(group)?;
         let new = !lock(&self.slots).contains_key(&group.id);
         let slot = slot_of(&mut lock(&self.slots), group.id)?;

@@ -134,6 +134,7 @@ impl Kernel {
     pub(crate) async fn change_host_routes(&self, old: &HostRoutes, new: &HostRoutes) {
         if let Err(error) = self.routes.change_host_routes(old, new).await {
             warn!(%error, "cannot update all subscriber host routes");
+            self.route_audit.request();
         }
     }
 

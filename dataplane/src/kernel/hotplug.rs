@@ -67,6 +67,8 @@ impl LinkEvents {
 impl Kernel {
     /// Compares the current devices with those that the programs are attached to.
     pub(crate) async fn link_change(&self) -> Result<LinkChange, DataplaneError> {
+        // The kernel deletes the IPv4 routes of an interface that goes down without a notification.
+        self.route_audit.request();
         let present = self.interfaces.list().await?;
         let found = Devices::of(&self.cfg.access, self.cfg.core.interfaces(), &present);
         let mut devices = lock(&self.devices);

@@ -11,8 +11,7 @@ use crate::error::DataplaneError;
 use crate::kernel::Kernel;
 use crate::qos::{self, Class, ClassKey, Htb};
 use crate::routing::pools::Via;
-use crate::session_table::Changes;
-use crate::session_table::IndexedSession;
+use crate::session_table::{Changes, IndexedSession, Step};
 use crate::sys::mutex::lock;
 use model::Ipv6Net;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,10 +64,7 @@ pub(crate) async fn run(
     remove_stale(kernel, &differences)?;
     repair_rules(kernel, &mut drift).await?;
     repair_queues(kernel, &mut drift).await?;
-    repair_routes(kernel, &mut drift).await?;
-    if let Err(error) = kernel.repair_ipv6(&mut drift).await {
-        warn!(%error, "cannot install IPv6 networks");
-    }
+    audit_routes(kernel, &steps, &mut drift).await?;
     drift = drift.plus(kernel.sync_nat_networks()?);
     write_wrong(kernel, &differences)?;
     kernel.delete_stale_flows(&steps);
@@ -160,6 +156,24 @@ pub(crate) async fn repair_queues(
         key.put(actual.get(key), class, &mut script);
     }
     Htb::run(&script).await
+}
+
+async fn audit_routes(
+    kernel: &Kernel,
+    steps: &[Step],
+    drift: &mut Drift,
+) -> Result<(), DataplaneError> {
+    if !kernel.route_audit.take() {
+        let (old, new) = kernel.touched_routes(steps);
+        kernel.change_host_routes(&old, &new).await;
+        return kernel.update_fast_path().await;
+    }
+    repair_routes(kernel, drift).await.inspect_err(|_| kernel.route_audit.request())?;
+    if let Err(error) = kernel.repair_ipv6(drift).await {
+        warn!(%error, "cannot install IPv6 networks");
+        kernel.route_audit.request();
+    }
+    Ok(())
 }
 
 /// Repairs gateway addresses, pool routes and host routes.

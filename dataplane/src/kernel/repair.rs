@@ -61,6 +61,9 @@ impl Kernel {
         if changes.routes {
             done = done.and(reconcile::repair_routes(self, &mut repaired.routes).await);
             done = done.and(self.repair_ipv6(&mut repaired.routes).await);
+            if done.is_err() {
+                self.route_audit.request();
+            }
         }
         if changes.rules {
             done = done.and(reconcile::repair_rules(self, &mut repaired.rules).await);

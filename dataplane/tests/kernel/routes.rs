@@ -170,3 +170,25 @@ fn subscribers_are_reached_where_the_core_address_is_the_machines_own() {
         assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none());
     });
 }
+
+#[test]
+fn with_a_large_table_an_audit_lists_routes_only_after_a_link_event() {
+    run("audit", Setup::default(), async move |lab: &mut Lab| {
+        let has_route = || {
+            let shown =
+                Command::new("ip").args(["route", "show", "exact", &ADDRESS.to_string()]).output();
+            !shown.unwrap().stdout.is_empty()
+        };
+        let all = [SessionEntry { mtu: Some(1400), ..session(Encap::PLAIN) }];
+        lab.dp().set_learned_routes(1_000_000);
+        lab.dp().reconcile(&[]).await.unwrap();
+        lab.dp().reconcile(&all).await.unwrap();
+        assert!(has_route(), "an audit installs the routes of the sessions that it adds");
+
+        ip(&format!("route del {ADDRESS}")).unwrap();
+        assert!(lab.dp().reconcile(&all).await.unwrap().is_none());
+        lab.dp().link_change().await.unwrap();
+        assert_eq!(lab.dp().reconcile(&all).await.unwrap().missing, 1);
+        assert!(has_route());
+    });
+}

@@ -253,6 +253,11 @@ pub(in crate::services) async fn watch(
                     "no routing neighbour is up; this node hands its groups over"
                 );
             }
+            if let Some(plane) = &context.dataplane {
+                plane.set_learned_routes(
+                    routing.neighbors.iter().filter_map(|one| one.prefixes_received).sum(),
+                );
+            }
             let old = status.send_replace(routing.clone());
             log_changes(&old, &routing);
             if routing.rejected_routes > old.rejected_routes && clock::now() >= quiet_until {
