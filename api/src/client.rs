@@ -1,6 +1,7 @@
 //! Typed HTTP client of the API, with failover between nodes.
 
 mod auth;
+mod ca;
 mod calls;
 mod clock;
 mod config;

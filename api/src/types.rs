@@ -6,6 +6,7 @@
 pub mod address;
 pub mod alerts;
 mod auth;
+pub mod ca;
 pub mod clock;
 mod cluster;
 pub mod cluster_path;

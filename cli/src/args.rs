@@ -3,6 +3,7 @@
 use crate::audit::AuditArgs;
 use crate::auth::AuthCommand;
 use crate::bundle::BundleArgs;
+use crate::ca::CaCommand;
 use crate::cluster::ClusterCommand;
 use crate::config::ConfigCommand;
 use crate::events::EventsCommand;
@@ -153,6 +154,9 @@ pub(crate) enum Command {
     /// Webhooks for subscriber events.
     #[command(subcommand)]
     Webhook(WebhookCommand),
+    /// Local certificate authority for your own servers and clients.
+    #[command(subcommand)]
+    Ca(CaCommand),
     /// Email about failovers, alerts and backups.
     #[command(subcommand)]
     Mail(MailCommand),

@@ -4,6 +4,7 @@ mod args;
 mod audit;
 mod auth;
 mod bundle;
+mod ca;
 mod cluster;
 mod config;
 mod error;
@@ -101,6 +102,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Dns(command) => service::dns(&cli.global, command).await,
         Command::Events(command) => events::run(&cli.global, command).await,
         Command::Webhook(command) => webhook::run(&cli.global, command).await,
+        Command::Ca(command) => ca::run(&cli.global, command).await,
         Command::Mail(command) => mail::run(&cli.global, command).await,
         Command::S3(command) => s3::run(&cli.global, command).await,
         Command::Top(args) => top::run(&cli.global, args).await,

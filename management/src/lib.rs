@@ -5,6 +5,7 @@ pub mod assignments;
 pub mod audit;
 pub mod backup;
 pub mod blocklists;
+pub mod ca;
 pub mod caller;
 pub mod config;
 pub mod connections;

@@ -4,6 +4,7 @@
 #![expect(clippy::missing_errors_doc, reason = "each operation's attribute documents its errors")]
 
 pub mod auth;
+pub mod ca;
 pub mod clock;
 pub mod cluster;
 pub mod config;
@@ -74,6 +75,7 @@ pub(crate) fn ordinary() -> Routes {
         dns::routes(),
         ddns::routes(),
         mail::routes(),
+        ca::routes(),
         s3_backup::routes(),
         vpn::routes(),
         uplinks::routes(),

@@ -54,7 +54,7 @@ pub(crate) struct RecoverArgs {
 }
 
 /// Creates a new file with mode 0600.
-fn create(path: &Path) -> Result<File, CliError> {
+pub(crate) fn create(path: &Path) -> Result<File, CliError> {
     let new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     new.map_err(|e| CliError::file(path, e))
 }

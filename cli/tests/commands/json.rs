@@ -35,7 +35,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 144] = [
+const COMMANDS: [(&str, &str); 152] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -174,6 +174,14 @@ const COMMANDS: [(&str, &str); 144] = [
     ("config discard", ""),
     ("s3 key", "DIR/s3.key"),
     ("s3 status", ""),
+    ("ca init", ""),
+    ("ca show", ""),
+    ("ca cert", ""),
+    ("ca issue", "bng.example.net --cert-file DIR/bng.crt --key-file DIR/bng.key"),
+    ("ca revoke", "ID"),
+    ("ca remove", "ID"),
+    ("ca list", ""),
+    ("ca crl", ""),
     // Nothing listens on this port.
     ("webhook add", "http://127.0.0.1:1/x --event session.up"),
     ("webhook remove", "ID"),

@@ -32,6 +32,8 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
 /// Actions whose description is followed by the object's name.
 const WITH_OBJECT: &[(&str, &str)] = &[
     ("address.ask", "looked up"),
+    ("certificate.export_key", "downloaded the key of"),
+    ("certificate.revoke", "revoked"),
     ("group.end_hold", "ended the hold on"),
     ("group.failover", "failed over"),
     ("member.promote", "promoted"),

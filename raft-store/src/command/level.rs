@@ -97,3 +97,6 @@ pub const LEVEL_IPV6_ROUTING: u32 = 9;
 
 /// Level that adds IPv6 to pools behind relay agents.
 pub(crate) const LEVEL_RELAYED_IPV6: u32 = 9;
+
+/// Level that adds the local certificate authority.
+pub const LEVEL_LOCAL_CA: u32 = 9;

@@ -5,6 +5,7 @@
 mod access;
 mod aliases;
 mod blocked;
+mod ca;
 mod cluster;
 mod config;
 mod countries;
@@ -195,6 +196,7 @@ pub(crate) fn router(app: App) -> Router {
         access::routes(),
         aliases::routes(),
         blocked::routes(),
+        ca::routes(),
         cluster::routes(),
         config::routes(),
         countries::routes(),

@@ -133,7 +133,7 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "A CA or ACME client (set `api.tls_cert` to a certificate from any CA)",
+        what: "An ACME client (set `api.tls_cert` to a certificate from any CA)",
         reads: Some(Permission::SettingsRead),
         writes: Some(Permission::SettingsWrite),
         paths: &[
@@ -149,14 +149,6 @@ const DECLINED: &[Declined] = &[
             ("GET POST", "acme/dns-providers"),
             ("PUT DELETE", "acme/dns-providers/{id}"),
             ("POST", "acme/dns-providers/{id}/test"),
-            ("GET POST", "ca"),
-            ("GET", "ca/cert.pem"),
-            ("GET", "ca/crl"),
-            ("GET POST", "ca/certs"),
-            ("GET DELETE", "ca/certs/{id}"),
-            ("GET", "ca/certs/{id}/cert.pem"),
-            ("GET", "ca/certs/{id}/key.pem"),
-            ("POST", "ca/certs/{id}/revoke"),
         ],
     },
     Declined {

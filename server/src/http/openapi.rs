@@ -15,8 +15,9 @@ use utoipa::openapi::{
 use utoipa::{Modify, OpenApi};
 
 /// Tags of operations on replicated state. All others report on a single node, so `consistency` has no effect on them.
-const REPLICATED: [&str; 9] = [
+const REPLICATED: [&str; 10] = [
     "auth",
+    "ca",
     "subscribers",
     "policy",
     "radius",
@@ -49,6 +50,7 @@ const REPLICATED: [&str; 9] = [
         (name = "time", description = "NTP service on the data nodes"),
         (name = "dns", description = "DNS resolver on the data nodes"),
         (name = "ddns", description = "Dynamic DNS updates (RFC 2136)"),
+        (name = "ca", description = "Local certificate authority for your own servers and clients"),
         (name = "mail", description = "Email about failovers, alerts and backups"),
         (name = "backup", description = "Scheduled encrypted backups to an S3 bucket"),
         (name = "vpn", description = "WireGuard and IPsec tunnels that terminate on the gateway"),

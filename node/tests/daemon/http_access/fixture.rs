@@ -111,6 +111,7 @@ impl Fixture {
         };
         let session = first("pppoe").await["id"].to_string();
         let lease = first("dhcp").await["ip_address"].as_str().unwrap().to_owned();
+        site.call(&token, "POST", "ca", &[], &json!({})).await;
         let spare = json!({ "name": "spare" });
         let spare = site.call(&token, "POST", "auth/api-keys", &[], &spare).await.body;
         let spare = spare["data"]["id"].as_str().unwrap().to_owned();
@@ -313,6 +314,8 @@ impl Fixture {
             ("PUT", "time/config") => json!({ "enabled": true }),
             (_, "geoip" | "geoip/{id}") => json!({ "country_code": "NZ", "action": "block" }),
             ("PUT", "settings/pf-tuning") => json!({ "max_states": 100_000 }),
+            ("POST", "ca") => json!({}),
+            ("POST", "ca/certs") => json!({ "cert_type": "client", "common_name": "ann" }),
             ("PUT", "notify/smtp/config") => json!({ "port": 465 }),
             ("PUT", "backup/s3/config") => json!({}),
             ("POST", "backup/s3/import") => json!({ "key": "none" }),

@@ -31,7 +31,8 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 18] = [
+const REFUSED: [(&str, u16, &str); 19] = [
+    ("POST /api/v1/ca", 409, "exists already"),
     ("POST /api/v1/notify/smtp/test", 422, "mail.host"),
     ("GET /api/v1/backup/s3/list", 422, "s3_backup.bucket"),
     ("POST /api/v1/backup/s3/test", 422, "s3_backup.bucket"),
@@ -147,9 +148,10 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
     for operation in in_order() {
         let (row, needs) = (operation.name(), operation.needs().unwrap());
         let is_operators = operator.contains(&json!(needs.as_str()));
-        // A VPN peer's configuration file contains its keys.
-        let reads =
-            operation.method == "GET" && !(row.contains("/vpn/") && row.ends_with("/config"));
+        // These files contain private keys.
+        let has_keys = (row.contains("/vpn/") && row.ends_with("/config"))
+            || row.ends_with("/ca/certs/{id}/key.pem");
+        let reads = operation.method == "GET" && !has_keys;
         assert_eq!(is_operators, reads, "{row}");
         let done = node.perform(&operation, &keys[&needs], &[]).await;
         if operation.is_declined() {

@@ -1,6 +1,7 @@
 //! The separate AiFw listener, tested with the requests that AiFw's own web interface and scripts send.
 
 mod access;
+mod ca;
 mod cluster;
 mod config;
 mod ddns;
