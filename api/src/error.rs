@@ -191,6 +191,14 @@ impl ApiError {
         Self::Invalid { errors: vec![FieldError::new(path, message)] }
     }
 
+    /// Turns the findings of a validation into its result.
+    ///
+    /// # Errors
+    /// [`Self::Invalid`] unless `errors` is empty.
+    pub fn check(errors: Vec<FieldError>) -> Result<(), Self> {
+        if errors.is_empty() { Ok(()) } else { Err(Self::Invalid { errors }) }
+    }
+
     /// Creates a [`Self::Denied`] error.
     pub fn denied(message: impl Into<String>) -> Self {
         Self::Denied { message: message.into() }

@@ -8,7 +8,6 @@ use crate::audit::AuditEvent;
 use crate::caller::Caller;
 use crate::errors::internal;
 use crate::service::Api;
-use api::types::FieldError;
 use api::types::ca::{
     Ca, CaRequest, Certificate, CertificateRequest, CertificateStatus, CertificateType,
     IssuedCertificate,
@@ -99,10 +98,6 @@ fn purge(state: &State, root: &RootRecord, now: u64) -> Vec<DocumentOp> {
         .collect()
 }
 
-fn check(errors: Vec<FieldError>) -> Result<(), ApiError> {
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
-}
-
 /// The CA at one revision and time.
 pub struct LocalCa {
     state: Arc<State>,
@@ -129,7 +124,7 @@ impl LocalCa {
 
     /// Creates the CA, or replaces it if the request says so.
     pub async fn create(api: &Api, caller: &Caller, request: &CaRequest) -> Result<Self, ApiError> {
-        check(request.errors())?;
+        ApiError::check(request.errors())?;
         let (state, now) = (api.read(ReadLevel::Linearizable).await?, api.now().as_secs());
         if state.level() < LEVEL_LOCAL_CA {
             return Err(ApiError::conflict(format!(
@@ -179,6 +174,12 @@ impl LocalCa {
         found
             .filter(|(record, _)| !record.is_deleted && record.issuer == self.root.signed.serial)
             .ok_or_else(|| ApiError::not_found(format!("certificate {id}")))
+    }
+
+    /// Returns the CA's own certificate.
+    #[must_use]
+    pub fn certificate_pem(&self) -> String {
+        self.root.signed.certificate_pem.clone()
     }
 
     /// Describes the CA, with a new revocation list.
@@ -231,7 +232,7 @@ impl LocalCa {
         caller: &Caller,
         request: &CertificateRequest,
     ) -> Result<(IssuedCertificate, Revision), ApiError> {
-        check(request.errors())?;
+        ApiError::check(request.errors())?;
         let now = self.now.as_secs();
         if now >= self.root.signed.not_after {
             return Err(ApiError::conflict(
@@ -258,7 +259,7 @@ impl LocalCa {
             self.store(api, caller, &record, Expect::Absent, "certificate.create").await?;
         // After a retry, the stored key is that of the first request.
         let (record, _) = Self::read(api, ReadLevel::Linearizable).await?.record(&serial)?;
-        let ca_certificate_pem = self.root.signed.certificate_pem.clone();
+        let ca_certificate_pem = self.certificate_pem();
         let issued = IssuedCertificate {
             certificate: record.view(now),
             private_key_pem: record.signed.key_pem,
@@ -274,12 +275,7 @@ impl LocalCa {
         caller: &Caller,
         id: &str,
     ) -> Result<(Certificate, Revision), ApiError> {
-        let (mut record, version) = self.record(id)?;
-        record.revoked_at.get_or_insert(self.now.as_secs());
-        let revision = self
-            .store(api, caller, &record, Expect::Revision(version), "certificate.revoke")
-            .await?;
-        Ok((record.view(self.now.as_secs()), revision))
+        self.revoke_with(api, caller, id, "certificate.revoke", |_| ()).await
     }
 
     /// Revokes a certificate and erases its key. It stays on the revocation list until it expires.
@@ -289,12 +285,24 @@ impl LocalCa {
         caller: &Caller,
         id: &str,
     ) -> Result<(Certificate, Revision), ApiError> {
+        let erase = |record: &mut CertificateRecord| {
+            (record.is_deleted, record.signed.key_pem) = (true, Secret::new(""))
+        };
+        self.revoke_with(api, caller, id, "certificate.delete", erase).await
+    }
+
+    async fn revoke_with(
+        &self,
+        api: &Api,
+        caller: &Caller,
+        id: &str,
+        action: &'static str,
+        change: fn(&mut CertificateRecord),
+    ) -> Result<(Certificate, Revision), ApiError> {
         let (mut record, version) = self.record(id)?;
         record.revoked_at.get_or_insert(self.now.as_secs());
-        (record.is_deleted, record.signed.key_pem) = (true, Secret::new(""));
-        let revision = self
-            .store(api, caller, &record, Expect::Revision(version), "certificate.delete")
-            .await?;
+        change(&mut record);
+        let revision = self.store(api, caller, &record, Expect::Revision(version), action).await?;
         Ok((record.view(self.now.as_secs()), revision))
     }
 

@@ -429,7 +429,7 @@ impl RateRequest {
     /// Rejects implausibly high rates, which are usually typos.
     pub fn check(self) -> Result<(), ApiError> {
         let errors = self.errors();
-        if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
+        ApiError::check(errors)
     }
 
     /// Returns an error for each rate above the maximum.

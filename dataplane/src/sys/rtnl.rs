@@ -59,14 +59,15 @@ pub(crate) async fn dump_routes(
     handle: &Handle,
     query: RouteMessage,
 ) -> Result<Vec<RouteMessage>, DataplaneError> {
-    let family = query.header.address_family;
+    let wanted = (query.header.address_family, query.header.protocol);
     let mut routes = match handle.route().get(query).execute().try_collect::<Vec<_>>().await {
         // A table does not exist before its first route.
         Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::ENOENT => Vec::new(),
         routes => routes.map_err(|e| failed("list routes".to_owned(), &e))?,
     };
-    // A kernel without IPv6 replies with the routes of all other families.
-    routes.retain(|route| route.header.address_family == family);
+    // Callers delete what they do not expect, so do not rely on the kernel's filter. Without IPv6, for example, it
+    // replies with the routes of all other families.
+    routes.retain(|route| (route.header.address_family, route.header.protocol) == wanted);
     Ok(routes)
 }
 

@@ -461,5 +461,5 @@ pub(super) fn timeout_error(field: &str, timeout_s: u32) -> Option<FieldError> {
 /// Fails with [`ApiError::Invalid`] unless `errors` is empty.
 pub(super) fn reject(errors: impl IntoIterator<Item = FieldError>) -> Result<(), ApiError> {
     let errors = Vec::from_iter(errors);
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
+    ApiError::check(errors)
 }

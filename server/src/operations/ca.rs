@@ -69,7 +69,7 @@ pub async fn download_ca(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
 ) -> Result<Response, ApiError> {
-    Ok(pem(LocalCa::read(&api, level).await?.view()?.certificate_pem))
+    Ok(pem(LocalCa::read(&api, level).await?.certificate_pem()))
 }
 
 /// Download the revocation list

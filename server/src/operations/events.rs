@@ -143,7 +143,7 @@ fn check(request: &WebhookRequest) -> Result<(), ApiError> {
         let (low, high) = SECRET_BYTES.into_inner();
         errors.push(FieldError::new("secret", format!("must be {low} to {high} bytes")));
     }
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
+    ApiError::check(errors)
 }
 
 fn check_url(url: &str) -> Result<(), String> {

@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn check(errors: Vec<FieldError>) -> Result<(), ApiError> {
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
+    ApiError::check(errors)
 }
 
 /// Writes the audit record. Nothing is revealed without it, so these operations need a quorum.
