@@ -106,7 +106,7 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     };
     let settings = Settings {
         shapers: SHAPERS,
-        adjust,
+        adjust: with_extra_ranges,
         frr_socket: Some(routing::socket_of),
         ..Settings::plain(PPPOE, LEASE_S, "policer")?
     };
@@ -189,6 +189,7 @@ pub(crate) fn adjust(request: &mut InitRequest) {
         group: GROUP.into(),
         service: "pppoe".into(),
         range: format!("{net}.0.2-{net}.255.254"),
+        extra_ranges: Vec::new(),
         prefix_len: 16,
         gateway: format!("{net}.0.1"),
         dns: vec![],
@@ -211,6 +212,22 @@ pub(crate) fn adjust(request: &mut InitRequest) {
     if let Some(user) = request.subscribers.iter_mut().find(|u| u.username == shaped) {
         let model::Rate { down_bps, up_bps } = shaping::BEFORE.rates[0];
         user.rate = Some(RateInit { down_bps, up_bps });
+    }
+}
+
+/// Like [`adjust`], but moves all addresses except the first of the DHCP and CGNAT pools into a further range. That of
+/// the CGNAT pool is outside its network.
+fn with_extra_ranges(request: &mut InitRequest) {
+    adjust(request);
+    for pool in request.pools.iter_mut().filter(|p| p.service == "dhcp" || p.nat.is_some()) {
+        let Ok(model::Ipv4Range { first, last }) = pool.range.parse() else { continue };
+        let skipped = if pool.nat.is_some() { 256 } else { 1 };
+        let second = std::net::Ipv4Addr::from_bits(first.to_bits() + skipped);
+        pool.range = format!("{first}-{first}");
+        pool.extra_ranges = vec![format!("{second}-{last}")];
+        if pool.nat.is_some() {
+            pool.prefix_len = 24;
+        }
     }
 }
 

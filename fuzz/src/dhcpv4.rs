@@ -44,6 +44,7 @@ impl Leases for Table {
 fn pool() -> PoolConfig {
     PoolConfig {
         range: "10.70.0.100-10.70.0.200".parse().expect("a range"),
+        extra_ranges: Vec::new(),
         prefix_len: 24,
         gateway: Ipv4Addr::new(10, 70, 0, 1),
         dns: vec![Ipv4Addr::new(192, 0, 2, 53)],

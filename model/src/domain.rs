@@ -139,7 +139,7 @@ pub struct Pool {
     /// DHCP relay agents of a routed network, keyed by `giaddr`. Empty for a directly attached network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub relays: BTreeMap<Ipv4Addr, Relay>,
-    /// Which subscribers it takes, and their plan.
+    /// Further ranges, which subscribers it takes, and their plan.
     #[serde(skip)]
     pub options: PoolOptions,
 }
@@ -170,7 +170,38 @@ impl Pool {
             && (ipv6, relays, options) == (&other.ipv6, &other.relays, &other.options)
     }
 
-    /// Returns the network that contains the range; `None` if the prefix length exceeds 32.
+    /// Returns all address ranges, starting with [`range`](Self::range).
+    pub fn ranges(&self) -> impl Iterator<Item = Ipv4Range> + '_ {
+        std::iter::once(self.range).chain(self.options.extra_ranges.iter().copied())
+    }
+
+    /// Whether the address is in one of the ranges.
+    #[must_use]
+    pub fn contains(&self, address: Ipv4Addr) -> bool {
+        self.ranges().any(|range| range.contains(address))
+    }
+
+    /// Returns the number of addresses in all ranges.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.ranges().map(Ipv4Range::count).sum()
+    }
+
+    /// Returns the IPv4 prefixes that are routed to subscribers: the pool's network, and exactly those addresses of
+    /// further ranges that are outside it.
+    pub fn networks(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
+        let own = self.network();
+        let ranges = self.options.extra_ranges.iter();
+        let prefixes = ranges.flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0));
+        let prefixes = prefixes.filter_map(|net| Ipv4Net::around(net.addr(), net.prefix_len()));
+        own.into_iter().chain(prefixes.filter(move |net| {
+            own.is_none_or(|own| {
+                !own.contains(net.address()) || net.prefix_len() < own.prefix_len()
+            })
+        }))
+    }
+
+    /// Returns the network that contains the first range; `None` if the prefix length exceeds 32.
     #[must_use]
     pub fn network(&self) -> Option<Ipv4Net> {
         Ipv4Net::around(self.range.first, self.prefix_len)
@@ -180,7 +211,10 @@ impl Pool {
     #[must_use]
     pub fn leads_to(&self, address: IpAddr) -> bool {
         match address {
-            IpAddr::V4(address) => self.network().is_some_and(|net| net.contains(address)),
+            IpAddr::V4(address) => {
+                self.network().is_some_and(|net| net.contains(address))
+                    || self.options.extra_ranges.iter().any(|range| range.contains(address))
+            }
             IpAddr::V6(address) => {
                 self.ipv6.iter().flat_map(|ipv6| ipv6.networks()).any(|net| net.contains(address))
             }

@@ -50,12 +50,10 @@ pub struct VlanLink {
 }
 
 impl crate::Pool {
-    /// Returns its IPv4 network and its IPv6 ranges.
+    /// Returns its IPv4 networks and its IPv6 ranges.
     pub fn ip_networks(&self) -> impl Iterator<Item = IpNet> {
-        let ipv4 = self.network().map(|net| IpNet::new(net.address().into(), net.prefix_len()));
+        let ipv4 = self.networks().map(|net| IpNet::new(net.address().into(), net.prefix_len()));
         let ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-        ipv4.into_iter()
-            .chain(ipv6.map(|net| IpNet::new(net.address().into(), net.prefix_len())))
-            .flatten()
+        ipv4.chain(ipv6.map(|net| IpNet::new(net.address().into(), net.prefix_len()))).flatten()
     }
 }

@@ -87,9 +87,11 @@ impl PlanSet {
     }
 }
 
-/// Which subscribers a pool takes, and what it gives them besides an address.
+/// A pool's optional settings: further ranges, which subscribers it takes, and what it gives them besides an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PoolOptions {
+    /// Address ranges besides the first one.
+    pub extra_ranges: Vec<crate::Ipv4Range>,
     /// The plan of sessions that have none of their own.
     pub plan: Option<String>,
     /// Whether it takes only subscribers for whom it, or one of its addresses, is named.

@@ -144,6 +144,7 @@ fn init_request(args: &DevArgs) -> InitRequest {
         group: GROUP.into(),
         service: name.into(),
         range: format!("100.{net}.0.2-100.{net}.255.254"),
+        extra_ranges: Vec::new(),
         prefix_len: 16,
         gateway: format!("100.{net}.0.1"),
         dns: vec!["192.0.2.53".into()],

@@ -227,7 +227,7 @@ impl State {
     /// Returns the pool whose range contains the address.
     fn pool_containing(&self, address: Ipv4Addr) -> Option<&PoolState> {
         let (_, name) = self.pools_by_first.get_prev(&address)?;
-        self.pools.get(name).filter(|pool| pool.pool.range.contains(address))
+        self.pools.get(name).filter(|pool| pool.pool.contains(address))
     }
 
     /// Returns whether the address can be allocated dynamically.
@@ -245,7 +245,7 @@ impl State {
         let revision = self.applied;
         let Some((_, name)) = self.pools_by_first.get_prev(&address) else { return };
         let Some(pool) = self.pools.get_mut(name) else { return };
-        if !pool.pool.range.contains(address) || pool.is_free(address) == available {
+        if !pool.pool.contains(address) || pool.is_free(address) == available {
             return;
         }
         if available {

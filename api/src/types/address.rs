@@ -18,6 +18,9 @@ pub struct PoolInfo {
     /// First and last address.
     #[schema(example = "100.64.0.2-100.64.255.254")]
     pub range: String,
+    /// Further ranges.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_ranges: Vec<String>,
     /// Prefix length of the network.
     pub prefix_len: u8,
     /// Gateway address.
@@ -32,7 +35,7 @@ pub struct PoolInfo {
     pub rate_down: u64,
     /// Default upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// Number of addresses in the range.
+    /// Number of addresses in all ranges.
     pub total: u64,
     /// Number of addresses available for dynamic assignment.
     pub free: u64,
@@ -41,6 +44,14 @@ pub struct PoolInfo {
     /// CGNAT port block usage; absent without NAT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nat: Option<super::network::CgnatPool>,
+}
+
+impl PoolInfo {
+    /// Returns all ranges, separated by commas.
+    #[must_use]
+    pub fn ranges(&self) -> String {
+        self.extra_ranges.iter().fold(self.range.clone(), |all, range| all + ", " + range)
+    }
 }
 
 /// All pools.

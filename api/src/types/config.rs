@@ -267,6 +267,10 @@ pub struct PoolConfig {
     /// First and last address.
     #[schema(example = "100.64.0.2-100.64.255.254")]
     pub range: String,
+    /// Further ranges. Those of a DHCP pool are in the gateway's network; those of a PPPoE pool may be anywhere.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 16)]
+    pub extra_ranges: Vec<String>,
     /// Prefix length of the network.
     #[schema(minimum = 1, maximum = 32)]
     pub prefix_len: u8,

@@ -187,6 +187,7 @@ fn with_large_pool(request: &mut InitRequest) {
         group: GROUP.into(),
         service: "dhcp".into(),
         range: format!("{}-{}", RANGE.0, RANGE.1),
+        extra_ranges: Vec::new(),
         prefix_len: PREFIX_LEN.into(),
         gateway: SERVER.into(),
         dns: vec![],

@@ -75,7 +75,7 @@ pub(super) fn of_pool(pool: &PoolInfo) -> Vec<Usage> {
         total,
     };
     let addresses =
-        usage("addresses", &pool.range, pool.total.saturating_sub(pool.free), pool.total);
+        usage("addresses", &pool.ranges(), pool.total.saturating_sub(pool.free), pool.total);
     let blocks =
         pool.nat.as_ref().map(|nat| usage("port blocks", &nat.public, nat.used, nat.blocks));
     std::iter::once(addresses).chain(blocks).collect()

@@ -441,10 +441,10 @@ fn group_configs(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Vec<Gr
             gateways: pools.iter().filter_map(|p| p.own_gateway()).collect(),
             pools: pools
                 .iter()
-                .filter_map(|p| {
-                    Some(PoolRoute {
-                        network: p.network()?.address(),
-                        prefix_len: p.prefix_len,
+                .flat_map(|p| {
+                    p.networks().map(|network| PoolRoute {
+                        network: network.address(),
+                        prefix_len: network.prefix_len(),
                         port: *port,
                         mtu: mtu_of(p),
                         nat: p.nat.clone(),
@@ -462,7 +462,7 @@ fn foreign_networks(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Rem
     let is_served = |id| state.group(id).is_some_and(|group| ports.contains_key(&group.name));
     let pools = || state.pools().filter(|pool| !is_served(pool.group));
     RemoteSubscribers {
-        networks: pools().filter_map(Pool::network).collect(),
+        networks: pools().flat_map(Pool::networks).collect(),
         public: pools().filter_map(|pool| Some(pool.nat.as_ref()?.public)).collect(),
         networks6: pools()
             .filter_map(|pool| pool.ipv6.as_ref())

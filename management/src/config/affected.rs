@@ -135,9 +135,8 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
     let mut warn = |setting: &str, text: String| {
         warnings.push(FieldError::new(format!("pools.{}.{setting}", old.name), text));
     };
-    let leaves_range = |session: &&Arc<Session>| {
-        old.range.contains(session.address) && !new.range.contains(session.address)
-    };
+    let leaves_range =
+        |session: &&Arc<Session>| old.contains(session.address) && !new.contains(session.address);
     let outside = sessions().filter(leaves_range).count();
     if outside > 0 {
         let text = "keep an address outside the new range";

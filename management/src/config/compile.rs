@@ -41,6 +41,7 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             .map_or_else(|| pool.group.to_string(), |group| group.name.clone()),
         service: service_name(pool.service),
         range: pool.range.to_string(),
+        extra_ranges: pool.options.extra_ranges.iter().map(ToString::to_string).collect(),
         prefix_len: pool.prefix_len,
         gateway: pool.gateway.to_string(),
         dns: pool.dns.iter().map(ToString::to_string).collect(),

@@ -37,6 +37,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("pools.*.nat.extra_blocks", 9),
     ("assignment_log", 9),
     ("plans", 9),
+    ("pools.*.extra_ranges", 9),
     ("pools.*.next", 9),
     ("pools.*.on_request", 9),
     ("pools.*.plan", 9),

@@ -24,6 +24,8 @@ pub struct CustomOptions {
 pub struct PoolConfig {
     /// Addresses for clients.
     pub range: Ipv4Range,
+    /// Further addresses for clients, in the same network.
+    pub extra_ranges: Vec<Ipv4Range>,
     /// Prefix length of the network that contains `range`; determines the subnet mask.
     pub prefix_len: u8,
     /// Router and server identifier. It moves with the group, so a lease can be renewed after a failover. With `relays`
@@ -74,7 +76,25 @@ impl PoolConfig {
     /// Whether `address` may be given to a client.
     #[must_use]
     pub fn is_grantable(&self, address: Ipv4Addr) -> bool {
-        self.range.contains(address) && address != self.gateway
+        self.ranges().any(|range| range.contains(address)) && address != self.gateway
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = Ipv4Range> + '_ {
+        std::iter::once(self.range).chain(self.extra_ranges.iter().copied())
+    }
+
+    /// Returns the number of addresses in all ranges.
+    pub(crate) fn size(&self) -> u64 {
+        self.ranges().map(Ipv4Range::count).sum()
+    }
+
+    /// Returns the `n`-th address, counting through the ranges in order.
+    pub(crate) fn nth(&self, mut n: u64) -> Option<Ipv4Addr> {
+        self.ranges().find_map(|range| {
+            let address = range.nth(n);
+            n = n.saturating_sub(range.count());
+            address
+        })
     }
 
     /// Returns the configured value of an option for the client that holds `address`.
@@ -107,6 +127,7 @@ mod tests {
     fn pool(prefix_len: u8) -> PoolConfig {
         PoolConfig {
             range: "100.64.1.2-100.64.1.9".parse().unwrap(),
+            extra_ranges: Vec::new(),
             prefix_len,
             gateway: Ipv4Addr::new(100, 64, 1, 1),
             dns: vec![],

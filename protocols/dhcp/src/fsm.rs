@@ -292,10 +292,10 @@ impl Server {
         {
             return Some(address);
         }
-        let count = cfg.range.count();
+        let count = cfg.size();
         let mut at = request.key.hash() % count;
         for _ in 0..PROBES_MAX.min(usize::try_from(count).unwrap_or(PROBES_MAX)) {
-            let wanted = cfg.range.nth(at)?;
+            let wanted = cfg.nth(at)?;
             let found = leases.free(Some(wanted))?;
             if cfg.is_grantable(found) && !self.is_held_for_other(found, client) {
                 return Some(found);

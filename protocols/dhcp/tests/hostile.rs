@@ -19,6 +19,7 @@ const FROM: Attachment = Attachment { port: PortId(1), vlans: Vlans::NONE, mac: 
 fn pool() -> PoolConfig {
     PoolConfig {
         range: "10.70.0.100-10.70.0.103".parse().unwrap(),
+        extra_ranges: Vec::new(),
         prefix_len: 24,
         gateway: Ipv4Addr::new(10, 70, 0, 1),
         dns: vec![],

@@ -75,6 +75,7 @@ impl Sim {
     fn new(seed: u64, prefix_pool: &str) -> Self {
         let cfg = PoolConfig {
             range: prefix_pool.parse().unwrap(),
+            extra_ranges: Vec::new(),
             prefix_len: 24,
             gateway: Ipv4Addr::new(10, 70, 0, 1),
             dns: vec![Ipv4Addr::new(192, 0, 2, 53)],

@@ -61,6 +61,7 @@ fn replay(case: &Path) -> Vec<(PathBuf, String)> {
 fn setup(case: &Path) -> (PoolConfig, LeaseTable) {
     let mut cfg = PoolConfig {
         range: "0.0.0.0-0.0.0.0".parse().unwrap(),
+        extra_ranges: Vec::new(),
         prefix_len: 0,
         gateway: Ipv4Addr::UNSPECIFIED,
         dns: vec![Ipv4Addr::new(192, 0, 2, 53), Ipv4Addr::new(192, 0, 2, 54)],

@@ -33,12 +33,22 @@ macro_rules! optional_message {
 
 optional_message!(PoolOptions, "pool_options" {
     plan = plan, is_on_request = on_request, is_restricted = restricted, next = next, vlans = vlans,
-    service_names = service_names, realms = realms
+    service_names = service_names, realms = realms, extra_ranges = extra_ranges
 });
 optional_message!(SessionPolicy, "session_policy" {
     own_rate = own_rate, is_over_quota = over_quota, plan = plan, burst = burst, filters = filters, routes = routes,
     restriction = restriction
 });
+
+impl Field<String> for model::Ipv4Range {
+    fn to_wire(&self) -> String {
+        self.to_string()
+    }
+
+    fn read(text: String, field: &'static str) -> Result<Self, CommandError> {
+        text.parse().map_err(|_| CommandError::Missing(field))
+    }
+}
 
 impl Field<String> for VlanSet {
     fn to_wire(&self) -> String {

@@ -76,7 +76,15 @@ fn check_nat(nat: &NatPool) -> Result<(), Refusal> {
 /// Validates a pool's own settings, without reference to the state.
 fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
     check_name(&pool.name, "the pool's name")?;
-    check_unicast(pool.range, "the range")?;
+    if pool.options.extra_ranges.len() > LIST_MAX {
+        return invalid(format!("a pool has at most {LIST_MAX} further ranges"));
+    }
+    for (i, range) in pool.ranges().enumerate() {
+        check_unicast(range, "the range")?;
+        if pool.ranges().take(i).any(|earlier| overlap(earlier, range)) {
+            return invalid(format!("the range {range} overlaps another of the same pool"));
+        }
+    }
     if !(1..=32).contains(&pool.prefix_len) || pool.dns.len() > LIST_MAX {
         return invalid("the prefix length is 1 to 32, and DNS servers are few");
     }
@@ -86,7 +94,11 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
         }
         let network = |address| u32::from(address) >> (32 - u32::from(pool.prefix_len));
         let of_gateway = network(pool.gateway);
-        if network(pool.range.first) != of_gateway || network(pool.range.last) != of_gateway {
+        if pool
+            .ranges()
+            .flat_map(|range| [range.first, range.last])
+            .any(|end| network(end) != of_gateway)
+        {
             return invalid("the gateway's network must hold the whole range");
         }
     }
@@ -116,13 +128,16 @@ fn check_relays(pool: &Pool) -> Result<(), Refusal> {
 /// Checks that two pools do not conflict.
 fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     let clash = |what: &str| invalid(format!("{what} of pool {:?}", other.name));
-    if overlap(pool.range, other.range) {
+    let overlaps = |pool: &Pool, range: Ipv4Range| pool.ranges().any(|own| overlap(own, range));
+    if other.ranges().any(|range| overlaps(pool, range)) {
         return clash("the range overlaps that");
     }
-    let reserved_in = |pool: &Pool, range: Ipv4Range| {
-        pool.reservations.range(range.first..=range.last).next().is_some()
+    let reserved_in = |pool: &Pool, other: &Pool| {
+        other
+            .ranges()
+            .any(|range| pool.reservations.range(range.first..=range.last).next().is_some())
     };
-    if reserved_in(pool, other.range) || reserved_in(other, pool.range) {
+    if reserved_in(pool, other) || reserved_in(other, pool) {
         return clash("a reserved address lies in the range");
     }
     let ipv6 = |pool: &Pool| -> Vec<Ipv6Net> {
@@ -133,8 +148,8 @@ fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
         return clash("IPv6 networks overlap those");
     }
     let public = |pool: &Pool| pool.nat.as_ref().map(|nat| nat.public);
-    if public(pool).is_some_and(|range| overlap(range, other.range))
-        || public(other).is_some_and(|range| overlap(range, pool.range))
+    if public(pool).is_some_and(|range| overlaps(other, range))
+        || public(other).is_some_and(|range| overlaps(pool, range))
     {
         return clash("public addresses overlap the range");
     }
@@ -220,7 +235,7 @@ impl State {
         for other in self.pools().filter(|other| other.name != pool.name) {
             check_no_conflict(pool, other)?;
         }
-        if let Some(group) = self.groups().find(|group| pool.range.contains(group.core_address)) {
+        if let Some(group) = self.groups().find(|group| pool.contains(group.core_address)) {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
         let mut trial = self.clone();
@@ -258,7 +273,9 @@ impl State {
         let state = self.pools.remove(name)?;
         let pool = &state.pool;
         self.pools_by_use.remove(&(pool.group, pool.service, pool.name.clone()));
-        self.pools_by_first.remove(&pool.range.first);
+        for range in pool.ranges() {
+            self.pools_by_first.remove(&range.first);
+        }
         for address in pool.reservations.keys() {
             self.reservations_by_address.remove(address);
         }
@@ -303,7 +320,7 @@ impl State {
         self.index_reservations(pool)?;
         self.put_ipv6_spaces(pool, old.map(|old| &*old.pool))?;
         let mut state = PoolState::new(Arc::new(pool.clone()));
-        for address in self.unavailable_in(pool.range) {
+        for address in pool.ranges().flat_map(|range| self.unavailable_in(range)) {
             state.take(address);
         }
         for (revision, address) in old.into_iter().flat_map(PoolState::freed) {
@@ -329,7 +346,7 @@ impl State {
         state.sessions = u64::try_from(sessions.len()).unwrap_or(u64::MAX);
         self.pools.insert(pool.name.clone(), state);
         self.pools_by_use.insert((pool.group, pool.service, pool.name.clone()));
-        self.pools_by_first.insert(pool.range.first, pool.name.clone());
+        self.pools_by_first.extend(pool.ranges().map(|range| (range.first, pool.name.clone())));
         self.refresh_address(pool.gateway);
         self.retain_nat_blocks(pool, &sessions, space_existed)
     }

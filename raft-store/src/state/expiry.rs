@@ -28,7 +28,7 @@ impl State {
     ) -> Result<OpReply, Refusal> {
         let pool = self.pools.get(pool).map(|state| &state.pool);
         let pool = pool.filter(|pool| pool.group == group).ok_or(Refusal::UnknownPool)?;
-        let range = pool.range;
+        let pool = Arc::clone(pool);
         match self.session_by_address(address).map(Arc::clone) {
             Some(holder) => {
                 let is_lease = matches!(holder.kind, SessionKind::Dhcp(_));
@@ -37,14 +37,15 @@ impl State {
                 }
                 self.take_down(holder.id, DownReason::Declined, effects);
             }
-            None if range.contains(address) && !self.gateways.contains_key(&address) => {}
+            None if pool.contains(address) && !self.gateways.contains_key(&address) => {}
             None => return Err(Refusal::AddressOutsidePool),
         }
-        let quarantined = self.declined.range(range.first..=range.last).count();
+        let quarantined =
+            pool.ranges().flat_map(|range| self.declined.range(range.first..=range.last)).count();
         let quarantined = u64::try_from(quarantined).unwrap_or(u64::MAX);
-        let has_capacity = quarantined < QUARANTINED_MAX.min(range.count() / QUARANTINED_SHARE);
+        let has_capacity = quarantined < QUARANTINED_MAX.min(pool.size() / QUARANTINED_SHARE);
         let is_managed =
-            range.contains(address) || self.reservations_by_address.contains_key(&address);
+            pool.contains(address) || self.reservations_by_address.contains_key(&address);
         // A blocked subscriber must not get another address by declining its own.
         let can_quarantine = has_capacity && is_managed && !self.is_reservation_blocked(address);
         if can_quarantine && !self.declined.contains_key(&address) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Utilisation of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUsage {
-    /// Addresses in the pool's range.
+    /// Addresses in the pool's ranges.
     pub total: u64,
     /// Addresses available for dynamic allocation.
     pub free: u64,
@@ -46,9 +46,10 @@ fn address(number: u64) -> Option<Ipv4Addr> {
 }
 
 impl PoolState {
-    /// Returns a pool whose whole range is free.
+    /// Returns a pool whose addresses are all free.
     pub(super) fn new(pool: Arc<Pool>) -> Self {
-        let fresh = RangeSet::span(number(pool.range.first), number(pool.range.last));
+        let mut fresh = RangeSet::default();
+        pool.ranges().for_each(|range| fresh.add_span(number(range.first), number(range.last)));
         let client = |(a, r): (&Ipv4Addr, &model::Reservation)| (r.client.clone(), *a);
         let clients = pool.reservations.iter().map(client).collect();
         Self { pool, sessions: 0, fresh, freed: OrdSet::new(), freed_at: OrdMap::new(), clients }
@@ -74,7 +75,7 @@ impl PoolState {
 
     pub(super) fn usage(&self) -> PoolUsage {
         PoolUsage {
-            total: self.pool.range.count(),
+            total: self.pool.size(),
             free: self.fresh.count() + u64::try_from(self.freed.len()).unwrap_or(u64::MAX),
             sessions: self.sessions,
         }
@@ -120,7 +121,7 @@ impl PoolState {
 
 /// Returns whether `address` is a valid host address in the subnet of `pool`.
 pub(super) fn admits(pool: &Pool, address: Ipv4Addr) -> bool {
-    if pool.range.contains(address) {
+    if pool.contains(address) {
         return true;
     }
     let host_bits = 32_u32.saturating_sub(pool.prefix_len.into());

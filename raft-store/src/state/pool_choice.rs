@@ -77,7 +77,7 @@ impl State {
     pub fn is_external(&self, address: Ipv4Addr) -> bool {
         let of_pool = |pool: &Pool| {
             pool.leads_to(address.into())
-                || pool.range.contains(address)
+                || pool.contains(address)
                 || pool.gateway == address
                 || pool.nat.as_ref().is_some_and(|nat| nat.public.contains(address))
         };

@@ -21,6 +21,17 @@ impl RangeSet {
         Self { spans: OrdMap::unit(first, last), count: last - first + 1 }
     }
 
+    /// Adds `first..=last`, none of which may be a member yet.
+    pub(super) fn add_span(&mut self, first: u64, last: u64) {
+        // `insert` merges each end with its neighbour.
+        if last - first >= 2 {
+            self.spans.insert(first + 1, last - 1);
+            self.count += last - first - 1;
+        }
+        self.insert(first);
+        self.insert(last);
+    }
+
     /// Returns the number of members.
     pub(super) fn count(&self) -> u64 {
         self.count

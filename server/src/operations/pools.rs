@@ -26,6 +26,7 @@ fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
         group: group.map_or_else(|| pool.group.to_string(), |g| g.name.clone()),
         service: pool.service,
         range: pool.range.to_string(),
+        extra_ranges: pool.options.extra_ranges.iter().map(ToString::to_string).collect(),
         prefix_len: pool.prefix_len,
         gateway: pool.gateway,
         dns: pool.dns.clone(),

@@ -166,7 +166,7 @@ impl Configuration {
         Ok((groups, pools))
     }
 
-    /// Returns a pool's options, or an invalid key and its problem.
+    /// Returns a pool's options without its ranges, or an invalid key and its problem.
     fn pool_options(
         &self,
         name: &str,
@@ -189,6 +189,7 @@ impl Configuration {
         let vlans =
             Some(&pool.vlans).filter(|text| !text.is_empty()).map(|text| text.parse::<VlanSet>());
         Ok(PoolOptions {
+            extra_ranges: Vec::new(),
             plan: pool.plan.clone(),
             is_on_request: pool.on_request,
             is_restricted: pool.restricted,
@@ -208,7 +209,10 @@ impl Configuration {
         for pool in &mut *pools {
             let Some(config) = self.pools.get(&pool.name) else { continue };
             match self.pool_options(&pool.name, config) {
-                Ok(options) => pool.options = options,
+                Ok(options) => {
+                    let extra_ranges = std::mem::take(&mut pool.options.extra_ranges);
+                    pool.options = PoolOptions { extra_ranges, ..options };
+                }
                 Err((key, why)) => {
                     errors.push(FieldError::new(super::path(&["pools", &pool.name, key]), why))
                 }
@@ -298,7 +302,7 @@ fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
             "only a DHCP pool can have relay agents"
         } else if pool.ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()) {
             "the routers advertise the link's prefix themselves: remove ipv6.links, and use ipv6.addresses or ipv6.delegated"
-        } else if pool.relays.keys().any(|address| pool.range.contains(*address)) {
+        } else if pool.relays.keys().any(|address| pool.contains(*address)) {
             "a relay agent's address is inside the range and could be leased to a client"
         } else if !pools.iter().any(is_transit) {
             "the group needs a directly connected DHCP pool through which the relay agents reach its gateway"
@@ -336,6 +340,7 @@ fn pool_init(name: &str, pool: &PoolConfig) -> PoolInit {
         group: pool.group.clone(),
         service: service_text(pool.service),
         range: pool.range.clone(),
+        extra_ranges: pool.extra_ranges.clone(),
         prefix_len: pool.prefix_len.into(),
         gateway: pool.gateway.clone(),
         dns: pool.dns.clone(),
@@ -403,6 +408,33 @@ mod tests {
                 "pppoe.lcp_echo_interval"
             ]
         );
+    }
+
+    #[test]
+    fn further_ranges_are_checked_like_the_first() {
+        let with = |service: &str, range: &str| {
+            let mut tree = good();
+            tree["groups"]["south"]["services"] = json!([service]);
+            tree["pools"]["home"]["service"] = json!(service);
+            tree["pools"]["home"]["extra_ranges"] = json!(["100.64.0.252-253", range]);
+            tree
+        };
+        let config = Configuration::check(&with("pppoe", "192.0.2.8 - 192.0.2.19")).expect("valid");
+        let networks: Vec<_> =
+            config.plan().unwrap().1[0].networks().map(|net| net.to_string()).collect();
+        assert_eq!(networks, ["100.64.0.0/24", "192.0.2.8/29", "192.0.2.16/30"]);
+        let rows = [
+            ("dhcp", "192.0.2.8-19"),
+            ("dhcp", "100.64.0.254-255"),
+            ("pppoe", "100.64.0.250-251"),
+            ("pppoe", "100.64.0.253-254"),
+            ("pppoe", "10.0.0.1-9"),
+            ("pppoe", "many"),
+        ];
+        for (service, range) in rows {
+            assert_eq!(paths(&with(service, range)), ["pools.home.extra_ranges[1]"], "{range}");
+        }
+        assert_eq!(paths(&with("pppoe", "100.64.0.0-1")), ["pools.home.gateway"]);
     }
 
     #[test]

@@ -264,7 +264,7 @@ impl UsedValues {
 fn belongs_to_pool(pool: &Pool, address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {
-            pool.network().is_some_and(|net| net.contains(address))
+            pool.leads_to(address.into())
                 || pool.nat.as_ref().is_some_and(|nat| nat.public.contains(address))
         }
         IpAddr::V6(address) => {

@@ -267,14 +267,11 @@ impl Configuration {
     pub fn used_networks<'a>(&self, pools: impl IntoIterator<Item = &'a Pool>) -> Vec<UsedNetwork> {
         let mut all = Vec::new();
         for pool in pools {
-            let v4 = pool.network().map(|net| net.to_string());
-            let v6 = pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).map(|net| net.to_string());
             let public = pool
                 .nat
                 .iter()
                 .map(|nat| ipnet::Ipv4Subnets::new(nat.public.first, nat.public.last, 0));
-            let nets = v4.into_iter().chain(v6).filter_map(|text| network(&text));
-            let nets = nets.chain(public.flatten().map(IpNet::from));
+            let nets = pool.ip_networks().chain(public.flatten().map(IpNet::from));
             all.extend(
                 nets.map(|network| UsedNetwork { network, used_by: format!("pool {}", pool.name) }),
             );

@@ -8,6 +8,7 @@ use crate::types::{AdminInit, Configuration, FieldError};
 use model::{
     ExtraBlock, GroupId, GroupService, Ipv4Range, NatPool, Pool, RATE_BPS_MAX, Rate, Subscriber,
 };
+use overlaps::range_key;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -17,6 +18,8 @@ use std::str::FromStr;
 const GROUPS_MAX: usize = 64;
 /// Maximum number of pools in one request.
 const POOLS_MAX: usize = 256;
+/// Maximum number of ranges in a pool, besides the first.
+const EXTRA_RANGES_MAX: usize = 16;
 /// Maximum number of subscribers in one request.
 const SUBSCRIBERS_MAX: usize = 100_000;
 /// Maximum number of errors in one response.
@@ -390,6 +393,12 @@ impl Validator {
             Some(_) => {}
         }
         let range = self.parse::<Ipv4Range>(&at("range"), &p.range, "an address range first-last");
+        self.count(&at("extra_ranges"), p.extra_ranges.len(), 0..=EXTRA_RANGES_MAX);
+        let extra_ranges: Vec<_> = (p.extra_ranges.iter().take(EXTRA_RANGES_MAX).enumerate())
+            .map(|(k, text)| {
+                self.parse(&at(&range_key(k + 1)), text, "an address range first-last")
+            })
+            .collect();
         let gateway = self.host(&at("gateway"), &p.gateway);
         let prefix_len = u8::try_from(p.prefix_len).ok().filter(|len| (8..=32).contains(len));
         if prefix_len.is_none() {
@@ -426,7 +435,10 @@ impl Validator {
             reservations: imbl::OrdMap::new(),
             ipv6: ipv6.ok()?,
             relays: BTreeMap::new(),
-            options: Default::default(),
+            options: model::PoolOptions {
+                extra_ranges: extra_ranges.into_iter().collect::<Option<_>>()?,
+                ..Default::default()
+            },
         };
         self.pool_network(i, &pool);
         Some(pool)
@@ -434,8 +446,7 @@ impl Validator {
 
     /// Checks that a pool's range, gateway and network are consistent.
     fn pool_network(&mut self, i: usize, pool: &Pool) {
-        let range = pool.range;
-        if range.contains(pool.gateway) {
+        if let Some(range) = pool.ranges().find(|range| range.contains(pool.gateway)) {
             self.reject(format!("pools[{i}].gateway"), format!("is inside the range {range}"));
         }
         match pool.service {
@@ -452,10 +463,13 @@ impl Validator {
                 }
                 let network = network(pool.gateway, len);
                 let inside = |a: Ipv4Addr| network.contains(a) && !is_network_or_broadcast(a, len);
-                if !inside(range.first) || !inside(range.last) {
+                let ranges = pool.ranges().enumerate();
+                for (k, _) in
+                    ranges.filter(|(_, range)| !inside(range.first) || !inside(range.last))
+                {
                     let text =
                         format!("is outside the host addresses of the gateway's network {network}");
-                    self.reject(format!("pools[{i}].range"), text);
+                    self.reject(format!("pools[{i}].{}", range_key(k)), text);
                 }
             }
         }
@@ -478,7 +492,6 @@ impl Validator {
         Some(NatPool { public: public?, ports_per_block: ports?, extra_blocks: nat.extra_blocks })
     }
 
-    /// Reports IPv6 networks that overlap those of another pool.
     fn subscriber(
         &mut self,
         prefix: &str,
@@ -504,8 +517,8 @@ impl Validator {
         if let (Some(address), None) = (address, unknown) {
             let inside = match &s.pool {
                 // An invalid pool has already been reported; do not report its users too.
-                Some(name) => pools.get(name.as_str()).is_none_or(|p| p.range.contains(address)),
-                None => pools.values().any(|p| p.range.contains(address)),
+                Some(name) => pools.get(name.as_str()).is_none_or(|p| p.contains(address)),
+                None => pools.values().any(|p| p.contains(address)),
             };
             if !inside {
                 self.reject(

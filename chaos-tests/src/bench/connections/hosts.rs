@@ -62,6 +62,7 @@ fn add_pools(request: &mut InitRequest, nat: Option<NatInit>) {
             group: GROUP.into(),
             service: "dhcp".into(),
             range: format!("100.{net}.0.2-100.{net}.255.254"),
+            extra_ranges: Vec::new(),
             prefix_len: 16,
             gateway: format!("100.{net}.0.1"),
             dns: vec![],

@@ -183,6 +183,7 @@ pub(crate) fn pool(name: &str, service: &str, net: u8) -> PoolInit {
         group: GROUP.into(),
         service: service.into(),
         range: format!("100.{net}.0.2-100.{net}.255.253"),
+        extra_ranges: Vec::new(),
         prefix_len: 16,
         gateway: format!("100.{net}.0.1"),
         dns: vec![],

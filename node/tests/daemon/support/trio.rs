@@ -88,6 +88,7 @@ pub(crate) fn init_request() -> InitRequest {
             group: GROUP.into(),
             service: "pppoe".into(),
             range: "100.64.0.2-100.64.0.254".into(),
+            extra_ranges: Vec::new(),
             prefix_len: 24,
             gateway: "100.64.0.1".into(),
             dns: vec![],

@@ -93,6 +93,7 @@ impl Fixture {
     fn new() -> Self {
         let cfg = PoolConfig {
             range: "10.70.0.100-10.70.0.109".parse().unwrap(),
+            extra_ranges: Vec::new(),
             prefix_len: 24,
             gateway: GATEWAY,
             dns: vec![Ipv4Addr::new(192, 0, 2, 53)],

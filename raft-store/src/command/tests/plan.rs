@@ -71,6 +71,7 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         vlans: "100-102,7".parse().unwrap(),
         service_names: names("fibre"),
         realms: names("isp"),
+        extra_ranges: Vec::new(),
     };
     let routes = vec!["192.0.2.8/29".parse().unwrap()];
     let user = Subscriber {

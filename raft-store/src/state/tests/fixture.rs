@@ -386,8 +386,7 @@ fn check_pools(state: &State) {
         let of_pool = state.sessions().filter(|session| session.pool == *name).count() as u64;
         assert_eq!(pool.sessions, of_pool, "sessions of {name}");
         let mut free = 0;
-        for n in 0..pool.pool.range.count() {
-            let address = pool.pool.range.nth(n).unwrap();
+        for address in pool.pool.ranges().flat_map(|range| range.first..=range.last) {
             assert_eq!(pool.is_free(address), state.is_available(address), "{address} in {name}");
             free += u64::from(pool.is_free(address));
         }

@@ -32,6 +32,30 @@ fn framed(n: u8, address: &str, delegated: &str) -> SessionOp {
 }
 
 #[test]
+fn a_pool_allocates_from_all_of_its_ranges() {
+    let ranges = |all: &[&str]| PoolOptions {
+        extra_ranges: all.iter().map(|range| range.parse().unwrap()).collect(),
+        ..PoolOptions::default()
+    };
+    let mut c = cluster_at(LEVEL_PLANS);
+    c.done(small("a", 1, ranges(&["10.1.0.3-5", "10.9.0.7-8"])));
+    for n in 1..=7 {
+        c.up(SessionOp::PppoeUp(up(n, &format!("user{n}"))));
+    }
+    let of_pool = c.state.sessions().filter(|session| session.pool == "a");
+    let addresses: Vec<_> = of_pool.map(|session| session.address).collect();
+    assert_eq!(
+        addresses,
+        ["10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5", "10.9.0.7", "10.9.0.8"].map(ip)
+    );
+    assert_eq!(c.state.pool_usage("a").map(|usage| (usage.total, usage.free)), Some((6, 0)));
+    assert!(!c.state.is_external(ip("10.9.0.8")) && c.state.is_external(ip("10.9.0.9")));
+    assert!(matches!(c.refused(small("b", 2, ranges(&["10.9.0.8-9"]))), Refusal::Invalid(_)));
+    assert!(matches!(c.refused(small("b", 2, ranges(&["10.2.0.2-3"]))), Refusal::Invalid(_)));
+    assert!(matches!(c.refused(small("a", 1, ranges(&["10.1.0.3-5"]))), Refusal::InUse(_)));
+}
+
+#[test]
 fn a_pool_takes_only_those_whom_it_is_for() {
     let mut c = cluster_at(LEVEL_PLANS);
     let none = PoolOptions::default;

@@ -76,7 +76,7 @@ fn reservation_change(
         Some(name) => pool(state, name)?,
         // Pools that share a network differ in their range.
         None => pools(state)
-            .find(|p| p.range.contains(address))
+            .find(|p| p.contains(address))
             .or_else(|| pools(state).find(contains_address))
             .ok_or_else(|| {
                 ApiError::invalid("ip_address", "is not in the network of any DHCP pool")

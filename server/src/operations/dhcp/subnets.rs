@@ -114,6 +114,7 @@ fn subnet_change(
             group,
             service: ServiceName::Dhcp,
             range,
+            extra_ranges: Vec::new(),
             prefix_len: subnet_net.prefix_len(),
             gateway: request.gateway.to_string(),
             dns: dns(request.dns_servers.as_deref().unwrap_or_default()),

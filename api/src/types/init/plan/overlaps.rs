@@ -3,6 +3,11 @@
 use super::{GroupPlan, IndexedPool, Validator};
 use model::{Ipv4Range, Ipv6Net, Pool};
 
+/// Returns the key of a pool's `n`-th range.
+pub(super) fn range_key(n: usize) -> String {
+    n.checked_sub(1).map_or_else(|| "range".to_owned(), |k| format!("extra_ranges[{k}]"))
+}
+
 impl Validator {
     pub(super) fn ipv6_overlaps(&mut self, pools: &[IndexedPool]) {
         let networks = |pool: &Pool| -> Vec<Ipv6Net> {
@@ -45,11 +50,11 @@ impl Validator {
                     "the public range of pool {}, which only pools of its group with the same range and block size can share",
                     pool.name
                 );
-                ("nat.public", what, nat.public)
+                ("nat.public".to_owned(), what, nat.public)
             });
-            for (field, what, range) in
-                [("range", range_of(pool), pool.range)].into_iter().chain(public)
-            {
+            let ranges =
+                pool.ranges().enumerate().map(|(n, range)| (range_key(n), range_of(pool), range));
+            for (field, what, range) in ranges.chain(public) {
                 let hit =
                     taken.iter().find(|(_, t)| t.first <= range.last && range.first <= t.last);
                 if let Some((other, _)) = hit {

@@ -89,7 +89,7 @@ fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a P
     let requested = options.ipv4(code::REQUESTED_ADDRESS).ok().flatten().unwrap_or(message.ciaddr);
     // Two pools may share a network and gateway.
     let holds =
-        |pool: &Pool| pool.range.contains(requested) || pool.reservations.contains_key(&requested);
+        |pool: &Pool| pool.contains(requested) || pool.reservations.contains_key(&requested);
     let server = options.ipv4(code::SERVER_ID).ok().flatten();
     let is_server = |pool: &Pool| server.is_some() && pool.own_gateway() == server;
     let by_server_id = || find(&|pool| is_server(pool) && holds(pool)).or_else(|| find(&is_server));

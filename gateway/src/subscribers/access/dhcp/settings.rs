@@ -37,6 +37,7 @@ impl DhcpAccess {
         let dns = client.authorisation.map(|given| &given.dns).filter(|dns| !dns.is_empty());
         let mut cfg = PoolConfig {
             range: pool.range,
+            extra_ranges: pool.options.extra_ranges.clone(),
             prefix_len: pool.prefix_len,
             gateway: pool.gateway,
             dns: dns.unwrap_or(&pool.dns).clone(),
@@ -66,6 +67,7 @@ impl DhcpAccess {
             gateway = gateway.or(hosts.find(is_router).map(|(_, host)| host));
             (cfg.range, cfg.prefix_len) =
                 (Ipv4Range { first: address, last: address }, prefix_len.take().unwrap_or(32));
+            cfg.extra_ranges.clear();
             cfg.gateway = gateway.unwrap_or(pool.gateway);
         }
         let running = running(state);

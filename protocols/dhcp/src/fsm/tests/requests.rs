@@ -336,6 +336,17 @@ fn preallocated_address_goes_only_to_its_client() {
 }
 
 #[test]
+fn addresses_are_counted_through_all_ranges() {
+    let mut cfg = Fixture::new().cfg;
+    cfg.extra_ranges = vec!["10.70.0.20-21".parse().unwrap()];
+    assert_eq!(
+        [9, 10, 11, 12].map(|n| cfg.nth(n)),
+        [Some(ip(109)), Some(ip(20)), Some(ip(21)), None]
+    );
+    assert_eq!([20, 22, 100].map(|n| cfg.is_grantable(ip(n))), [true, false, true]);
+}
+
+#[test]
 fn lease_in_a_former_network_gets_a_nak() {
     let mut f = Fixture::new();
     f.lease(1, ip(101));
