@@ -90,6 +90,27 @@ struct ChildSa {
     bytes_out: u64,
 }
 
+/// Summarizes a tunnel's SAs. If both ends initiate at once it has several child SAs, and each end may send on any.
+fn tunnel_state(sessions: &[&IkeSa]) -> IpsecState {
+    let children = sessions.iter().flat_map(|ike| ike.children.values());
+    let installed = children.filter(|child| child.state == "INSTALLED");
+    let Some(busiest) = installed.clone().max_by_key(|child| child.bytes_in) else {
+        let is_childless = sessions.iter().any(|ike| ike.is_childless());
+        return IpsecState {
+            problem: is_childless.then(|| NO_CHILD_SA.to_owned()),
+            ..IpsecState::default()
+        };
+    };
+    IpsecState {
+        is_up: true,
+        bytes_in: installed.clone().map(|child| child.bytes_in).sum(),
+        bytes_out: installed.map(|child| child.bytes_out).sum(),
+        cipher: Some(format!("{}-{}", busiest.encr_alg, busiest.encr_keysize)),
+        spi: u32::from_str_radix(&busiest.spi_in, 16).ok(),
+        ..IpsecState::default()
+    }
+}
+
 /// Returns a tunnel's connection settings, named as in swanctl.conf(5).
 fn connection(id: &str, own: Ipv4Addr, tunnel: &IpsecTunnelConfig) -> Value {
     let [ours, theirs] =
@@ -223,20 +244,34 @@ impl Ipsec {
         let sessions = with_timeout(async { Charon::connect(node).await?.sessions().await }).await;
         let state = |(id, problem): (String, Option<String>)| {
             let problem = problem.or_else(|| sessions.as_ref().err().cloned());
-            let mut state =
-                IpsecState { node: Some(node.to_owned()), problem, ..IpsecState::default() };
-            let own = sessions.iter().flatten().filter_map(|one| one.get(&id));
-            let mut children = own.clone().flat_map(|ike| ike.children.values());
-            if let Some(child) = children.find(|child| child.state == "INSTALLED") {
-                (state.is_up, state.bytes_in, state.bytes_out) =
-                    (true, child.bytes_in, child.bytes_out);
-                state.cipher = Some(format!("{}-{}", child.encr_alg, child.encr_keysize));
-                state.spi = u32::from_str_radix(&child.spi_in, 16).ok();
-            } else if own.clone().any(IkeSa::is_childless) {
-                state.problem.get_or_insert_with(|| NO_CHILD_SA.to_owned());
-            }
+            let own: Vec<_> = sessions.iter().flatten().filter_map(|one| one.get(&id)).collect();
+            let state = tunnel_state(&own);
+            let state = IpsecState {
+                node: Some(node.to_owned()),
+                problem: problem.or(state.problem),
+                ..state
+            };
             (id, state)
         };
         desired.into_iter().map(state).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_counters_cover_all_child_sas_of_a_tunnel() {
+        let sa = |spi: &str, bytes_in: u64, bytes_out: u64| -> IkeSa {
+            let child = json!({ "state": "INSTALLED", "spi-in": spi, "bytes-in": bytes_in, "bytes-out": bytes_out });
+            let ike = json!({ "state": "ESTABLISHED", "child-sas": { "site": child } });
+            serde_json::from_value(ike).unwrap()
+        };
+        let state = tunnel_state(&[&sa("0a", 0, 0), &sa("0b", 84, 0), &sa("0c", 0, 168)]);
+        assert_eq!(
+            (state.is_up, state.bytes_in, state.bytes_out, state.spi),
+            (true, 84, 168, Some(0x0b))
+        );
     }
 }
