@@ -262,16 +262,10 @@ impl UsedValues {
 }
 
 fn belongs_to_pool(pool: &Pool, address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => {
-            pool.leads_to(address.into())
-                || pool.nat.as_ref().is_some_and(|nat| nat.public.contains(address))
-        }
-        IpAddr::V6(address) => {
-            let mut networks = pool.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-            networks.any(|net| net.contains(address))
-        }
-    }
+    pool.leads_to(address)
+        || pool.nat.as_ref().is_some_and(
+            |nat| matches!(address, IpAddr::V4(address) if nat.public.contains(address)),
+        )
 }
 
 fn vlan_error(

@@ -61,10 +61,10 @@ fn cgnat_conflict(rule: &NatRule, pools: &[Pool]) -> Option<FieldError> {
         return None;
     }
     let Addresses::Network(IpNet::V4(source)) = &rule.traffic.source.addresses else { return None };
-    let pool = pools.iter().filter(|pool| pool.nat.is_some()).find(|pool| {
-        let network = ipnet::Ipv4Net::new(pool.gateway, pool.prefix_len);
-        network.is_ok_and(|network| network.contains(source))
-    })?;
+    let source = model::Ipv4Net::around(source.addr(), source.prefix_len())?;
+    let pool = pools
+        .iter()
+        .find(|pool| pool.nat.is_some() && pool.networks().any(|net| net.covers(source)))?;
     let message =
         format!("these addresses are already translated by the CGNAT of pool {}", pool.name);
     Some(FieldError::new(format!("firewall.nat.{}.src_addr", rule.id), message))

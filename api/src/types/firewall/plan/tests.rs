@@ -182,20 +182,22 @@ fn source_nat_for_cgnat_addresses_is_rejected() {
     let tree = |nat: Value| {
         json!({
             "groups": { "south": {
-                "vrid": 51, "core_address": "10.0.0.1/24", "ac_name": "ac", "services": ["dhcp"]
+                "vrid": 51, "core_address": "10.0.0.1/24", "ac_name": "ac", "services": ["pppoe"]
             } },
             "pools": { "home": {
-                "group": "south", "service": "dhcp", "range": "100.64.0.2-100.64.0.250",
-                "prefix_len": 24, "gateway": "100.64.0.1",
+                "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.250",
+                "prefix_len": 24, "gateway": "100.64.0.1", "extra_ranges": ["100.70.0.8-100.70.0.15"],
                 "nat": { "public": "203.0.113.0-203.0.113.7", "ports_per_block": 1024 }
             } },
             "firewall": { "nat": { "x": nat } },
         })
     };
-    let binat =
-        json!({ "nat_type": "binat", "src_addr": "100.64.0.9", "redirect_addr": "203.0.113.9" });
-    let errors = Configuration::check(&tree(binat)).expect_err("the address is behind CGNAT");
-    assert_eq!(errors[0].path, "firewall.nat.x.src_addr");
+    for inside in ["100.64.0.9", "100.70.0.9"] {
+        let binat =
+            json!({ "nat_type": "binat", "src_addr": inside, "redirect_addr": "203.0.113.9" });
+        let errors = Configuration::check(&tree(binat)).expect_err("the address is behind CGNAT");
+        assert_eq!(errors[0].path, "firewall.nat.x.src_addr");
+    }
     let forward =
         json!({ "nat_type": "dnat", "dst_addr": "203.0.113.9", "redirect_addr": "100.64.0.9" });
     assert!(Configuration::check(&tree(forward)).is_ok());
