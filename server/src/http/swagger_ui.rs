@@ -1,7 +1,7 @@
-//! The OpenAPI document and its Swagger UI page. All files are embedded, because a management network may have no
-//! Internet access.
+//! The OpenAPI document and its pages, Swagger UI and ReDoc. All files are embedded, because a management network may
+//! have no Internet access.
 
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::IntoResponse as _;
 use axum::response::Redirect;
 use axum::routing::{MethodRouter, get};
@@ -13,13 +13,20 @@ const CSS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui.css"));
 const BUNDLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui-bundle.js"));
 const PAGE: &[u8] = include_bytes!("../../assets/docs.html");
 const INITIALIZER: &[u8] = include_bytes!("../../assets/docs.js");
+const REDOC_PAGE: &[u8] = include_bytes!("../../assets/redoc.html");
+/// ReDoc 2.5.2, from its npm package.
+const REDOC: &[u8] = include_bytes!("../../assets/redoc/redoc.standalone.js.gz");
 
 /// Routes of the document and the page. They need no credentials.
 pub(crate) fn router(document: OpenApi) -> Router {
     let document = Arc::new(document);
     Router::new()
         .route("/api/openapi.json", get(async move || Json(&*document).into_response()))
-        .route("/api/redoc", get(async || Redirect::permanent("/api/docs")))
+        .route("/api/redoc", file("text/html", REDOC_PAGE))
+        .route(
+            "/api/docs/redoc.standalone.js",
+            get(async || ([(CONTENT_TYPE, "text/javascript"), (CONTENT_ENCODING, "gzip")], REDOC)),
+        )
         .route("/api/docs", get(async || Redirect::to("/api/docs/")))
         .route("/api/docs/", file("text/html", PAGE))
         .route("/api/docs/index.html", file("text/html", PAGE))

@@ -221,8 +221,8 @@ async fn open_pages(anonymous: &HttpsClient) {
     assert!(docs.contains("swagger-ui"), "{docs}");
     assert!(!docs.contains("://"), "the page loads an external resource: {docs}");
     assert!(page("/api/docs/swagger-ui-bundle.js").await.1.len() > 100_000);
-    let moved = anonymous.call("GET", "/api/redoc", "").await;
-    assert_eq!((moved.status, moved.header("location")), (308, Some("/api/docs")));
+    let (_, redoc) = page("/api/redoc").await;
+    assert!(redoc.contains("<redoc") && !redoc.contains("://"), "{redoc}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
