@@ -34,6 +34,10 @@ pub async fn watch(context: NodeContext) {
     let (mut logged, mut extended) = (polled.clone(), Vec::new());
     for poll in (1..=POLLS_PER_LOG).cycle() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        // The poll locks the session table, which delays logins.
+        if context.store.state().pools().all(|pool| pool.nat.is_none()) {
+            continue;
+        }
         let plane = plane.clone();
         let Ok(now) = platform::spawn_blocking(move || plane.refused_ports()).await else {
             return;
