@@ -1,5 +1,6 @@
 //! Typed HTTP client of the API, with failover between nodes.
 
+mod acme;
 mod auth;
 mod ca;
 mod calls;
@@ -7,13 +8,16 @@ mod clock;
 mod config;
 mod events;
 mod firewall;
+mod ids;
 mod interfaces;
 mod local_users;
 mod mail;
 mod network;
 mod node_url;
 mod operations;
+mod opnsense;
 mod past;
+mod plugin;
 mod policy;
 mod radius;
 mod s3_backup;
@@ -283,6 +287,11 @@ impl<'a> Call<'a> {
     fn json(mut self, body: &impl Serialize) -> Self {
         let json = serde_json::to_vec(body).expect("API types always serialise");
         self.body = Some(json);
+        self
+    }
+
+    fn query(mut self, query: &impl Serialize) -> Self {
+        self.query = query_of(query);
         self
     }
 

@@ -8,6 +8,16 @@ use serde::{Deserialize, Serialize};
 /// `Retry-After` for a node that is starting or stopping, in seconds.
 const RETRY_SOON_S: u64 = 1;
 
+/// Returns how to install a program that is in this Debian package, or in none.
+#[must_use]
+pub fn install_advice(package: &str) -> String {
+    if package.is_empty() {
+        "put its makers' build in /usr/local/bin".to_owned()
+    } else {
+        format!("install the Debian package {package}")
+    }
+}
+
 /// Error of an API operation.
 ///
 /// It is serialisable, so that a node that forwards a write to the leader can return the leader's error unchanged.
@@ -140,11 +150,11 @@ pub enum ApiError {
     )]
     DiskFull,
     /// A program that the request needs is not installed on any node that would run it.
-    #[error("{program} is not installed: install the Debian package {package} on every data node")]
+    #[error("{program} is not installed: {} on every data node", install_advice(.package))]
     NotInstalled {
         /// The program.
         program: String,
-        /// The package.
+        /// Its Debian package; empty if Debian has none.
         package: String,
     },
     /// A server that the operator has configured is unreachable or refuses the request.

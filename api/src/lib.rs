@@ -13,7 +13,7 @@ pub use client::{
     Answer, BackupDownload, Client, ClientConfig, ClientError, EventFollower, ResponseStream,
     TlsTrust,
 };
-pub use error::ApiError;
+pub use error::{ApiError, install_advice};
 pub use permission::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
     support_role,

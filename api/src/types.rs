@@ -3,6 +3,7 @@
 //! Requests reject unknown fields, so that a typo is not silently ignored. Responses accept them, because a client may
 //! be older than the node.
 
+pub mod acme;
 pub mod address;
 pub mod alerts;
 mod auth;
@@ -19,6 +20,7 @@ mod envelope;
 pub mod event;
 pub mod firewall;
 pub mod history;
+pub mod ids;
 pub mod import;
 mod init;
 mod instant;
@@ -28,9 +30,13 @@ pub mod machine;
 pub mod mail;
 pub mod network;
 pub mod ntp;
+pub mod oauth;
+pub mod object;
 pub mod operations;
+pub mod opnsense;
 pub mod past;
 pub mod plan;
+pub mod plugin;
 pub mod policy;
 pub mod purenas;
 pub mod radius;

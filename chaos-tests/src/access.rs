@@ -2,7 +2,7 @@
 //! before a failover, after it, and after the failback.
 
 pub(crate) mod checks;
-mod clients;
+pub(crate) mod clients;
 mod dhclient6;
 mod dhcp;
 mod host6;

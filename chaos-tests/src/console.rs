@@ -8,6 +8,7 @@ mod forms;
 mod graphs;
 mod line;
 mod pages;
+mod sso;
 mod troubleshooting;
 
 use crate::access::PRIVATE_POOL;
@@ -41,7 +42,7 @@ const MARKUP: &str = "\"'><img src=x onerror=ran=1><script>ran=1</script>";
 /// DNS name that resolves to all nodes.
 const NAME: &str = "console.test";
 /// Timeout of the whole run.
-const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+const RUN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for a change to reach the cluster or a subscriber.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a node to restart.
@@ -53,6 +54,9 @@ pub struct ConsoleArgs {
     /// Path of axe-core's `axe.min.js`. Without it the accessibility checks are skipped.
     #[arg(long)]
     pub axe: Option<PathBuf>,
+    /// A directory in which npm has installed `oidc-provider`. Without it the single sign-on is skipped.
+    #[arg(long, value_name = "DIR")]
+    pub oidc_provider: Option<PathBuf>,
     /// Save pictures of every page in this directory, in each size and colour scheme.
     #[arg(long, value_name = "DIR")]
     pub screenshots: Option<PathBuf>,
@@ -84,6 +88,10 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let owner = lab.cluster.owner().await?;
     let browser = Browser::start(&hosts(&lab, owner)).await?;
     let mut site = Site { browser, lab, axe, screenshots: args.screenshots.clone() };
+    match &args.oidc_provider {
+        Some(dir) => site.check_sso(checks, dir).await?,
+        None => checks.skip("login", "single sign-on", "oidc-provider is not installed"),
+    }
     site.log_in().await.context("login")?;
     let guided = site.sets_up(args.json).await;
     checks.note("engineer", "the set-up steps are shown until a subscriber is online", guided);
@@ -108,6 +116,7 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     site.uses_forms(checks).await;
     support_jobs(checks, &site).await;
     site.check_all_pages(checks).await?;
+    checks.note("pages", "ReDoc shows the API without the Internet", site.shows_redoc().await);
     let moved = aifw::moves_group(&site.lab).await;
     checks.note("cluster", "AiFw's Demote and Promote move the group", moved);
     Ok(())
@@ -209,6 +218,22 @@ impl Site {
         self.browser.fill("Password", ADMIN.1).await?;
         self.browser.press("Log in").await?;
         self.browser.wait_for_text("Connected to ").await
+    }
+
+    async fn shows_redoc(&self) -> Result<String> {
+        self.browser.open(&format!("https://{NAME}:8443/api/redoc")).await?;
+        let title = || async {
+            let title = self
+                .browser
+                .run("return document.querySelector('h1')?.textContent", &json!([]))
+                .await?;
+            title
+                .as_str()
+                .filter(|title| title.starts_with("Tandem API"))
+                .map(str::to_owned)
+                .context("it has no title")
+        };
+        eventually("the page is drawn", 6 * TIMEOUT, title).await
     }
 
     /// Connects the subscribers, which completes the last step that the overview lists.

@@ -1,6 +1,7 @@
 //! Installation test: follows the install guide from the Debian package to the first failover, on three systemd
 //! containers.
 
+mod addons;
 mod host_management;
 mod services;
 mod vpn;
@@ -23,8 +24,8 @@ const EXAMPLES: &str = "usr/share/doc/tandem/examples";
 /// The group of the examples.
 const GROUP: &str = "south";
 const ADMIN_PASSWORD: &str = "change-this-password";
-/// Numbers of `linux/capability.h`: NET_ADMIN, NET_RAW, PERFMON, BPF.
-const CAPABILITIES: u64 = (1 << 12) | (1 << 13) | (1 << 38) | (1 << 39);
+/// Numbers of `linux/capability.h`: NET_BIND_SERVICE, NET_ADMIN, NET_RAW, PERFMON, BPF.
+const CAPABILITIES: u64 = (1 << 10) | (1 << 12) | (1 << 13) | (1 << 38) | (1 << 39);
 /// Drops the witness's capabilities, as the guide recommends, and shortens the watchdog for the whole test.
 const WITNESS_DROP_IN: &str =
     "[Service]\nAmbientCapabilities=\nCapabilityBoundingSet=\nWatchdogSec=10\n";

@@ -1,5 +1,6 @@
 //! The top-level command tree of `bngctl`.
 
+use crate::acme::AcmeCommand;
 use crate::audit::AuditArgs;
 use crate::auth::AuthCommand;
 use crate::bundle::BundleArgs;
@@ -10,6 +11,7 @@ use crate::events::EventsCommand;
 use crate::firewall::FirewallCommand;
 use crate::global::Global;
 use crate::group::GroupCommand;
+use crate::ids::IdsCommand;
 use crate::key::KeyCommand;
 use crate::lease::LeaseCommand;
 use crate::login::LoginArgs;
@@ -17,6 +19,7 @@ use crate::machine::MachineCommand;
 use crate::mail::MailCommand;
 use crate::nat::NatCommand;
 use crate::node::NodeCommand;
+use crate::plugin::PluginCommand;
 use crate::policy::PolicyCommand;
 use crate::pool::PoolCommand;
 use crate::radius::RadiusCommand;
@@ -157,6 +160,15 @@ pub(crate) enum Command {
     /// Local certificate authority for your own servers and clients.
     #[command(subcommand)]
     Ca(CaCommand),
+    /// Certificates from Let's Encrypt or another ACME CA.
+    #[command(subcommand)]
+    Acme(AcmeCommand),
+    /// Intrusion detection with Suricata.
+    #[command(subcommand)]
+    Ids(IdsCommand),
+    /// Built-in plugins.
+    #[command(subcommand)]
+    Plugin(PluginCommand),
     /// Email about failovers, alerts and backups.
     #[command(subcommand)]
     Mail(MailCommand),

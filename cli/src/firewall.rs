@@ -13,6 +13,7 @@ use std::net::IpAddr;
 
 #[derive(Subcommand)]
 pub(crate) enum FirewallCommand {
+    Import(crate::opnsense::ImportArgs),
     /// List the filter rules in evaluation order; the first match applies.
     ///
     /// Examples:
@@ -60,6 +61,7 @@ pub(crate) enum FirewallCommand {
 pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(), CliError> {
     let (client, json) = (global.client()?, global.json);
     match command {
+        FirewallCommand::Import(args) => crate::opnsense::run(global, args).await,
         FirewallCommand::Rules => {
             output::answer(json, &client.rules().await?, |list| rule_table(&list.rules))
         }

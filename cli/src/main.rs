@@ -1,5 +1,6 @@
 //! `bngctl`: the command-line client of the Tandem API.
 
+mod acme;
 mod args;
 mod audit;
 mod auth;
@@ -13,6 +14,7 @@ mod firewall;
 mod format;
 mod global;
 mod group;
+mod ids;
 mod key;
 mod lease;
 mod login;
@@ -20,9 +22,11 @@ mod machine;
 mod mail;
 mod nat;
 mod node;
+mod opnsense;
 mod output;
 mod paths;
 mod plan;
+mod plugin;
 mod policy;
 mod pool;
 mod profile;
@@ -104,6 +108,9 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Webhook(command) => webhook::run(&cli.global, command).await,
         Command::Ca(command) => ca::run(&cli.global, command).await,
         Command::Mail(command) => mail::run(&cli.global, command).await,
+        Command::Acme(command) => acme::run(&cli.global, command).await,
+        Command::Ids(command) => ids::run(&cli.global, command).await,
+        Command::Plugin(command) => plugin::run(&cli.global, command).await,
         Command::S3(command) => s3::run(&cli.global, command).await,
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,

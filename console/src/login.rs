@@ -3,6 +3,8 @@
 //! The access token and the refresh token are each kept in an `HttpOnly` cookie. Both are valid on every node of the
 //! cluster.
 
+mod sso;
+
 use crate::client::{Console, RequestError, User};
 use crate::layout::{error_page, html, redirect, with_error_status};
 use api::types::{LoginAnswer, LoginRequest, RefreshRequest, TokenAnswer, TotpLoginRequest};
@@ -157,17 +159,20 @@ struct Page {
     username: String,
     challenge: Option<String>,
     error: Option<String>,
+    /// The name and link of each identity provider.
+    providers: Vec<(String, String)>,
 }
 
 impl Page {
-    fn new(next: Option<&str>) -> Self {
+    async fn new(console: &Console, next: Option<&str>) -> Self {
         let next = local_path(next).to_owned();
-        Self { next, username: String::new(), challenge: None, error: None }
+        let providers = sso::links(console, &next).await;
+        Self { next, username: String::new(), challenge: None, error: None, providers }
     }
 }
 
-async fn show(Query(Next { next }): Query<Next>) -> Response {
-    html(&Page::new(next.as_deref()))
+async fn show(State(console): State<Console>, Query(Next { next }): Query<Next>) -> Response {
+    html(&Page::new(&console, next.as_deref()).await)
 }
 
 /// Sets the token cookies and redirects to the requested page.
@@ -201,11 +206,14 @@ async fn by_password(
         Ok(LoginAnswer::Tokens(tokens)) => logged_in(&tokens, next.as_deref()),
         Ok(LoginAnswer::Challenge(required)) => {
             let challenge = Some(required.challenge.expose().to_owned());
-            html(&Page { challenge, ..Page::new(next.as_deref()) })
+            html(&Page { challenge, ..Page::new(&console, next.as_deref()).await })
         }
         Err(refused) => {
             let error = Some(refused.to_string());
-            with_error_status(&refused, &Page { username, error, ..Page::new(next.as_deref()) })
+            with_error_status(
+                &refused,
+                &Page { username, error, ..Page::new(&console, next.as_deref()).await },
+            )
         }
     }
 }
@@ -235,7 +243,7 @@ async fn by_code(
             let error = Some(refused.to_string());
             with_error_status(
                 &refused,
-                &Page { challenge: same, error, ..Page::new(next.as_deref()) },
+                &Page { challenge: same, error, ..Page::new(&console, next.as_deref()).await },
             )
         }
     }
@@ -250,14 +258,14 @@ async fn renew(
     Query(Next { next }): Query<Next>,
 ) -> Response {
     let Some(refresh_token) = cookie(&headers, REFRESH) else {
-        return html(&Page::new(next.as_deref()));
+        return html(&Page::new(&console, next.as_deref()).await);
     };
     let path = "/api/v1/auth/refresh";
     let request = RefreshRequest { refresh_token };
     match console.send::<TokenAnswer>(Some(peer), None, Method::POST, path, Some(&request)).await {
         Ok(tokens) => logged_in(&tokens, next.as_deref()),
         Err(refused) if refused.status == StatusCode::UNAUTHORIZED => {
-            html(&Page::new(next.as_deref()))
+            html(&Page::new(&console, next.as_deref()).await)
         }
         Err(refused) => error_page(&refused),
     }
@@ -294,6 +302,8 @@ pub(crate) fn routes() -> axum::Router<Console> {
         .route("/login", get(show).post(by_password))
         .route("/login/code", post(by_code))
         .route("/login/renew", get(renew))
+        .route("/login/sso", get(sso::finish))
+        .route("/login/sso/{provider}", get(sso::begin))
         .route("/logout", post(logout))
 }
 

@@ -224,7 +224,7 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct cached_up *c
 	eth->h_proto = bpf_htons(packet->type);
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
-	if (core && (core->flags & FAST) && !(session->flags & F_RESTRICT)) {
+	if (core && (core->flags & FAST) && !(session->flags & F_NO_FAST_PATH)) {
 		result = resolve_up(ctx, cached, packet);
 		if (result == XDP_REDIRECT)
 			return forward_up(ctx, cached, packet->type == ETH_P_IPV6, core);

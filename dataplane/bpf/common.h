@@ -31,6 +31,8 @@
 #define F_BLOCK 0x08  /* the subscriber is blocked: all traffic is dropped */
 #define F_REDIRECT 0x10 /* XDP can redirect upstream packets to the core port */
 #define F_RESTRICT 0x20 /* in the walled garden: nftables judges every packet */
+#define F_INSPECT 0x40  /* nftables copies its packets to the intrusion detection */
+#define F_NO_FAST_PATH (F_RESTRICT | F_INSPECT)
 
 /*
  * skb->mark of a packet from a subscriber: 01 slot:6 flags:7 index:17. The two top bits distinguish our marks from

@@ -243,7 +243,7 @@ static __always_inline int admit_down(struct xdp_md *ctx, struct cached_down *ca
 		return drop_xdp(DROP_FENCE_SHUT);
 	if (session->path.flags & F_BLOCK)
 		return drop_xdp(DROP_DISALLOWED);
-	if (session->path.flags & F_RESTRICT)
+	if (session->path.flags & F_NO_FAST_PATH)
 		return XDP_PASS;
 	if ((p->tcp & TCP_SYN) && session->path.sid &&
 	    (!parse_transport(ip_header(ctx) + ip_bytes, end, IPPROTO_TCP, &u) ||

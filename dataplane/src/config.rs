@@ -215,6 +215,8 @@ pub struct SessionEntry {
     pub allowed: bool,
     /// Whether it is in the walled garden.
     pub is_restricted: bool,
+    /// Whether one of its addresses is in [`Services::inspected`]. The kernel backend sets it.
+    pub is_inspected: bool,
     /// Peak rates above `rate`.
     pub burst: Option<model::Burst>,
 }
@@ -250,6 +252,7 @@ impl From<&Session> for SessionEntry {
             }),
             allowed: session.kind.is_allowed(),
             is_restricted: session.policy.restriction.is_some(),
+            is_inspected: false,
             burst: session.policy.burst,
         }
     }
@@ -372,6 +375,38 @@ pub struct Services {
     pub walled_garden: WalledGarden,
     /// The cluster's address for RADIUS, if it has one.
     pub nas: Option<NasAddress>,
+    /// The reverse proxy's address and ports, while it runs.
+    pub proxy: Option<ProxyEndpoint>,
+    /// Subscriber networks whose forwarded packets are copied to [`Services::INSPECTION_GROUP`].
+    pub inspected: BTreeSet<ipnet::IpNet>,
+}
+
+impl Services {
+    /// The NFLOG group from which the intrusion detection reads.
+    pub const INSPECTION_GROUP: u16 = 183;
+
+    /// Whether one of the session's networks overlaps an inspected one.
+    pub(crate) fn inspects(&self, entry: &SessionEntry) -> bool {
+        let mut own = entry.networks6.iter().chain([Ipv6Net::host(entry.address.to_ipv6_mapped())]);
+        let as_ipv6 = |net: &ipnet::IpNet| match net {
+            ipnet::IpNet::V4(net) => {
+                Ipv6Net::around(net.addr().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
+            }
+            ipnet::IpNet::V6(net) => Ipv6Net::around(net.addr(), net.prefix_len()),
+        };
+        own.any(|own| self.inspected.iter().filter_map(as_ipv6).any(|net| net.overlaps(own)))
+    }
+}
+
+/// The address of the reverse proxy. Every data node has it, and the core sends its packets to a group's active node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProxyEndpoint {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// Its open TCP ports.
+    pub tcp_ports: BTreeSet<u16>,
+    /// Its open UDP ports.
+    pub udp_ports: BTreeSet<u16>,
 }
 
 /// The destinations that restricted sessions can reach besides the node's own services.

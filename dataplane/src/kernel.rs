@@ -360,14 +360,15 @@ impl Kernel {
         }
     }
 
-    /// Applies the configured or learned outer TPID of the entry's port.
-    fn tagged(&self, entry: SessionEntry) -> SessionEntry {
+    /// Completes an entry with the configured or learned outer TPID of its port, and with whether it is inspected.
+    fn completed(&self, entry: SessionEntry) -> SessionEntry {
         let port = entry.attachment.port;
         let access = self.cfg.access.iter().find(|access| access.port == port);
         // The learned TPID applies only to QinQ sessions, which default to an S-tag.
         let learned = || lock(&self.service_tags).get(&port).copied().filter(|_| entry.s_tag);
         let set = access.and_then(|access| access.service_tag).or_else(learned);
-        SessionEntry { s_tag: set.unwrap_or(entry.s_tag), ..entry }
+        let is_inspected = lock(&self.services).inspects(&entry);
+        SessionEntry { s_tag: set.unwrap_or(entry.s_tag), is_inspected, ..entry }
     }
 
     pub(crate) fn set_service_tag(&self, port: PortId, is_service: bool) -> bool {
@@ -375,7 +376,8 @@ impl Kernel {
     }
 
     pub(crate) async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
-        let changes: Vec<_> = changes.iter().map(|c| c.map(|entry| self.tagged(entry))).collect();
+        let changes: Vec<_> =
+            changes.iter().map(|c| c.map(|entry| self.completed(entry))).collect();
         let _working = self.work.lock().await;
         for change in &changes {
             if let SessionChange::Put(entry) = change {
@@ -465,7 +467,7 @@ impl Kernel {
         &self,
         desired: &[SessionEntry],
     ) -> Result<Drift, DataplaneError> {
-        let desired: Vec<_> = desired.iter().map(|entry| self.tagged(*entry)).collect();
+        let desired: Vec<_> = desired.iter().map(|entry| self.completed(*entry)).collect();
         let _working = self.work.lock().await;
         reconcile::run(self, &desired).await
     }
@@ -532,6 +534,7 @@ impl Kernel {
         lock(&self.groups).clear();
         self.put_hairpin_routes().await;
         results.push(self.routes.set_nas_stand_in(false).await);
+        results.push(self.routes.set_proxy_address(None).await);
         results.push(self.set_routed_groups(&RoutedGroups::default()).await);
         results.push(self.nft.purge().await);
         let mut script = String::new();

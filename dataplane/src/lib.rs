@@ -25,8 +25,8 @@ pub use config::core::{Core, Relay, RoutedGroups};
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
     AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, NasAddress, Networks6, PoolRoute,
-    RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden,
-    XdpMode,
+    ProxyEndpoint, RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint,
+    WalledGarden, XdpMode,
 };
 pub use ebpf::capture::{CaptureHost, CapturedFrame};
 pub use ebpf::fence_view::FenceView;

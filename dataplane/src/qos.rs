@@ -236,6 +236,7 @@ mod tests {
             allowed: true,
             burst: None,
             is_restricted: false,
+            is_inspected: false,
         };
         IndexedSession { entry, index: 0x1a }
     }

@@ -35,7 +35,7 @@ pub(crate) struct AnnouncedGroup {
 pub(crate) struct Announced {
     /// In ID order.
     pub(crate) groups: Vec<AnnouncedGroup>,
-    /// The group that VPN and NAS address belong to by default.
+    /// The group that the VPN, proxy and NAS addresses belong to by default.
     pub(crate) first: Option<GroupId>,
     pub(crate) is_routed: bool,
 }
@@ -93,9 +93,12 @@ impl Announced {
                 .announced_networks()
                 .filter_map(|(network, group)| Some((network, named(group)?))),
         );
-        all.extend(
-            config.vpn.address.map(host).zip(config.vpn.group.as_deref().map_or(first, named)),
-        );
+        for (address, group) in [
+            (config.vpn.address, &config.vpn.group),
+            (config.proxy.served_address(), &config.proxy.group),
+        ] {
+            all.extend(address.map(host).zip(group.as_deref().map_or(first, named)));
+        }
         if self.is_routed {
             if let Some(address) = config.radius.nas_address() {
                 let is_around = |group: &&AnnouncedGroup| {

@@ -155,6 +155,14 @@ pub enum Request {
     Routing,
     /// See [`request::RestartService`].
     RestartService(request::RestartService),
+    /// See [`request::IdsStatus`].
+    IdsStatus,
+    /// Searches the rules of a node's intrusion detection.
+    IdsRules(api::types::ids::RuleQuery),
+    /// See [`request::IdsReload`].
+    IdsReload,
+    /// See [`request::AcmeChallenges`].
+    AcmeChallenges(request::AcmeChallenges),
     /// One of the multi-WAN requests.
     Uplinks {
         /// The request.
@@ -174,6 +182,8 @@ pub enum UplinkQuery {
     Probe(String),
     /// See [`request::UplinkFlows`].
     Flows(Option<PreviewRequest>),
+    /// See [`request::UplinkMigrate`].
+    Migrate(String),
 }
 
 /// A node's eligibility for a group.

@@ -1,6 +1,7 @@
-//! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP, OSPF, BFD) and strongSwan (IPsec).
+//! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP, OSPF, BFD), strongSwan (IPsec),
+//! Suricata (intrusion detection) and Traefik (reverse proxy).
 //!
-//! Each data node generates their files from the replicated configuration (`chrony`, `unbound`, `frr`, `strongswan`),
+//! Each data node generates their files from the replicated configuration (one module for each program),
 //! validates them with the daemons' own checkers before a commit, and keeps the daemons running (`manager`). They also
 //! run on standbys, so they respond immediately after a failover.
 
@@ -15,6 +16,8 @@ mod manager;
 mod runner;
 mod site;
 mod strongswan;
+mod suricata;
+mod traefik;
 mod unbound;
 
 pub use blocklist::{EXCEPTION, is_used, names_key, names_of};
@@ -23,13 +26,16 @@ pub use daemon::{Daemon, has_units};
 pub use frr::routing_errors;
 pub use runner::systemctl;
 pub(crate) use strongswan::socket as charon_socket;
+pub use suricata::{IDS, rules_file, store_rules};
+pub use traefik::{PROXY, check_proxy};
 pub use unbound::{DNS, Statistics};
 
 use crate::context::NodeContext;
 use api::types::Configuration;
+use api::types::ids::IdsEngine;
 use api::types::routing::Routing;
 use api::types::service::ServiceInfo;
-use daemon::Dirs;
+use daemon::{Checker, Dirs};
 use dataplane::DataplaneError;
 use futures::future::{join, join_all};
 use log::Log;
@@ -43,8 +49,18 @@ use std::time::SystemTime;
 use tokio::sync::{Mutex, Notify, watch};
 
 /// All managed daemons.
-pub const DAEMONS: [&Daemon; 8] =
-    [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &strongswan::IPSEC, &frr::OSPF, &frr::OSPF6, &frr::BFD];
+pub const DAEMONS: [&Daemon; 10] = [
+    &TIME,
+    &DNS,
+    &frr::BGP,
+    &frr::ZEBRA,
+    &strongswan::IPSEC,
+    &frr::OSPF,
+    &frr::OSPF6,
+    &frr::BFD,
+    &IDS,
+    &PROXY,
+];
 
 /// Returns whether this node runs managed services, which requires a data node that is not simulated.
 #[must_use]
@@ -70,6 +86,7 @@ fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
     (&a.time, &a.dns, &a.ddns.forward_zone) == (&b.time, &b.dns, &b.ddns.forward_zone)
         && (&a.bgp, &a.ospf, &a.bfd) == (&b.bgp, &b.ospf, &b.bfd)
         && routing(a) == routing(b)
+        && (&a.ids, &a.proxy) == (&b.ids, &b.proxy)
         && vpn(a) == vpn(b)
 }
 
@@ -98,11 +115,19 @@ impl Change {
     /// Runs the daemon's checker on the new settings. Returns its error, or `None` if they are valid or it is not
     /// installed.
     pub async fn refusal(&self) -> Option<String> {
-        let (checker, arguments) = self.daemon.checker?;
-        match checker.run(arguments, &self.checked).await {
-            // A missing package is reported separately.
-            Ok(_) | Err(DataplaneError::ToolMissing { .. }) => None,
-            Err(error) => Some(error.to_string()),
+        match self.daemon.checker? {
+            Checker::Program(tool, arguments) => match tool.run(arguments, &self.checked).await {
+                // A missing package is reported separately.
+                Ok(_) | Err(DataplaneError::ToolMissing { .. }) => None,
+                Err(error) => Some(error.to_string()),
+            },
+            Checker::Function(_) if !self.daemon.is_installed() => None,
+            Checker::Function(check) => match tempfile::tempdir() {
+                Ok(dir) => check(&self.daemon.path(), &self.checked, dir.path()).await.err(),
+                Err(error) => {
+                    Some(format!("cannot create a directory to check the settings in: {error}"))
+                }
+            },
         }
     }
 }
@@ -128,6 +153,7 @@ pub struct ManagedServices {
     all: Vec<ManagedService>,
     frr_socket: Option<PathBuf>,
     routing: watch::Sender<Routing>,
+    ids: watch::Sender<IdsEngine>,
 }
 
 #[derive(Debug)]
@@ -165,7 +191,15 @@ impl ManagedServices {
             context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         let routing = watch::Sender::default();
         tokio::spawn(frr::watch(context.clone(), routing.clone()));
-        Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket, routing }
+        let ids = watch::Sender::default();
+        tokio::spawn(suricata::follow_events(context.clone(), ids.clone()));
+        Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket, routing, ids }
+    }
+
+    /// Returns the counters of this node's Suricata.
+    #[must_use]
+    pub fn ids(&self) -> IdsEngine {
+        if self.is_running(IDS.name) { self.ids.borrow().clone() } else { IdsEngine::default() }
     }
 
     /// Returns this node's routing neighbours and announcements.

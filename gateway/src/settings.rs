@@ -1,5 +1,6 @@
 //! Typed access to the replicated documents: running configuration, firewall and users.
 
+pub mod certificate;
 pub mod document;
 mod firewall;
 pub mod parsed;

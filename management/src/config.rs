@@ -34,7 +34,7 @@ pub use amend::{Amendment, Planner};
 pub use commit::{dry_run_changes, dry_run_here, first};
 pub use confirm::watch;
 pub use direct::TreeSource;
-pub use secrets::MASK;
+pub use secrets::{MASK, masked, unmasked};
 pub use store::ConfigStore;
 pub use stored::meta_of_running;
 pub use stored::unchanged;

@@ -5,8 +5,8 @@
 
 mod leases;
 pub mod records;
-mod server;
-mod wire;
+pub(crate) mod server;
+pub(crate) mod wire;
 
 use api::types::config::DdnsConfig;
 use futures::FutureExt as _;

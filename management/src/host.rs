@@ -46,7 +46,7 @@ pub(crate) fn memory_now() -> MemoryInfo {
 }
 
 /// Traffic counters of one or more interfaces since their creation.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct InterfaceCounters {
     /// Bytes received.
     pub bytes_in: u64,

@@ -43,6 +43,43 @@ fn config_version(state: &State) -> u64 {
     state.document(Collection::Config, RUNNING).map_or(0, |document| document.modified.0)
 }
 
+/// Whether this node is the Raft leader.
+pub(crate) fn leads(context: &NodeContext) -> bool {
+    context.store.status().borrow().leads_within(QUORUM_FRESH)
+}
+
+/// Waits for a second, and then until there is work. Without work it sleeps until the next commit. Returns `None` when
+/// the store stops.
+pub(crate) async fn next_turn(
+    context: &NodeContext,
+    has_work: &(dyn Fn(&State) -> bool + Sync),
+) -> Option<Arc<State>> {
+    while context.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        let state = context.store.state();
+        if has_work(&state) {
+            return Some(state);
+        }
+        let seen = version(&state);
+        drop(state);
+        let _stopped = replaced(&context.store, seen).await;
+    }
+    None
+}
+
+/// Like [`next_turn`], and waits until this node is the leader.
+pub(crate) async fn leader_turn(
+    context: &NodeContext,
+    has_work: &(dyn Fn(&State) -> bool + Sync),
+) -> Option<Arc<State>> {
+    loop {
+        let state = next_turn(context, has_work).await?;
+        if leads(context) {
+            return Some(state);
+        }
+    }
+}
+
 impl<T: Default + Serialize + DeserializeOwned> Job<T> {
     pub(crate) const fn new(key: &'static str, is_enabled: fn(&Configuration) -> bool) -> Self {
         Self { key, is_enabled, progress: PhantomData }
@@ -59,23 +96,16 @@ impl<T: Default + Serialize + DeserializeOwned> Job<T> {
 
     /// Waits until the job is enabled and this node may run it. Returns `None` when the store stops.
     pub(crate) async fn turn(&self, context: &NodeContext) -> Option<Arc<State>> {
-        while context.store.status().has_changed().is_ok() {
-            clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-            let state = context.store.state();
-            if !(self.is_enabled)(&running(&state).config) {
-                let seen = version(&state);
-                drop(state);
-                let _stopped = replaced(&context.store, seen).await;
-                continue;
-            }
+        loop {
+            let state =
+                leader_turn(context, &|state| (self.is_enabled)(&running(state).config)).await?;
             let Stored { wait_until, wait_version, .. } = self.stored(&state);
             let waits = context.store.now().as_secs() < wait_until
                 && wait_version.is_none_or(|version| version == config_version(&state));
-            if !waits && context.store.status().borrow().leads_within(QUORUM_FRESH) {
+            if !waits {
                 return Some(state);
             }
         }
-        None
     }
 
     /// Claims a run of at most `duration`. Fails if the job has changed since `state`.

@@ -1,9 +1,11 @@
 //! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
 //! The `server` crate exposes it over HTTP.
 
+pub mod acme;
 pub mod assignments;
 pub mod audit;
 pub mod backup;
+mod bans;
 pub mod blocklists;
 pub mod ca;
 pub mod caller;
@@ -12,9 +14,11 @@ pub mod connections;
 pub mod counters;
 pub mod customers;
 pub mod ddns;
+pub mod dns_provider;
 pub mod errors;
 pub mod events;
 pub mod host;
+pub mod ids;
 pub mod interfaces;
 mod job;
 pub mod join;
@@ -22,10 +26,13 @@ pub mod live;
 pub mod machine;
 pub mod mail;
 pub mod metrics;
+pub mod oauth;
+pub mod opnsense;
 mod outbound;
 pub mod password;
 pub mod phase;
 mod plans;
+pub mod plugins;
 pub mod policy;
 pub mod process;
 pub mod radius;
@@ -60,6 +67,9 @@ pub fn start(member: &Arc<Member>) {
     tokio::spawn(backup::run(member.context.clone()));
     tokio::spawn(blocklists::run(member.context.clone()));
     ddns::start(&member.context);
+    acme::start(&member.context);
+    ids::start(&member.context);
+    tokio::spawn(bans::run(member.context.clone()));
     tokio::spawn(plans::run(member.context.clone()));
     assignments::start(&member.context);
     tokio::spawn(machine::power::watch(member.context.clone()));
@@ -95,6 +105,16 @@ async fn handle_request(
         }
         Request::Assignments(query) => {
             request::Assignments::encode_response(&assignments::search_here(context, query).await?)
+        }
+        Request::AcmeChallenges(request) => {
+            member.state_at(request.revision).await?;
+            request::AcmeChallenges::encode_response(
+                &acme::answer_challenges(context, request).await?,
+            )
+        }
+        Request::IdsRules(query) => serde_json::to_vec(&ids::rules::search(context, query).await?),
+        Request::IdsReload => {
+            request::IdsReload::encode_response(&ids::download::all(context).await)
         }
         other => return Err(format!("not a management request: {other:?}")),
     };

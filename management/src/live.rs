@@ -4,6 +4,7 @@ pub mod frames;
 mod recorder;
 mod subscribers;
 mod trace;
+pub mod valkey;
 
 use crate::host::{self, InterfaceCounters};
 use crate::process::Process;
@@ -17,7 +18,7 @@ use gateway::member::Member;
 use model::Tick;
 use recorder::{Recorder, SERIES};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, broadcast};
 use trace::Traces;
@@ -29,8 +30,6 @@ pub use trace::Trace;
 const FRAMES_BEHIND_MAX: usize = 16;
 /// Maximum number of concurrent conntrack dumps; each walks the kernel's whole table.
 const FLOW_LISTS_MAX: usize = 2;
-/// Seconds of history in a stream's first frame.
-const HISTORY: usize = 600;
 
 /// Series names, in the order of [`Sampler::sample`]. The first ones match AiFw's names.
 pub const NAMES: [&str; 14] = [
@@ -59,6 +58,8 @@ pub struct Live {
     frames: broadcast::Sender<Arc<LiveFrame>>,
     requests: AtomicU64,
     errors: AtomicU64,
+    /// Whether the history was last written to Valkey.
+    pub is_in_valkey: AtomicBool,
     /// Limits concurrent conntrack dumps.
     pub flow_lists: Semaphore,
 }
@@ -72,6 +73,7 @@ impl Default for Live {
             frames: broadcast::Sender::new(FRAMES_BEHIND_MAX),
             requests: AtomicU64::new(0),
             errors: AtomicU64::new(0),
+            is_in_valkey: AtomicBool::new(false),
             flow_lists: Semaphore::new(FLOW_LISTS_MAX),
         }
     }
@@ -162,11 +164,11 @@ impl Live {
         })
     }
 
-    /// Adds the values of the last second.
-    pub fn record(&self, values: [f64; SERIES]) {
+    /// Adds the values of the last second. Streams start with the last `history_s` seconds.
+    pub fn record(&self, values: [f64; SERIES], history_s: u32) {
         self.recorder().add(now_s(), values);
-        let trace = Trace::now(self.value("system.cpu_percent"));
-        self.traces().add(trace);
+        let trace = Trace::now(self.value("system.cpu_percent"), values);
+        self.traces().add(trace, history_s as usize);
     }
 
     fn traces(&self) -> MutexGuard<'_, Traces> {
@@ -175,7 +177,7 @@ impl Live {
 
     /// Returns the per-second host samples of the last minutes, oldest first.
     pub fn trace_history(&self) -> Vec<Trace> {
-        self.traces().all()
+        self.traces().iter().cloned().collect()
     }
 
     /// Returns the last two host samples, newest first.
@@ -195,8 +197,10 @@ impl Live {
     }
 
     fn history(&self) -> Vec<LiveTick> {
-        let tick = |(at_s, values)| LiveTick { t: wall_s(at_s), values: named(values) };
-        self.recorder().seconds(HISTORY).map(tick).collect()
+        self.traces()
+            .iter()
+            .map(|trace| LiveTick { t: trace.at, values: named(trace.values) })
+            .collect()
     }
 }
 

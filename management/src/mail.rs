@@ -46,6 +46,7 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
         let mut current = Vec::new();
         if config.events.contains(&MailEvent::Alert) {
             let Some(all) = alerts(&member, &context).await else { return };
+            let all = [all, crate::acme::alerts(&state, context.store.now().as_secs())].concat();
             current = debounce.lasting(all, &before, clock::now());
         }
         let facts = Facts {

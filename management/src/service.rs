@@ -28,6 +28,8 @@ pub struct Api {
     /// Unix time at which this node last saw each API key. Not replicated: a Raft log entry would cost more than the
     /// request itself.
     pub keys_used: Mutex<BTreeMap<String, u64>>,
+    /// The built-in plugins.
+    pub plugins: crate::plugins::Plugins,
     /// Started by the first report from a RADIUS server.
     recorder: OnceLock<Recorder>,
 }
@@ -41,6 +43,7 @@ impl Api {
             membership,
             hasher: Hasher::default(),
             keys_used: Mutex::default(),
+            plugins: crate::plugins::Plugins::default(),
             recorder: OnceLock::new(),
         }
     }

@@ -50,6 +50,8 @@ pub enum Collection {
     AuditLogin,
     /// Audit records of refused writes.
     AuditRefused,
+    /// Intrusion alerts.
+    IdsAlert,
 }
 
 /// Overflow policy of a collection.
@@ -89,7 +91,7 @@ impl Collection {
     pub const SOURCE_BYTES: usize = 32;
 
     /// All collections, ordered by number.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Config,
         Self::ConfigArchive,
         Self::ApiKey,
@@ -111,6 +113,7 @@ impl Collection {
         Self::AuditLookup,
         Self::AuditLogin,
         Self::AuditRefused,
+        Self::IdsAlert,
     ];
 
     /// Returns the number used in the Raft log and in snapshots.
@@ -138,6 +141,7 @@ impl Collection {
             Self::AuditLookup => 262,
             Self::AuditLogin => 263,
             Self::AuditRefused => 264,
+            Self::IdsAlert => 265,
         }
     }
 
@@ -172,6 +176,7 @@ impl Collection {
             Self::AuditLookup => "audit_lookup",
             Self::AuditLogin => "audit_login",
             Self::AuditRefused => "audit_refused",
+            Self::IdsAlert => "ids_alert",
         }
     }
 
@@ -204,6 +209,7 @@ impl Collection {
             Self::AuditLookup => (10_000, 16 * KIB, 8, DropFromLargest { retention_days: 731 }),
             Self::AuditLogin => (5_000, 16 * KIB, 4, DropFromLargest { retention_days: 366 }),
             Self::AuditRefused => (2_000, 16 * KIB, 4, DropFromLargest { retention_days: 90 }),
+            Self::IdsAlert => (10_000, 8 * KIB, 16, DropOldest),
         };
         let total_octets_max = total_mib << 20;
         CollectionLimits { documents_max, value_octets_max, total_octets_max, when_full }
@@ -225,7 +231,7 @@ mod tests {
         let names = "config config_archive api_key role refresh_token webhook webhook_cursor \
                      webhook_dead_letter audit setting radius_user radius_accounting \
                      radius_post_auth radius_batch schedule ticket audit_change audit_subscriber \
-                     audit_lookup audit_login audit_refused";
+                     audit_lookup audit_login audit_refused ids_alert";
         for (number, name) in (1..=16).chain(260..).zip(names.split_ascii_whitespace()) {
             let collection = Collection::from_number(number).expect(name);
             assert_eq!((collection.number(), collection.label()), (number, name));

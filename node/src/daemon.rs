@@ -4,6 +4,7 @@ mod aifw;
 mod bootstrap;
 mod files;
 mod join;
+mod member_tasks;
 mod recovery;
 mod restore;
 
@@ -38,7 +39,6 @@ use management::telemetry;
 use model::{MoveReason, Node, NodeId, Secret};
 use raft_store::{ClusterCa, Identity, OpenError, OpenProgress, Remedy, Store};
 use server::http::Routers;
-use server::operations::live::record;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -233,7 +233,7 @@ impl Daemon {
             }));
         }
         let reload = tokio::spawn(self.tls.clone().follow_files());
-        let recording = tokio::spawn(record(api));
+        let recording = tokio::spawn(member_tasks::run(api, self.tls.clone()));
         let aifw = aifw::follow(self.process.clone(), self.tls.clone(), instrumented(aifw));
         let aifw = tokio::spawn(aifw);
         info!(%addr, name = self.config.name, "API listening");

@@ -1,43 +1,22 @@
 //! TLS for the API listener: protocol versions, and certificate reload without dropping connections.
 
+mod certificates;
+
 use axum_server::tls_rustls::RustlsConfig;
+use certificates::{Certificates, ClusterTls, certified};
 use gateway::clock;
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::version::{TLS12, TLS13};
+use raft_store::Store;
 use sha2::{Digest as _, Sha256};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Interval between checks of the certificate files. Certificates are renewed days before they expire.
 const POLL: Duration = Duration::from_secs(5);
-
-fn invalid_data(cause: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
-}
-
-/// Builds a server configuration for TLS 1.2 and 1.3 only; RFC 8996 deprecates the older versions.
-fn server_config(chain: &[u8], key: &[u8]) -> io::Result<Arc<ServerConfig>> {
-    let chain: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>().map_err(invalid_data)?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(invalid_data)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(invalid_data)?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(invalid_data)?;
-    // No HTTP/2: older versions of FreeRADIUS let libcurl negotiate it and then cannot parse its status line, and none
-    // of our clients uses it. The cost is that a browser needs one connection per concurrent request, six at most, so
-    // its seventh event stream to one node waits.
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
-}
+/// Interval between checks of the cluster's certificates and TLS policy.
+const CLUSTER_POLL: Duration = Duration::from_secs(1);
 
 fn digest(chain: &[u8], key: &[u8]) -> [u8; 32] {
     let digest = Sha256::new().chain_update(Sha256::digest(chain));
@@ -48,6 +27,7 @@ fn digest(chain: &[u8], key: &[u8]) -> [u8; 32] {
 #[derive(Clone, Debug)]
 pub struct ApiTls {
     config: RustlsConfig,
+    certificates: Arc<Mutex<Certificates>>,
     files: Option<Files>,
 }
 
@@ -65,8 +45,9 @@ impl ApiTls {
     /// # Errors
     /// If either is invalid, or the key does not match the certificate.
     pub fn of_pem(chain: &[u8], key: &[u8]) -> io::Result<Self> {
-        let config = RustlsConfig::from_config(server_config(chain, key)?);
-        Ok(Self { config, files: None })
+        let certificates = Certificates::new(certified(chain, key)?);
+        let config = RustlsConfig::from_config(certificates.server_config());
+        Ok(Self { config, certificates: Arc::new(Mutex::new(certificates)), files: None })
     }
 
     /// Loads the certificate chain and key from PEM files, which [`ApiTls::follow_files`] then watches.
@@ -98,8 +79,28 @@ impl ApiTls {
     /// # Errors
     /// As for [`ApiTls::of_pem`]; the current certificate then stays in use.
     pub fn replace(&self, chain: &[u8], key: &[u8]) -> io::Result<()> {
-        self.config.reload_from_config(server_config(chain, key)?);
+        let own = certified(chain, key)?;
+        self.change(|certificates| certificates.own = own);
         Ok(())
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Certificates)) {
+        let mut certificates = self.certificates.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut certificates);
+        self.config.reload_from_config(certificates.server_config());
+    }
+
+    /// Applies the cluster's ACME certificates and TLS policy, until the store stops.
+    pub async fn follow_cluster(self, store: &Store) {
+        let mut applied = ClusterTls::default();
+        while store.status().has_changed().is_ok() {
+            let wanted = ClusterTls::of(&store.state());
+            if wanted != applied {
+                self.change(|certificates| certificates.apply(&wanted));
+                applied = wanted;
+            }
+            clock::until(Some(clock::now() + CLUSTER_POLL)).await;
+        }
     }
 
     /// Reloads changed files on SIGHUP and periodically. Never returns.
@@ -125,7 +126,7 @@ impl ApiTls {
 
     /// Reloads the files if they changed. An error equal to `last_error` is not logged again.
     async fn reload_if_changed(&mut self, last_error: &mut Option<String>) {
-        let Some(files) = &mut self.files else { return };
+        let Some(files) = self.files.clone() else { return };
         let read = async {
             io::Result::Ok((
                 tokio::fs::read(&files.chain).await?,
@@ -134,15 +135,12 @@ impl ApiTls {
         };
         let changed = match read.await {
             Ok((chain, key)) if digest(&chain, &key) == files.digest => return,
-            Ok((chain, key)) => {
-                server_config(&chain, &key).map(|config| (config, digest(&chain, &key)))
-            }
+            Ok((chain, key)) => self.replace(&chain, &key).map(|()| digest(&chain, &key)),
             Err(error) => Err(error),
         };
         match changed {
-            Ok((config, digest)) => {
-                self.config.reload_from_config(config);
-                files.digest = digest;
+            Ok(digest) => {
+                self.files = Some(Files { digest, ..files.clone() });
                 *last_error = None;
                 tracing::info!(
                     event = "TANDEM-TLS-RELOADED",
@@ -171,7 +169,8 @@ mod tests {
     use axum::Router;
     use axum::routing::get;
     use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-    use rustls::pki_types::{ServerName, UnixTime};
+    use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+    use rustls::version::{TLS12, TLS13};
     use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme, SupportedProtocolVersion};
     use std::net::SocketAddr;
     use std::sync::Mutex;

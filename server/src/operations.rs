@@ -3,6 +3,8 @@
 //! Dialects and tests call the same functions.
 #![expect(clippy::missing_errors_doc, reason = "each operation's attribute documents its errors")]
 
+pub mod acme;
+pub mod ai;
 pub mod auth;
 pub mod ca;
 pub mod clock;
@@ -16,6 +18,7 @@ pub mod events;
 pub mod firewall;
 pub mod groups;
 pub mod history;
+pub mod ids;
 pub mod interfaces;
 mod items;
 pub mod live;
@@ -23,11 +26,16 @@ pub mod machine;
 pub mod mail;
 pub mod maintenance;
 pub mod network;
+pub(crate) mod objects;
+pub mod opnsense;
+pub mod plugins;
 pub mod policy;
 pub mod pools;
+pub mod proxy;
 pub mod radius;
 pub mod s3_backup;
 pub mod services;
+pub mod settings;
 pub mod static_routes;
 pub mod status;
 pub mod subscribers;
@@ -80,6 +88,13 @@ pub(crate) fn ordinary() -> Routes {
         vpn::routes(),
         uplinks::routes(),
         updates::routes(),
+        acme::routes(),
+        ids::routes(),
+        ai::routes(),
+        proxy::routes(),
+        plugins::routes(),
+        opnsense::routes(),
+        settings::routes(),
     ];
     all.into_iter().fold(Routes::default(), Routes::merge)
 }

@@ -114,16 +114,18 @@ pub(crate) const RADIUS: PackageSet = PackageSet {
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
-/// An SMTP server.
-pub(crate) const MAIL: PackageSet =
-    PackageSet { reason: "to test email", packages: &["python3-aiosmtpd"] };
+/// An SMTP server, an ACME CA and a Redis server.
+pub(crate) const OUTSIDE_SERVERS: PackageSet = PackageSet {
+    reason: "to test email, ACME and Valkey",
+    packages: &["python3-aiosmtpd", "pebble", "redis-server"],
+};
 
 /// Collectors for the assignment log.
 pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 9] = [
+const SERVICES: [(&str, &str); 10] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -132,6 +134,7 @@ const SERVICES: [(&str, &str); 9] = [
     ("knot", "knot"),
     ("nfdump", "nfdump"),
     ("openssh-server", "ssh"),
+    ("redis-server", "redis-server"),
     ("unbound", "unbound"),
 ];
 /// FRR and BIRD, for routing between the nodes and the core. Debian does not start `bgpd` by default.

@@ -123,6 +123,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Test the reverse proxy and the intrusion detection across a failover. Needs Traefik and Suricata.
+    Addons {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Test the web console in Chromium: user workflows, a failover and the accessibility of every page.
     Console {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -147,6 +153,7 @@ impl LabTask {
             Self::Companions { json } => {
                 scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
+            Self::Addons { json } => scenario(&["addons"], &[debian::DHCP_CLIENTS], *json),
             Self::Core { json } => {
                 scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }

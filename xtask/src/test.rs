@@ -44,6 +44,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: billing", steps::billing),
             Step::new("lab: companions", steps::companions),
             Step::new("lab: routed", steps::routed),
+            Step::new("lab: addons", steps::addons),
         ],
     ],
 ];

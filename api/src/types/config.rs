@@ -1,22 +1,30 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
 
+mod acme;
+mod ai;
 mod assignment_log;
 mod bgp;
 mod change;
 mod check;
+mod dashboard;
 mod ddns;
 mod dns;
+mod ids;
 mod ipsec;
 mod ipv6;
 mod lenient;
 mod mail;
 mod node;
 mod ntp;
+mod oauth;
 mod options;
 mod path;
 mod plan;
+mod plugins;
 mod policing;
 mod pppoe;
+mod problems;
+mod proxy;
 mod radius;
 mod radius_formats;
 mod relay;
@@ -37,25 +45,44 @@ pub use change::{
     HistoryQuery, RollbackRequest, SetRequest,
 };
 
+pub use acme::{
+    AcmeCertificateConfig, AcmeChallenge, AcmeConfig, AcmeTargetConfig, AcmeTargetKind,
+    DnsProviderConfig, DnsProviderKind,
+};
+pub use ai::{AiConfig, AiProviderConfig};
 pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport};
 pub use bgp::{BgpConfig, BgpNeighborConfig};
 pub use check::rate_text;
+pub use dashboard::DashboardConfig;
 pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
 pub use dns::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsAclAction, DnsAclConfig, DnsConfig,
     DnsDomainConfig, DnsHostConfig, DnsRecordType, Upstream, is_domain,
+};
+pub use ids::{
+    IdsAction, IdsConfig, IdsOverrideConfig, IdsRulesetConfig, IdsSuppressionConfig,
+    IdsSuppressionEnd,
 };
 pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
 pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
+pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleConfig};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
 pub use plan::{BurstConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig};
+pub use plugins::{
+    LoggingPluginConfig, PluginsConfig, ReputationPluginConfig, WebhookPluginConfig,
+};
 pub use policing::{LeaseLimits, PolicingConfig};
 pub use pppoe::{
     Beyond, CallLimits, HostLists, PadoDelay, PppAuth, PppoeConfig, SessionBounds, mac_prefix,
+};
+pub use problems::{NOT_A_NAME, is_plain_name, is_secure_url};
+pub use proxy::{
+    ProxyCertificateConfig, ProxyConfig, ProxyEntrypointConfig, ProxyMiddlewareConfig,
+    ProxyOptionsConfig, ProxyProtocol, ProxyRouterConfig, ProxyServiceConfig,
 };
 pub use radius::{
     AccountingConfig, AuthenticationConfig, CoaConfig, CoaSenderConfig, DhcpLogin, LoginOrder,
@@ -175,6 +202,27 @@ pub struct Configuration {
     /// Weekly window for automatic operating system updates.
     #[serde(skip_serializing_if = "is_default")]
     pub updates: UpdatesConfig,
+    /// Certificates from Let's Encrypt or another ACME CA.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acme: AcmeConfig,
+    /// Single sign-on with OpenID Connect.
+    #[serde(skip_serializing_if = "is_default")]
+    pub oauth: OauthConfig,
+    /// Reverse proxy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub proxy: ProxyConfig,
+    /// Intrusion detection.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ids: IdsConfig,
+    /// Classification of intrusion alerts by a language model.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ai: AiConfig,
+    /// Built-in plugins.
+    #[serde(skip_serializing_if = "is_default")]
+    pub plugins: PluginsConfig,
+    /// History of the live dashboards.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dashboard: DashboardConfig,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -395,6 +443,28 @@ pub struct ApiConfig {
     /// AiFw dialect, for AiFw's web interface and scripts. It has its own listen address.
     #[serde(skip_serializing_if = "is_default")]
     pub aifw: AifwConfig,
+    /// TLS policy of the API and the web console.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: ApiTlsConfig,
+}
+
+/// TLS policy of the API and the web console.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ApiTlsConfig {
+    /// The oldest protocol version that clients may use.
+    pub min_version: TlsVersion,
+}
+
+/// A TLS protocol version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    #[default]
+    Tls12,
+    /// TLS 1.3.
+    Tls13,
 }
 
 /// PureNAS dialect. Disabled until a key is set: unlike PureNAS, it never serves unauthenticated requests.

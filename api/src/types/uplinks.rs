@@ -275,3 +275,19 @@ pub struct PreviewRequest {
     /// Entries, sorted by ID.
     pub policies: BTreeMap<String, UplinkPolicyConfig>,
 }
+
+/// The routing tables of the instances.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoutingTables {
+    /// Number of possible values of `fib_number`.
+    pub net_fibs: u32,
+    /// The values in use.
+    pub used: std::collections::BTreeSet<u32>,
+}
+
+/// The result of restarting a policy's flows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Migrated {
+    /// Number of flows that the policy routed.
+    pub killed: usize,
+}

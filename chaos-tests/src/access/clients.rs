@@ -65,8 +65,10 @@ impl Program {
 }
 
 /// Whether `program` is in one of the standard binary directories.
-pub(super) fn is_installed(program: &str) -> bool {
-    ["/usr/sbin", "/usr/bin", "/sbin", "/bin"].iter().any(|d| Path::new(d).join(program).exists())
+pub(crate) fn is_installed(program: &str) -> bool {
+    ["/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"]
+        .iter()
+        .any(|d| Path::new(d).join(program).exists())
 }
 
 /// Hook script that logs each event and configures the interface. It replaces each client's default script, so the

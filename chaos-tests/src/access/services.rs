@@ -1,6 +1,7 @@
 //! Managed services test: NTP and DNS as a subscriber sees them, before a failover, after it and after the failback,
 //! plus daemon crashes and invalid settings. Also covers dynamic DNS, WireGuard and GeoIP.
 
+pub mod addons;
 pub mod billing;
 pub mod core;
 mod ddns;

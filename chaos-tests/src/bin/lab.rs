@@ -37,6 +37,8 @@ enum Task {
     Access(access::AccessArgs),
     /// Test managed services (NTP, DNS, dynamic DNS, WireGuard, GeoIP) across a failover.
     Companions(access::services::ServicesArgs),
+    /// Test the reverse proxy and the intrusion detection across a failover.
+    Addons(access::services::ServicesArgs),
     /// Test multi-WAN, BGP and IPsec across a failover.
     Core(access::services::ServicesArgs),
     /// Test plans, the walled garden, quotas and the assignment log with a billing system's attributes.
@@ -129,6 +131,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Demo(_)
         | Task::Access(_)
         | Task::Companions(_)
+        | Task::Addons(_)
         | Task::Core(_)
         | Task::Billing(_)
         | Task::Routed(_)
@@ -206,6 +209,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Demo(args) => return demo::run(args).await,
         Task::Access(args) => access::run(args).await,
         Task::Companions(args) => access::services::run(args).await,
+        Task::Addons(args) => access::services::addons::run(args).await,
         Task::Billing(args) => access::services::billing::run(args).await,
         Task::Core(args) => access::services::core::run(args).await,
         Task::Routed(args) => bench::routed::run(args).await,

@@ -206,6 +206,7 @@ fn probe_default(key: &Property) -> Value {
         {},
         "any",
         "core",
+        "loadBalancer",
         0,
         4,
         6,
@@ -248,6 +249,7 @@ fn placeholder(schema: &'static Value) -> Value {
         Some(value) => value.clone(),
         None if has_type(target, "integer") => json!(1),
         None if has_type(target, "array") => json!([]),
+        None if has_type(target, "object") => json!({}),
         None => json!(""),
     }
 }

@@ -5,9 +5,12 @@ use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands not run here: they print a script, or need an NTP, RADIUS, SMTP or S3 server, a GeoIP database, a real host, a new or damaged
+/// Commands not run here: they print a script, or need an outside server, Suricata, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 19] = [
+const SKIPPED: [&str; 25] = [
+    "acme publish",
+    "acme renew",
+    "acme test",
     "completions",
     "help",
     "cluster init",
@@ -17,6 +20,9 @@ const SKIPPED: [&str; 19] = [
     // These two need a hold, and are tested in `answers`.
     "group hold end",
     "group hold extend",
+    "ids analyze",
+    "ids reload",
+    "ids review",
     "machine reboot",
     "mail test",
     "node rejoin",
@@ -35,7 +41,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 152] = [
+const COMMANDS: [(&str, &str); 161] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -172,6 +178,15 @@ const COMMANDS: [(&str, &str); 152] = [
     ("config load", "DIR/tree.json"),
     ("config edit", ""),
     ("config discard", ""),
+    ("acme list", ""),
+    ("ids status", ""),
+    ("ids alerts", "--new"),
+    ("ids rules", "x"),
+    ("plugin list", ""),
+    ("plugin enable", "logging"),
+    ("plugin log", "logging"),
+    ("plugin disable", "logging"),
+    ("firewall import", "DIR/config.xml"),
     ("s3 key", "DIR/s3.key"),
     ("s3 status", ""),
     ("ca init", ""),
@@ -216,6 +231,7 @@ async fn every_command_prints_json_with_the_json_flag() {
     site.env.push(("EDITOR", "true".to_owned()));
     let dir = site.home.path().to_str().unwrap().to_owned();
     site.file("tree.json", &site.ok(&["config", "show", "--json"]));
+    site.file("config.xml", "<opnsense/>");
     site.file("customers.csv", "user,note\nu1,new\n");
     batch(&site).await;
     let (joined, added) = add(&site, "bng2", &["--json"]).await;

@@ -8,6 +8,7 @@ const COMMIT: &str = "config.commit";
 
 /// Actions whose description needs no object.
 const WITHOUT_OBJECT: &[(&str, &str)] = &[
+    ("ai.test", "tested a language model provider"),
     ("cluster.backup", "created a cluster backup"),
     ("cluster.clock", "corrected the cluster clock"),
     ("cluster.s3_backup", "stored a cluster backup in S3"),
@@ -19,6 +20,9 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
     ("config.discard", "discarded the pending configuration changes"),
     ("config.window_closed", "closed a commit-confirm window"),
     ("config.window_opened", "opened a commit-confirm window"),
+    ("ids.analyze", "had a language model classify intrusion alerts"),
+    ("ids.purge", "deleted all intrusion alerts"),
+    ("ids.reload", "reloaded the intrusion detection rules"),
     ("kernel.reload", "started a kernel state check on all nodes"),
     ("login", "logged in"),
     ("logout", "logged out"),
@@ -31,17 +35,23 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
 
 /// Actions whose description is followed by the object's name.
 const WITH_OBJECT: &[(&str, &str)] = &[
+    ("acme.key", "downloaded the key of"),
+    ("acme.publish", "published"),
+    ("acme.renew", "ordered"),
+    ("acme.test", "tested"),
     ("address.ask", "looked up"),
     ("certificate.export_key", "downloaded the key of"),
     ("certificate.revoke", "revoked"),
     ("group.end_hold", "ended the hold on"),
     ("group.failover", "failed over"),
+    ("ids.review", "reviewed"),
     ("member.promote", "promoted"),
     ("session.disconnect", "disconnected"),
     ("session.rate", "changed the rate of"),
     ("troubleshooting.capture", "captured the packets of"),
     ("troubleshooting.radius", "made a RADIUS test login as"),
     ("troubleshooting.trace", "traced the logins of"),
+    ("uplinks.migrate", "restarted the flows of"),
     ("user.register", "registered"),
 ];
 

@@ -5,12 +5,16 @@ use super::is_entry;
 /// Keys whose words alone make a poor label.
 const LABELS: &[(&str, &str)] = &[
     ("ac_name", "AC-Name"),
+    ("ai", "Language model"),
     ("asn", "AS number"),
     ("ddns", "Dynamic DNS"),
     ("delegated_len", "Delegated prefix length"),
     ("custom6", "Custom (OSPFv3)"),
+    ("ids", "Intrusion detection"),
     ("neighbors", "Neighbours"),
+    ("oauth", "Single sign-on"),
     ("prefix_len", "Prefix length"),
+    ("proxy", "Reverse proxy"),
     ("rate_down", "Download rate"),
     ("rate_up", "Upload rate"),
     ("s3_backup", "Backup to S3"),
@@ -18,12 +22,14 @@ const LABELS: &[(&str, &str)] = &[
 
 /// Words that are not written in lower case.
 const SPELLINGS: &[&str] = &[
+    "ACME",
     "API",
     "BFD",
     "BGP",
     "CoA",
     "DHCP",
     "DNS",
+    "HTTP",
     "ID",
     "IP",
     "IPsec",
@@ -40,8 +46,10 @@ const SPELLINGS: &[&str] = &[
     "PADO",
     "PPPoE",
     "RADIUS",
+    "TCP",
     "TLS",
     "TTL",
+    "UDP",
     "URL",
     "VLAN",
     "VLANs",

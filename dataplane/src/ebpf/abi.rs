@@ -28,6 +28,7 @@ pub(crate) const F_S_TAG: u8 = 0x04;
 pub(crate) const F_BLOCK: u8 = 0x08;
 pub(crate) const F_REDIRECT: u8 = 0x10;
 pub(crate) const F_RESTRICT: u8 = 0x20;
+pub(crate) const F_INSPECT: u8 = 0x40;
 
 // Flags of `struct core`.
 pub(crate) const BY_SOURCE: u32 = 0x01;
@@ -274,8 +275,9 @@ pub(crate) fn records(
     let IndexedSession { entry, index } = *placed;
     let Attachment { port, vlans, mac } = entry.attachment;
     let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
-    let block =
-        if entry.allowed { 0 } else { F_BLOCK } | if entry.is_restricted { F_RESTRICT } else { 0 };
+    let block = if entry.allowed { 0 } else { F_BLOCK }
+        | if entry.is_restricted { F_RESTRICT } else { 0 }
+        | if entry.is_inspected { F_INSPECT } else { 0 };
     let [down_limit, up_limit] = entry.limits();
     let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
@@ -365,6 +367,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         extra_blocks: down.nat_extra,
         allowed: down.flags & F_BLOCK == 0,
         is_restricted: down.flags & F_RESTRICT != 0,
+        is_inspected: down.flags & F_INSPECT != 0,
         burst: None,
     };
     IndexedSession { entry, index: down.index }
@@ -395,6 +398,7 @@ mod tests {
             allowed: true,
             burst: None,
             is_restricted: false,
+            is_inspected: false,
         }
     }
 

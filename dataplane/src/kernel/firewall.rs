@@ -218,7 +218,7 @@ impl Kernel {
     }
 
     pub(crate) async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
-        let _working = self.work.lock().await;
+        let working = self.work.lock().await;
         if *lock(&self.services) == *services {
             return Ok(());
         }
@@ -226,8 +226,18 @@ impl Kernel {
         let protected = protected.map(|net| ((net.prefix_len(), net.network()), 1)).collect();
         let installed = crate::ebpf::nat_networks::installed(&lock(&self.maps).protected)?;
         crate::ebpf::nat_networks::change(&mut self.maps_mut().protected, &installed, &protected)?;
-        lock(&self.services).clone_from(services);
-        self.write_rules().await
+        let before = std::mem::replace(&mut *lock(&self.services), services.clone());
+        self.write_rules().await?;
+        drop(working);
+        if before.inspected == services.inspected {
+            return Ok(());
+        }
+        // After a restart, the table has sessions whose groups are not set yet. The first reconciliation covers those.
+        let entries: Vec<_> = lock(&self.table).iter().map(|placed| placed.entry).collect();
+        let changed = entries.into_iter().filter(|entry| {
+            entry.is_inspected != services.inspects(entry) && self.slot(entry.group).is_ok()
+        });
+        self.apply(&changed.map(crate::config::SessionChange::Put).collect::<Vec<_>>()).await
     }
 
     /// Returns the members' addresses.
@@ -269,6 +279,7 @@ impl Kernel {
             isolate_nat: self.firewall_settings().is_some_and(|settings| settings.isolate_nat),
         };
         self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
+        self.routes.set_proxy_address(services.proxy.as_ref().map(|proxy| proxy.address)).await?;
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);
         if let Some(table) = table {

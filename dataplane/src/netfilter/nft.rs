@@ -1,6 +1,8 @@
 //! The node's built-in nftables table, and access to nftables through `nft`.
 
-use crate::config::{Config, GroupConfig, Ipv6Route, RemoteSubscribers, Services, VpnEndpoint};
+use crate::config::{
+    Config, GroupConfig, Ipv6Route, ProxyEndpoint, RemoteSubscribers, Services, VpnEndpoint,
+};
 use crate::ebpf::abi::{
     MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_REJECT, MARK_SIGN, MARK_SIGN_FLOW,
     MARK_SIGN_MASK, MARK_SLOT_SHIFT,
@@ -226,8 +228,8 @@ impl Nft {
     }
 }
 
-/// Adds the rules that must precede the exemptions from conntrack: the NAS address, the walled garden and MSS
-/// clamping.
+/// Adds the rules that must precede the exemptions from conntrack: the NAS address, the walled garden, MSS
+/// clamping, the reverse proxy and the intrusion detection.
 fn first_rules(
     s: &mut String,
     t: &str,
@@ -246,9 +248,39 @@ fn first_rules(
         }
         lines
     };
-    for line in nas.into_iter().chain(access_set(cfg).map(garden)).flatten() {
+    let others =
+        [services.proxy.as_ref().map(|proxy| proxy_rules(t, proxy)), Some(inspection(t, services))];
+    for line in [nas, access_set(cfg).map(garden)].into_iter().chain(others).flatten().flatten() {
         let _ = writeln!(s, "{line}");
     }
+}
+
+/// Opens the reverse proxy's ports to everybody, and closes the others on its address.
+fn proxy_rules(t: &str, proxy: &ProxyEndpoint) -> Vec<String> {
+    let rule = format!("add rule inet {t} input ip daddr {}", proxy.address);
+    let ports = [("tcp", &proxy.tcp_ports), ("udp", &proxy.udp_ports)];
+    let open = ports.into_iter().filter(|(_, ports)| !ports.is_empty());
+    let open =
+        open.map(|(protocol, ports)| format!("{rule} {protocol} dport {} accept", port_set(ports)));
+    open.chain([format!("{rule} meta l4proto != icmp counter drop")]).collect()
+}
+
+/// Copies the inspected networks' packets to an NFLOG group, once each and before any rule can drop them. The kernel
+/// discards a copy that nobody reads, so the reader cannot hold up traffic.
+fn inspection(t: &str, services: &Services) -> Vec<String> {
+    if services.inspected.is_empty() {
+        return Vec::new();
+    }
+    let ends = ["saddr", "daddr"]
+        .into_iter()
+        .flat_map(|end| super::walled_garden::matches(&services.inspected, end));
+    let rules = ends.map(|end| {
+        format!("add rule inet {t} inspect {end} log group {} accept", Services::INSPECTION_GROUP)
+    });
+    let chain = format!(
+        "add chain inet {t} inspect {{ type filter hook forward priority mangle - 10 ; policy accept ; }}"
+    );
+    std::iter::once(chain).chain(rules).collect()
 }
 
 /// Returns the operand that matches these interfaces, if there are any. The functions here take `core` in this form.

@@ -22,7 +22,7 @@ pub(super) fn restricted() -> String {
 }
 
 /// Returns a match on `field` for each IP version that `networks` has.
-fn matches(networks: &BTreeSet<IpNet>, field: &str) -> Vec<String> {
+pub(super) fn matches(networks: &BTreeSet<IpNet>, field: &str) -> Vec<String> {
     let merged = IpNet::aggregate(&networks.iter().copied().collect());
     let of_version = |(ip, is_v4): (&str, bool)| {
         let all: Vec<String> = merged

@@ -198,6 +198,29 @@ impl Routes {
             .map_err(|e| failed(format!("add address {}", NasAddress::LOCAL), &e))
     }
 
+    /// Gives the loopback interface the reverse proxy's address, and removes any former one, which its label identifies.
+    pub(crate) async fn set_proxy_address(
+        &self,
+        wanted: Option<Ipv4Addr>,
+    ) -> Result<(), DataplaneError> {
+        let label = AddressAttribute::Label("lo:proxy".to_owned());
+        let error = |e| failed("set the reverse proxy's address".to_owned(), &e);
+        let query = self.handle.address().get().set_link_index_filter(self.loopback);
+        let all: Vec<_> = query.execute().try_collect().await.map_err(error)?;
+        let local = wanted.map(|address| AddressAttribute::Local(address.into()));
+        for old in all.into_iter().filter(|message| message.attributes.contains(&label)) {
+            if local.as_ref().is_some_and(|local| old.attributes.contains(local)) {
+                return Ok(());
+            }
+            self.handle.address().del(old).execute().await.map_err(error)?;
+        }
+        let Some(address) = wanted else { return Ok(()) };
+        let mut request = self.handle.address().add(self.loopback, address.into(), 32).replace();
+        request.message_mut().header.scope = AddressScope::Host;
+        request.message_mut().attributes.push(label);
+        request.execute().await.map_err(error)
+    }
+
     /// Lists our pool routes.
     pub(crate) async fn list(&self) -> Result<BTreeSet<RouteKey>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL).build();

@@ -17,6 +17,7 @@ fn session(id: u64, address: [u8; 4]) -> SessionEntry {
         allowed: true,
         burst: None,
         is_restricted: false,
+        is_inspected: false,
     }
 }
 

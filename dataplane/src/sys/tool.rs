@@ -20,7 +20,7 @@ const DETAIL_BYTES_MAX: usize = 600;
 pub struct Tool {
     /// Program name, looked up in Debian's program directories.
     pub program: &'static str,
-    /// The package.
+    /// The package. If Debian has none it is empty, and the program is looked up in `PATH` first.
     pub package: &'static str,
 }
 
@@ -34,8 +34,11 @@ pub(crate) const NFT: Tool = Tool { program: "nft", package: "nftables" };
 
 impl Tool {
     /// Returns the path of the program, if it is installed.
-    fn path(self) -> Option<PathBuf> {
-        PATH.split(':')
+    #[must_use]
+    pub fn path(self) -> Option<PathBuf> {
+        let own =
+            std::env::var("PATH").ok().filter(|_| self.package.is_empty()).unwrap_or_default();
+        (own.split(':').chain(PATH.split(':')).filter(|directory| directory.starts_with('/')))
             .map(|directory| Path::new(directory).join(self.program))
             .find(|path| path.is_file())
     }

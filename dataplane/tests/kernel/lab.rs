@@ -500,6 +500,7 @@ pub(crate) fn session(encap: Encap) -> SessionEntry {
         allowed: true,
         burst: None,
         is_restricted: false,
+        is_inspected: false,
     }
 }
 

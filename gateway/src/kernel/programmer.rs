@@ -266,6 +266,12 @@ impl<P: Plane> Programmer<P> {
             },
             nas: config.radius.nas_address().map(|address| NasAddress { address, servers }),
             tunnels: wireguard::endpoint(&config.vpn, state),
+            proxy: config.proxy.served_address().map(|address| dataplane::ProxyEndpoint {
+                address,
+                tcp_ports: config.proxy.ports(false),
+                udp_ports: config.proxy.ports(true),
+            }),
+            inspected: config.ids.inspected(),
         };
         self.dataplane.set_services(&services).await?;
         let mut firewall = match wanted_firewall(state) {

@@ -60,6 +60,9 @@ impl Member {
             | Request::TryChanges(_)
             | Request::Interfaces
             | Request::Rejoin
+            | Request::IdsRules(_)
+            | Request::IdsReload
+            | Request::AcmeChallenges(_)
             | Request::Assignments(_) => management(self, from, request).await,
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
@@ -102,6 +105,7 @@ impl Member {
             Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
             Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
             Request::Services => respond(&request::Services, &self.services.list().await),
+            Request::IdsStatus => respond(&request::IdsStatus, &self.services.ids()),
             Request::Routing => respond(&request::Routing, &self.services.routing()),
             Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
             Request::Uplinks { about } => self.handle_uplinks(about).await,
@@ -137,6 +141,9 @@ impl Member {
             }
             UplinkQuery::Probe(id) => {
                 request::UplinkProbe::encode_response(&uplinks.probe_now(context, &id).await)
+            }
+            UplinkQuery::Migrate(policy) => {
+                request::UplinkMigrate::encode_response(&uplinks.migrate(context, &policy).await?)
             }
             UplinkQuery::Flows(preview) => {
                 request::UplinkFlows::encode_response(&uplinks.flows(context, preview).await?)

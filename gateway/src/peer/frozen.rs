@@ -335,6 +335,31 @@ fn billing_requests_are_frozen() {
 }
 
 #[test]
+fn ids_acme_and_migration_requests_are_frozen() {
+    let tokens = [("t".to_owned(), "k".to_owned())].into();
+    check(
+        &request::AcmeChallenges { certificate: "a".into(), revision: model::Revision(7), tokens },
+        r#"{"kind":"acme_challenges","certificate":"a","revision":7,"tokens":{"t":"k"}}"#,
+        &["null"],
+    );
+    check(
+        &request::IdsStatus,
+        r#"{"kind":"ids_status"}"#,
+        &[
+            r#"{"running":true,"uptime_s":1,"loaded_rules":2,"failed_rules":3,"packets":4,"flows":5,"reassembly_bytes":6,"alerts_skipped":7}"#,
+        ],
+    );
+    let query = api::types::ids::RuleQuery { sid: Some(7), ..Default::default() };
+    check(&query, r#"{"kind":"ids_rules","sid":7}"#, &[r#"{"total":0,"rules":[]}"#]);
+    check(&request::IdsReload, r#"{"kind":"ids_reload"}"#, &["null"]);
+    check(
+        &request::UplinkMigrate { policy: "a".into() },
+        r#"{"kind":"uplinks","about":{"migrate":"a"}}"#,
+        &["3"],
+    );
+}
+
+#[test]
 fn troubleshooting_requests_are_frozen() {
     let event =
         r#"{"at_ms":5,"node":"","direction":"in","protocol":"LCP","peer":"p","message":"m"}"#;

@@ -8,6 +8,7 @@ use super::pending_hosts::{PendingHost, PendingHostsReport};
 use super::{PeerRequest, Request, UplinkQuery};
 use api::types::FieldError;
 use api::types::firewall::LoggedPacket;
+use api::types::ids::{IdsEngine, IdsRuleList, RuleQuery};
 use api::types::interface::InterfaceDetailList;
 use api::types::radius::RadiusServerStatus;
 use api::types::service::ServiceInfo;
@@ -265,6 +266,32 @@ pub struct UplinkFlows {
     pub preview: Option<PreviewRequest>,
 }
 
+/// Makes a node forget the NAT translations of the subscribers whose flows a policy routes.
+#[derive(Clone, Debug)]
+pub struct UplinkMigrate {
+    /// The policy's ID.
+    pub policy: String,
+}
+
+/// Makes a node answer HTTP-01 challenges until their order has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcmeChallenges {
+    /// The certificate's name.
+    pub certificate: String,
+    /// The revision at which the order began.
+    pub revision: Revision,
+    /// The key authorization for each token.
+    pub tokens: BTreeMap<String, String>,
+}
+
+/// Queries the counters of a node's Suricata.
+#[derive(Clone, Copy, Debug)]
+pub struct IdsStatus;
+
+/// Makes a node download its rule sets now.
+#[derive(Clone, Copy, Debug)]
+pub struct IdsReload;
+
 /// Implements [`PeerRequest`] for each `request => response` pair.
 macro_rules! responses {
     ($($request:ty => $response:ty,)*) => {
@@ -307,6 +334,11 @@ responses! {
     UplinkHistory => GatewayHistory,
     UplinkProbe => GatewayHealth,
     UplinkFlows => UplinkFlowList,
+    UplinkMigrate => usize,
+    IdsStatus => IdsEngine,
+    RuleQuery => IdsRuleList,
+    IdsReload => (),
+    AcmeChallenges => (),
 }
 
 /// Implements the conversion of each request to its wire form.
@@ -360,5 +392,10 @@ wire_forms! {
     UplinkHistory => |request| UplinkQuery::History(request.id, request.window).into(),
     UplinkProbe => |request| UplinkQuery::Probe(request.id).into(),
     UplinkFlows => |request| UplinkQuery::Flows(request.preview).into(),
+    UplinkMigrate => |request| UplinkQuery::Migrate(request.policy).into(),
+    IdsStatus => |_| Request::IdsStatus,
+    RuleQuery => |request| Request::IdsRules(request),
+    IdsReload => |_| Request::IdsReload,
+    AcmeChallenges => |request| Request::AcmeChallenges(request),
     UplinkQuery => |about| Request::Uplinks { about },
 }

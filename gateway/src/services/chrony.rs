@@ -1,6 +1,6 @@
 //! chrony: NTP client for the nodes and NTP server for subscribers.
 
-use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
+use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{TimeConfig, TimeSourceConfig, network};
@@ -25,7 +25,10 @@ pub static TIME: Daemon = Daemon {
     section: "time",
     tool: Tool { program: "chronyd", package: "chrony" },
     version: Some("--version"),
-    checker: Some((Tool { program: "chronyd", package: "chrony" }, &["-p", "-f", "/dev/stdin"])),
+    checker: Some(Checker::Program(
+        Tool { program: "chronyd", package: "chrony" },
+        &["-p", "-f", "/dev/stdin"],
+    )),
     unit: "tandem-time.service",
     other_unit: "chrony.service",
     user: "tandem-time",

@@ -4,12 +4,15 @@ use super::site::Site;
 use api::ApiError;
 use api::types::Configuration;
 use dataplane::Tool;
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Directory for the generated files. The `bngd` unit creates it and exports its path in the environment.
 const RUNTIME_DIR: &str = "/run/tandem";
 const RUNTIME_DIR_VAR: &str = "RUNTIME_DIRECTORY";
+/// The `bngd` unit creates this one too.
+const CACHE_DIR: &str = "/var/cache/tandem";
 /// Debian's directory for daemons.
 const SBIN_DIR: &str = "/usr/sbin";
 
@@ -24,11 +27,11 @@ pub struct Daemon {
     pub tool: Tool,
     /// The argument that prints its version. If `None`, the package version is used.
     pub(super) version: Option<&'static str>,
-    /// The program that validates its main file, with the arguments to read that from standard input.
-    pub(super) checker: Option<(Tool, &'static [&'static str])>,
+    /// Validates [`Plan::checked`].
+    pub(super) checker: Option<Checker>,
     /// Its systemd unit in Tandem's package.
     pub(super) unit: &'static str,
-    /// The unit in its own package, which would bind the same ports.
+    /// The unit in its own package, which would bind the same ports; empty if there is none.
     pub(super) other_unit: &'static str,
     /// The user that it drops privileges to.
     pub(super) user: &'static str,
@@ -46,6 +49,15 @@ pub struct Daemon {
 }
 
 type Arguments = fn(&Daemon, &Dirs) -> Vec<String>;
+
+/// A way to validate a daemon's settings.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Checker {
+    /// A program, with the arguments to read them from standard input.
+    Program(Tool, &'static [&'static str]),
+    /// A function that gets the daemon's path, the settings and an empty directory.
+    Function(for<'a> fn(&'a Path, &'a str, &'a Path) -> BoxFuture<'a, Result<(), String>>),
+}
 
 /// How a daemon gets its main configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,13 +97,13 @@ impl Daemon {
     }
 
     pub(super) fn path(&self) -> PathBuf {
-        Path::new(SBIN_DIR).join(self.tool.program)
+        let usual = Path::new(SBIN_DIR).join(self.tool.program);
+        if usual.exists() { usual } else { self.tool.path().unwrap_or(usual) }
     }
 
     /// Returns the message for a missing package.
     pub(super) fn missing(&self) -> String {
-        let (program, package) = (self.program(), self.tool.package);
-        format!("{program} is not installed: install the Debian package {package}")
+        format!("{} is not installed: {}", self.program(), api::install_advice(self.tool.package))
     }
 
     /// Returns the API error for a missing package.
@@ -135,6 +147,12 @@ pub(super) struct Plan {
     pub(super) commands: Vec<String>,
     /// The settings that only a restart can change.
     pub(super) restart_settings: String,
+    /// Whether its directory is closed to other users. Under systemd it exists already, open to the daemon's group.
+    pub(super) is_private: bool,
+    /// A file that it reloads when a link to it, beside the directories of its files, is replaced.
+    pub(super) watched: Option<&'static str>,
+    /// An address that the node must have before it starts.
+    pub(super) address: Option<std::net::Ipv4Addr>,
 }
 
 impl Plan {
@@ -171,6 +189,11 @@ impl Dirs {
         }
         let files = dir.join(node).join(daemon.name);
         Self { state: files.join("state"), files }
+    }
+
+    /// Returns the directory for downloaded files, which under systemd survives a reboot.
+    pub(super) fn downloads(&self) -> PathBuf {
+        if has_units() { PathBuf::from(CACHE_DIR) } else { self.files.join("downloads") }
     }
 
     /// Returns the path of the symlink to the current files.

@@ -4,7 +4,7 @@ use raft_store::files::remove_dir;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 
 /// Name of the symlink to the current directory.
@@ -39,15 +39,24 @@ pub(super) fn replace(
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(text.as_bytes())?;
     }
-    let next = dir.join("next");
+    link_atomically(Path::new(new), &link)?;
+    Ok(true)
+}
+
+/// Replaces the link in `dir` to the current file `name`.
+pub(super) fn relink(dir: &Path, name: &str) -> io::Result<()> {
+    link_atomically(&Path::new(CURRENT_LINK).join(name), &dir.join(name))
+}
+
+fn link_atomically(target: &Path, link: &Path) -> io::Result<()> {
+    let next = link.with_file_name("next");
     if let Err(error) = fs::remove_file(&next)
         && error.kind() != ErrorKind::NotFound
     {
         return Err(error);
     }
-    symlink(new, &next)?;
-    fs::rename(next, link)?;
-    Ok(true)
+    symlink(target, &next)?;
+    fs::rename(next, link)
 }
 
 /// Removes the symlink to the current files, if there is one.
@@ -73,6 +82,12 @@ pub(super) fn create_dirs(dir: &Path) -> io::Result<()> {
     dir.parent().map_or(Ok(()), create_dirs)?;
     fs::create_dir(dir)?;
     fs::set_permissions(dir, Permissions::from_mode(0o755))
+}
+
+/// Creates a directory with mode 0700, unless it exists.
+pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    dir.parent().map_or(Ok(()), create_dirs)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 #[cfg(test)]

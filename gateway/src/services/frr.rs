@@ -13,7 +13,7 @@ mod vty;
 pub(super) use neighbors::watch;
 pub(super) use vty::configure;
 
-use super::daemon::{ConfigSource, Daemon, Dirs, Plan, version_in};
+use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan, version_in};
 use super::site::Site;
 use crate::clock;
 use crate::context::NodeContext;
@@ -93,7 +93,7 @@ const fn daemon(
         section,
         tool: Tool { program, package: VTYSH.package },
         version: Some("--version"),
-        checker: Some((VTYSH, &["--dryrun", "-f", "/dev/stdin"])),
+        checker: Some(Checker::Program(VTYSH, &["--dryrun", "-f", "/dev/stdin"])),
         unit,
         other_unit: "frr.service",
         user: "frr",
@@ -129,7 +129,7 @@ fn plan(lines: &[String], families: &[IpFamily], site: &Site, dirs: &Dirs) -> Pl
         options: vec![format!("--vty_socket={state}"), format!("--pid_file={state}/pid"), socket],
         checked,
         commands,
-        restart_settings: String::new(),
+        ..Plan::default()
     }
 }
 

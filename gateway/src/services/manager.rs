@@ -127,7 +127,7 @@ impl ServiceManager {
     fn desired_plan(&mut self, state: &State, context: &NodeContext) -> Option<Arc<Plan>> {
         let config = running(state);
         let site = if !self.daemon.is_routing() {
-            Site::with_blocklists(state, context, &config.config.dns)
+            Site::with_data(state, context, &config.config)
         } else if config.config.has_routing() {
             Site::for_routing(state, context)
         } else {
@@ -164,11 +164,9 @@ impl ServiceManager {
         if clock::now() < self.not_before {
             return self.last_failure();
         }
-        let (dir, loads_by_reload) =
-            (&self.dirs.files, self.daemon.config_source == ConfigSource::Reload);
-        let secret = loads_by_reload.then_some(self.daemon.main_file);
-        let files_changed = files::replace(dir, &plan.all_files(), secret).map_err(|error| {
-            format!("its files in {} cannot be written: {error}", dir.display())
+        let loads_by_reload = self.daemon.config_source == ConfigSource::Reload;
+        let files_changed = self.write_files(&plan).map_err(|error| {
+            format!("its files in {} cannot be written: {error}", self.dirs.files.display())
         })?;
         if is_running && !self.force_restart && self.run_commands(&plan).await {
             self.plan = Some(plan);
@@ -186,7 +184,7 @@ impl ServiceManager {
             && can_reload
             && !loads_by_reload
             && !self.force_restart
-            && self.runner.reload().await.is_ok()
+            && (plan.watched.is_some() || self.runner.reload().await.is_ok())
         {
             self.plan = Some(plan);
             return Ok(());
@@ -195,6 +193,7 @@ impl ServiceManager {
         if !is_running || (files_changed && !loads_by_reload) || self.force_restart {
             self.force_restart = false;
             self.status.send_modify(|status| status.running = false);
+            wait_for_address(plan.address).await;
             let started = self.runner.start(&plan.options).await;
             if started.is_err() {
                 self.not_before = clock::now() + self.backoff.record(clock::now());
@@ -216,6 +215,19 @@ impl ServiceManager {
         }
         self.plan = Some(plan);
         Ok(())
+    }
+
+    /// Returns whether any file has changed.
+    fn write_files(&self, plan: &Plan) -> std::io::Result<bool> {
+        let dir = &self.dirs.files;
+        if plan.is_private {
+            files::create_private_dir(dir)?;
+        }
+        let secret =
+            (self.daemon.config_source == ConfigSource::Reload).then_some(self.daemon.main_file);
+        let is_changed = files::replace(dir, &plan.all_files(), secret)?;
+        plan.watched.map_or(Ok(()), |name| files::relink(dir, name))?;
+        Ok(is_changed)
     }
 
     /// Applies a plan that differs from the current one only in its commands. Returns false if it needs a reload.
@@ -295,5 +307,15 @@ impl ServiceManager {
             problem,
             crashes: before.crashes,
         });
+    }
+}
+
+/// Gives the data plane some time to add an address.
+async fn wait_for_address(address: Option<std::net::Ipv4Addr>) {
+    let Some(address) = address else { return };
+    let deadline = clock::now() + CHECK_INTERVAL;
+    let exists = || dataplane::host::addresses().iter().any(|(_, net)| net.addr() == address);
+    while !exists() && clock::now() < deadline {
+        clock::until(Some(clock::now() + Duration::from_millis(50))).await;
     }
 }

@@ -76,7 +76,7 @@ impl Runner {
             Mode::Unit => {
                 systemctl(&["stop", self.daemon.unit]).await?;
                 let other = self.daemon.other_unit;
-                if systemctl(&["is-enabled", other]).await.is_ok() {
+                if !other.is_empty() && systemctl(&["is-enabled", other]).await.is_ok() {
                     systemctl(&["start", "--no-block", other]).await?;
                 }
                 Ok(())

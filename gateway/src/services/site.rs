@@ -4,8 +4,9 @@ use super::blocklist::{is_used, names_key};
 use crate::announced::{Announced, STANDBY_METRIC};
 use crate::config::{AdditionalAddressConfig, Config};
 use crate::context::NodeContext;
+use crate::settings::certificate::Issued;
 use crate::settings::cluster_access;
-use api::types::config::DnsConfig;
+use api::types::Configuration;
 use ipnet::IpNet;
 use model::Collection;
 use raft_store::State;
@@ -27,6 +28,10 @@ pub(super) struct Site {
     pub(super) members: BTreeSet<IpAddr>,
     /// Blocked names, one per line, by blocklist ID.
     pub(super) blocklists: BTreeMap<String, Arc<[u8]>>,
+    /// The ACME certificates of the reverse proxy, by name.
+    pub(super) certificates: BTreeMap<String, Issued>,
+    /// When this node downloaded each rule set.
+    pub(super) rulesets: BTreeMap<String, std::time::SystemTime>,
     /// The groups. Each has the standby's metric unless [`Site::for_routing`] made this.
     pub(super) announced: Announced,
     /// This node's name and a unique IPv4 address for use as router ID.
@@ -88,8 +93,14 @@ impl Site {
         site
     }
 
-    /// Like [`Self::of`], but includes the blocklists, which can be large.
-    pub(super) fn with_blocklists(state: &State, context: &NodeContext, dns: &DnsConfig) -> Self {
+    /// Like [`Self::of`], but includes certificates, rule sets and the blocklists, which can be large.
+    pub(super) fn with_data(state: &State, context: &NodeContext, config: &Configuration) -> Self {
+        let dns = &config.dns;
+        let certificate = |name: &String| Some((name.clone(), Issued::of(state, name)?));
+        let downloaded = |name: &String| {
+            let file = super::rules_file(&context.config.name, name);
+            Some((name.clone(), file.metadata().and_then(|file| file.modified()).ok()?))
+        };
         let names = |id: &String| {
             let document = state.document(Collection::Config, &names_key(id))?;
             Some((id.clone(), Arc::clone(&document.value)))
@@ -97,6 +108,13 @@ impl Site {
         let used = dns.blocklists.iter().filter(|(_, list)| is_used(dns, list));
         Self {
             blocklists: used.filter_map(|(id, _)| names(id)).collect(),
+            certificates: config
+                .proxy
+                .tls_certs
+                .values()
+                .filter_map(|one| certificate(one.acme.as_ref()?))
+                .collect(),
+            rulesets: config.ids.rulesets.keys().filter_map(downloaded).collect(),
             ..Self::of(state, context)
         }
     }

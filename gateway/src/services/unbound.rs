@@ -1,7 +1,7 @@
 //! Unbound: the DNS resolver that subscribers reach at their gateway address.
 
 use super::blocklist;
-use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
+use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{
@@ -43,7 +43,10 @@ pub static DNS: Daemon = Daemon {
     section: "dns",
     tool: Tool { program: "unbound", package: "unbound" },
     version: Some("-V"),
-    checker: Some((Tool { program: "unbound-checkconf", package: "unbound" }, &["/dev/stdin"])),
+    checker: Some(Checker::Program(
+        Tool { program: "unbound-checkconf", package: "unbound" },
+        &["/dev/stdin"],
+    )),
     unit: "tandem-dns.service",
     other_unit: "unbound.service",
     user: "tandem-dns",

@@ -1,7 +1,7 @@
 //! A folder in an S3 bucket. Requests are signed in their query (Signature Version 4), so errors must not quote a URL.
 
 use super::file::Backup;
-use crate::outbound::{failure, web_client};
+use crate::outbound::{body, cause, failure, web_client};
 use api::types::config::S3BackupConfig;
 use api::types::s3_backup::{S3Object, S3Test};
 use api::{ApiError, ByteStream};
@@ -10,7 +10,6 @@ use reqwest::header::CONTENT_LENGTH;
 use reqwest::{RequestBuilder, Response};
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
-use std::error::Error as _;
 use std::time::Duration;
 
 /// Timeout for sending or receiving a backup.
@@ -62,19 +61,11 @@ impl Folder {
     }
 
     fn broken(&self, error: reqwest::Error) -> ApiError {
-        let error = error.without_url();
-        let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-        self.failure(&root.map_or_else(|| error.to_string(), ToString::to_string))
+        self.failure(&cause(error))
     }
 
-    async fn text(&self, mut response: Response) -> Result<String, ApiError> {
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
-            body.extend(chunk);
-            if body.len() > PAGE_BYTES_MAX {
-                return Err(self.failure("the response is too large"));
-            }
-        }
+    async fn text(&self, response: Response) -> Result<String, ApiError> {
+        let body = body(response, PAGE_BYTES_MAX).await.map_err(|why| self.failure(&why))?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 

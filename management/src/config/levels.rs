@@ -73,6 +73,15 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("vpn.open_ports", 9),
     ("mail", 9),
     ("s3_backup", 9),
+    ("acme", 9),
+    ("ai", 9),
+    ("api.tls", 9),
+    ("dashboard", 9),
+    ("ddns.records.*.provider", 9),
+    ("ids", 9),
+    ("oauth", 9),
+    ("plugins", 9),
+    ("proxy", 9),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

@@ -14,27 +14,39 @@ use serde_json::{Value, json};
 
 /// Every section, with the permissions that a change needs in addition to that of the operation.
 const SECTIONS: &[(&str, &[P])] = &[
+    // A target receives private keys.
+    ("acme", &[P::SettingsWrite]),
+    // The provider receives subscribers' addresses.
+    ("ai", &[P::SettingsWrite]),
     // A listener that accepts logins, possibly without TLS.
     ("api.aifw", &[P::SettingsWrite]),
     // A dialect's key is an API key: it needs the permission to create keys, and those that the key exercises.
     ("api.freeradius", &[P::UsersWrite, P::RadiusRead, P::RadiusWrite]),
     ("api.purenas", &[P::UsersWrite, P::PolicyRead, P::PolicyWrite]),
+    ("api.tls", &[P::SettingsWrite]),
     ("archive", &[]),
     ("assignment_log", &[]),
     ("bfd", &[]),
     ("bgp", &[]),
+    ("dashboard", &[]),
     ("ddns", &[]),
     ("dhcp", &[]),
     ("dns", &[]),
     ("firewall", &[]),
     ("groups", &[]),
+    ("ids", &[P::IdsWrite]),
     ("mail", &[]),
     ("nodes", &[]),
+    // An identity provider can log anybody in with any role.
+    ("oauth", P::ALL),
     ("ospf", &[]),
     ("plans", &[]),
+    ("plugins", &[P::PluginsWrite]),
     ("policing", &[]),
     ("pools", &[]),
     ("pppoe", &[]),
+    // It can publish any server that a node reaches.
+    ("proxy", &[P::ProxyWrite]),
     ("radius", &[]),
     ("routes", &[]),
     // Whoever chooses the bucket and the key can read every secret of the cluster.

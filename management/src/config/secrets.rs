@@ -21,6 +21,28 @@ pub(super) fn mask_at(keys: &[String], value: &Tree) -> Value {
     masked
 }
 
+/// Returns the value at the path `keys` with each secret replaced by [`MASK`].
+#[must_use]
+pub fn masked(keys: &[&str], mut value: Value) -> Value {
+    visit(&mut value, &owned(keys), &mut |_, value| *value = Value::from(MASK));
+    value
+}
+
+/// Returns the value for the path `keys` with each [`MASK`] replaced by the secret in `old`, or by `null`.
+#[must_use]
+pub fn unmasked(keys: &[&str], mut value: Value, old: &Value) -> Value {
+    visit(&mut value, &owned(keys), &mut |at, value| {
+        if value == MASK {
+            *value = at.iter().skip(keys.len()).fold(old, |old, key| &old[key]).clone();
+        }
+    });
+    value
+}
+
+fn owned(keys: &[&str]) -> Vec<String> {
+    keys.iter().map(|key| (*key).to_owned()).collect()
+}
+
 /// Replaces each [`MASK`] in `tree` with the secret from `old`, so that a read-modify-write cycle keeps the secrets.
 ///
 /// # Errors

@@ -27,11 +27,29 @@ pub(super) async fn service_errors(
     let changes = changes(&settings::running(state).config, config, state, context);
     let is_routing_changed = changes.iter().any(|change| change.daemon.is_routing());
     let mut errors = if is_routing_changed { routing_errors(config, context) } else { Vec::new() };
+    errors.extend(proxy_port_errors(config, state));
     let refusals = join_all(changes.iter().map(Change::refusal)).await;
     for (change, refusal) in changes.iter().zip(refusals) {
         errors.extend(refusal.map(|why| FieldError::new(change.daemon.section, why)));
     }
     errors
+}
+
+/// Reports entry points on the ports of SSH or of the cluster. Those listen on every address, and would be opened to
+/// everybody on the proxy's.
+fn proxy_port_errors(config: &Configuration, state: &State) -> Vec<FieldError> {
+    let members = state.nodes().flat_map(|node| [node.api_addr, node.raft_addr, node.lease_addr]);
+    let mut taken: Vec<u16> =
+        members.chain(config.api.aifw.listen()).map(|address| address.port()).collect();
+    taken.push(22);
+    let clashes =
+        config.proxy.entrypoints.iter().filter(|(_, one)| one.enabled && taken.contains(&one.port));
+    let why = "is a port of SSH, the API or the cluster";
+    clashes
+        .map(|(name, _)| {
+            FieldError::new(api::types::config::path(&["proxy", "entrypoints", name, "port"]), why)
+        })
+        .collect()
 }
 
 /// Returns a warning for each reconfigured daemon that some data nodes do not have installed.
@@ -71,10 +89,9 @@ pub(super) async fn missing_daemons(
         if installed == 0 {
             return Err(daemon.not_installed());
         }
-        let (program, package) = (daemon.program(), daemon.tool.package);
+        let (program, advice) = (daemon.program(), api::install_advice(daemon.tool.package));
         let nodes = missing_on.join(" and ");
-        let why =
-            format!("{program} is missing on {nodes}: install the Debian package {package} there");
+        let why = format!("{program} is missing on {nodes}: {advice} there");
         warnings.push(FieldError::new(daemon.section, why));
     }
     Ok(warnings)

@@ -1,12 +1,11 @@
 //! Dynamic DNS records of the gateway itself. Each record's outcome is replicated, so that any node can report it.
 
 use super::is_writer;
-use super::server::Server;
-use super::wire::{self, Record};
 use crate::audit::Journal;
+use crate::dns_provider::{self, RecordSet};
 use crate::outbound::web_client;
 use api::ApiError;
-use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource};
+use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource, DnsProviderConfig};
 use api::types::ddns::DdnsOutcome;
 use dataplane::Interfaces;
 use gateway::clock;
@@ -83,16 +82,26 @@ async fn write(
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
 ) -> Result<Vec<IpAddr>, String> {
-    let mut server = Server::of(config, &context.store).ok_or("no DNS server is configured")?;
-    let (mut addresses, mut changes) = (Vec::new(), Vec::new());
+    let named = |name| running(&context.store.state()).config.acme.dns_providers.get(name).cloned();
+    let provider = record
+        .provider
+        .as_ref()
+        .and_then(named)
+        .unwrap_or_else(|| DnsProviderConfig::of_ddns(config));
+    let mut addresses = Vec::new();
     for is_v4 in record.record_type.versions() {
-        let address = address(config, record, *is_v4).await?;
-        let (kind, data) = wire::address(address);
-        changes.push(Record::clear(&record.hostname, kind));
-        changes.push(Record::add(&record.hostname, kind, record.ttl, &data));
-        addresses.push(address);
+        addresses.push(address(config, record, *is_v4).await?);
     }
-    server.update(&config.forward_zone, &[], &changes).await?;
+    for address in &addresses {
+        dns_provider::replace(
+            context,
+            &provider,
+            &record.hostname,
+            record.ttl,
+            &RecordSet::Address(*address),
+        )
+        .await?;
+    }
     Ok(addresses)
 }
 

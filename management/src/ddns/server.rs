@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connection to the DNS server, opened by the first update and then reused.
-pub(super) struct Server {
+pub(crate) struct Server {
     address: SocketAddr,
     key: Key,
     /// Source of the time for signatures.
@@ -25,7 +25,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Returns `None` if no server or key is configured.
-    pub(super) fn of(config: &DdnsConfig, store: &Store) -> Option<Self> {
+    pub(crate) fn of(config: &DdnsConfig, store: &Store) -> Option<Self> {
         let (name, algorithm) = (config.tsig_key.clone(), config.tsig_algorithm);
         let key = Key { name, algorithm, secret: config.key()? };
         Some(Self {
@@ -45,7 +45,7 @@ impl Server {
     ///
     /// # Errors
     /// A message for the operator if the server is unreachable or rejects the update.
-    pub(super) async fn update(
+    pub(crate) async fn update(
         &mut self,
         zone: &str,
         requires: &[Record],

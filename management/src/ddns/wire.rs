@@ -6,10 +6,11 @@ use sha2::{Sha256, Sha512};
 use std::net::IpAddr;
 
 /// Record types.
-pub(super) const A: u16 = 1;
+pub(crate) const A: u16 = 1;
 const SOA: u16 = 6;
 pub(super) const PTR: u16 = 12;
-pub(super) const AAAA: u16 = 28;
+pub(crate) const TXT: u16 = 16;
+pub(crate) const AAAA: u16 = 28;
 pub(super) const DHCID: u16 = 49;
 const TSIG: u16 = 250;
 pub(super) const ALL: u16 = 255;
@@ -40,7 +41,7 @@ pub(super) fn name(text: &str) -> Vec<u8> {
 }
 
 /// Returns the record type and RDATA for an address.
-pub(super) fn address(address: IpAddr) -> (u16, Vec<u8>) {
+pub(crate) fn address(address: IpAddr) -> (u16, Vec<u8>) {
     match address {
         IpAddr::V4(address) => (A, address.octets().to_vec()),
         IpAddr::V6(address) => (AAAA, address.octets().to_vec()),
@@ -53,7 +54,7 @@ fn length_prefixed(octets: &[u8]) -> Vec<u8> {
 
 /// An encoded prerequisite or update; both have the form of a resource record. RFC 2136 §2.4, §2.5.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record(Vec<u8>);
+pub(crate) struct Record(Vec<u8>);
 
 impl Record {
     fn new(owner: &str, kind: u16, class: u16, ttl: u32, data: &[u8]) -> Self {
@@ -71,7 +72,7 @@ impl Record {
         Self::new(owner, kind, IN, 0, data)
     }
 
-    pub(super) fn add(owner: &str, kind: u16, ttl: u32, data: &[u8]) -> Self {
+    pub(crate) fn add(owner: &str, kind: u16, ttl: u32, data: &[u8]) -> Self {
         Self::new(owner, kind, IN, ttl, data)
     }
 
@@ -80,7 +81,7 @@ impl Record {
     }
 
     /// Deletes the RRset of a type.
-    pub(super) fn clear(owner: &str, kind: u16) -> Self {
+    pub(crate) fn clear(owner: &str, kind: u16) -> Self {
         Self::new(owner, kind, ANY, 0, &[])
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 const SECTOR: u64 = 512;
 
 /// I/O counters of all disks since boot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DiskCounts {
     /// Completed reads.
     pub reads: u64,

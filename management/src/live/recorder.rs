@@ -120,13 +120,6 @@ impl<const N: usize> Recorder<N> {
         self.newest
     }
 
-    /// Returns the last `count` completed seconds, oldest first.
-    pub(super) fn seconds(&self, count: usize) -> impl Iterator<Item = (u64, [f64; N])> {
-        let rows = &self.tiers[0].rows;
-        let means = |row: &Row<N>| (row.at_s, row.spans.map(|span| span.mean));
-        rows.iter().skip(rows.len().saturating_sub(count)).map(means)
-    }
-
     /// Returns the newest `limit` points of a series in the last `range_s` seconds, from the finest tier that covers
     /// the range.
     pub(super) fn find(
@@ -194,7 +187,6 @@ mod tests {
             assert_eq!(tier.rows.len(), capacity, "{name}");
         }
         assert_eq!(recorder.find(0, 5_255_990, 60, 100).points.len(), 6);
-        assert_eq!(recorder.seconds(3).count(), 3);
         assert_eq!(recorder.find(SERIES, 5_255_990, 60, 100).points, []);
     }
 }

@@ -1,11 +1,17 @@
-//! Recent per-second host samples for AiFw's dashboard, which plots raw counters per interface.
+//! Recent per-second samples, with which the live streams start. AiFw's dashboard plots raw counters per interface.
 
+use super::SERIES;
 use crate::host::{self, DiskCounts, InterfaceCounters};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// The host's counters and load at one second.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Trace {
+    /// Its time in Unix seconds.
+    pub at: u64,
+    /// The values of the series in [`NAMES`](super::NAMES).
+    pub values: [f64; SERIES],
     /// CPU utilization.
     pub cpu_percent: f64,
     /// Used memory in bytes.
@@ -19,9 +25,11 @@ pub struct Trace {
 }
 
 impl Trace {
-    pub(super) fn now(cpu_percent: f64) -> Self {
+    pub(super) fn now(cpu_percent: f64, values: [f64; SERIES]) -> Self {
         let memory = host::memory_now();
         Self {
+            at: gateway::clock::wall().as_secs(),
+            values,
             cpu_percent,
             memory_used: memory.used,
             memory_percent: memory.used_percent,
@@ -36,15 +44,22 @@ impl Trace {
 pub(super) struct Traces(VecDeque<Trace>);
 
 impl Traces {
-    pub(super) fn add(&mut self, trace: Trace) {
-        if self.0.len() == super::HISTORY {
-            self.0.pop_front();
-        }
+    pub(super) fn add(&mut self, trace: Trace, kept: usize) {
         self.0.push_back(trace);
+        self.0.drain(..self.0.len().saturating_sub(kept));
     }
 
-    pub(super) fn all(&self) -> Vec<Trace> {
-        self.0.iter().cloned().collect()
+    /// Puts those of the `earlier` samples, oldest first, in front that are older than all others.
+    pub(super) fn restore(&mut self, earlier: Vec<Trace>) {
+        for trace in earlier.into_iter().rev() {
+            if self.0.front().is_none_or(|first| trace.at < first.at) {
+                self.0.push_front(trace);
+            }
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Trace> {
+        self.0.iter()
     }
 
     /// Returns the last two samples, newest first.

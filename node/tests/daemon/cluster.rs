@@ -1,6 +1,7 @@
 //! Tests of a three-node cluster in one process.
 
 mod aaa;
+mod acme;
 mod ca;
 mod config;
 mod events;

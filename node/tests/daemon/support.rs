@@ -1,7 +1,9 @@
 //! Fixtures and mock servers that the test modules share.
 
 pub(crate) mod accounting;
+pub(crate) mod acme;
 pub(crate) mod call;
+pub(crate) mod mock;
 pub(crate) mod operations;
 pub(crate) mod ports;
 pub(crate) mod receiver;

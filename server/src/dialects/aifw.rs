@@ -3,6 +3,8 @@
 //! page of the web UI.
 
 mod access;
+mod acme;
+mod ai;
 mod aliases;
 mod blocked;
 mod ca;
@@ -13,15 +15,22 @@ mod ddns;
 mod dhcp;
 mod dns;
 mod forms;
+mod ids;
 mod interfaces;
 mod ipsec;
 mod live;
 mod mail;
 mod nat;
 mod ntp;
+mod oauth;
+mod opnsense;
+mod plugins;
+mod proxy;
+mod rows;
 mod rules;
 mod s3_backup;
 mod schedules;
+mod settings;
 mod static_routes;
 mod status;
 mod system;
@@ -59,14 +68,7 @@ pub(crate) fn extra_routes() -> impl Iterator<Item = ExtraRoute> {
 }
 
 /// Paths that this dialect serves although the native API declines them.
-const IMPLEMENTED: [&str; 6] = [
-    "dns/blocklists/schedule",
-    "multiwan/fibs",
-    "multiwan/enable-fibs",
-    "multiwan/apply",
-    "multiwan/flows/{label}/migrate",
-    "multiwan/leaks/seed-mgmt",
-];
+const IMPLEMENTED: [&str; 2] = ["/api/v1/multiwan/enable-fibs", "/api/v1/multiwan/leaks/seed-mgmt"];
 
 /// Result of most handlers.
 pub(crate) type AifwResult<T> = Result<T, AifwError>;
@@ -194,6 +196,8 @@ pub(crate) fn time(seconds: u64) -> String {
 pub(crate) fn router(app: App) -> Router {
     let served = [
         access::routes(),
+        acme::routes(),
+        ai::routes(),
         aliases::routes(),
         blocked::routes(),
         ca::routes(),
@@ -203,15 +207,21 @@ pub(crate) fn router(app: App) -> Router {
         ddns::routes(),
         dhcp::routes(),
         dns::routes(),
+        ids::routes(),
         interfaces::routes(),
         ipsec::routes(),
         live::routes(),
         mail::routes(),
         nat::routes(),
         ntp::routes(),
+        oauth::routes(),
+        opnsense::routes(),
+        plugins::routes(),
+        proxy::routes(),
         rules::routes(),
         s3_backup::routes(),
         schedules::routes(),
+        settings::routes(),
         static_routes::routes(),
         status::routes(),
         system::routes(),

@@ -15,7 +15,8 @@ use utoipa::openapi::{
 use utoipa::{Modify, OpenApi};
 
 /// Tags of operations on replicated state. All others report on a single node, so `consistency` has no effect on them.
-const REPLICATED: [&str; 10] = [
+const REPLICATED: [&str; 11] = [
+    "acme",
     "auth",
     "ca",
     "subscribers",
@@ -51,6 +52,10 @@ const REPLICATED: [&str; 10] = [
         (name = "dns", description = "DNS resolver on the data nodes"),
         (name = "ddns", description = "Dynamic DNS updates (RFC 2136)"),
         (name = "ca", description = "Local certificate authority for your own servers and clients"),
+        (name = "acme", description = "Certificates from Let's Encrypt or another ACME CA"),
+        (name = "ids", description = "Intrusion detection with Suricata"),
+        (name = "proxy", description = "Reverse proxy with Traefik"),
+        (name = "plugins", description = "Built-in plugins"),
         (name = "mail", description = "Email about failovers, alerts and backups"),
         (name = "backup", description = "Scheduled encrypted backups to an S3 bucket"),
         (name = "vpn", description = "WireGuard and IPsec tunnels that terminate on the gateway"),

@@ -6,6 +6,7 @@ pub mod audit;
 pub mod credentials;
 pub mod keys;
 pub mod login;
+pub mod oauth;
 mod records;
 pub mod roles;
 mod sessions;
@@ -44,4 +45,5 @@ pub(crate) fn routes() -> Routes {
         .merge(audit::routes())
         .merge(keys::routes())
         .merge(settings::routes())
+        .merge(oauth::routes())
 }

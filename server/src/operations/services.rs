@@ -210,7 +210,7 @@ fn named(name: &str) -> Result<&'static Daemon, ApiError> {
 /// Start a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/start", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra`, `ipsec`, `ids` or `proxy`")),
     responses((status = 200, description = "The service is enabled", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
@@ -226,7 +226,7 @@ pub async fn start_service(
 /// Stop a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/stop", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra`, `ipsec`, `ids` or `proxy`")),
     responses((status = 200, description = "The service is disabled", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
@@ -245,7 +245,7 @@ pub async fn stop_service(
 /// groups over before it restarts a routing daemon.
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/restart", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`")),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra`, `ipsec`, `ids` or `proxy`")),
     responses((status = 200, description = "The restarts have begun", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody),
         (status = 409, description = "The service is disabled", body = ErrorBody)),
@@ -264,7 +264,7 @@ pub async fn restart_service(
 /// Show a service's log on the responding node
 #[utoipa::path(
     get, path = "/api/v1/services/{name}/logs", tag = "system",
-    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra` or `ipsec`"), ServiceLogQuery),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `ospf`, `ospf6`, `bfd`, `zebra`, `ipsec`, `ids` or `proxy`"), ServiceLogQuery),
     responses((status = 200, description = "The latest log lines", body = Envelope<ServiceLog>),
         (status = 404, description = "No such service", body = ErrorBody)),
     security(("jwt" = ["settings:read"])),

@@ -1,5 +1,6 @@
 //! Multi-WAN: gateway health and the uplinks that flows use.
 
+pub mod actions;
 pub mod kinds;
 pub mod parts;
 
@@ -216,5 +217,5 @@ pub(crate) fn routes() -> Routes {
         uplink_flows,
         preview_uplinks
     ];
-    kinds::routes().merge(parts::routes()).merge(live)
+    kinds::routes().merge(parts::routes()).merge(live).merge(actions::routes())
 }

@@ -17,6 +17,8 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/systemd/tandem-bgp.service", "usr/lib/systemd/system/tandem-bgp.service"),
     ("deploy/systemd/tandem-zebra.service", "usr/lib/systemd/system/tandem-zebra.service"),
     ("deploy/systemd/tandem-ipsec.service", "usr/lib/systemd/system/tandem-ipsec.service"),
+    ("deploy/systemd/tandem-ids.service", "usr/lib/systemd/system/tandem-ids.service"),
+    ("deploy/systemd/tandem-proxy.service", "usr/lib/systemd/system/tandem-proxy.service"),
     ("deploy/systemd/tandem-machine@.service", "usr/lib/systemd/system/tandem-machine@.service"),
     ("deploy/systemd/tandem-frr@.service", "usr/lib/systemd/system/tandem-frr@.service"),
     ("deploy/systemd/replaced-frr.conf", "usr/lib/systemd/system/frr.service.d/tandem.conf"),

@@ -41,7 +41,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::MANAGED_SERVICES,
         debian::RADIUS,
         debian::COLLECTORS,
-        debian::MAIL,
+        debian::OUTSIDE_SERVERS,
         debian::ROUTING,
         debian::BROWSER,
         debian::KEA,
@@ -176,6 +176,10 @@ pub(super) fn policy(notes: &mut Notes) -> Result<Done> {
 
 pub(super) fn companions(notes: &mut Notes) -> Result<Done> {
     in_lab(&["companions"], notes, verdicts::check_counts)
+}
+
+pub(super) fn addons(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["addons"], notes, verdicts::check_counts)
 }
 
 pub(super) fn radius(notes: &mut Notes) -> Result<Done> {

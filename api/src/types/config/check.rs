@@ -101,7 +101,13 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.time.errors());
     errors.extend(config.dns.errors());
     errors.extend(config.vpn_errors(&pools));
-    errors.extend(config.ddns.errors());
+    errors.extend(config.ddns.errors(&config.acme));
+    errors.extend(config.acme.errors());
+    errors.extend(config.oauth.errors());
+    errors.extend(config.proxy_errors(&pools));
+    errors.extend(config.ids.errors());
+    errors.extend(config.ai.errors());
+    errors.extend(config.plugins.errors());
     errors.extend(config.mail.errors(config.mail.enabled));
     errors.extend(config.s3_backup.errors(config.s3_backup.enabled));
     errors.extend(size_errors(&config));

@@ -1,7 +1,7 @@
 //! Dynamic DNS configuration: TSIG-signed updates to the operator's name server (RFC 2136, RFC 8945).
 
-use super::Upstream;
 use super::ntp::is_name;
+use super::{AcmeConfig, DnsProviderKind, Upstream};
 use crate::types::FieldError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -127,7 +127,10 @@ pub enum DdnsSource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DdnsRecordConfig {
-    /// Fully qualified name, within `forward_zone`.
+    /// One of `acme.dns_providers`. If absent, the record is sent to `dns_server`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub provider: Option<String>,
+    /// Fully qualified name, within `forward_zone` or the provider's zone.
     #[schema(max_length = 253, example = "gw.dyn.example.net")]
     pub hostname: String,
     /// Record types to maintain.
@@ -153,6 +156,7 @@ pub struct DdnsRecordConfig {
 impl Default for DdnsRecordConfig {
     fn default() -> Self {
         Self {
+            provider: None,
             hostname: String::new(),
             record_type: DdnsTypes::default(),
             source: DdnsSource::default(),
@@ -172,11 +176,24 @@ pub fn is_within(name: &str, zone: &str) -> bool {
 }
 
 impl DdnsRecordConfig {
-    fn error(&self, zone: &str) -> Option<(&'static str, &'static str)> {
+    fn error(&self, zone: &str, acme: &AcmeConfig) -> Option<(&'static str, &'static str)> {
+        let zone = match self.provider.as_ref().map(|name| acme.dns_providers.get(name)) {
+            None => zone,
+            Some(Some(provider)) if provider.kind != DnsProviderKind::Manual => &provider.zone,
+            Some(_) => {
+                return Some((
+                    "provider",
+                    "must name one of acme.dns_providers that is not manual",
+                ));
+            }
+        };
         let versions = self.explicit_ip.map(|address| [address.is_ipv4()]);
         let fits = versions.is_some_and(|versions| versions == self.record_type.versions());
         if !is_name(&self.hostname) || !is_within(&self.hostname, zone) {
-            Some(("hostname", "is not a fully qualified name within ddns.forward_zone"))
+            Some((
+                "hostname",
+                "is not a fully qualified name within ddns.forward_zone or its provider's zone",
+            ))
         } else if self.source == DdnsSource::Interface && self.interface.is_none() {
             Some(("interface", "is missing"))
         } else if self.source == DdnsSource::Explicit && !fits {
@@ -205,10 +222,9 @@ impl DdnsConfig {
     }
 
     /// Returns all validation errors. An incomplete configuration is accepted while there are no records to update.
-    pub(super) fn errors(&self) -> Vec<FieldError> {
-        if !self.leases && self.records.is_empty() {
-            return Vec::new();
-        }
+    pub(super) fn errors(&self, acme: &AcmeConfig) -> Vec<FieldError> {
+        let uses_server =
+            self.leases || self.records.values().any(|record| record.provider.is_none());
         let reverse = &self.reverse_zone_v4;
         let is_reverse =
             reverse.is_empty() || (is_name(reverse) && is_within(reverse, "in-addr.arpa"));
@@ -229,10 +245,12 @@ impl DdnsConfig {
             (is_reverse, "reverse_zone_v4", "is not a zone such as 65.100.in-addr.arpa"),
             (self.records.len() <= RECORDS_MAX, "records", &too_many),
         ];
-        let failed = checks.iter().filter(|(is_valid, ..)| !is_valid);
+        let failed = checks
+            .iter()
+            .filter(|(is_valid, key, _)| !is_valid && (uses_server || *key == "records"));
         let own = failed.map(|(_, key, why)| FieldError::new(format!("ddns.{key}"), *why));
         let records = self.records.iter().filter_map(|(id, record)| {
-            let (key, why) = record.error(&self.forward_zone)?;
+            let (key, why) = record.error(&self.forward_zone, acme)?;
             Some(FieldError::new(super::path(&["ddns", "records", id, key]), why))
         });
         own.chain(records).collect()
@@ -273,9 +291,11 @@ mod tests {
         ] {
             let mut tree = good.clone();
             tree[key] = value;
-            let errors = serde_json::from_value::<DdnsConfig>(tree.clone()).unwrap().errors();
+            let errors = serde_json::from_value::<DdnsConfig>(tree.clone())
+                .unwrap()
+                .errors(&AcmeConfig::default());
             assert_eq!(errors.first().map(|error| error.path.as_str()), want, "{tree}");
         }
-        assert!(DdnsConfig::default().errors().is_empty());
+        assert!(DdnsConfig::default().errors(&AcmeConfig::default()).is_empty());
     }
 }

@@ -1,10 +1,9 @@
 //! Email notification: the SMTP server and the recipients.
 
 use super::ntp::is_name;
+use super::problems::{NOT_A_CERTIFICATE, is_optional_ca};
 use crate::types::FieldError;
 use model::Secret;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
@@ -80,7 +79,7 @@ pub enum MailTls {
 pub enum MailEvent {
     /// A group has moved to another node, planned or not.
     Failover,
-    /// An unreachable or drained node, a failed path between nodes, or a VRID conflict; and its end.
+    /// An unreachable or drained node, a failed path between nodes, a VRID conflict or a certificate that cannot be renewed; and its end.
     Alert,
     /// Backups to S3 have begun to fail, or work again.
     BackupFailed,
@@ -89,7 +88,7 @@ pub enum MailEvent {
 }
 
 /// Returns whether this is a plain address, which needs no quoting. RFC 5322 §3.2.3.
-fn is_address(text: &str) -> bool {
+pub(super) fn is_address(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c);
     let is_atom = |atom: &str| !atom.is_empty() && atom.chars().all(is_allowed);
     let is_label = |label: &str| {
@@ -104,12 +103,6 @@ fn is_address(text: &str) -> bool {
 }
 
 impl MailConfig {
-    fn has_usable_ca(&self) -> bool {
-        let mut roots = rustls::RootCertStore::empty();
-        let mut all = CertificateDer::pem_slice_iter(self.ca_certificate.as_bytes());
-        all.all(|one| one.is_ok_and(|one| roots.add(one).is_ok())) && !roots.is_empty()
-    }
-
     /// Returns the invalid settings. Missing ones count only if the settings are to be used.
     #[must_use]
     pub fn errors(&self, is_used: bool) -> Vec<FieldError> {
@@ -128,11 +121,7 @@ impl MailConfig {
                 "tls",
                 "cannot be none with a username: the password would be readable",
             ),
-            (
-                !self.ca_certificate.is_empty() && !self.has_usable_ca(),
-                "ca_certificate",
-                "is not a certificate in PEM format",
-            ),
+            (!is_optional_ca(&self.ca_certificate), "ca_certificate", NOT_A_CERTIFICATE),
         ];
         let found = problems.into_iter().filter(|(is_wrong, ..)| *is_wrong);
         found.map(|(_, key, why)| FieldError::new(format!("mail.{key}"), why)).collect()

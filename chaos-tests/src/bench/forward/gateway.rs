@@ -301,6 +301,7 @@ impl Gateway {
             pppoe_sid: pppoe.then(|| subscriber.pppoe_sid()),
             mtu: None,
             s_tag: false,
+            is_inspected: false,
             rate: Rate { down_bps: bps, up_bps: bps },
             nat: subscriber.block(access),
             extra_blocks: [0; 3],

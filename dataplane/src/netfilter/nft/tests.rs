@@ -72,15 +72,8 @@ fn conntrack_is_on_only_with_firewall_rules_and_the_mss_is_clamped() {
     assert!(!rules.contains("ip daddr 10.2.0.0/16 meta mark"));
     assert!(rules.contains("plain ip6 saddr 2001:db8:100::/40 notrack"));
     assert!(!rules.contains("dport"), "no service is open to subscribers");
-    let (config, services) = (
-        with_port(),
-        Services {
-            ports: [53, 123].into(),
-            tunnels: None,
-            nas: None,
-            walled_garden: Default::default(),
-        },
-    );
+    let (config, services) =
+        (with_port(), Services { ports: [53, 123].into(), ..Services::default() });
     let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), false);
     for rule in [
         "input iifname { \"acc0\" } ip daddr { 10.1.0.1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",

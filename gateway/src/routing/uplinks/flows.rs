@@ -68,6 +68,29 @@ impl Uplinks {
         let work = move || list_flows(&context, gateways, &flows, preview);
         platform::spawn_blocking(work).await.map_err(|error| error.to_string())
     }
+
+    /// Forgets the flows of each subscriber that has one which `policy` routes, so that source NAT chooses the address
+    /// of the current uplink. Returns the number of the policy's flows.
+    ///
+    /// # Errors
+    /// The conntrack table cannot be read.
+    pub async fn migrate(&self, context: &NodeContext, policy: &str) -> Result<usize, String> {
+        let (origin, mut flows) =
+            (format!("policies.{policy}"), self.flows(context, None).await?.flows);
+        flows.retain(|flow| flow.way.by.as_ref() == Some(&origin));
+        let state = context.store.state();
+        let session = |flow: &UplinkFlow| match flow.src.ip() {
+            IpAddr::V4(address) => Some(state.session_by_address(address)?.id),
+            IpAddr::V6(_) => None,
+        };
+        if let Some(plane) = context.dataplane.as_ref().filter(|_| !flows.is_empty()) {
+            plane
+                .forget_flows(flows.iter().filter_map(session).collect())
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(flows.len())
+    }
 }
 
 fn list_flows(

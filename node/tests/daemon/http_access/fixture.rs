@@ -68,6 +68,11 @@ pub(crate) fn in_order() -> Vec<Operation> {
     all
 }
 
+/// An ACME certificate that is not ordered by itself, which could change the state at any time.
+fn certificate() -> Value {
+    json!({ "common_name": "bng.example", "challenge_type": "http-01", "auto_renew": false })
+}
+
 pub(crate) struct Fixture {
     pub(crate) site: Site,
     /// `Authorization` header of an administrator.
@@ -95,11 +100,22 @@ impl Fixture {
             ("vpn.address", json!("198.51.100.250")),
             ("uplinks.gateways.spare.next_hop", json!("192.0.2.9")),
             ("uplinks.instances.blue.fib_number", json!(9)),
+            ("oauth.providers.1", json!({ "client_id": "bng", "issuer": NOWHERE })),
+            (
+                "acme",
+                json!({ "directory_url": NOWHERE, "contact_email": "noc@example.net", "certificates": { "1": certificate() } }),
+            ),
         ];
         let site = Site::start(&settings).await;
         let token = site.token("admin", "tandem-dev").await;
         let letter = json!({ "webhook": "a1b2c3d4", "attempts": 10, "error": "x", "event": null });
         site.put_document(Collection::WebhookDeadLetter, "7-1", &letter).await;
+        let alert = json!({
+            "at": gateway::clock::wall().as_secs(), "node": "dev", "signature_id": 1, "signature_msg": "x", "severity": 3, "action": "alert",
+            "src_ip": "192.0.2.1", "dst_ip": "192.0.2.2", "protocol": "tcp", "is_source_verified": false, "payload_excerpt": "",
+            "acknowledged": false, "classification": "unreviewed",
+        });
+        site.put_document(Collection::IdsAlert, "1", &alert).await;
         let users =
             json!({ "name": "wifi", "strategy": "prefix", "prefix": "wifi", "number_of_users": 1 });
         let users = site.call(TOKEN, "POST", "batch", &[], &users).await.body;
@@ -146,6 +162,12 @@ impl Fixture {
             "/api/v1/dhcp/v4/leases" => &self.lease,
             "/api/v1/radius/users" => &self.radius_user,
             "/api/v1/radius/batches" => "wifi",
+            "/api/v1/plugins" => "logging",
+            "/api/v1/settings" => "general",
+            "/api/v1/acme/certs" if path.ends_with("/targets") => "1",
+            "/api/v1/multiwan/flows" => {
+                self.created.get("/api/v1/multiwan/policies").map_or("1", String::as_str)
+            }
             "/api/v1/groups" => "dev",
             "/api/v1/services" => "dns",
             "/api/v1/geoip/lookup" => "198.51.100.7",
@@ -360,6 +382,52 @@ impl Fixture {
             }
             ("PUT", "system/console") => json!({ "kind": "dual", "baud": 9600 }),
             ("PUT", "dns") => json!({ "servers": ["192.0.2.53"] }),
+            (_, "auth/oauth/providers" | "auth/oauth/providers/{id}") => {
+                json!({ "client_id": "other", "issuer": NOWHERE })
+            }
+            (_, "acme/account") => json!({ "contact_email": "noc@example.org" }),
+            (_, "acme/certs" | "acme/certs/{id}") => certificate(),
+            (_, "acme/dns-providers" | "acme/dns-providers/{id}") => {
+                json!({ "kind": "manual", "zone": "example" })
+            }
+            (_, "acme/export-targets" | "acme/export-targets/{id}" | "acme/certs/{id}/targets") => {
+                json!({ "certificate": "1" })
+            }
+            ("PUT", "ids/config") => json!({ "ban_s": 60 }),
+            (_, "ids/rulesets" | "ids/rulesets/{id}") => {
+                json!({ "rules": ["alert ip any any -> any any (sid:1;)"] })
+            }
+            (_, "ids/suppressions" | "ids/suppressions/{id}") => json!({ "sid": 1 }),
+            ("PUT", "ids/rules/{id}") => json!({ "enabled": false }),
+            ("PUT", "ids/alerts/{id}/classify") => json!({ "classification": "confirmed" }),
+            ("PUT", "reverse-proxy/config") => json!({ "log_level": "WARN" }),
+            ("POST" | "PUT", _) if path.starts_with("reverse-proxy/") => {
+                match path.trim_end_matches("/{id}").rsplit('/').next() {
+                    Some("entrypoints") => json!({ "port": 8000 }),
+                    Some("routers") => json!({ "enabled": false, "service": "a" }),
+                    Some("services") => json!({ "enabled": false, "config": {} }),
+                    Some("middlewares") => {
+                        json!({ "enabled": false, "middleware_type": "compress" })
+                    }
+                    Some("certs") => json!({ "acme": "1" }),
+                    Some("options") => json!({ "config": { "sniStrict": true } }),
+                    Some("cert-resolvers") => {
+                        json!({ "config": { "acme": { "caServer": NOWHERE, "tlsChallenge": {} } } })
+                    }
+                    _ => Value::Null,
+                }
+            }
+            ("POST", "plugins/toggle") => json!({ "name": "logging", "enabled": true }),
+            ("PUT", "plugins/{name}/config") => json!({ "settings": { "max_entries": 9 } }),
+            ("POST", "config/preview-opnsense" | "config/import-opnsense") => {
+                json!({ "xml": "<opnsense/>" })
+            }
+            ("PUT", "settings/tls") => json!({ "min_version": "tls12" }),
+            ("PUT", "settings/valkey" | "settings/dashboard-history") => json!({ "history_s": 90 }),
+            ("PUT", "settings/ids-alerts") => json!({ "alerts_max_mb": 2 }),
+            ("PUT", "settings/ai") => json!({ "enabled": false }),
+            ("PUT", "settings/{section}") => json!({ "contact": "x" }),
+            ("PUT", "dns/blocklists/schedule") => json!({ "refresh_hours": 6 }),
             ("POST", "webhooks") => json!({ "url": NOWHERE, "events": ["session.up"] }),
             _ => Value::Null,
         }

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Operations that need no credential, other than those for bootstrap.
-const OPEN: [&str; 9] = [
+const OPEN: [&str; 10] = [
+    "GET /api/v1/auth/oauth",
     "GET /metrics",
     "GET /api/v1/health",
     "POST /api/v1/auth/login",
@@ -31,7 +32,22 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 19] = [
+const REFUSED: [(&str, u16, &str); 34] = [
+    ("PUT /api/v1/settings/ids-alerts", 403, "section ids needs"),
+    ("POST /api/v1/auth/oauth/providers", 403, "section oauth needs"),
+    ("PUT /api/v1/auth/oauth/providers/{id}", 403, "section oauth needs"),
+    ("DELETE /api/v1/auth/oauth/providers/{id}", 403, "section oauth needs"),
+    ("POST /api/v1/acme/account", 502, "no response from the CA"),
+    ("POST /api/v1/acme/certs/{id}/publish", 409, "not been issued"),
+    ("GET /api/v1/acme/certs/{id}/cert.pem", 409, "not been issued"),
+    ("GET /api/v1/acme/certs/{id}/key.pem", 409, "not been issued"),
+    ("POST /api/v1/acme/dns-providers/{id}/test", 502, "manual"),
+    ("POST /api/v1/ai/analyze", 409, "ai.enabled"),
+    ("GET /api/v1/settings/ai/models", 422, "ai.providers"),
+    ("POST /api/v1/settings/ai/test", 422, "ai.providers"),
+    ("POST /api/v1/ids/reload", 409, "nothing to reload"),
+    ("POST /api/v1/reverse-proxy/start", 422, "proxy.address"),
+    ("POST /api/v1/reverse-proxy/restart", 409, "nothing to restart"),
     ("POST /api/v1/ca", 409, "exists already"),
     ("POST /api/v1/notify/smtp/test", 422, "mail.host"),
     ("GET /api/v1/backup/s3/list", 422, "s3_backup.bucket"),
@@ -149,8 +165,8 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
         let (row, needs) = (operation.name(), operation.needs().unwrap());
         let is_operators = operator.contains(&json!(needs.as_str()));
         // These files contain private keys.
-        let has_keys = (row.contains("/vpn/") && row.ends_with("/config"))
-            || row.ends_with("/ca/certs/{id}/key.pem");
+        let has_keys =
+            (row.contains("/vpn/") && row.ends_with("/config")) || row.ends_with("/key.pem");
         let reads = operation.method == "GET" && !has_keys;
         assert_eq!(is_operators, reads, "{row}");
         let done = node.perform(&operation, &keys[&needs], &[]).await;
@@ -162,6 +178,10 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
                 "{row}: {}",
                 done.body
             );
+        } else if row.ends_with("/reverse-proxy/validate")
+            && !gateway::services::PROXY.is_installed()
+        {
+            assert!(done.status == 503 && refusal(&done).2.contains("traefik"), "{}", done.body);
         } else if let Some((_, status, why)) = REFUSED.iter().find(|(name, ..)| *name == row) {
             let (got, _, message) = refusal(&done);
             assert!(got == *status && message.contains(why), "{row}: {}", done.body);

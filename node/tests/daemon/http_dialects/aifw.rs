@@ -54,7 +54,7 @@ async fn every_row_of_the_reference_is_served_or_declined() {
         declined.extend(join_all(batch.iter().map(check)).await);
     }
     let count = declined.iter().filter(|is_declined| **is_declined).count();
-    assert_eq!((declined.len(), count), (417, 132));
+    assert_eq!((declined.len(), count), (417, 3));
 }
 
 /// Sends a request as administrator and returns the whole response body.

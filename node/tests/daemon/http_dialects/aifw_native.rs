@@ -1,19 +1,25 @@
 //! The separate AiFw listener, tested with the requests that AiFw's own web interface and scripts send.
 
 mod access;
+mod acme;
 mod ca;
 mod cluster;
 mod config;
 mod ddns;
 mod dhcp;
 mod geoip;
+mod ids;
 mod listener;
 mod live;
 mod mail;
 mod network;
+mod opnsense;
+mod plugins;
+mod proxy;
 mod rules;
 mod s3_backup;
 mod services;
+mod settings;
 mod status;
 mod updates;
 mod uplinks;

@@ -1,11 +1,15 @@
-//! Dynamic DNS. The only provider is the RFC 2136 server that is configured on the DHCP page.
+//! Dynamic DNS.
 
+use super::acme::DDNS_SERVER;
 use super::forms::{Form, check, extract, fields, to_form};
+use super::rows::{name_of, number};
 use super::{AifwResult, Bare, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::http::routes::{delete, get, post, put};
+use crate::operations::acme::PROVIDERS;
 use crate::operations::ddns;
+use api::types::config::DdnsRecordConfig;
 use api::types::ddns::{DdnsPolling, DdnsRecord, DdnsServer};
 use axum::Router;
 use axum::extract::State;
@@ -19,8 +23,8 @@ use std::sync::Arc;
 const SERVER: [&str; 6] =
     ["forward_zone", "reverse_zone_v4", "dns_server", "tsig_key", "tsig_algorithm", "ttl"];
 const POLLING: [&str; 3] = ["poll_interval_secs", "ip_echo_url_v4", "ip_echo_url_v6"];
-const RECORD: [&str; 7] =
-    ["hostname", "record_type", "source", "interface", "explicit_ip", "ttl", "enabled"];
+const RECORD: [&str; 8] =
+    ["provider", "hostname", "record_type", "source", "interface", "explicit_ip", "ttl", "enabled"];
 
 /// Read-only fields. DHCPv6 clients are not registered.
 fn fixed() -> Form {
@@ -67,11 +71,12 @@ fn record(DdnsRecord { id, record, outcome }: DdnsRecord) -> Form {
     let outcome = outcome.unwrap_or_default();
     let last = |is_family: fn(&IpAddr) -> bool| outcome.addresses.iter().copied().find(is_family);
     let more = json!({
-        "id": id, "provider_id": 1, "provider_name": "RFC 2136",
+        "id": id, "provider_id": number(&json!(record.provider)).unwrap_or(DDNS_SERVER),
+        "provider_name": record.provider.as_deref().unwrap_or("RFC 2136"),
         "last_ip": last(IpAddr::is_ipv4), "last_ipv6": last(IpAddr::is_ipv6),
         "last_updated": outcome.updated_at.map(time), "last_status": status, "last_error": outcome.error,
     });
-    to_form(&record, &RECORD, fields(more))
+    to_form(&record, &RECORD[1..], fields(more))
 }
 
 async fn list(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Form>>> {
@@ -79,10 +84,16 @@ async fn list(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Form>>> {
     Ok(Bare(all.records.into_iter().map(record).collect()))
 }
 
-/// Drops empty fields, which the UI sends for settings that the record's source does not use.
-fn without_empty(mut form: Form) -> Form {
-    form.retain(|_, value| value != "");
-    form
+/// Converts a form. The UI sends empty fields for settings that the record's source does not use.
+fn record_of(api: &Api, mut form: Form) -> AifwResult<Body<DdnsRecordConfig>> {
+    form.retain(|name, value| value != "" && name != "provider");
+    if let Some(id) =
+        form.get("provider_id").and_then(Value::as_u64).filter(|id| *id != DDNS_SERVER)
+    {
+        let name = name_of(&PROVIDERS, &api.member()?.context.store.state(), &id.to_string())?;
+        form.insert("provider".to_owned(), json!(name));
+    }
+    Ok(Body(extract(form, &RECORD)?))
 }
 
 async fn add(
@@ -91,7 +102,7 @@ async fn add(
     Json(form): Json<Form>,
 ) -> AifwResult<Bare<Form>> {
     let (_, created) =
-        ddns::create_ddns_record(caller, api, Body(extract(without_empty(form), &RECORD)?)).await?;
+        ddns::create_ddns_record(caller, api.clone(), record_of(&api, form)?).await?;
     Ok(Bare(record(created.0)))
 }
 
@@ -101,7 +112,7 @@ async fn change(
     id: PathArg<String>,
     Json(form): Json<Form>,
 ) -> AifwResult<Bare<Form>> {
-    let request = Body(extract(without_empty(form), &RECORD)?);
+    let request = record_of(&api, form)?;
     Ok(Bare(record(ddns::update_ddns_record(caller, api, id, request).await?.0)))
 }
 

@@ -17,6 +17,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{Actor, AuditEvent, WriteError};
 use management::caller::{Caller, FirstStep, Meta, Origin, Session, jwt};
+use management::oauth::Identity;
 use management::password;
 use management::service::Api;
 use model::{ApiRole, ApiUser, Collection, Secret};
@@ -31,7 +32,8 @@ async fn check_password(
 ) -> Result<(ApiUser, Option<Secret>), ApiError> {
     let state = api.member()?.context.store.state();
     let user = state.api_user(&request.username).cloned();
-    let hash = user.as_ref().map(|user| user.password_hash.clone());
+    let local = user.as_ref().filter(|user| Identity::provider_of(user).is_none());
+    let hash = local.map(|user| user.password_hash.clone());
     let is_valid = api.hasher.verify(hash, request.password.clone()).await?;
     let user = user.filter(|user| is_valid && user.enabled).ok_or(ApiError::BadCredentials)?;
     let rehash = if password::needs_rehash(&user.password_hash) {
@@ -90,20 +92,32 @@ pub(crate) async fn login(
     origin: Origin,
     Body(request): Body<LoginRequest>,
 ) -> Result<Flat<LoginAnswer>, ApiError> {
-    let (key, iss) = keys(&app.api)?;
+    keys(&app.api)?;
     let attempt = Attempt::begin(&app, &request.username, &origin).await?;
     let (user, rehash) = match check_password(&app.api, &request).await {
         Ok(checked) => checked,
         Err(error) => return attempt.settle(Err(error)),
     };
+    admit(&app.api, attempt, &user, rehash, &origin).await
+}
+
+/// Ends the first step of a login, with tokens or with a 2FA challenge.
+pub(super) async fn admit(
+    api: &Api,
+    attempt: Attempt<'_>,
+    user: &ApiUser,
+    rehash: Option<Secret>,
+    origin: &Origin,
+) -> Result<Flat<LoginAnswer>, ApiError> {
     let response = if user.has_totp() {
         attempt.await_second_factor();
-        let now = app.api.now();
-        let challenge = jwt::sign_challenge(&user.username, user.generation, &iss, now, &key)?;
+        let (key, iss) = keys(api)?;
+        let challenge =
+            jwt::sign_challenge(&user.username, user.generation, &iss, api.now(), &key)?;
         LoginAnswer::Challenge(ChallengeAnswer { totp_required: true, tokens: None, challenge })
     } else {
-        let session = attempt.settle(start_session(&app.api, &user, rehash, &origin).await)?;
-        LoginAnswer::Tokens(Box::new(tokens(&app.api, &session)?))
+        let session = attempt.settle(start_session(api, user, rehash, origin).await)?;
+        LoginAnswer::Tokens(Box::new(tokens(api, &session)?))
     };
     Ok(Flat(response, Meta::default()))
 }

@@ -28,7 +28,7 @@ fn info(user: &ApiUser) -> UserInfo {
         role_id: user.role.to_string(),
         enabled: user.enabled,
         totp_enabled: user.has_totp(),
-        auth_provider: "local".to_owned(),
+        auth_provider: management::oauth::Identity::provider_of(user).unwrap_or("local").to_owned(),
         created_at: (user.created_at.0 > 0).then(|| user.created_at.as_secs()),
         revision: user.modified,
     }

@@ -4,11 +4,13 @@ use crate::http::extract::{Enveloped, NoQuery, Read};
 use crate::operations::machine::machine_info;
 use crate::operations::network::list_interfaces;
 use crate::operations::status::{connections, metrics_now, node_status};
+use api::types::config::DashboardConfig;
 use api::types::status::{ConnectionQuery, LiveFrame, NodeFrame, ServiceState, StatusUpdate};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::clock;
 use gateway::member::Member;
+use gateway::settings::running;
 use management::live::{Sampler, View};
 use management::service::Api;
 use model::GroupService;
@@ -32,7 +34,13 @@ pub async fn record(api: Arc<Api>) {
         // Skip missed ticks, for example after a VM pause.
         at = (at + INTERVAL).max(clock::now());
         if let Some(values) = sampler.sample(&daemon) {
-            daemon.live.record(values);
+            let configured = daemon
+                .member
+                .get()
+                .map(|member| running(&member.context.store.state()).config.dashboard.history_s);
+            daemon
+                .live
+                .record(values, configured.unwrap_or_else(|| DashboardConfig::default().history_s));
         }
         if let Some(member) = daemon.member.get() {
             if at >= subscribers_at {

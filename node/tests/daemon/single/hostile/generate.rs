@@ -16,6 +16,15 @@ const DEPTH_MAX: usize = 6;
 /// Strings that no request may contain: they could lock the test out, or make the node contact other hosts.
 const FORBIDDEN: &[&str] = &["admin", "http://", "https://"];
 
+/// Operations that would let a default URL take effect, such as that of Let's Encrypt.
+const REACH_THE_INTERNET: [&str; 5] = [
+    "PUT /api/v1/acme/account",
+    "POST /api/v1/acme/account",
+    "POST /api/v1/acme/dns-providers",
+    "PUT /api/v1/acme/dns-providers/{id}",
+    "GET /api/v1/auth/oauth/{provider}/callback",
+];
+
 const TEXTS: &[&str] = &[
     "",
     " ",
@@ -89,7 +98,9 @@ fn last_word(name: &str) -> &str {
 impl Generator {
     pub(crate) fn new() -> Self {
         let document = serde_json::to_value(server::http::openapi()).unwrap();
-        Self { document, operations: operations(), known: BTreeMap::new() }
+        let mut operations = operations();
+        operations.retain(|operation| !REACH_THE_INTERNET.contains(&operation.name().as_str()));
+        Self { document, operations, known: BTreeMap::new() }
     }
 
     /// Returns the operations that have accepted no request.

@@ -3,21 +3,21 @@
 use super::records::{mos, record};
 use super::{Id, Node, Records, items, settings};
 use crate::dialects::aifw::{AifwResult, Data, Done, Json, read, time};
-use crate::http::extract::{Body, NoQuery, Read};
+use crate::http::extract::{Body, NoQuery, PathArg, Read};
 use crate::http::router::App;
 use crate::http::routes::{get, post};
 use crate::operations::uplinks;
+use crate::operations::uplinks::actions::{self, FIBS};
 use api::ApiError;
 use api::types::config::{Sharing, UplinkPolicyConfig, UplinksConfig};
 use api::types::uplinks::{
     FlowWay, GatewayEvent, GatewaySample, PreviewRequest, SlaQuery, UplinkFlow, UplinkFlowList,
 };
+use api::types::uplinks::{Migrated, RoutingTables};
 use axum::Router;
+use management::caller::Caller;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// AiFw's maximum number of routing tables; Linux has more.
-const FIBS: u32 = 65_536;
 
 async fn sla(api: Node, id: Id, query: Read<SlaQuery>) -> AifwResult<Data<Vec<Value>>> {
     let gateway = id.0.clone();
@@ -149,16 +149,16 @@ async fn preview(api: Node, Json(new): Json<Records>) -> AifwResult<Data<Value>>
 
 /// Applies nothing, since changes take effect immediately, but reports a node whose kernel rejected them.
 async fn apply(api: Node) -> AifwResult<Done> {
-    let nodes = uplinks::uplink_status(api, read(NoQuery {})).await?.0.nodes;
-    match nodes.into_iter().find_map(|one| Some((one.node, one.problem?))) {
-        Some((node, why)) => Err(ApiError::conflict(format!("node {node}: {why}")).into()),
-        None => Ok(Done("Applied on every data node".to_owned())),
-    }
+    actions::apply_uplinks(api).await?;
+    Ok(Done("Applied on every data node".to_owned()))
 }
 
-async fn fibs(api: Node) -> AifwResult<Data<Value>> {
-    let numbers = settings(&api).await?.instances.into_values().map(|one| one.fib_number);
-    Ok(Data(json!({ "net_fibs": FIBS, "used": numbers.chain([0]).collect::<BTreeSet<_>>() })))
+async fn fibs(api: Node) -> AifwResult<Data<RoutingTables>> {
+    Ok(Data(actions::list_fibs(api, read(NoQuery {})).await?.0))
+}
+
+async fn migrate(caller: Caller, api: Node, policy: PathArg<String>) -> AifwResult<Data<Migrated>> {
+    Ok(Data(actions::migrate_flows(caller, api, policy).await?.0))
 }
 
 pub(super) fn routes() -> Router<App> {
@@ -176,11 +176,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/multiwan/gateways/{id}/probe-now", post(probe))
         .route("/api/v1/multiwan/groups/{id}/active", get(active))
         .route("/api/v1/multiwan/flows", get(flows))
-        // Flows are not pinned to their original uplink, so there is nothing to migrate.
-        .route(
-            "/api/v1/multiwan/flows/{label}/migrate",
-            post(async || Data(json!({ "killed": 0 }))),
-        )
+        .route("/api/v1/multiwan/flows/{label}/migrate", post(migrate))
         .route("/api/v1/multiwan/preview", post(preview))
         .route("/api/v1/multiwan/apply", post(apply))
         .route("/api/v1/multiwan/fibs", get(fibs))

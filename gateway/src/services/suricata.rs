@@ -1,0 +1,254 @@
+//! Suricata, the intrusion detection. It reads copies of packets from an NFLOG group, and sends its alerts to a socket.
+
+mod events;
+
+pub(super) use events::follow as follow_events;
+
+use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
+use super::site::Site;
+use api::types::Configuration;
+use api::types::config::{IdsAction, IdsConfig, IdsSuppressionEnd, network};
+use dataplane::{Services, Tool};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const MAIN: &str = "suricata.yaml";
+const OWN_RULES: &str = "own.rules";
+const THRESHOLDS: &str = "threshold.config";
+const EVENT_SOCKET: &str = "events.socket";
+const COMMAND_SOCKET: &str = "command.socket";
+const SURICATA: Tool = Tool { program: "suricata", package: "suricata" };
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The intrusion detection.
+pub static IDS: Daemon = Daemon {
+    name: "ids",
+    section: "ids",
+    tool: SURICATA,
+    version: Some("-V"),
+    checker: Some(Checker::Function(|program, settings, dir| {
+        Box::pin(check(program, settings, dir))
+    })),
+    unit: "tandem-ids.service",
+    other_unit: "",
+    user: "tandem-ids",
+    main_file: MAIN,
+    config_source: ConfigSource::Argument,
+    arguments: &["--nflog", "-c"],
+    reload: Some((Tool { program: "suricatasc", package: "suricata" }, |_, dirs| {
+        vec![
+            "-c".to_owned(),
+            "reload-rules".to_owned(),
+            dirs.state.join(COMMAND_SOCKET).display().to_string(),
+        ]
+    })),
+    plan,
+};
+
+/// Returns the path of a rule set that `node` has downloaded.
+#[must_use]
+pub fn rules_file(node: &str, name: &str) -> PathBuf {
+    downloaded(&Dirs::of(&IDS, node), name)
+}
+
+fn downloaded(dirs: &Dirs, name: &str) -> PathBuf {
+    dirs.downloads().join(format!("{name}.rules"))
+}
+
+/// Replaces a downloaded rule set atomically. Suricata reloads it within seconds.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn store_rules(node: &str, name: &str, rules: &str) -> io::Result<()> {
+    let dirs = Dirs::of(&IDS, node);
+    super::files::create_private_dir(&dirs.files)?;
+    super::files::create_dirs(&dirs.downloads())?;
+    let mut file = tempfile::NamedTempFile::new_in(dirs.downloads())?;
+    io::Write::write_all(&mut file, rules.as_bytes())?;
+    file.as_file().set_permissions(std::fs::Permissions::from_mode(0o644))?;
+    file.as_file().sync_all()?;
+    Ok(file.persist(downloaded(&dirs, name)).map(drop)?)
+}
+
+fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
+    let ids = Some(&config.ids).filter(|ids| ids.enabled)?;
+    let sets = ids.rulesets.iter().filter(|(_, set)| set.enabled && !set.source_url.is_empty());
+    let rule_files = sets.map(|(name, _)| downloaded(dirs, name));
+    let mut settings = settings(ids, &dirs.current(), &dirs.state, rule_files.collect());
+    settings["outputs"] = json!([{ "eve-log": {
+        "enabled": "yes", "filetype": "unix_dgram", "filename": dirs.files.join(EVENT_SOCKET),
+        "types": [
+            { "alert": { "payload-printable": "yes", "payload-buffer-size": "1kb", "tagged-packets": "no",
+                "metadata": { "app-layer": "no", "flow": "yes", "rule": { "metadata": "no", "raw": "yes" } } } },
+            { "stats": { "totals": "yes", "threads": "no" } },
+        ],
+    } }]);
+    settings["stats"] = json!({ "enabled": "yes", "interval": 2, "decoder-events": "no" });
+    settings["unix-command"] =
+        json!({ "enabled": "yes", "filename": dirs.state.join(COMMAND_SOCKET) });
+    let main = as_yaml(&settings);
+    // The comment changes with each download, which makes the manager reload the rules.
+    let own = format!("# {:?}\n{}", site.rulesets, own_rules(ids));
+    Some(Plan {
+        files: BTreeMap::from([
+            (MAIN, main.clone()),
+            (OWN_RULES, own),
+            (THRESHOLDS, thresholds(ids)),
+        ]),
+        checked: serde_json::to_string(ids).unwrap_or_default(),
+        restart_settings: main,
+        is_private: true,
+        ..Plan::default()
+    })
+}
+
+/// Returns the main file. The NFLOG group is written by hand, because Suricata finds it only if `group` is its first key.
+fn as_yaml(settings: &Value) -> String {
+    let (group, size, size_max) = (Services::INSPECTION_GROUP, 8 << 20, 32 << 20);
+    let nflog = format!(
+        "nflog: [{{group: {group}, buffer-size: {size}, max-size: {size_max}, qthreshold: 1, qtimeout: 100}}]\n"
+    );
+    let others =
+        settings.as_object().into_iter().flatten().map(|(key, value)| format!("{key}: {value}\n"));
+    ["%YAML 1.1\n---\n".to_owned(), nflog].into_iter().chain(others).collect()
+}
+
+/// Returns the settings that the service and its check have in common.
+fn settings(ids: &IdsConfig, files: &Path, state: &Path, mut rule_files: Vec<PathBuf>) -> Value {
+    rule_files.insert(0, files.join(OWN_RULES));
+    let home: Vec<String> = ids.inspected().iter().map(ToString::to_string).collect();
+    let mut addresses = json!({ "HOME_NET": format!("[{}]", home.join(",")), "EXTERNAL_NET": "!$HOME_NET", "AIM_SERVERS": "$EXTERNAL_NET" });
+    // Public rule sets use these variables.
+    for kind in ["HTTP", "SMTP", "SQL", "DNS", "TELNET", "DC"] {
+        addresses[format!("{kind}_SERVERS")] = json!("$HOME_NET");
+    }
+    for kind in ["DNP3", "MODBUS", "ENIP"]
+        .into_iter()
+        .flat_map(|kind| [format!("{kind}_CLIENT"), format!("{kind}_SERVER")])
+    {
+        addresses[kind] = json!("$HOME_NET");
+    }
+    let ports = json!({
+        "HTTP_PORTS": "80", "SHELLCODE_PORTS": "!80", "ORACLE_PORTS": "1521", "SSH_PORTS": "22", "DNP3_PORTS": "20000",
+        "MODBUS_PORTS": "502", "FILE_DATA_PORTS": "[80,110,143]", "FTP_PORTS": "21", "GENEVE_PORTS": "6081",
+        "VXLAN_PORTS": "4789", "TEREDO_PORTS": "3544",
+    });
+    let on = |port: &str| json!({ "enabled": "yes", "detection-ports": { "dp": port } });
+    json!({
+        "vars": { "address-groups": addresses, "port-groups": ports },
+        "default-log-dir": state, "rule-files": rule_files, "threshold-file": files.join(THRESHOLDS),
+        "classification-file": "/etc/suricata/classification.config",
+        "reference-config-file": "/etc/suricata/reference.config",
+        "logging": { "default-log-level": "notice", "outputs": [{ "console": { "enabled": "yes" } }] },
+        "stats": { "enabled": "no" },
+        "runmode": "workers",
+        // A failover brings connections whose start this node has not seen. Offloads leave checksums incomplete.
+        "stream": { "midstream": "true", "checksum-validation": "no", "memcap": "128mb", "reassembly": { "memcap": "256mb", "depth": "1mb" } },
+        "flow": { "memcap": "128mb" },
+        "app-layer": { "protocols": {
+            "tls": on("443"), "dns": { "tcp": on("53"), "udp": on("53") }, "smb": on("139, 445"),
+            "http": { "enabled": "yes", "libhtp": { "default-config": { "personality": "IDS", "request-body-limit": "100kb", "response-body-limit": "100kb" } } },
+        } },
+        // Downloaded rules must not run code or write files.
+        "security": { "lua": { "allow-rules": "false" } },
+        "datasets": { "rules": { "allow-absolute-filenames": "false", "allow-write": "false" } },
+    })
+}
+
+fn own_rules(ids: &IdsConfig) -> String {
+    let rules = ids.rulesets.values().filter(|set| set.enabled).flat_map(|set| &set.rules);
+    rules.map(|rule| format!("{}\n", rule.trim())).collect()
+}
+
+/// Generates the suppressions. A disabled rule is suppressed for all addresses, so downloaded files stay as they are.
+fn thresholds(ids: &IdsConfig) -> String {
+    let silent = ids
+        .overrides
+        .iter()
+        .filter(|(_, change)| !change.enabled || change.action == Some(IdsAction::Pass));
+    let silent = silent.map(|(sid, _)| format!("suppress gen_id 1, sig_id {sid}\n"));
+    let suppressed = ids.suppressions.values().map(|one| {
+        let end = match one.suppress_type {
+            IdsSuppressionEnd::Src => "src",
+            IdsSuppressionEnd::Dst => "dst",
+            IdsSuppressionEnd::Both => "either",
+        };
+        let only = one
+            .ip_cidr
+            .as_deref()
+            .and_then(network)
+            .map(|net| format!(", track by_{end}, ip {}", net.trunc()));
+        format!("suppress gen_id 1, sig_id {}{}\n", one.sid, only.unwrap_or_default())
+    });
+    silent.chain(suppressed).collect()
+}
+
+/// Has Suricata load the operator's own rules from the section `ids`, which `text` holds as JSON.
+async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), String> {
+    let ids: IdsConfig = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let rules = own_rules(&ids);
+    if rules.is_empty() {
+        return Ok(());
+    }
+    let run = async {
+        for (name, text) in [
+            (MAIN, as_yaml(&settings(&ids, dir, dir, Vec::new()))),
+            (OWN_RULES, rules),
+            (THRESHOLDS, String::new()),
+        ] {
+            std::fs::write(dir.join(name), text)?;
+        }
+        let mut command = tokio::process::Command::new(program);
+        tokio::time::timeout(
+            CHECK_TIMEOUT,
+            command.args(["-T", "-c"]).arg(dir.join(MAIN)).kill_on_drop(true).output(),
+        )
+        .await?
+    };
+    let output =
+        run.await.map_err(|error: io::Error| format!("Suricata cannot be run: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let log = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    let errors = log
+        .lines()
+        .filter_map(|line| line.strip_prefix("E: "))
+        .map(|line| line.split(" from file ").next().unwrap_or(line));
+    Err(format!("Suricata refuses it: {}", errors.take(2).collect::<Vec<_>>().join(" "))
+        .chars()
+        .take(600)
+        .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn suricata_judges_the_operators_rules() {
+        if !IDS.is_installed() {
+            println!("SKIPPED: suricata is not installed, so it checked no rules");
+            return;
+        }
+        for (options, want) in [
+            ("http.uri; content:\"/x\"; classtype:trojan-activity;", None),
+            ("conten:\"/x\";", Some("unknown rule keyword 'conten'")),
+            ("http.uri; dataset:set,a,type string,save /tmp/a;", Some("dataset")),
+        ] {
+            let rule = format!(
+                "alert http $HOME_NET any -> $EXTERNAL_NET $HTTP_PORTS (msg:\"x\"; {options} sid:1;)"
+            );
+            let ids = json!({ "enabled": true, "home_net": ["10.0.0.0/8", "2001:db8::/32"], "rulesets": { "own": { "rules": [rule] } } });
+            let dir = tempfile::tempdir().unwrap();
+            let error = check(&IDS.path(), &ids.to_string(), dir.path()).await.err();
+            let is_right =
+                error.as_ref().map(|error| want.is_some_and(|want| error.contains(want)));
+            assert_eq!(is_right, want.map(|_| true), "{options}: {error:?}");
+        }
+    }
+}

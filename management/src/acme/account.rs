@@ -1,0 +1,117 @@
+//! The cluster's account at the CA. Its key is replicated.
+
+use crate::audit::Journal;
+use crate::outbound::{exchange, failure, one_line, trusting_client};
+use api::ApiError;
+use api::types::config::AcmeConfig;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::Request;
+use futures::future::BoxFuture;
+use gateway::context::NodeContext;
+use gateway::settings::document;
+use instant_acme::{Account, BodyWrapper, BytesResponse, Error, HttpClient, NewAccount};
+use model::{Collection, Secret};
+use raft_store::{Expect, State};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const KEY: &str = "acme/account";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    directory_url: String,
+    contact_email: String,
+    /// The account's URL and private key, as JSON.
+    credentials: Secret,
+}
+
+/// Sends the ACME client's requests with our timeouts and size limits.
+struct Transport(reqwest::Client);
+
+impl HttpClient for Transport {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let client = self.0.clone();
+        Box::pin(async move {
+            let (parts, body) = request.into_parts();
+            let body = to_bytes(Body::new(body), usize::MAX)
+                .await
+                .map_err(|error| Error::Other(error.into()))?;
+            let response = exchange(&client, Request::from_parts(parts, body.into())).await;
+            let (parts, body) = response.map_err(|error| Error::Other(error.into()))?.into_parts();
+            Ok(BytesResponse { parts, body: Box::new(Bytes::from(body)) })
+        })
+    }
+}
+
+/// Describes an error of the ACME client.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the library's enum is not exhaustive")]
+pub(super) fn describe(error: Error) -> String {
+    one_line(&match error {
+        Error::Other(cause) => format!("no response from the CA: {cause}"),
+        Error::Api(problem) => format!(
+            "the CA says: {}",
+            problem.detail.unwrap_or_else(|| problem.r#type.unwrap_or_default())
+        ),
+        other => other.to_string(),
+    })
+}
+
+fn stored(state: &State, config: &AcmeConfig) -> Option<Stored> {
+    let stored: Stored = state.document(Collection::Setting, KEY).and_then(document::read)?;
+    (stored.directory_url == config.directory_url && stored.contact_email == config.contact_email)
+        .then_some(stored)
+}
+
+/// Whether the configured CA has an account with the configured address.
+#[must_use]
+pub fn is_registered(state: &State, config: &AcmeConfig) -> bool {
+    stored(state, config).is_some()
+}
+
+/// Returns the account, and creates it if there is none or if it `is_lost`.
+pub(super) async fn open(
+    context: &NodeContext,
+    config: &AcmeConfig,
+    is_lost: bool,
+) -> Result<Account, String> {
+    let builder = Account::builder_with_http(Box::new(Transport(trusting_client(
+        REQUEST_TIMEOUT,
+        &config.ca_certificate,
+    )?)));
+    let stored = stored(&context.store.state(), config).filter(|_| !is_lost);
+    if let Some(credentials) =
+        stored.and_then(|stored| serde_json::from_str(stored.credentials.expose()).ok())
+    {
+        return builder.from_credentials(credentials).await.map_err(describe);
+    }
+    let contact = format!("mailto:{}", config.contact_email);
+    let new = NewAccount {
+        contact: &[&contact],
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let (account, credentials) =
+        builder.create(&new, config.directory_url.clone(), None).await.map_err(describe)?;
+    let stored = Stored {
+        directory_url: config.directory_url.clone(),
+        contact_email: config.contact_email.clone(),
+        credentials: Secret::new(
+            serde_json::to_string(&credentials).map_err(|error| error.to_string())?,
+        ),
+    };
+    let op = document::put(Collection::Setting, KEY, &stored, Expect::Any);
+    Journal::new(context).write(vec![op]).await.map_err(|error| error.to_string())?;
+    Ok(account)
+}
+
+/// Creates the account unless it exists.
+///
+/// # Errors
+/// The CA is unreachable or refuses the account.
+pub async fn register(context: &NodeContext, config: &AcmeConfig) -> Result<(), ApiError> {
+    open(context, config, false).await.map(drop).map_err(|why| failure(&config.directory_url, &why))
+}

@@ -1,0 +1,60 @@
+//! Searches the operator's own rules and this node's downloaded ones.
+
+use super::{alerts, paged};
+use api::types::ids::{IdsRule, IdsRuleList, RuleHeader, RuleQuery};
+use gateway::context::NodeContext;
+use gateway::services::rules_file;
+use gateway::settings::{running, scan};
+use raft_store::State;
+use std::io::{BufRead as _, BufReader};
+
+fn find(state: &State, node: &str, query: &RuleQuery) -> IdsRuleList {
+    let settings = running(state);
+    let (config, needle) = (&settings.config.ids, query.q.as_ref().map(|text| text.to_lowercase()));
+    let sets = config
+        .rulesets
+        .iter()
+        .filter(|(name, _)| query.ruleset_id.as_ref().is_none_or(|wanted| wanted == *name));
+    let lines = sets.flat_map(|(name, set)| {
+        let file =
+            std::fs::File::open(rules_file(node, name)).ok().filter(|_| !set.source_url.is_empty());
+        let downloaded =
+            file.into_iter().flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
+        set.rules.iter().cloned().chain(downloaded).map(move |line| (name, set.enabled, line))
+    });
+    let matching = lines.filter_map(|(name, is_loaded, line)| {
+        let header = RuleHeader::parse(&line)
+            .filter(|header| query.sid.is_none_or(|sid| sid == header.sid))?;
+        let change = config.override_of(header.sid);
+        let enabled = is_loaded && change.enabled;
+        let matches = (enabled || query.enabled != Some(true))
+            && needle.as_ref().is_none_or(|text| line.to_lowercase().contains(text));
+        let (sid, msg) = (header.sid, header.msg.to_owned());
+        matches.then(|| IdsRule {
+            sid,
+            ruleset_id: name.clone(),
+            msg,
+            rule_text: line,
+            enabled,
+            action_override: change.action,
+            ..IdsRule::default()
+        })
+    });
+    let (total, mut rules) = paged(matching, query.offset, query.limit);
+    for alert in alerts(state) {
+        for rule in rules.iter_mut().filter(|rule| rule.sid == alert.signature_id) {
+            (rule.hit_count, rule.last_hit) =
+                (rule.hit_count + 1, rule.last_hit.max(Some(alert.at)));
+        }
+    }
+    IdsRuleList { total, rules }
+}
+
+/// Returns a page of the rules that match.
+///
+/// # Errors
+/// The node is stopping.
+pub async fn search(context: &NodeContext, query: RuleQuery) -> Result<IdsRuleList, String> {
+    let (state, node) = (context.store.state(), context.config.name.clone());
+    scan(move || find(&state, &node, &query)).await.map_err(|error| error.to_string())
+}

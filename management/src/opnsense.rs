@@ -1,0 +1,344 @@
+//! Converts the `config.xml` of OPNsense or pfSense into firewall rules, NAT rules, aliases and static routes.
+//!
+//! An object is taken whole or not at all, and everything that is left out is listed with the reason.
+
+mod aliases;
+mod nat;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod xml;
+
+use crate::outbound::one_line;
+use api::ApiError;
+use api::types::Configuration;
+use api::types::config::{RouteConfig, path};
+use api::types::firewall::{AliasConfig, FirewallConfig, IpVersion};
+use api::types::opnsense::{OpnsenseImport, OpnsenseRequest};
+use ipnet::IpNet;
+use model::Pool;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use xml::Element;
+
+/// Start of the IDs of imported rules. An import replaces those of an earlier one.
+const ID_PREFIX: &str = "opnsense-";
+/// Maximum number of objects of one kind, and of interfaces, in a file.
+const OBJECTS_MAX: usize = 10_000;
+/// Sections that are not imported, and are reported if they are in use.
+const OTHER_SECTIONS: [(&str, &str); 9] = [
+    ("dhcpd/*/enable", "DHCP server"),
+    ("vlans/vlan", "VLANs"),
+    ("virtualip/vip", "virtual IP addresses"),
+    ("gateways/gateway_group", "gateway groups"),
+    ("ipsec/phase1", "IPsec"),
+    ("openvpn/*", "OpenVPN"),
+    ("OPNsense/wireguard/server/servers/*", "WireGuard"),
+    ("nat/npt", "IPv6 prefix translation"),
+    ("OPNsense/Firewall/Filter/npt/*", "IPv6 prefix translation"),
+];
+
+/// An import in progress.
+struct Importer<'a> {
+    root: &'a Element,
+    config: &'a Configuration,
+    pools: &'a [Pool],
+    /// Their interfaces by name.
+    interfaces: BTreeMap<&'a str, &'a Element>,
+    /// The members of their interface groups.
+    groups: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The aliases that are taken, by their name in the file, each with its name here.
+    aliases: BTreeMap<&'a str, (String, AliasConfig)>,
+    result: OpnsenseImport,
+}
+
+/// Returns a description as a label.
+fn label(object: &Element) -> String {
+    let text = object.first_text(&["descr", "description"]).replace(char::is_control, " ");
+    text[..text.floor_char_boundary(255)].to_owned()
+}
+
+/// Whether an object is in use. Older formats have `disabled`, newer ones `enabled`.
+fn is_enabled(object: &Element) -> bool {
+    !object.flag("disabled") && object.text("enabled") != "0"
+}
+
+impl<'a> Importer<'a> {
+    fn objects(&self, paths: &[&str]) -> Result<Vec<&'a Element>, String> {
+        let all: Vec<_> = paths
+            .iter()
+            .flat_map(|path| self.root.all(path))
+            .filter(|object| !object.children.is_empty())
+            .collect();
+        if all.len() > OBJECTS_MAX {
+            Err(format!("has more than {OBJECTS_MAX} entries in {}", paths[0]))
+        } else {
+            Ok(all)
+        }
+    }
+
+    fn skip(&mut self, what: &str, why: &str) {
+        self.result.skipped.push(one_line(&format!("{what}: {why}")));
+    }
+
+    /// Reports the object at `index` among those of its `kind`.
+    fn skip_object(&mut self, kind: &str, index: usize, object: &Element, why: &str) {
+        let label: String = label(object).chars().take(60).collect();
+        let name = if label.is_empty() { String::new() } else { format!(" ({label})") };
+        self.skip(&format!("{kind} {}{name}", index + 1), why);
+    }
+
+    /// Returns our interfaces for a list of their interfaces and groups.
+    fn our_interfaces(&self, list: &str) -> Result<Vec<String>, String> {
+        let names = list
+            .split(',')
+            .map(str::trim)
+            .flat_map(|name| self.groups.get(name).cloned().unwrap_or_else(|| vec![name]));
+        let ours = |name| self.result.interfaces.get(name).filter(|ours| !ours.is_empty()).cloned();
+        let all: Result<std::collections::BTreeSet<_>, _> = names
+            .map(|name| ours(name).ok_or_else(|| format!("its interface {name} is not mapped")))
+            .collect();
+        Ok(Vec::from_iter(all?))
+    }
+
+    /// Returns the static addresses of one of their interfaces, with their prefix lengths.
+    fn interface_addresses(interface: &Element, version: IpVersion) -> Result<Vec<IpNet>, String> {
+        let families =
+            [(IpVersion::Inet6, "ipaddr", "subnet"), (IpVersion::Inet, "ipaddrv6", "subnetv6")];
+        let used = families
+            .into_iter()
+            .filter(|(other, address, _)| version != *other && !interface.text(address).is_empty());
+        let all: Option<Vec<_>> = used
+            .map(|(_, address, length)| {
+                format!("{}/{}", interface.text(address), interface.text(length)).parse().ok()
+            })
+            .collect();
+        all.filter(|all| !all.is_empty()).ok_or_else(|| {
+            format!("the interface {} has no static address of this IP version", interface.name)
+        })
+    }
+
+    /// Converts one address: `any`, a network, an alias, an interface's network such as `lan`, or its address `lanip`.
+    fn addresses(&self, text: &str, version: IpVersion) -> Result<Vec<String>, String> {
+        let interface = |name| {
+            self.interfaces.get(name).map(|interface| Self::interface_addresses(interface, version))
+        };
+        if let Some((name, _)) = self.aliases.get(text) {
+            Ok(vec![name.clone()])
+        } else if let Some(all) = interface(text) {
+            Ok(all?.iter().map(|net| net.trunc().to_string()).collect())
+        } else if let Some(all) = text.strip_suffix("ip").and_then(interface) {
+            Ok(all?.iter().map(|net| net.addr().to_string()).collect())
+        } else {
+            Ok(vec![match text {
+                "" | "any" => "any".to_owned(),
+                "(self)" => "self".to_owned(),
+                _ if text.parse::<IpAddr>().is_ok() => text.to_owned(),
+                _ => text
+                    .parse::<IpNet>()
+                    .map_err(|_| format!("{text} is no address, and no alias that is taken"))?
+                    .trunc()
+                    .to_string(),
+            }])
+        }
+    }
+
+    fn port(&self, text: &str) -> Result<Option<String>, String> {
+        match self.aliases.get(text) {
+            _ if text.is_empty() || text == "any" => Ok(None),
+            Some((name, _)) => Ok(Some(name.clone())),
+            None => aliases::port_range(text)
+                .map(Some)
+                .ok_or_else(|| format!("{text} is no port, and no alias that is taken")),
+        }
+    }
+
+    /// Validates rules as a commit does. Of the aliases, only the names and types matter.
+    fn check(&self, mut firewall: FirewallConfig, used: &[Option<&String>]) -> Result<(), String> {
+        let is_used = |(name, _): &&(String, AliasConfig)| used.contains(&Some(name));
+        for (name, alias) in self.aliases.values().filter(is_used) {
+            firewall.aliases.insert(
+                name.clone(),
+                AliasConfig {
+                    alias_type: alias.alias_type,
+                    entries: Vec::new(),
+                    description: String::new(),
+                    enabled: true,
+                },
+            );
+        }
+        firewall.check(self.pools).into_iter().next().map_or(Ok(()), |error| Err(error.message))
+    }
+
+    /// Replaces the earlier imported entries of `firewall.rules` or `firewall.nat`. The new ones follow all `existing` ones.
+    fn set_rules<'b>(
+        &mut self,
+        key: &str,
+        existing: impl Iterator<Item = (&'b String, u32)>,
+        new: Vec<Value>,
+    ) -> Result<(), String> {
+        let (earlier, own): (Vec<_>, Vec<_>) =
+            existing.partition(|(id, _)| id.starts_with(ID_PREFIX));
+        if own.len() + new.len() > FirewallConfig::ITEMS_MAX {
+            return Err(format!(
+                "gives {} entries for firewall.{key}, which takes {} in all",
+                new.len(),
+                FirewallConfig::ITEMS_MAX
+            ));
+        }
+        self.result
+            .changes
+            .extend(earlier.iter().map(|(id, _)| (path(&["firewall", key, id]), Value::Null)));
+        let last = own.iter().map(|(_, priority)| *priority).max().unwrap_or(0);
+        for (number, mut rule) in (1..).zip(new) {
+            rule["priority"] = json!((last + 10 * number).min(1_000_000));
+            self.result
+                .changes
+                .insert(path(&["firewall", key, &format!("{ID_PREFIX}{number:04}")]), rule);
+        }
+        Ok(())
+    }
+
+    fn route(
+        &self,
+        route: &Element,
+        gateways: &BTreeMap<&str, &str>,
+    ) -> Result<(String, RouteConfig), String> {
+        let (network, name) = (route.text("network"), route.text("gateway"));
+        let network =
+            network.parse::<IpNet>().map_err(|_| format!("{network} is not a network"))?.trunc();
+        let gateway = gateways.get(name).and_then(|address| address.parse::<IpAddr>().ok());
+        let gateway = gateway.filter(|gateway| gateway.is_ipv4() == network.addr().is_ipv4());
+        let gateway = gateway
+            .ok_or_else(|| format!("its gateway {name} has no static address of this IP version"))?
+            .to_string();
+        if self.pools.iter().flat_map(Pool::ip_networks).any(|pool| pool.contains(&network)) {
+            return Err("it is inside a pool's network".to_owned());
+        }
+        if self.config.routes.get(&network.to_string()).is_some_and(|ours| ours.gateway != gateway)
+        {
+            return Err(format!("there is another route to {network} already"));
+        }
+        Ok((
+            network.to_string(),
+            RouteConfig {
+                gateway,
+                interface: None,
+                metric: 0,
+                enabled: is_enabled(route),
+                description: label(route),
+            },
+        ))
+    }
+
+    fn take_routes(&mut self) -> Result<(), String> {
+        let gateways =
+            self.objects(&["gateways/gateway_item", "OPNsense/Gateways/gateway_item"])?;
+        let gateways = gateways
+            .iter()
+            .map(|gateway| (gateway.text("name"), gateway.text("gateway")))
+            .collect();
+        for (index, route) in self.objects(&["staticroutes/route"])?.into_iter().enumerate() {
+            match self.route(route, &gateways) {
+                Ok((key, route)) => {
+                    self.result.counts.static_routes += 1;
+                    self.result.changes.insert(path(&["routes", &key]), json!(route));
+                }
+                Err(why) => self.skip_object("route", index, route, &why),
+            }
+        }
+        Ok(())
+    }
+
+    fn map_interfaces(&mut self, map: &BTreeMap<String, String>) -> Result<(), String> {
+        self.interfaces = self
+            .objects(&["interfaces/*"])?
+            .into_iter()
+            .map(|interface| (interface.name.as_str(), interface))
+            .collect();
+        let members = |group: &'a Element| {
+            group
+                .text("members")
+                .split([' ', ','])
+                .filter(|name| !name.is_empty())
+                .take(64)
+                .collect()
+        };
+        self.groups = self
+            .objects(&["ifgroups/ifgroupentry"])?
+            .into_iter()
+            .map(|group| (group.text("ifname"), members(group)))
+            .collect();
+        for name in self
+            .interfaces
+            .keys()
+            .filter(|name| **name != "lo0" && !self.groups.contains_key(*name))
+        {
+            let usual =
+                [("wan", "core"), ("lan", "access")].into_iter().find(|(theirs, _)| theirs == name);
+            self.result
+                .interfaces
+                .insert((*name).to_owned(), usual.map_or("", |(_, ours)| ours).to_owned());
+        }
+        if let Some(unknown) = map.keys().find(|name| !self.result.interfaces.contains_key(*name)) {
+            return Err(format!("has no interface {unknown}"));
+        }
+        self.result.interfaces.extend(map.clone());
+        Ok(())
+    }
+
+    fn run(&mut self, request: &OpnsenseRequest) -> Result<(), String> {
+        self.map_interfaces(&request.interface_map)?;
+        self.take_aliases()?;
+        self.take_rules()?;
+        self.take_nat()?;
+        self.take_routes()?;
+        for (_, what) in OTHER_SECTIONS.iter().filter(|(path, _)| !self.root.all(path).is_empty()) {
+            self.skip(what, "only rules, NAT, aliases and routes are imported");
+        }
+        for (theirs, ours) in
+            [("system/hostname", "system.name"), ("system/timezone", "system.timezone")]
+        {
+            if request.import_system_settings && !self.root.text(theirs).is_empty() {
+                self.result.changes.insert(ours.to_owned(), json!(self.root.text(theirs)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the changes to `config` that a file asks for.
+///
+/// # Errors
+/// The file is not such a configuration, or exceeds a limit.
+pub fn convert(
+    request: &OpnsenseRequest,
+    config: &Configuration,
+    pools: &[Pool],
+) -> Result<OpnsenseImport, ApiError> {
+    let invalid = |why: String| ApiError::invalid("xml", one_line(&why));
+    let root = &xml::parse(&request.xml).map_err(invalid)?;
+    if !["opnsense", "pfsense"].contains(&root.name.as_str()) {
+        return Err(invalid(format!(
+            "is not the config.xml of OPNsense or pfSense: its root element is {}",
+            root.name
+        )));
+    }
+    let result = OpnsenseImport {
+        kind: root.name.clone(),
+        hostname: one_line(root.text("system/hostname")),
+        ..OpnsenseImport::default()
+    };
+    let mut importer = Importer {
+        root,
+        config,
+        pools,
+        interfaces: BTreeMap::new(),
+        groups: BTreeMap::new(),
+        aliases: BTreeMap::new(),
+        result,
+    };
+    importer.run(request).map_err(invalid)?;
+    Ok(importer.result)
+}

@@ -1,0 +1,132 @@
+//! Aliases. Ours cannot contain each other, so nested ones are expanded.
+
+use super::{Element, Importer, is_enabled, label};
+use api::types::config::{network, path};
+use api::types::firewall::{AliasConfig, AliasType, FirewallConfig};
+use ipnet::Ipv4Subnets;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+const ENTRIES_MAX: usize = 10_000;
+/// Maximum number of entries that are read for all aliases, however often they are nested.
+const WORK_MAX: usize = 300_000;
+const PORT_NAMES: [(&str, u16); 14] = [
+    ("ftp", 21),
+    ("ssh", 22),
+    ("telnet", 23),
+    ("smtp", 25),
+    ("domain", 53),
+    ("http", 80),
+    ("pop3", 110),
+    ("ntp", 123),
+    ("imap", 143),
+    ("snmp", 161),
+    ("https", 443),
+    ("submission", 587),
+    ("imaps", 993),
+    ("pop3s", 995),
+];
+
+/// Converts a port, a range with `:` or `-`, or a service's name.
+pub(super) fn port_range(text: &str) -> Option<String> {
+    let port = |text: &str| {
+        text.parse().ok().or_else(|| Some(PORT_NAMES.iter().find(|(name, _)| *name == text)?.1))
+    };
+    let (first, last) = text.split_once([':', '-']).unwrap_or((text, text));
+    let (first, last) = (port(first)?, port(last)?);
+    Some(if first == last { first.to_string() } else { format!("{first}-{last}") })
+}
+
+/// Converts an address, a network, or a range of IPv4 addresses.
+fn networks(text: &str) -> Option<Vec<String>> {
+    match text.split_once('-') {
+        Some((first, last)) => Some(
+            Ipv4Subnets::new(first.parse().ok()?, last.parse().ok()?, 0)
+                .map(|net| net.to_string())
+                .collect(),
+        ),
+        None if text.contains('/') => Some(vec![network(text)?.trunc().to_string()]),
+        None => Some(vec![network(text)?.addr().to_string()]),
+    }
+}
+
+/// Returns an alias with the entries of all that it contains. Each entry read takes one from `budget`.
+fn expand(
+    all: &BTreeMap<&str, &Element>,
+    name: &str,
+    budget: &mut usize,
+) -> Result<AliasConfig, String> {
+    let is_ports = all[name].text("type") == "port";
+    let (mut entries, mut seen, mut pending) =
+        (BTreeSet::new(), BTreeSet::from([name]), vec![all[name]]);
+    while let Some(alias) = pending.pop() {
+        if !["host", "network", "networkgroup", "port"].contains(&alias.text("type")) {
+            return Err(format!("the type {} is not supported", alias.text("type")));
+        }
+        for entry in alias
+            .first_text(&["content", "address"])
+            .split([' ', ',', '\r', '\n'])
+            .filter(|entry| !entry.is_empty())
+        {
+            *budget = budget
+                .checked_sub(1)
+                .ok_or_else(|| format!("the aliases have more than {WORK_MAX} entries in all"))?;
+            if let Some((name, nested)) = all.get_key_value(entry) {
+                pending.extend((seen.insert(name) && is_enabled(nested)).then_some(nested));
+                continue;
+            }
+            let converted =
+                if is_ports { port_range(entry).map(|range| vec![range]) } else { networks(entry) };
+            entries.extend(converted.ok_or_else(|| {
+                format!(
+                    "{entry} is no address or port; host names and exclusions are not supported"
+                )
+            })?);
+            if entries.len() > ENTRIES_MAX {
+                return Err(format!("it has more than {ENTRIES_MAX} entries"));
+            }
+        }
+    }
+    let alias_type = if is_ports { AliasType::Port } else { AliasType::Network };
+    Ok(AliasConfig {
+        alias_type,
+        entries: Vec::from_iter(entries),
+        description: label(all[name]),
+        enabled: is_enabled(all[name]),
+    })
+}
+
+impl Importer<'_> {
+    pub(super) fn take_aliases(&mut self) -> Result<(), String> {
+        let all = self.objects(&["aliases/alias", "OPNsense/Firewall/Alias/aliases/alias"])?;
+        let (all, mut budget): (BTreeMap<_, _>, _) =
+            (all.into_iter().map(|alias| (alias.text("name"), alias)).collect(), WORK_MAX);
+        if all.len() > FirewallConfig::ITEMS_MAX {
+            return Err(format!("has more than {} aliases", FirewallConfig::ITEMS_MAX));
+        }
+        for name in all.keys() {
+            let taken = expand(&all, name, &mut budget).and_then(|alias| {
+                // Existing rules must keep their meaning.
+                let is_taken =
+                    self.config.firewall.aliases.get(*name).is_some_and(|ours| *ours != alias);
+                let ours = if is_taken {
+                    format!("{}{name}", super::ID_PREFIX)
+                } else {
+                    (*name).to_owned()
+                };
+                let mut firewall = FirewallConfig::default();
+                firewall.aliases.insert(ours.clone(), alias.clone());
+                self.check(firewall, &[]).map(|()| (ours, alias))
+            });
+            match taken {
+                Ok((ours, alias)) => {
+                    self.result.counts.aliases += 1;
+                    self.result.changes.insert(path(&["firewall", "aliases", &ours]), json!(alias));
+                    self.aliases.insert(name, (ours, alias));
+                }
+                Err(why) => self.skip(&format!("alias {name}"), &why),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+<?xml version="1.0"?>
+<opnsense>
+  <system><hostname>edge</hostname><timezone>Europe/Berlin</timezone></system>
+  <interfaces>
+    <wan><if>igb0</if><ipaddr>203.0.113.2</ipaddr><subnet>29</subnet></wan>
+    <lan><if>igb1</if><ipaddr>192.168.1.1</ipaddr><subnet>24</subnet><ipaddrv6>track6</ipaddrv6></lan>
+    <opt1><if>igb2</if></opt1>
+  </interfaces>
+  <nat>
+    <outbound>
+      <mode>hybrid</mode>
+      <rule><source><network>lan</network></source><destination><any>1</any></destination><interface>wan</interface><target/></rule>
+    </outbound>
+    <rule>
+      <protocol>tcp</protocol><interface>wan</interface><target>web</target><local-port>80</local-port>
+      <source><any>1</any></source><destination><network>wanip</network><port>8080</port></destination>
+    </rule>
+    <rule>
+      <protocol>udp</protocol><interface>wan</interface><target>192.168.1.9</target><local-port>6000</local-port>
+      <source><any>1</any></source><destination><network>wanip</network><port>5000-5010</port></destination>
+    </rule>
+    <onetoone>
+      <external>203.0.113.5</external><interface>wan</interface><type>binat</type>
+      <source><address>192.168.1.5</address></source><destination><any>1</any></destination>
+    </onetoone>
+  </nat>
+  <filter>
+    <rule>
+      <type>reject</type><interface>lan</interface><ipprotocol>inet46</ipprotocol><protocol>tcp</protocol><log>1</log>
+      <descr>Mail &amp; &#x22;more&#x22;</descr>
+      <source><network>lan</network></source><destination><any>1</any><port>mail</port></destination>
+    </rule>
+    <rule>
+      <type>pass</type><interface>lan</interface><ipprotocol>inet</ipprotocol><descr><![CDATA[Not <servers>]]></descr>
+      <source><any/></source><destination><address>servers</address><not>1</not></destination>
+    </rule>
+    <rule><type>pass</type><interface>opt1</interface><source><any/></source><destination><any/></destination></rule>
+    <rule><type>block</type><interface>wan</interface><source><address>names</address></source><destination><any/></destination></rule>
+    <rule>
+      <type>block</type><interface>wan</interface><floating>yes</floating><direction>out</direction><disabled>1</disabled>
+      <source><address>servers</address></source><destination><any/></destination>
+    </rule>
+  </filter>
+  <staticroutes>
+    <route><network>10.9.0.0/16</network><gateway>CORE</gateway><disabled>0</disabled></route>
+    <route><network>10.8.0.0/16</network><gateway>WAN_DHCP</gateway></route>
+  </staticroutes>
+  <OPNsense>
+    <Gateways><gateway_item><name>CORE</name><gateway>203.0.113.1</gateway></gateway_item></Gateways>
+    <Firewall>
+      <Alias><aliases>
+        <alias><enabled>1</enabled><name>web</name><type>host</type><content>192.168.1.8</content></alias>
+        <alias><enabled>1</enabled><name>servers</name><type>network</type><content>web
+servers
+192.168.2.4-192.168.2.7</content></alias>
+        <alias><enabled>1</enabled><name>mail</name><type>port</type><content>25
+465:466</content></alias>
+        <alias><enabled>1</enabled><name>names</name><type>host</type><content>www.example.net</content></alias>
+      </aliases></Alias>
+      <Filter><rules><rule>
+        <enabled>1</enabled><sequence>1</sequence><action>pass</action><quick>1</quick><interfacenot>0</interfacenot>
+        <interface>wan</interface><direction>in</direction><ipprotocol>inet6</ipprotocol><protocol>TCP</protocol>
+        <source_net>2001:db8::1/32</source_net><source_not>0</source_not><destination_net>(self)</destination_net>
+        <destination_port>https</destination_port><log>0</log><gateway/>
+      </rule></rules></Filter>
+    </Firewall>
+  </OPNsense>
+</opnsense>

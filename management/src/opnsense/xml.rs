@@ -1,0 +1,98 @@
+//! Reads XML into a tree of bounded size. Attributes are not needed, and entities cannot be declared.
+
+use api::types::opnsense::OpnsenseRequest;
+use quick_xml::events::Event;
+
+const DEPTH_MAX: usize = 32;
+const ELEMENTS_MAX: usize = 500_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Element {
+    pub(super) name: String,
+    text: String,
+    pub(super) children: Vec<Self>,
+}
+
+impl Element {
+    /// Returns the elements at a path such as `nat/rule`, in which `*` matches any name.
+    pub(super) fn all(&self, path: &str) -> Vec<&Self> {
+        path.split('/').fold(vec![self], |parents, name| {
+            parents
+                .into_iter()
+                .flat_map(|parent| &parent.children)
+                .filter(|child| name == "*" || child.name == name)
+                .collect()
+        })
+    }
+
+    /// Returns the text at a path; empty if there is no such element.
+    pub(super) fn text(&self, path: &str) -> &str {
+        self.all(path).first().map_or("", |element| element.text.trim())
+    }
+
+    /// Returns the first text at these paths that is not empty.
+    pub(super) fn first_text(&self, paths: &[&str]) -> &str {
+        paths.iter().map(|path| self.text(path)).find(|text| !text.is_empty()).unwrap_or_default()
+    }
+
+    /// Whether an option is on. Older formats have an empty element for that, newer ones `1` or `0`.
+    pub(super) fn flag(&self, path: &str) -> bool {
+        self.all(path).first().is_some_and(|element| element.text.trim() != "0")
+    }
+}
+
+/// Returns the root element.
+pub(super) fn parse(xml: &str) -> Result<Element, String> {
+    if xml.len() > OpnsenseRequest::XML_BYTES_MAX {
+        return Err(format!(
+            "is larger than {} MiB; export it without RRD data",
+            OpnsenseRequest::XML_BYTES_MAX >> 20
+        ));
+    }
+    if xml.trim_start().starts_with("---- BEGIN config.xml") {
+        return Err("is encrypted; export it without a password".to_owned());
+    }
+    let mut reader = quick_xml::Reader::from_str(xml.trim_start_matches('\u{feff}'));
+    reader.config_mut().expand_empty_elements = true;
+    let (mut open, mut count) = (Vec::<Element>::new(), 0);
+    loop {
+        let event = reader.read_event().map_err(|error| {
+            format!("is not well-formed at byte {}: {error}", reader.error_position())
+        })?;
+        let text = match event {
+            Event::Start(_) if open.len() == DEPTH_MAX => {
+                return Err(format!("is more than {DEPTH_MAX} elements deep"));
+            }
+            Event::Start(_) if count == ELEMENTS_MAX => {
+                return Err(format!("has more than {ELEMENTS_MAX} elements"));
+            }
+            Event::Start(start) => {
+                count += 1;
+                open.push(Element { name: start.name().as_ref().to_owned(), ..Element::default() });
+                continue;
+            }
+            Event::End(_) => {
+                let closed = open.pop().unwrap_or_default();
+                let Some(parent) = open.last_mut() else { return Ok(closed) };
+                parent.children.push(closed);
+                continue;
+            }
+            Event::Text(text) => text.to_string(),
+            Event::CData(text) => text.to_string(),
+            Event::GeneralRef(name) => {
+                let reference = format!("&{};", &*name);
+                quick_xml::escape::unescape(&reference)
+                    .map_or_else(|_| reference.clone(), Into::into)
+            }
+            Event::DocType(_) => return Err("has a DOCTYPE, which is not allowed".to_owned()),
+            Event::Eof if open.is_empty() => return Err("is not XML".to_owned()),
+            Event::Eof => {
+                return Err("ends before its last closing tag; it may be cut off".to_owned());
+            }
+            Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => continue,
+        };
+        if let Some(element) = open.last_mut().filter(|element| element.children.is_empty()) {
+            element.text.push_str(&text);
+        }
+    }
+}
