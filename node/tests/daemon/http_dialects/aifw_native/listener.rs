@@ -63,13 +63,10 @@ async fn users_permissions_and_lockout_are_those_of_the_api() {
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_are_plain_text_and_readable_cross_origin() {
     let firewall = Firewall::start().await;
-    let declined = firewall.call("GET", "ids/stats", &Value::Null).await;
-    assert_eq!(
-        (declined.status, declined.body),
-        (501, json!("Intrusion detection is not provided"))
-    );
+    let missing = firewall.call("GET", "ids/rules/7", &Value::Null).await;
+    assert_eq!((missing.status, missing.body), (404, json!("rule 7 not found")));
     for (method, path, want) in [
-        ("PUT", "acme/account", 501),
+        ("POST", "updates/aifw/install-local", 501),
         ("GET", "no/such/path", 404),
         ("DELETE", "status", 405),
         ("GET", "config/version?version=x", 400),
@@ -103,13 +100,13 @@ async fn the_error_text_is_also_the_reason_phrase() {
     let address = firewall.url.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!(
-        "GET /api/v1/ids/stats HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {}\r\n\r\n",
+        "GET /api/v1/ids/rules/7 HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {}\r\n\r\n",
         firewall.token
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 501 Intrusion detection is not provided\r\n"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 404 rule 7 not found\r\n"), "{answer}");
 }
 
 /// Operations in AiFw's reference that neither its server nor its web interface has.

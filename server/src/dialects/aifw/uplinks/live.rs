@@ -157,8 +157,13 @@ async fn fibs(api: Node) -> AifwResult<Data<RoutingTables>> {
     Ok(Data(actions::list_fibs(api, read(NoQuery {})).await?.0))
 }
 
-async fn migrate(caller: Caller, api: Node, policy: PathArg<String>) -> AifwResult<Data<Migrated>> {
-    Ok(Data(actions::migrate_flows(caller, api, policy).await?.0))
+/// A policy's label is `pbr:` and its ID. No flow has another label.
+async fn migrate(caller: Caller, api: Node, label: PathArg<String>) -> AifwResult<Data<Migrated>> {
+    let policy = PathArg(label.0.trim_start_matches("pbr:").to_owned());
+    match actions::migrate_flows(caller, api, policy).await {
+        Err(ApiError::NotFound { .. }) => Ok(Data(Migrated { killed: 0 })),
+        other => Ok(Data(other?.0)),
+    }
 }
 
 pub(super) fn routes() -> Router<App> {
