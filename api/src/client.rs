@@ -247,6 +247,7 @@ pub struct Client {
     token: Option<Secret>,
     idempotency_key: Option<String>,
     startup_wait: Option<StartupWait>,
+    timeout: Duration,
 }
 
 enum Credential<'a> {
@@ -342,7 +343,6 @@ impl Client {
             return Err(ClientError::NoUrl);
         }
         let builder = reqwest::Client::builder()
-            .timeout(config.timeout)
             .connect_timeout(CONNECT_TIMEOUT.min(config.timeout))
             .pool_idle_timeout(IDLE_TIMEOUT)
             // Send the credential only to the named node: no redirects, no proxy.
@@ -356,6 +356,7 @@ impl Client {
             token: config.token,
             idempotency_key: None,
             startup_wait: None,
+            timeout: config.timeout,
         })
     }
 
@@ -371,6 +372,12 @@ impl Client {
             startup_wait: Some(StartupWait { timeout, on_progress: Arc::new(on_progress) }),
             ..self.clone()
         }
+    }
+
+    /// Returns a client with another timeout for each request.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
     /// Returns a client that uses another access token.
@@ -459,7 +466,7 @@ impl Client {
             segments.pop_if_empty().extend(call.path);
         }
         url.set_query(call.query.as_deref());
-        let mut request = self.http.request(call.method.clone(), url);
+        let mut request = self.http.request(call.method.clone(), url).timeout(self.timeout);
         let credential = match call.credential {
             Credential::Bootstrap(token) => Some(token),
             Credential::Token => self.token.as_ref(),

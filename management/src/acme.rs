@@ -232,7 +232,7 @@ async fn run(context: NodeContext) {
         let due = due
             .map(|(name, _)| (name, Progress::of(&state, name), Progress::revision(&state, name)));
         drop(state);
-        // What cannot be written now is tried again at the next turn.
+        // A failed write is retried at the next poll.
         if !stale.is_empty() {
             let _ = Journal::new(&context).write(stale).await;
         }

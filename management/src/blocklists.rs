@@ -1,7 +1,7 @@
 //! DNS blocklists: one node downloads them and replicates their domain names through the Raft log.
 
 use crate::audit::Journal;
-use crate::outbound::web_client;
+use crate::outbound::{self, web_client};
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
@@ -166,18 +166,7 @@ pub async fn refresh(
 /// Downloads a list; returns its names, one per line, and the file size.
 async fn fetch(list: &BlocklistConfig, with_exceptions: bool) -> Result<(String, usize), String> {
     let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(|e| e.to_string())?;
-    let response = client.get(&list.url).send().await;
-    let mut response = response.map_err(|e| e.without_url().to_string())?;
-    if !response.status().is_success() {
-        return Err(format!("the server returned {}", response.status()));
-    }
-    let mut file = Vec::new();
-    while let Some(part) = response.chunk().await.map_err(|e| e.without_url().to_string())? {
-        file.extend_from_slice(&part);
-        if file.len() > FILE_BYTES_MAX {
-            return Err(format!("the file is larger than {FILE_BYTES_MAX} bytes"));
-        }
-    }
+    let file = outbound::fetch(client.get(&list.url), FILE_BYTES_MAX).await?;
     let (octets, format) = (file.len(), list.format);
     let names = move || names_of(&String::from_utf8_lossy(&file), format);
     let names = scan(names).await.map_err(|e| e.to_string())?;

@@ -4,6 +4,7 @@
 //! derived from it, so any node can finish a login.
 
 mod claims;
+mod discovery;
 
 pub use claims::Identity;
 
@@ -28,7 +29,6 @@ use oauth2::{
 };
 use raft_store::State;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::time::Duration;
 
 /// Time for a user to log in at the provider.
@@ -114,38 +114,9 @@ impl<'a> Provider<'a> {
         PkceCodeVerifier::new(BASE64.encode(derive(self.state, "oauth-pkce", &[state])))
     }
 
-    /// Returns the authorization, token and UserInfo endpoints, with discovery for those that are not configured.
-    async fn endpoints(&self, http: &reqwest::Client) -> Result<[String; 3], String> {
-        let (issuer, mut urls) =
-            (self.config.issuer.trim_end_matches('/'), self.config.endpoints().map(str::to_owned));
-        if !urls.contains(&String::new()) {
-            return Ok(urls);
-        }
-        let found: Value =
-            call_json(http.get(format!("{issuer}/.well-known/openid-configuration"))).await?;
-        if found["issuer"].as_str().map(|found| found.trim_end_matches('/')) != Some(issuer) {
-            return Err("its discovery document names another issuer".to_owned());
-        }
-        for (url, key) in urls
-            .iter_mut()
-            .zip(["authorization_endpoint", "token_endpoint", "userinfo_endpoint"])
-            .filter(|(url, _)| url.is_empty())
-        {
-            let secure = found[key].as_str().filter(|url| is_secure_url(url));
-            secure
-                .ok_or_else(|| format!("its discovery document has no https URL in {key}"))?
-                .clone_into(url);
-        }
-        Ok(urls)
-    }
-
     /// Returns the OAuth client and the UserInfo endpoint.
-    async fn client(
-        &self,
-        http: &reqwest::Client,
-        redirect_uri: String,
-    ) -> Result<(Client<EndpointSet>, String), String> {
-        let [auth, token, userinfo] = self.endpoints(http).await?;
+    async fn client(&self, redirect_uri: String) -> Result<(Client<EndpointSet>, String), String> {
+        let [auth, token, userinfo] = discovery::endpoints(&self.name, &self.config).await?;
         let mut client =
             Client::<EndpointNotSet>::new(ClientId::new(self.config.client_id.clone()))
                 .set_auth_uri(AuthUrl::new(auth).map_err(|error| error.to_string())?)
@@ -179,10 +150,8 @@ impl<'a> Provider<'a> {
             Login { nonce: rand::random(), expires_at: now + STATE_LIFETIME_S, redirect_uri };
         let state =
             self.signed(&BASE64.encode(serde_json::to_vec(&login).unwrap_or_default()), binding);
-        let http = trusting_client(REQUEST_TIMEOUT, &self.config.ca_certificate)
-            .map_err(|why| self.failure(&why))?;
         let (client, _) =
-            self.client(&http, login.redirect_uri).await.map_err(|why| self.failure(&why))?;
+            self.client(login.redirect_uri).await.map_err(|why| self.failure(&why))?;
         let is_known = |scope: &&str| {
             self.config.provider_type != OauthProviderType::Github
                 || !["openid", "email", "profile"].contains(scope)
@@ -236,7 +205,7 @@ impl<'a> Provider<'a> {
         let http = trusting_client(REQUEST_TIMEOUT, &self.config.ca_certificate)
             .map_err(|why| self.failure(&why))?;
         let (client, userinfo) =
-            self.client(&http, login.redirect_uri).await.map_err(|why| self.failure(&why))?;
+            self.client(login.redirect_uri).await.map_err(|why| self.failure(&why))?;
         let request = client
             .exchange_code(AuthorizationCode::new(code.to_owned()))
             .set_pkce_verifier(self.verifier(state));

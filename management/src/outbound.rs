@@ -53,7 +53,7 @@ pub(crate) async fn body(mut response: Response, bytes_max: usize) -> Result<Vec
     while let Some(chunk) = response.chunk().await.map_err(cause)? {
         body.extend(chunk);
         if body.len() > bytes_max {
-            return Err(format!("the response is too large: over {} MiB", bytes_max >> 20));
+            return Err(format!("the response is too large: over {bytes_max} bytes"));
         }
     }
     Ok(body)
@@ -64,7 +64,7 @@ pub(crate) async fn fetch(request: RequestBuilder, bytes_max: usize) -> Result<V
     let response = request.send().await.map_err(cause)?;
     match response.status() {
         status if status.is_success() => body(response, bytes_max).await,
-        status => Err(format!("it responds with {status}")),
+        status => Err(format!("the server returned {status}")),
     }
 }
 
@@ -91,6 +91,11 @@ pub(crate) async fn exchange(
         body(response, API_BYTES_MAX).await.map(|body| head.map(|()| body))
     };
     exchange.await.map_err(std::io::Error::other)
+}
+
+/// Returns the content of the first XML element of this name in a response of Amazon's APIs.
+pub(crate) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0)
 }
 
 /// Shortens text that may quote a server to one line.

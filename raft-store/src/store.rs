@@ -55,8 +55,6 @@ pub use types::{
 
 /// Timeout of [`Store::propose`].
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of [`Store::request`].
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for each stage of [`Store::shutdown`].
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of [`Store::snapshot_and_purge`].
@@ -343,7 +341,7 @@ impl Store {
         self.inner.admin(AdminOp::Remove(node)).await.into()
     }
 
-    /// Sends an application request to another node over the Raft transport.
+    /// Sends an application request to another node over the Raft transport. The caller limits the time to wait.
     ///
     /// # Errors
     /// [`CallError`].
@@ -353,21 +351,16 @@ impl Store {
         kind: &str,
         payload: Vec<u8>,
     ) -> Result<Vec<u8>, CallError> {
-        use proto::call_reply::Outcome;
         let kind = kind.to_owned();
         if to == self.inner.node {
             let reply = self.inner.serve_call(to, kind, payload).await;
             return call_result(to, reply.outcome);
         }
         let mut client = self.inner.client(to, Lane::Forward)?;
-        let call = client.call(proto::CallRequest { kind, payload });
-        let unreachable = |reason| CallError::Unreachable { node: to, reason };
-        let reply: Option<Outcome> = match tokio::time::timeout(CALL_TIMEOUT, call).await {
-            Ok(Ok(reply)) => reply.into_inner().outcome,
-            Ok(Err(status)) => return Err(unreachable(status.message().to_owned())),
-            Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
-        };
-        call_result(to, reply)
+        let reply = client.call(proto::CallRequest { kind, payload }).await.map_err(|status| {
+            CallError::Unreachable { node: to, reason: status.message().to_owned() }
+        })?;
+        call_result(to, reply.into_inner().outcome)
     }
 
     /// Sets the handler for incoming [`Store::request`] calls.

@@ -136,7 +136,7 @@ pub struct NatHolder {
     /// Whether the assignment may have lasted beyond `until`. Look up a later time to follow it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lasted_longer: bool,
-    /// What was assigned: an address, a prefix, or a public address and ports.
+    /// The assigned address, prefix, or public address and ports.
     #[serde(default)]
     #[schema(example = "203.0.113.7:1024-2047")]
     pub assigned: String,

@@ -132,7 +132,7 @@ pub struct Configuration {
     /// Service plans by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub plans: BTreeMap<String, PlanConfig>,
-    /// What restricted subscribers can reach.
+    /// The destinations that restricted subscribers can reach.
     #[serde(skip_serializing_if = "is_default")]
     pub walled_garden: WalledGardenConfig,
     /// The record of who had which address.

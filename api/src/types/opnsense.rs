@@ -51,7 +51,7 @@ pub struct OpnsenseCounts {
     pub static_routes: usize,
 }
 
-/// What an import takes from a file.
+/// The settings that an import takes from a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OpnsenseImport {
     /// `opnsense` or `pfsense`.

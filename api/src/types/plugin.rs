@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 pub struct Plugin {
     /// Its name, which is its key in the section `plugins`.
     pub name: String,
-    /// What it does.
+    /// A description of its function.
     pub description: String,
     /// Whether it runs.
     pub enabled: bool,

@@ -69,7 +69,7 @@ pub struct Announcement {
     pub metric: Option<u32>,
 }
 
-/// What a node's FRR reports.
+/// The routing state that a node's FRR reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Routing {
     /// Neighbours, by protocol and name.

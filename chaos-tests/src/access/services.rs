@@ -123,7 +123,9 @@ impl Site {
 async fn commit(cluster: &Cluster, path: &str, value: Value) -> Result<Vec<String>> {
     let request = SetRequest { path: path.to_owned(), value };
     cluster.request(async |c| c.config_set(&request).await).await?;
-    let done = cluster.request(async |c| c.config_commit(&CommitRequest::default()).await);
+    // Daemons take seconds to check their settings on a busy host.
+    let request = CommitRequest::default();
+    let done = cluster.request(async |c| c.with_timeout(TIMEOUT).config_commit(&request).await);
     Ok(done.await?.warnings.into_iter().map(|warning| warning.message).collect())
 }
 

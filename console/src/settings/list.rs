@@ -21,7 +21,7 @@ pub(super) struct List {
     /// Empty if the list is the whole page.
     pub(super) title: String,
     pub(super) about: String,
-    /// What one entry is called.
+    /// The name of one entry in labels.
     pub(super) entry: String,
     pub(super) add_link: String,
     pub(super) columns: Vec<String>,

@@ -41,7 +41,7 @@ pub(super) enum Outcome {
     },
 }
 
-/// What the CA expects to find.
+/// The responses to the challenges of an order.
 #[derive(Default)]
 struct Proofs {
     /// The key authorization for each HTTP-01 token.

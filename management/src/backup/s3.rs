@@ -1,7 +1,7 @@
 //! A folder in an S3 bucket. Requests are signed in their query (Signature Version 4), so errors must not quote a URL.
 
 use super::file::Backup;
-use crate::outbound::{body, cause, failure, web_client};
+use crate::outbound::{body, cause, element, failure, web_client};
 use api::types::config::S3BackupConfig;
 use api::types::s3_backup::{S3Object, S3Test};
 use api::{ApiError, ByteStream};
@@ -29,11 +29,6 @@ pub(super) struct Folder {
     client: reqwest::Client,
     /// The start of its objects' keys.
     pub(super) prefix: String,
-}
-
-/// Returns the text of an XML element in an error response.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 
 impl Folder {

@@ -23,6 +23,7 @@ use api::types::config::{CommitRequest, CommitResponse};
 use api::types::firewall::FirewallConfig;
 use api::types::{Configuration, FieldError};
 use futures::future::join_all;
+use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::peer::request;
 use gateway::settings::RUNNING;
@@ -34,8 +35,12 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Timeout of a dry run on another node.
-pub(super) const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that does not respond to a simple request within this time is skipped.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of a dry run on a node that does respond. Traefik and Suricata get 15 s to check their settings.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Interval between liveness checks of a node whose dry run is pending.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of a commit comment.
 const COMMENT_BYTES_MAX: usize = 255;
 /// Allowed range of the confirmation timeout.
@@ -126,7 +131,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
         return Err(errors);
     }
     let mut commands = compile::commands(&config, &delta.removed_reservations, state)?;
-    let plans = config.plans_at(state.time().max(gateway::clock::wall()));
+    let plans = config.plans_at(state.time().max(clock::wall()));
     commands.extend((plans != *state.plans()).then_some(Command::PutPlans(plans)));
     check_member_reachability(state, &commands)?;
     simulate(state, &commands)?;
@@ -329,17 +334,22 @@ impl ConfigStore {
             state.nodes().filter(concerned).filter(|n| n.id != self.context.me).collect();
         let changes = Amendment::between(&running_tree(state).unwrap_or_default(), tree);
         let version = stored::version(state);
-        let others =
-            join_all(nodes.iter().map(|node| self.dry_run_on(node.id, tree, &changes, version)));
+        let dry_run = async |node: NodeId| {
+            let is_alive = async || {
+                self.context.request(node, &request::Status, RESPONSE_TIMEOUT).await.is_ok()
+            };
+            while_alive(self.dry_run_on(node, tree, &changes, version), is_alive).await?.ok()
+        };
+        let others = join_all(nodes.iter().map(|node| dry_run(node.id)));
         let here = host_errors(&self.context, state, compiled);
         let (responses, mut errors) = tokio::join!(others, here);
         let mut unresponsive = Vec::new();
         for (node, response) in nodes.iter().zip(responses) {
             match response {
-                Ok(found) => errors.extend(found.into_iter().map(|e| {
+                Some(found) => errors.extend(found.into_iter().map(|e| {
                     FieldError::new(e.path, format!("node {}: {}", node.name, e.message))
                 })),
-                Err(_) => unresponsive.push(node.name.clone()),
+                None => unresponsive.push(node.name.clone()),
             }
         }
         errors.retain(|error| !(is_rollback && is_host_specific(&error.path)));
@@ -369,6 +379,26 @@ impl ConfigStore {
         }
         let request = request::DryRun { tree: tree.into(), revision };
         self.context.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
+    }
+}
+
+/// Waits for `work` on another node, or returns `None` as soon as that node fails a liveness check.
+async fn while_alive<T, F: Future<Output = bool>>(
+    work: impl Future<Output = T>,
+    is_alive: impl Fn() -> F,
+) -> Option<T> {
+    let until_dead = async {
+        loop {
+            clock::until(Some(clock::now() + LIVENESS_INTERVAL)).await;
+            if !is_alive().await {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        result = work => Some(result),
+        () = until_dead => None,
     }
 }
 
@@ -432,7 +462,18 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 fn is_host_specific(path: &str) -> bool {
     matches!(
         path.split('.').next(),
-        Some("nodes" | "routes" | "time" | "dns" | "bgp" | "ospf" | "bfd" | "uplinks")
+        Some(
+            "nodes"
+                | "routes"
+                | "time"
+                | "dns"
+                | "bgp"
+                | "ospf"
+                | "bfd"
+                | "uplinks"
+                | "ids"
+                | "proxy"
+        )
     )
 }
 
@@ -462,4 +503,25 @@ pub(super) fn timeout_error(field: &str, timeout_s: u32) -> Option<FieldError> {
 pub(super) fn reject(errors: impl IntoIterator<Item = FieldError>) -> Result<(), ApiError> {
     let errors = Vec::from_iter(errors);
     ApiError::check(errors)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_dry_run_is_awaited_only_while_its_node_responds() {
+        for (responses, want) in [(5, Some("refused")), (1, None), (0, None)] {
+            let checks = tokio::sync::watch::Sender::new(0);
+            let dry_run = async {
+                checks.subscribe().wait_for(|checks| *checks == 3).await.unwrap();
+                "refused"
+            };
+            let is_alive = async || {
+                checks.send_modify(|checks| *checks += 1);
+                *checks.borrow() <= responses
+            };
+            assert_eq!(while_alive(dry_run, is_alive).await, want, "{responses} responses");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Pre-commit checks of managed services: whether their daemons accept the new settings, and on which nodes they are
 //! installed.
 
-use super::commit::{DRY_RUN_TIMEOUT, compiled};
+use super::commit::{RESPONSE_TIMEOUT, compiled};
 use super::store::ConfigStore;
 use super::stored::{self, running_tree};
 use api::ApiError;
@@ -68,7 +68,7 @@ pub(super) async fn missing_daemons(
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     let query = async |node: &Node| {
         let services: Result<Vec<ServiceInfo>, _> =
-            context.request(node.id, &request::Services, DRY_RUN_TIMEOUT).await;
+            context.request(node.id, &request::Services, RESPONSE_TIMEOUT).await;
         // The commit reports an unresponsive node as unchecked.
         (node.name.clone(), services.unwrap_or_default())
     };

@@ -3,7 +3,7 @@
 use super::is_writer;
 use crate::audit::Journal;
 use crate::dns_provider::{self, RecordSet};
-use crate::outbound::web_client;
+use crate::outbound::{cause, fetch, web_client};
 use api::ApiError;
 use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource, DnsProviderConfig};
 use api::types::ddns::DdnsOutcome;
@@ -36,15 +36,9 @@ pub async fn forget(context: &NodeContext, id: &str) -> Result<(), ApiError> {
 }
 
 /// Requests this host's public address from an IP echo service.
-async fn public_address(url: &str) -> Result<Vec<IpAddr>, reqwest::Error> {
-    let mut response =
-        web_client(ECHO_TIMEOUT, ECHO_TIMEOUT)?.get(url).send().await?.error_for_status()?;
-    let mut text = Vec::new();
-    while text.len() <= ECHO_BYTES_MAX
-        && let Some(more) = response.chunk().await?
-    {
-        text.extend(more);
-    }
+async fn public_address(url: &str) -> Result<Vec<IpAddr>, String> {
+    let client = web_client(ECHO_TIMEOUT, ECHO_TIMEOUT).map_err(cause)?;
+    let text = fetch(client.get(url), ECHO_BYTES_MAX).await?;
     Ok(String::from_utf8_lossy(&text).trim().parse().into_iter().collect())
 }
 
@@ -69,7 +63,7 @@ async fn address(
         }
         DdnsSource::AutoPublic => {
             let url = if is_v4 { &config.ip_echo_url_v4 } else { &config.ip_echo_url_v6 };
-            (url.as_str(), public_address(url).await.map_err(|error| error.to_string()))
+            (url.as_str(), public_address(url).await)
         }
     };
     let found = found?.into_iter().find(|address| address.is_ipv4() == is_v4);

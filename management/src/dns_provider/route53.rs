@@ -1,7 +1,7 @@
 //! Amazon Route 53. Requests are signed in their headers (Signature Version 4).
 
 use super::{Change, RecordSet};
-use crate::outbound::call;
+use crate::outbound::{call, element};
 use hmac::{Hmac, Mac as _};
 use model::UnixMs;
 use reqwest::{Method, Url};
@@ -45,11 +45,6 @@ impl Signer<'_> {
             hex::encode(signature)
         )
     }
-}
-
-/// Returns the content of the first XML element of this name.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0)
 }
 
 async fn send(

@@ -27,7 +27,7 @@ pub(super) fn certified(chain: &[u8], key: &[u8]) -> io::Result<Arc<CertifiedKey
     CertifiedKey::from_der(chain, key, &default_provider()).map(Arc::new).map_err(invalid_data)
 }
 
-/// What the cluster's configuration asks of every node's listener.
+/// The certificates and TLS policy that the cluster's configuration sets for every node.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct ClusterTls {
     issued: Vec<Issued>,

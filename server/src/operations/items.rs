@@ -1,8 +1,9 @@
 //! CRUD helpers for maps of items in the configuration.
 
+use crate::http::extract::{ApiResult, Enveloped};
 use crate::operations::config::amend;
 use api::ApiError;
-use api::types::Configuration;
+use api::types::{Configuration, Deleted};
 use gateway::settings::running;
 use management::caller::{Caller, Meta};
 use management::config::Amendment;
@@ -18,6 +19,17 @@ const ID_BYTES: usize = 8;
 pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
     let random = api.secret_for(caller, label)?;
     Ok(hex::encode(&random[..ID_BYTES]))
+}
+
+/// Returns the response to a deletion. If it made the configuration invalid, the errors are the item's references.
+pub(super) fn deleted(id: String, outcome: Result<Meta, ApiError>) -> ApiResult<Deleted> {
+    match outcome {
+        Err(ApiError::Invalid { errors }) => {
+            let paths: Vec<_> = errors.into_iter().map(|error| error.path).collect();
+            Err(ApiError::conflict(format!("{id} is in use: {}", paths.join(", "))))
+        }
+        done => Ok(Enveloped(Deleted { id }, done?)),
+    }
 }
 
 /// A map of items in the configuration, keyed by ID.

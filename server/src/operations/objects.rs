@@ -11,7 +11,7 @@ use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, delete, get, post, put};
 use crate::operations::config::{amend, configuration};
 use crate::operations::dhcp::caught_up;
-use crate::operations::items::new_id;
+use crate::operations::items::{deleted, new_id};
 use api::types::config::{ApplyRequest, SetRequest, path};
 use api::types::object::ObjectList;
 use api::types::{Configuration, Deleted};
@@ -41,7 +41,7 @@ pub(crate) struct Kind {
     pub(crate) subject: &'static Subject,
     /// The path of the list below `/api/v1`.
     pub(crate) path: &'static str,
-    /// What one object is called.
+    /// The name of one object in messages.
     pub(crate) noun: &'static str,
     /// The path of the map in the configuration.
     pub(crate) at: [&'static str; 2],
@@ -155,20 +155,9 @@ impl Kind {
         let plan = |state: &raft_store::State| {
             self.stored(state, &id).map(|_| vec![Amendment::remove(&self.keys(&id))])
         };
-        match amend(
-            api,
-            &format!("{} {} removed", self.noun, id.chars().take(63).collect::<String>()),
-            caller,
-            &plan,
-        )
-        .await
-        {
-            Err(ApiError::Invalid { errors }) => {
-                let paths: Vec<_> = errors.into_iter().map(|error| error.path).collect();
-                Err(ApiError::conflict(format!("{id} is in use: {}", paths.join(", "))))
-            }
-            done => Ok(Enveloped(Deleted { id }, done?)),
-        }
+        let name: String = id.chars().take(63).collect();
+        let outcome = amend(api, &format!("{} {name} removed", self.noun), caller, &plan).await;
+        deleted(id, outcome)
     }
 
     /// Returns the operations list, create, show, replace and delete.
@@ -215,7 +204,7 @@ pub(crate) struct Section {
     pub(crate) subject: &'static Subject,
     /// Its path below `/api/v1`.
     pub(crate) path: &'static str,
-    /// What the settings are called.
+    /// The name of the settings in messages.
     pub(crate) noun: &'static str,
     /// The path of the section in the configuration.
     pub(crate) at: &'static [&'static str],

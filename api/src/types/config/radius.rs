@@ -84,7 +84,7 @@ pub enum RadiusSource {
     NasAddress,
 }
 
-/// What an Access-Reject does.
+/// The effect of an Access-Reject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnReject {
@@ -95,7 +95,7 @@ pub enum OnReject {
     Restrict,
 }
 
-/// What a new DHCP client gets while no RADIUS server responds.
+/// The treatment of a new DHCP client while no RADIUS server responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnTimeout {
@@ -108,7 +108,7 @@ pub enum OnTimeout {
     Plan,
 }
 
-/// What happens to a session that has used up a volume that RADIUS set.
+/// The treatment of a session that has used up a volume that RADIUS set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnQuota {

@@ -139,7 +139,7 @@ pub struct AttributeConfig {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(example = "speed=", max_length = 63)]
     pub prefix: String,
-    /// What it means.
+    /// Its meaning.
     pub meaning: AttributeMeaning,
     /// The unit of a plain number. Required for a rate, such as `kbit`, and for a quota, such as `B` or `MiB`.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// What restricted subscribers can reach. Everything else is rejected.
+/// The destinations that restricted subscribers can reach. Everything else is rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct WalledGardenConfig {

@@ -89,7 +89,7 @@ const HARMLESS: [&str; 12] = [
     "addresslists",
 ];
 
-/// What a title may refer to, by the words that it contains.
+/// The possible meanings of a title, by the words that it contains.
 const SUSPICIOUS: [(&str, &str); 4] = [
     (
         "a state",

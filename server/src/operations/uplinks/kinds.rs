@@ -54,15 +54,9 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
         Ok(Enveloped((self.show)(id, item, &self.probed(api).await), meta))
     }
 
-    /// Deletes an item. Validation errors then point to its remaining references.
     async fn remove(&self, api: &Api, id: String, caller: &Caller) -> ApiResult<Deleted> {
-        match self.items.remove(api, &id, caller).await {
-            Err(ApiError::Invalid { errors }) => {
-                let paths: Vec<_> = errors.into_iter().map(|error| error.path).collect();
-                Err(ApiError::conflict(format!("{id} is in use: {}", paths.join(", "))))
-            }
-            done => Ok(Enveloped(Deleted { id }, done?)),
-        }
+        let outcome = self.items.remove(api, &id, caller).await;
+        crate::operations::items::deleted(id, outcome)
     }
 }
 
