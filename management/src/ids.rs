@@ -7,7 +7,7 @@ pub mod rules;
 
 use crate::audit::Journal;
 use crate::job::leader_turn;
-use api::types::ids::{AlertList, AlertQuery, IdsAlert, IdsStats};
+use api::types::ids::{AlertList, AlertQuery, Classification, IdsAlert, IdsStats};
 use gateway::context::NodeContext;
 use gateway::settings::{document, running};
 use model::Collection;
@@ -54,6 +54,7 @@ pub fn page(state: &State, query: &AlertQuery) -> AlertList {
             && (query.subscriber.is_none() || query.subscriber == alert.subscriber)
             && query.acknowledged.is_none_or(|wanted| wanted == alert.acknowledged)
             && query.classification.is_none_or(|wanted| wanted == alert.classification)
+            && query.reviewed != Some(alert.classification == Classification::Unreviewed)
     });
     let (total, alerts) = paged(matching, query.offset, query.limit);
     AlertList { total, alerts }

@@ -38,13 +38,13 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: policy", steps::policy),
             Step::new("lab: radius", steps::radius),
             Step::new("lab: console", steps::console),
-            Step::new("lab: core", steps::core),
         ],
         &[
             Step::new("lab: billing", steps::billing),
             Step::new("lab: companions", steps::companions),
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
+            Step::new("lab: core", steps::core),
         ],
     ],
 ];

@@ -116,6 +116,9 @@ pub struct AlertQuery {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[param(inline)]
     pub classification: Option<Classification>,
+    /// Only those that have a verdict, or have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reviewed: Option<bool>,
     /// Maximum number of alerts; default 50.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,

@@ -6,7 +6,7 @@ use crate::lab::{
     run_both_paths, session, vlans,
 };
 use dataplane::{
-    Drift, GroupConfig, Ipv6Route, Networks6, PacketSocket, SessionChange, SessionEntry,
+    Drift, GroupConfig, Ipv6Route, Networks6, PacketSocket, Services, SessionChange, SessionEntry,
     boottime_now,
 };
 use model::{Ipv6Net, MacAddr, SessionId};
@@ -109,6 +109,24 @@ fn ipv6_flows_both_ways_in_every_encapsulation_until_the_fence_expires() {
         lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &down(OWN[0], 1))).unwrap();
         lab.wait_dropped("fence_shut", before, 2).await;
         assert!(!drain(&lab.core).iter().any(|f| carries(f, UDP)));
+    });
+}
+
+#[test]
+fn only_a_session_with_an_inspected_prefix_leaves_the_fast_path() {
+    run("v6inspect", Setup::default(), async |lab: &mut Lab| {
+        prepare(lab).await;
+        for (network, fast) in [("2001:db8:7002::/48", 3), (DELEGATED, 0), ("100.65.0.0/24", 3)] {
+            let inspected = [network.parse().unwrap()].into();
+            lab.dp().set_services(&Services { inspected, ..Services::default() }).await.unwrap();
+            let rules = lab.node_command("nft", "list ruleset");
+            let copies =
+                rules.lines().filter(|rule| rule.contains(network) && rule.contains("log"));
+            assert_eq!(copies.count(), 2, "one rule for each direction: {rules}");
+            let before = lab.fast();
+            both_ways(lab, Encap::pppoe(7)).await;
+            assert_eq!(lab.fast(), before.map(|packets| packets + fast), "{network}");
+        }
     });
 }
 

@@ -11,6 +11,8 @@ use api::ReadLevel;
 use api::types::config::{IdsConfig, IdsOverrideConfig};
 use api::types::ids::{AlertQuery, IdsAlert, IdsEngine, IdsRule, IdsStats, RuleQuery};
 use axum::Router;
+use axum::extract::Query;
+use axum::http::Uri;
 use gateway::settings::running;
 use management::caller::Caller;
 use serde_json::{Value, json};
@@ -154,10 +156,12 @@ fn alert_row(alert: &IdsAlert) -> Value {
     )
 }
 
-async fn alerts(
-    api: Node,
-    Read { mut query, .. }: Read<AlertQuery>,
-) -> AifwResult<Data<Vec<Value>>> {
+async fn alerts(api: Node, uri: Uri) -> AifwResult<Data<Vec<Value>>> {
+    // AiFw uses this value for any verdict.
+    let uri = uri.to_string().replace("classification=reviewed", "reviewed=true");
+    let uri = uri.parse().map_err(|_| bad_request("the query is invalid"))?;
+    let Query(mut query) =
+        Query::<AlertQuery>::try_from_uri(&uri).map_err(|error| bad_request(error.body_text()))?;
     query.limit = query.limit.map(|limit| limit.min(ids::PAGE_MAX));
     Ok(Data(ids::list_ids_alerts(api, read(query)).await?.0.alerts.iter().map(alert_row).collect()))
 }

@@ -64,6 +64,9 @@ async fn alerts_are_reviewed_expire_and_ban_their_source_in_mode_ips() {
             &json!({ "classification": "confirmed", "notes": "seen" }),
         )
         .await;
+    let reviewed = firewall.get("ids/alerts?limit=300&classification=reviewed").await;
+    assert_eq!(reviewed["data"].as_array().unwrap().len(), 1, "{reviewed}");
+    assert_eq!(reviewed["data"][0]["classification"], "confirmed");
     let found = firewall
         .get("ids/alerts?acknowledged=true&classification=confirmed&limit=5000")
         .await["data"][0]
