@@ -20,6 +20,8 @@ const FINDINGS: &str = include_str!("findings.js");
 /// Widths of a phone and a desktop screen, in pixels.
 const WIDTHS: [u32; 2] = [360, 1400];
 const SCHEMES: [&str; 2] = ["light", "dark"];
+/// The views that axe-core checks. It is slow, and the colours are the same at each width.
+const CHECKED_VIEWS: [(u32, &str); 3] = [(360, "light"), (1400, "light"), (1400, "dark")];
 
 /// Returns the untrusted strings that a page must show, besides the site name, which is on every page.
 fn untrusted_on(page: &str) -> Vec<String> {
@@ -159,17 +161,15 @@ impl Browser {
         Ok(())
     }
 
-    /// Runs axe-core, given as source code, at each width and colour scheme.
+    /// Runs axe-core, given as source code, in each of [`CHECKED_VIEWS`].
     async fn is_accessible(&self, axe: &str) -> Result<()> {
         self.run(axe, &json!([])).await?;
         let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for width in WIDTHS {
-            for scheme in SCHEMES {
-                self.resize(width, scheme).await?;
-                let found = self.run(FINDINGS, &json!([scheme])).await?;
-                for one in found.as_array().into_iter().flatten().filter_map(Value::as_str) {
-                    all.entry(one.to_owned()).or_default().push(format!("{width} px {scheme}"));
-                }
+        for (width, scheme) in CHECKED_VIEWS {
+            self.resize(width, scheme).await?;
+            let found = self.run(FINDINGS, &json!([scheme])).await?;
+            for one in found.as_array().into_iter().flatten().filter_map(Value::as_str) {
+                all.entry(one.to_owned()).or_default().push(format!("{width} px {scheme}"));
             }
         }
         let messages = all.iter().map(|(one, views)| format!("{one} ({})", views.join(", ")));

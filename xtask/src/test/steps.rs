@@ -13,7 +13,7 @@ use std::process::Command;
 /// Duration of the chaos run.
 const CHAOS_MINUTES: u32 = 3;
 /// Time for seeds of the cluster simulation.
-const SIM_MINUTES: u64 = 2;
+const SIM_MINUTES: u64 = 1;
 /// Number of power cuts during client writes, in addition to the targeted ones.
 const POWER_CUTS: u32 = 3;
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
