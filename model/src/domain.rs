@@ -188,11 +188,11 @@ impl Pool {
     }
 
     /// Returns the IPv4 prefixes that are routed to subscribers: the pool's network, and exactly those addresses of
-    /// further ranges that are outside it.
+    /// its ranges that are outside it.
     pub fn networks(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
         let own = self.network();
-        let ranges = self.options.extra_ranges.iter();
-        let prefixes = ranges.flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0));
+        let prefixes =
+            self.ranges().flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0));
         let prefixes = prefixes.filter_map(|net| Ipv4Net::around(net.addr(), net.prefix_len()));
         own.into_iter().chain(prefixes.filter(move |net| {
             own.is_none_or(|own| {
@@ -212,8 +212,7 @@ impl Pool {
     pub fn leads_to(&self, address: IpAddr) -> bool {
         match address {
             IpAddr::V4(address) => {
-                self.network().is_some_and(|net| net.contains(address))
-                    || self.options.extra_ranges.iter().any(|range| range.contains(address))
+                self.network().is_some_and(|net| net.contains(address)) || self.contains(address)
             }
             IpAddr::V6(address) => {
                 self.ipv6.iter().flat_map(|ipv6| ipv6.networks()).any(|net| net.contains(address))

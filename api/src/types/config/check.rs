@@ -444,6 +444,18 @@ mod tests {
     }
 
     #[test]
+    fn a_pppoe_range_is_routed_beyond_the_network_of_its_pool() {
+        let mut tree = good();
+        tree["groups"]["south"]["services"] = json!(["pppoe"]);
+        tree["pools"]["home"]["service"] = json!("pppoe");
+        tree["pools"]["home"]["range"] = json!("100.64.0.2-100.64.2.3");
+        let pool = Configuration::check(&tree).expect("valid").plan().unwrap().1.remove(0);
+        let networks: Vec<_> = pool.networks().map(|net| net.to_string()).collect();
+        assert_eq!(networks, ["100.64.0.0/24", "100.64.1.0/24", "100.64.2.0/30"]);
+        assert!(pool.leads_to([100, 64, 2, 3].into()) && !pool.leads_to([100, 64, 2, 4].into()));
+    }
+
+    #[test]
     fn semantic_errors_name_their_object() {
         let mut tree = good();
         tree["pools"]["home"]["group"] = json!("north");
