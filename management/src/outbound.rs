@@ -61,7 +61,10 @@ pub(crate) async fn body(mut response: Response, bytes_max: usize) -> Result<Vec
 
 /// Sends a request, and returns the body of a successful response. Other bodies may quote a secret, and are dropped.
 pub(crate) async fn fetch(request: RequestBuilder, bytes_max: usize) -> Result<Vec<u8>, String> {
-    let response = request.send().await.map_err(cause)?;
+    successful_body(request.send().await.map_err(cause)?, bytes_max).await
+}
+
+async fn successful_body(response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
     match response.status() {
         status if status.is_success() => body(response, bytes_max).await,
         status => Err(format!("the server returned {status}")),
@@ -75,7 +78,13 @@ pub(crate) async fn call(request: RequestBuilder) -> Result<Vec<u8>, String> {
 
 /// Like [`call`], for a response in JSON.
 pub(crate) async fn call_json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let body = call(request.header(http::header::ACCEPT, "application/json")).await?;
+    let request = request.header(http::header::ACCEPT, "application/json");
+    json_body(request.send().await.map_err(cause)?).await
+}
+
+/// Parses the body of an API's successful response.
+pub(crate) async fn json_body<T: DeserializeOwned>(response: Response) -> Result<T, String> {
+    let body = successful_body(response, API_BYTES_MAX).await?;
     serde_json::from_slice(&body).map_err(|_| "its response is not the expected JSON".to_owned())
 }
 

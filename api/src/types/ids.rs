@@ -313,6 +313,9 @@ pub struct AiLogEntry {
     pub prompt_preview: String,
     /// The start of the model's response.
     pub response: String,
+    /// Why the request failed; absent if the model responded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// The verdict; absent if the response had none.
     pub classification: Option<Classification>,
     /// Duration of the request.

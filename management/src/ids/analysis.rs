@@ -6,7 +6,7 @@
 use super::{alert_of, replace};
 use crate::audit::Journal;
 use crate::job::Job;
-use crate::outbound::{call_json, failure, one_line, trusting_client};
+use crate::outbound::{call_json, cause, failure, json_body, one_line, trusting_client};
 use api::ApiError;
 use api::types::config::AiProviderConfig;
 use api::types::ids::{AiLog, AiLogEntry, Classification, IdsAlert};
@@ -15,9 +15,10 @@ use gateway::context::NodeContext;
 use gateway::settings::{document, running};
 use model::Collection;
 use raft_store::{Expect, State};
-use reqwest::{Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::cmp::Reverse;
 use std::time::Duration;
 use tracing::warn;
 
@@ -79,15 +80,40 @@ fn request(
     Ok(provider.api_key.iter().fold(request, |request, key| request.bearer_auth(key.expose())))
 }
 
+/// Returns the schema of a [`Verdict`]. Small models reply with prose unless the server enforces it.
+fn response_format() -> Value {
+    let classes =
+        [Classification::Confirmed, Classification::FalsePositive, Classification::Investigating];
+    json!({ "type": "json_schema", "json_schema": { "name": "verdict", "strict": true, "schema": {
+        "type": "object", "required": ["classification", "reason"], "additionalProperties": false,
+        "properties": {
+            "classification": { "type": "string", "enum": classes },
+            "reason": { "type": "string", "maxLength": 200 },
+        },
+    } } })
+}
+
 async fn complete(
     provider: &AiProviderConfig,
     prompt: &str,
     timeout: Duration,
 ) -> Result<String, String> {
+    let start = clock::now();
+    let send = async |body: &Value| {
+        let left = timeout.saturating_sub(clock::now().since(start));
+        let request = request(provider, Method::POST, "chat/completions", left)?;
+        request.json(body).send().await.map_err(cause)
+    };
     let messages = json!([{ "role": "system", "content": INSTRUCTIONS }, { "role": "user", "content": prompt }]);
-    let request = request(provider, Method::POST, "chat/completions", timeout)?;
-    let response: Value =
-        call_json(request.json(&json!({ "model": provider.model, "messages": messages }))).await?;
+    let plain = json!({ "model": provider.model, "messages": messages });
+    let mut structured = plain.clone();
+    structured["response_format"] = response_format();
+    let mut response = send(&structured).await?;
+    // Not every server or model supports a schema.
+    if matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) {
+        response = send(&plain).await?;
+    }
+    let response: Value = json_body(response).await?;
     Ok(response["choices"][0]["message"]["content"]
         .as_str()
         .ok_or("its response has no message")?
@@ -114,17 +140,23 @@ pub fn log(state: &State) -> AiLog {
     state.document(Collection::Config, LOG_KEY).and_then(document::read).unwrap_or_default()
 }
 
-/// Returns the newest critical or high alert that has no verdict and was not put to the model lately.
+/// Returns the newest critical or high alert that has no verdict and no response in the log.
+///
+/// Alerts whose request failed come last and take turns, because the failure may be caused by the alert's content.
 fn next_alert(state: &State) -> Option<IdsAlert> {
     let asked = log(state).entries;
-    super::alerts(state).find(|alert| {
-        alert.severity <= 2
-            && alert.classification == Classification::Unreviewed
-            && asked.iter().all(|entry| entry.alert_id != alert.id)
-    })
+    let unreviewed = super::alerts(state)
+        .filter(|alert| alert.severity <= 2 && alert.classification == Classification::Unreviewed);
+    let waiting = unreviewed.filter_map(|alert| {
+        match asked.iter().enumerate().find(|(_, entry)| entry.alert_id == alert.id) {
+            Some((age, entry)) => entry.error.is_some().then_some((age, alert)),
+            None => Some((LOG_MAX, alert)),
+        }
+    });
+    waiting.min_by_key(|(age, _)| Reverse(*age)).map(|(_, alert)| alert)
 }
 
-/// Stores a response, and its verdict unless an operator has given one meanwhile. Returns whether it did.
+/// Logs a request, and stores its verdict unless an operator has given one meanwhile. Returns whether it did.
 async fn record(
     context: &NodeContext,
     entry: AiLogEntry,
@@ -166,13 +198,11 @@ pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize,
         let state = context.store.state();
         let Some(alert) = gateway::settings::scan(move || next_alert(&state)).await? else { break };
         let (prompt, asked_at) = (prompt(&alert), clock::now());
-        let response =
-            match complete(provider, &prompt, duration.saturating_sub(asked_at.since(start))).await
-            {
-                Ok(response) => response,
-                Err(why) if round == 0 => return Err(failure(&provider.endpoint, &why)),
-                Err(_) => break,
-            };
+        let left = duration.saturating_sub(asked_at.since(start));
+        let (response, error) = match complete(provider, &prompt, left).await {
+            Ok(response) => (response, None),
+            Err(why) => (String::new(), Some(one_line(&why))),
+        };
         let verdict = verdict_in(&response);
         let entry = AiLogEntry {
             alert_id: alert.id,
@@ -182,11 +212,17 @@ pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize,
             model: provider.model.clone(),
             prompt_preview: one_line(&prompt),
             response: one_line(&response),
+            error: error.clone(),
             classification: verdict.as_ref().map(|verdict| verdict.classification),
             duration_ms: clock::now().since(asked_at).as_millis().try_into().unwrap_or(u64::MAX),
             at: context.store.now().as_secs(),
         };
         classified += usize::from(record(context, entry, verdict).await?);
+        match error {
+            Some(why) if round == 0 => return Err(failure(&provider.endpoint, &why)),
+            Some(_) => break,
+            None => {}
+        }
     }
     Ok(classified)
 }

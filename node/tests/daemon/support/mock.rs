@@ -1,6 +1,7 @@
-//! An HTTP server on loopback that records requests and gives one response to all.
+//! An HTTP server on loopback that records requests.
 
 use axum::extract::Request;
+use axum::http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +11,13 @@ pub(crate) struct Mock {
 }
 
 impl Mock {
+    /// Gives one response to all requests.
     pub(crate) async fn start(response: Value) -> Self {
+        Self::refusing(|_| false, response).await
+    }
+
+    /// Like [`Mock::start`], but returns 400 if `refuses` is true for the request's body.
+    pub(crate) async fn refusing(refuses: fn(&Value) -> bool, response: Value) -> Self {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = requests.clone();
         let respond = move |request: Request| async move {
@@ -23,7 +30,8 @@ impl Mock {
             log.lock().unwrap().push(
                 json!({ "path": head.uri.path(), "authorization": authorization, "body": body }),
             );
-            axum::Json(response)
+            let status = if refuses(&body) { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+            (status, axum::Json(response))
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -18,6 +18,21 @@ impl Firewall {
         self.site.put_document(Collection::IdsAlert, id, &alert).await;
     }
 
+    async fn use_model(&self, endpoint: &str) {
+        let providers = json!({ "local": { "endpoint": endpoint, "model": "small" } });
+        let ai = json!({ "enabled": true, "active_provider": "local", "providers": providers });
+        self.site.set(&[("ai", ai)]).await;
+    }
+
+    /// Requests analyses until the alert has the model's notes.
+    async fn analyze_until_classified(&self, id: &str) {
+        wait_for("the alert is classified", async || {
+            self.expect_ok("POST", "ai/analyze", &Value::Null).await;
+            self.get(&format!("ids/alerts/{id}")).await["data"]["analyst_notes"].is_string()
+        })
+        .await;
+    }
+
     pub(super) fn bans(&self) -> Vec<String> {
         self.site
             .daemon
@@ -160,4 +175,38 @@ async fn a_model_classifies_an_alert_and_its_key_goes_only_to_its_endpoint() {
             && !prompt.contains("alice"),
         "{prompt}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_refuses_the_schema_and_one_alert_classifies_the_others() {
+    let refuses = |body: &Value| {
+        body.get("response_format").is_some() || body.to_string().contains("198.51.100.2")
+    };
+    let verdict = json!({ "classification": "confirmed" }).to_string();
+    let response = json!({ "choices": [{ "message": { "content": verdict } }] });
+    let (model, firewall) = (Mock::refusing(refuses, response).await, Firewall::start().await);
+    for n in 1..=3 {
+        firewall.raise(&n.to_string(), &format!("198.51.100.{n}"), 0).await;
+    }
+    firewall.use_model(&model.url).await;
+    firewall.analyze_until_classified("1").await;
+    firewall.analyze_until_classified("3").await;
+    assert_eq!(model.requests()[0]["body"]["response_format"]["type"], "json_schema");
+
+    let retried = firewall.expect_ok("POST", "ai/analyze", &Value::Null).await;
+    assert!(retried["error"].to_string().contains("400"), "{retried}");
+    let log = firewall.get("ai/audit-log").await;
+    let is_logged = |entry: &Value| entry["alert_id"] == "2" && entry["error"].is_string();
+    assert!(log["entries"].as_array().unwrap().iter().any(is_logged), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_real_model_gives_a_verdict() {
+    let Ok(endpoint) = std::env::var("TANDEM_TEST_MODEL_URL") else {
+        return println!("SKIPPED: TANDEM_TEST_MODEL_URL is not set, so no real model was asked");
+    };
+    let firewall = Firewall::start().await;
+    firewall.raise("1", "198.51.100.1", 0).await;
+    firewall.use_model(&endpoint).await;
+    firewall.analyze_until_classified("1").await;
 }
