@@ -17,9 +17,20 @@ use tokio::task::JoinSet;
 
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
-/// A key of each level after the first release, with a valid value.
-const NEW_SETTINGS: &[(u32, &str, &str)] =
-    &[(8, "system.timezone", "Europe/Berlin"), (9, "policing.per_host", "25")];
+/// Keys of each level after the first release, with valid values.
+const NEW_SETTINGS: &[(u32, &str, &str)] = &[
+    (8, "system.timezone", "Europe/Berlin"),
+    (9, "acme.http_port", "8081"),
+    (9, "ai.active_provider", "local"),
+    (9, "api.tls.min_version", "tls13"),
+    (9, "dashboard.history_s", "120"),
+    (9, "ids.ban_s", "60"),
+    (9, "mail.port", "2525"),
+    (9, "plugins.logging.enabled", "true"),
+    (9, "policing.per_host", "25"),
+    (9, "proxy.log_level", "WARN"),
+    (9, "s3_backup.keep", "7"),
+];
 
 /// The users whose creation a node has acknowledged, as they must read back.
 type Acknowledged = Arc<Mutex<Vec<LocalUser>>>;

@@ -6,16 +6,18 @@ mod proxy;
 use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, add_user, judge};
 use crate::access::checks::Checks;
 use crate::access::clients::inside;
+use crate::access::ipv6;
 use crate::lab::cluster::Settings;
 use crate::lab::faults::Fault;
 use crate::lab::netns::thread_in;
-use crate::lab::topology::TARGET;
+use crate::lab::topology::{TARGET, TARGET6};
 use anyhow::{Result, ensure};
 use api::types::{InitRequest, NatInit};
 use axum::Router;
 use axum::http::HeaderMap;
 use axum::routing::get;
 use serde_json::json;
+use std::net::IpAddr;
 use tokio::net::{TcpListener, UdpSocket};
 
 const NEEDED: [(&str, &str); 3] =
@@ -36,6 +38,7 @@ pub async fn run(args: ServicesArgs) -> Result<()> {
 fn adjust(request: &mut InitRequest) {
     for pool in request.pools.iter_mut().filter(|pool| pool.service == "dhcp") {
         pool.range = "100.65.0.2-100.65.0.51".into();
+        pool.ipv6 = Some(ipv6::config(1));
         pool.nat = Some(NatInit {
             public: "203.0.113.1-203.0.113.2".into(),
             ports_per_block: 1024,
@@ -54,7 +57,10 @@ async fn serve() -> Result<()> {
     };
     let router =
         Router::new().route("/large", get(async || "x".repeat(LARGE_BYTES))).fallback(note);
-    tokio::spawn(axum::serve(TcpListener::bind((TARGET, PORT)).await?, router).into_future());
+    for address in [IpAddr::from(TARGET), TARGET6.into()] {
+        let listener = TcpListener::bind((address, PORT)).await?;
+        tokio::spawn(axum::serve(listener, router.clone()).into_future());
+    }
     let (socket, mut buffer) = (UdpSocket::bind((TARGET, PORT)).await?, [0; 64]);
     loop {
         let (length, from) = socket.recv_from(&mut buffer).await?;
@@ -82,13 +88,17 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.check_proxy(checks, "before the failover").await;
     site.enable_ids(checks).await?;
     // The later checks would only repeat its failure.
-    let alert = site.alerts(ids::BEFORE).await?;
+    let alert = site.alerts(ids::BEFORE, TARGET.into()).await?;
     checks.note("ids", "a downloaded rule alerts on a flow and names the subscriber", Ok(alert));
+    checks.note("ids", "also over IPv6", site.alerts(ids::BEFORE, TARGET6.into()).await);
 
     let owner = site.cluster.owner().await?;
     Fault::Kill.inject(&mut site.cluster, owner).await?;
     site.check_proxy(checks, "after the failover").await;
-    checks.note("ids", "the new active node alerts too", site.alerts(ids::AFTER).await);
+    for target in [IpAddr::from(TARGET), TARGET6.into()] {
+        let name = format!("the new active node alerts on a flow to {target}");
+        checks.note("ids", &name, site.alerts(ids::AFTER, target).await);
+    }
     Fault::Kill.heal(&mut site.cluster, owner)?;
     site.cluster
         .wait("the cluster is healthy again", TIMEOUT, |s| site.cluster.is_ready(s))

@@ -4,12 +4,14 @@ use super::super::{Site, TIMEOUT, kill_program};
 use super::{LARGE_BYTES, PORT, curl};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::inside;
+use crate::access::ipv6;
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::netns::thread_in;
 use crate::lab::topology::{TARGET, node_ns};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use api::types::ids::AlertQuery;
 use serde_json::json;
+use std::net::{IpAddr, SocketAddr};
 
 /// Signature IDs. Each rule matches the path of that number.
 pub(super) const BEFORE: u32 = 1001;
@@ -69,7 +71,8 @@ impl Site {
         self.set("ids", ids).await?;
         let split = async {
             let unchosen = self.packets_through_kernel().await?;
-            self.set("ids.home_net", json!([self.address_of(&self.client).await?])).await?;
+            let address = self.address_of(&self.client).await?;
+            self.set("ids.home_net", json!([address, ipv6::config(1).links])).await?;
             eventually("the chosen subscriber leaves the fast path", TIMEOUT, || async {
                 let chosen = self.packets_through_kernel().await?;
                 ensure!(
@@ -84,23 +87,18 @@ impl Site {
         Ok(())
     }
 
-    /// Triggers a rule until the active node has stored its alert.
-    pub(super) async fn alerts(&self, sid: u32) -> Result<String> {
+    /// Triggers a rule with requests to `target` until the active node has stored its alert.
+    pub(super) async fn alerts(&self, sid: u32, target: IpAddr) -> Result<String> {
         let query = AlertQuery { signature_id: Some(sid), ..AlertQuery::default() };
         eventually("the alert is stored", TIMEOUT, || async {
-            self.fetch(&sid.to_string())?;
-            let alert = self
-                .cluster
-                .request(async |c| c.ids_alerts(&query).await)
-                .await?
-                .alerts
-                .pop()
-                .context("no alert")?;
+            curl(&self.client.ns, &format!("http://{}/{sid}", SocketAddr::new(target, PORT)))?;
+            let alerts = self.cluster.request(async |c| c.ids_alerts(&query).await).await?.alerts;
+            let alert = alerts.iter().find(|alert| alert.dst_ip == target).context("no alert")?;
             let (owner, address) =
                 (self.cluster.owner().await?.to_string(), self.address_of(&self.client).await?);
             ensure!(
                 alert.node == owner
-                    && alert.src_ip == address
+                    && (target.is_ipv6() || alert.src_ip == address)
                     && alert.subscriber == Some(self.client.mac.to_string()),
                 "{alert:?}"
             );
@@ -112,7 +110,7 @@ impl Site {
     pub(super) async fn survives_suricata(&self) -> Result<String> {
         kill_program(self.cluster.owner().await?, "Suricata-Main")?;
         self.packets_through_kernel().await?;
-        self.alerts(RESTARTED).await
+        self.alerts(RESTARTED, TARGET.into()).await
     }
 
     pub(super) async fn bans(&self) -> Result<String> {

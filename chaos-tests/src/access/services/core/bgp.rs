@@ -2,7 +2,8 @@
 
 use super::PUBLIC;
 use crate::access::checks::{Checks, until};
-use crate::access::services::{Service, Site, TIMEOUT};
+use crate::access::clients::is_installed;
+use crate::access::services::{Service, Site, TIMEOUT, add_user};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::frr::Frr;
 use crate::lab::netns::run;
@@ -27,6 +28,7 @@ router bgp 65000
   network 100.65.7.0/24
 ";
 const EXTRA_NETWORK: &str = "192.0.2.0/24";
+const PROXY: &str = "203.0.113.251";
 
 fn shown(router: &Frr, what: &str) -> Result<Value> {
     Ok(serde_json::from_str(&router.show(&format!("show bgp ipv4 unicast {what} json"), "bgpd")?)?)
@@ -45,6 +47,24 @@ async fn learned(router: &Frr, network: &str, from: usize) -> Result<String> {
 }
 
 impl Site {
+    async fn check_proxy_announced(&self, checks: &mut Checks, router: &Frr) {
+        let name = "the reverse proxy's address is announced while it is enabled";
+        if !is_installed("traefik") {
+            return checks.skip("bgp", name, "traefik is not installed");
+        }
+        let announced = async {
+            add_user("tandem-proxy")?;
+            let network = format!("{PROXY}/32");
+            let entrypoints = json!({ "web": { "port": 80 } });
+            let proxy = json!({ "enabled": true, "address": PROXY, "entrypoints": entrypoints });
+            self.set("proxy", proxy).await?;
+            learned(router, &network, DATA_NODES).await?;
+            self.set("proxy.enabled", json!(false)).await?;
+            learned(router, &network, 0).await
+        };
+        checks.note("bgp", name, announced.await);
+    }
+
     pub(super) async fn check_bgp(&self, checks: &mut Checks) -> Result<()> {
         let router = Frr::start("tdm-core", &Path::new(WORK_DIR).join("frr-core"), ROUTER).await?;
         let neighbor =
@@ -91,6 +111,7 @@ impl Site {
             Ok(String::new())
         };
         checks.note("bgp", "adding and removing a network resets no BGP session", changed.await);
+        self.check_proxy_announced(checks, &router).await;
         let again = async {
             self.kill(&Service { name: "bgp", program: "bgpd", query: |_| Ok(()) }).await?;
             learned(&router, PUBLIC.1, DATA_NODES).await
