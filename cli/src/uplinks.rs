@@ -17,6 +17,13 @@ pub(crate) enum UplinkCommand {
     ///
     /// Example: bngctl uplink flows
     Flows,
+    /// Restart the flows of the subscribers that a policy routes, so that source NAT rules choose their address again.
+    ///
+    /// Example: bngctl uplink migrate all
+    Migrate {
+        /// The policy's ID.
+        policy: String,
+    },
 }
 
 pub(crate) async fn run(global: &Global, command: UplinkCommand) -> Result<(), CliError> {
@@ -24,6 +31,11 @@ pub(crate) async fn run(global: &Global, command: UplinkCommand) -> Result<(), C
     match command {
         UplinkCommand::Status => output::answer(json, &client.uplinks().await?, status),
         UplinkCommand::Flows => output::answer(json, &client.uplink_flows().await?, flows),
+        UplinkCommand::Migrate { policy } => {
+            output::answer(json, &client.migrate_flows(&policy).await?, |done| {
+                format!("flows restarted: {}", done.killed)
+            })
+        }
     }
 }
 

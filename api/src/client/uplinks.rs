@@ -1,7 +1,7 @@
 //! Client calls for multi-WAN.
 
 use super::{Answer, Call, Client, ClientError};
-use crate::types::uplinks::{PreviewRequest, UplinkFlowList, UplinkStatus};
+use crate::types::uplinks::{Migrated, PreviewRequest, UplinkFlowList, UplinkStatus};
 use reqwest::Method;
 
 /// Multi-WAN. All methods fail with [`ClientError`].
@@ -15,6 +15,12 @@ impl Client {
     /// `GET /api/v1/multiwan/flows`.
     pub async fn uplink_flows(&self) -> Result<Answer<UplinkFlowList>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "multiwan", "flows"])).await
+    }
+
+    /// `POST /api/v1/multiwan/flows/{label}/migrate`.
+    pub async fn migrate_flows(&self, policy: &str) -> Result<Answer<Migrated>, ClientError> {
+        let path = ["api", "v1", "multiwan", "flows", policy, "migrate"];
+        self.enveloped(Call::new(Method::POST, &path)).await
     }
 
     /// `POST /api/v1/multiwan/preview`.

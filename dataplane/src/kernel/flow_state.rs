@@ -108,6 +108,7 @@ impl Dataplane {
             if at.is_none() {
                 break;
             }
+            tokio::task::yield_now().await;
         }
         for flow in flows.iter_mut().filter(|flow| flow.reply_to == flow.source) {
             if let Some((address, port)) = kernel.nat.outside_of(flow) {

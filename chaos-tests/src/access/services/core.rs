@@ -2,6 +2,7 @@
 
 mod bgp;
 mod ipsec;
+mod migration;
 mod uplinks;
 
 use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
@@ -61,5 +62,8 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.cluster.planned().await?;
     site.check_ipsec_ends(checks, peer).await;
     site.check_uplinks_return(checks, &uplinks).await?;
-    site.check_bgp(checks).await
+    site.check_bgp(checks).await?;
+    let name = "a migration gives all flows of a policy the new source NAT address";
+    checks.note("uplinks", name, site.migrates_flows().await);
+    Ok(())
 }

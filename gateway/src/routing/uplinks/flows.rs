@@ -4,29 +4,32 @@ use super::rules::{PolicyRule, RuleTarget, compile};
 use super::{Uplinks, access, exempt_networks};
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::Configuration;
 use api::types::config::DEFAULT_INSTANCE;
 use api::types::status::protocol_name;
 use api::types::uplinks::{FlowWay, PreviewRequest, UplinkFlow, UplinkFlowList};
 use dataplane::Flow;
 use model::StaticRoute;
-use std::collections::BTreeMap;
+use raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Maximum number of flows examined.
 const EXAMINED_MAX: usize = 20_000;
 /// Maximum number of flows returned.
 const LISTED_MAX: usize = 1000;
+/// Maximum number of a node's flows at which a migration is possible. It holds all of them in memory.
+const MIGRATION_FLOWS_MAX: usize = 500_000;
 
 /// A model of the routing tables.
-struct Tables<'a> {
-    config: &'a Configuration,
+struct Tables {
+    /// The table number of each routing instance.
+    instances: BTreeMap<String, u32>,
     routes: Vec<StaticRoute>,
     /// The IPv4 gateways of each target that has any.
     gateways: BTreeMap<String, Vec<String>>,
 }
 
-impl Tables<'_> {
+impl Tables {
     /// Resolves a flow as the kernel does: by the first matching rule whose table has a route.
     fn resolve<'a>(
         &self,
@@ -37,8 +40,7 @@ impl Tables<'_> {
             let Some(RuleTarget { origin: by, target }) = &rule.to else {
                 return Some(FlowWay::default());
             };
-            let fib_number =
-                self.config.uplinks.instances.get(target).map(|instance| instance.fib_number);
+            let fib_number = self.instances.get(target).copied();
             let covers = |route: &StaticRoute| {
                 Some(route.table) == fib_number
                     && route.destination.contains(&std::net::IpAddr::V4(to))
@@ -65,7 +67,13 @@ impl Uplinks {
         let Some(plane) = &context.dataplane else { return Ok(UplinkFlowList::default()) };
         let flows = plane.flows(0, EXAMINED_MAX).await.map_err(|error| error.to_string())?;
         let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
-        let work = move || list_flows(&context, gateways, &flows, preview);
+        let work = move || {
+            let (state, examined) = (context.store.state(), flows.len());
+            let describe = describer(&context, &state, gateways, preview);
+            let flows: Vec<_> = flows.iter().filter_map(describe).take(LISTED_MAX).collect();
+            let is_partial = examined == EXAMINED_MAX || flows.len() == LISTED_MAX;
+            UplinkFlowList { count: flows.len(), flows, is_partial }
+        };
         platform::spawn_blocking(work).await.map_err(|error| error.to_string())
     }
 
@@ -73,36 +81,49 @@ impl Uplinks {
     /// of the current uplink. Returns the number of the policy's flows.
     ///
     /// # Errors
-    /// The conntrack table cannot be read.
+    /// The conntrack table cannot be read, or the node has too many flows.
     pub async fn migrate(&self, context: &NodeContext, policy: &str) -> Result<usize, String> {
-        let (origin, mut flows) =
-            (format!("policies.{policy}"), self.flows(context, None).await?.flows);
-        flows.retain(|flow| flow.way.by.as_ref() == Some(&origin));
-        let state = context.store.state();
-        let session = |flow: &UplinkFlow| match flow.src.ip() {
-            IpAddr::V4(address) => Some(state.session_by_address(address)?.id),
-            IpAddr::V6(_) => None,
-        };
-        if let Some(plane) = context.dataplane.as_ref().filter(|_| !flows.is_empty()) {
-            plane
-                .forget_flows(flows.iter().filter_map(session).collect())
-                .await
-                .map_err(|error| error.to_string())?;
+        let Some(plane) = &context.dataplane else { return Ok(0) };
+        let flows =
+            plane.flows(0, MIGRATION_FLOWS_MAX + 1).await.map_err(|error| error.to_string())?;
+        if flows.len() > MIGRATION_FLOWS_MAX {
+            return Err(format!(
+                "the node has more than {MIGRATION_FLOWS_MAX} flows, so none was restarted; \
+                 try again when there is less traffic"
+            ));
         }
-        Ok(flows.len())
+        let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
+        let origin = Some(format!("policies.{policy}"));
+        let work = move || {
+            let state = context.store.state();
+            let describe = describer(&context, &state, gateways, None);
+            let routed = flows
+                .iter()
+                .filter(|flow| describe(flow).is_some_and(|flow| flow.way.by == origin));
+            let sessions = routed.filter_map(|flow| state.session_by_address(flow.source.0?));
+            sessions.map(|session| session.id).collect::<Vec<_>>()
+        };
+        let sessions = platform::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+        let count = sessions.len();
+        if count > 0 {
+            let sessions = BTreeSet::from_iter(sessions);
+            plane.forget_flows(sessions).await.map_err(|error| error.to_string())?;
+        }
+        Ok(count)
     }
 }
 
-fn list_flows(
-    context: &NodeContext,
+/// Returns a function that finds a flow's uplink. It returns `None` for a flow that is not from this node's subscribers,
+/// or that `preview` would not move.
+fn describer<'a>(
+    context: &'a NodeContext,
+    state: &'a State,
     gateways: BTreeMap<String, Vec<String>>,
-    flows: &[Flow],
     preview: Option<PreviewRequest>,
-) -> UplinkFlowList {
-    let state = context.store.state();
-    let running = running(&state);
+) -> impl Fn(&Flow) -> Option<UplinkFlow> + 'a {
+    let running = running(state);
     let config = &running.config;
-    let (access, exempt) = (access(context), exempt_networks(config, &state));
+    let (access, exempt) = (access(context), exempt_networks(config, state));
     let current_rules = compile(&config.uplinks, &access, &exempt);
     let preview_rules = preview.map(|PreviewRequest { policies }| {
         compile(
@@ -111,10 +132,12 @@ fn list_flows(
             &exempt,
         )
     });
-    let tables = Tables { config, routes: config.static_routes(), gateways };
+    let instances = config.uplinks.instances.iter();
+    let instances = instances.map(|(id, instance)| (id.clone(), instance.fib_number)).collect();
+    let tables = Tables { instances, routes: config.static_routes(), gateways };
     let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
     let ports: BTreeMap<_, _> = ports.map(|port| (port.port, &port.interface)).collect();
-    let describe = |flow: &Flow| {
+    move |flow| {
         let (from, to) = flow.source.0.zip(flow.destination.0)?;
         let session = state.session_by_address(from)?;
         state.group(session.group).filter(|group| group.owner == Some(context.me))?;
@@ -144,8 +167,5 @@ fn list_flows(
             way,
             future_way,
         })
-    };
-    let listed: Vec<_> = flows.iter().filter_map(describe).take(LISTED_MAX).collect();
-    let is_partial = flows.len() == EXAMINED_MAX || listed.len() == LISTED_MAX;
-    UplinkFlowList { count: listed.len(), flows: listed, is_partial }
+    }
 }

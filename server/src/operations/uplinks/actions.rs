@@ -76,7 +76,7 @@ pub async fn apply_uplinks(api: State<Arc<Api>>) -> ApiResult<UplinkStatus> {
     responses(
         (status = 200, description = "Done", body = Envelope<Migrated>),
         (status = 404, description = "No such object", body = ErrorBody),
-        (status = 409, description = "An active node does not respond", body = ErrorBody),
+        (status = 409, description = "An active node does not respond, or has too many flows", body = ErrorBody),
     ),
     security(("jwt" = ["multiwan:write"])),
 )]

@@ -18,12 +18,15 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-const PORT: u16 = 5353;
+pub(super) const PORT: u16 = 5353;
 /// Hysteresis of the gateway group.
 const HYSTERESIS: Duration = Duration::from_secs(2);
 
 /// Runs `work` in a namespace; sockets created there stay in it.
-fn within<T: Send>(ns: &str, work: impl FnOnce() -> std::io::Result<T> + Send) -> Result<T> {
+pub(super) fn within<T: Send>(
+    ns: &str,
+    work: impl FnOnce() -> std::io::Result<T> + Send,
+) -> Result<T> {
     let inside = || enter(ns).and_then(|()| Ok(work()?));
     std::thread::scope(|scope| scope.spawn(inside).join())
         .map_err(|_| anyhow!("a thread has panicked"))?
@@ -57,7 +60,7 @@ pub(super) struct Uplinks {
     first: String,
 }
 
-fn exchange(flow: &UdpSocket) -> Result<String> {
+pub(super) fn exchange(flow: &UdpSocket) -> Result<String> {
     let (request_bytes, mut answer) = (boottime_now().as_ns().to_string(), [0; 512]);
     flow.send(request_bytes.as_bytes())?;
     loop {
