@@ -69,11 +69,23 @@ async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Value>>> {
     Ok(Data(found.iter().flat_map(|list| &list.0.certificates).map(certificate).collect()))
 }
 
+/// Splits the text that the UI sends, such as `dns:a.example, ip:192.0.2.1`.
+fn alternative_names(text: &str) -> Vec<&str> {
+    let names = text.split(',').map(|name| match name.split_once(':') {
+        Some((kind, name)) if ["dns", "ip"].contains(&&*kind.trim().to_lowercase()) => name.trim(),
+        _ => name.trim(),
+    });
+    names.filter(|name| !name.is_empty()).collect()
+}
+
 async fn issue(
     caller: Caller,
     api: State<Arc<Api>>,
-    Json(form): Json<Form>,
+    Json(mut form): Json<Form>,
 ) -> AifwResult<(StatusCode, Bare<Value>)> {
+    if let Some(Value::String(text)) = form.get("sans") {
+        form["sans"] = alternative_names(text).into();
+    }
     let request = extract(form, &["cert_type", "common_name", "sans", "validity_days"])?;
     let issued = optional(ca::issue_certificate(caller, api, Body(request)).await)?;
     let (status, issued) = issued.ok_or_else(|| bad_request("create the CA first"))?;

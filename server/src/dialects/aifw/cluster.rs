@@ -23,7 +23,7 @@ const READ: (&str, &str) = ("GET", "/api/v1/cluster");
 const MOVE: (&str, &str) = ("POST", "/api/v1/groups/{name}/failover");
 
 /// These paths are not in AiFw's reference, so the OpenAPI document has no access rules for them.
-pub(super) const EXTRA_ROUTES: [ExtraRoute; 17] = [
+pub(super) const EXTRA_ROUTES: [ExtraRoute; 18] = [
     ExtraRoute { method: "GET", path: "/api/v1/cluster/status", like: READ },
     ExtraRoute { method: "GET", path: "/api/v1/cluster/nodes", like: READ },
     ExtraRoute { method: "GET", path: "/api/v1/cluster/carp", like: READ },
@@ -41,6 +41,7 @@ pub(super) const EXTRA_ROUTES: [ExtraRoute; 17] = [
     ExtraRoute { method: "PUT", path: "/api/v1/cluster/carp/{id}", like: MOVE },
     ExtraRoute { method: "DELETE", path: "/api/v1/cluster/carp/{id}", like: MOVE },
     ExtraRoute { method: "PUT", path: "/api/v1/cluster/pfsync", like: MOVE },
+    ExtraRoute { method: "POST", path: "/api/v1/cluster/health", like: MOVE },
 ];
 
 /// The period that the failover history covers.
@@ -212,6 +213,7 @@ pub(super) fn routes() -> Router<App> {
     let members = async || read_only("use bngctl cluster add or bngctl cluster remove");
     let groups = async || read_only("change the section groups of the configuration");
     let always_on = async || read_only("replication is always on and has no settings");
+    let checks = async || read_only("the health checks are built in");
     Router::new()
         .route("/api/v1/cluster/status", get(status))
         .route("/api/v1/cluster/nodes", get(nodes).merge(post(members)))
@@ -220,7 +222,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/cluster/carp/{id}", put(groups).merge(delete(groups)))
         .route("/api/v1/cluster/pfsync", get(replication).merge(put(always_on)))
         // There are no user-defined checks. The summary has the results of the built-in ones.
-        .route("/api/v1/cluster/health", get(async || Bare(json!([]))))
+        .route("/api/v1/cluster/health", get(async || Bare(json!([]))).merge(post(checks)))
         .route("/api/v1/cluster/health-summary", get(health_summary))
         .route("/api/v1/cluster/failover-history", get(history))
         .route("/api/v1/cluster/snapshot/force", post(catch_up))

@@ -2,7 +2,7 @@
 
 mod blocklists;
 
-use super::forms::{Form, check, extract, fields, to_form};
+use super::forms::{Form, check, extract, fields, text, to_form};
 use super::interfaces::MessageError;
 use super::ntp::Lines;
 use super::{AifwResult, Bare, Created, Data, Done, Json, read};
@@ -24,7 +24,9 @@ use futures::StreamExt as _;
 use management::caller::Caller;
 use management::service::Api;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 const SETTINGS: [&str; 11] = [
@@ -310,12 +312,20 @@ async fn domains(api: State<Arc<Api>>) -> AifwResult<Data<Vec<WithCreatedAt<DnsD
     Ok(Data(list.domains.into_iter().map(with_created_at).collect()))
 }
 
+/// Reads a domain's form, in which the server's port may follow a colon.
+fn domain_of<T: DeserializeOwned>(mut form: Form) -> AifwResult<T> {
+    if let Ok(server) = text(&form, "server").parse::<SocketAddr>() {
+        form["server"] = json!(format!("{}@{}", server.ip(), server.port()));
+    }
+    extract(form, &DOMAIN)
+}
+
 async fn add_domain(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
 ) -> AifwResult<Created<WithCreatedAt<DnsDomain>>> {
-    let request = Body(extract(form, &DOMAIN)?);
+    let request = Body(domain_of(form)?);
     let (_, Enveloped(domain, _)) = records::create_dns_domain(caller, api, request).await?;
     Ok(Created(with_created_at(domain)))
 }
@@ -326,7 +336,7 @@ async fn change_domain(
     id: PathArg<String>,
     Json(form): Json<Form>,
 ) -> AifwResult<Data<WithCreatedAt<DnsDomain>>> {
-    let request = Body(extract(form, &DOMAIN)?);
+    let request = Body(domain_of(form)?);
     let Enveloped(domain, _) = records::update_dns_domain(caller, api, id, request).await?;
     Ok(Data(with_created_at(domain)))
 }

@@ -89,7 +89,13 @@ async fn settings(api: Node) -> AifwResult<Data<Form>> {
     Ok(Data(fixed().into_iter().chain(fields(own)).collect()))
 }
 
-async fn set_settings(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Data<Form>> {
+async fn set_settings(
+    caller: Caller,
+    api: Node,
+    Json(mut form): Json<Form>,
+) -> AifwResult<Data<Form>> {
+    // The UI sends a default path even though the log is disabled.
+    form.remove("eve_log_path");
     check(&form, &fixed())?;
     let (mut changes, current) = (copied(&form, &["home_net"], Value::Null), config(&api).await?);
     match text(&form, "mode").as_str() {

@@ -75,7 +75,13 @@ fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<
     let mut object =
         copied(form, &SAME, json!({ "id": text(form, "name"), "acme": current["acme"].take() }));
     for (theirs, ours) in AS_TEXT {
-        object[ours] = parsed(form, theirs)?;
+        let value = text(form, theirs);
+        // The forms of TCP and UDP routers send names separated by commas.
+        object[ours] = if ours == "entry_points" && !value.is_empty() && !value.starts_with('[') {
+            value.split(',').map(str::trim).filter(|name| !name.is_empty()).collect()
+        } else {
+            parsed(form, theirs)?
+        };
         prune(&mut object[ours]);
     }
     if let Some(inner) = object["service_type"].as_str().and_then(|kind| object["config"].get(kind))

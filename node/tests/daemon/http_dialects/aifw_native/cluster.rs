@@ -19,6 +19,7 @@ async fn a_single_node_is_standalone_and_its_lists_are_read_only() {
         ("POST", "cluster/nodes", "bngctl cluster add"),
         ("DELETE", "cluster/carp/g1", "section groups"),
         ("PUT", "cluster/pfsync", "always on"),
+        ("POST", "cluster/health", "built in"),
     ] {
         let reply = firewall.call(method, path, &json!({})).await;
         assert!(reply.status == 409 && reply.body.to_string().contains(advice), "{reply:?}");

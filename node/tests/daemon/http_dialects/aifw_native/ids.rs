@@ -62,7 +62,10 @@ async fn alerts_are_reviewed_expire_and_ban_their_source_in_mode_ips() {
     config["mode"] = json!("ips");
     assert!(firewall.refusal("PUT", "ids/config", &config).await.contains("home_net"));
     (config["home_net"], config["alert_retention_days"]) = (json!(["100.64.0.0/24"]), json!(1));
-    assert_eq!(firewall.expect_ok("PUT", "ids/config", &config).await["data"], config);
+    let mut form = config.clone();
+    // As the UI fills in the empty fields.
+    (form["eve_log_path"], form["syslog_target"]) = (json!("/var/log/aifw/eve.json"), json!(""));
+    assert_eq!(firewall.expect_ok("PUT", "ids/config", &form).await["data"], config);
     firewall.raise("1", "198.51.100.1", 90_000).await;
     firewall.raise("2", "198.51.100.2", 0).await;
     wait_for("the old alert expires", async || {

@@ -94,3 +94,18 @@ async fn rows_survive_being_sent_back_and_objects_in_use_stay() {
     let started = firewall.expect_ok("POST", "reverse-proxy/start", &Value::Null).await;
     assert!(started["message"].as_str().unwrap().contains("proxy.address"), "{started}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tcp_router_takes_entry_points_separated_by_commas() {
+    let firewall = Firewall::start().await;
+    let add = async |table: &str, form: Value| {
+        firewall.expect_ok("POST", &format!("reverse-proxy/{table}"), &form).await
+    };
+    add("entrypoints", json!({ "name": "a", "address": ":5432" })).await;
+    add("entrypoints", json!({ "name": "b", "address": ":5433" })).await;
+    let servers = r#"{"servers":[{"address":"127.0.0.1:1"}]}"#;
+    add("tcp/services", json!({ "name": "db", "config_json": servers })).await;
+    let router =
+        json!({ "name": "db", "rule": "HostSNI(`*`)", "service": "db", "entry_points": "a, b" });
+    assert_eq!(add("tcp/routers", router).await["entry_points"], r#"["a","b"]"#);
+}

@@ -43,7 +43,7 @@ async fn entries_are_created_disabled_and_deleted() {
         "hostname": "portal", "domain": "isp.example", "record_type": "A", "value": "192.0.2.80",
         "mx_priority": null, "description": null, "enabled": true,
     });
-    let domain = json!({ "domain": "corp.example", "server": "192.0.2.53", "enabled": true });
+    let domain = json!({ "domain": "corp.example", "server": "192.0.2.53:5353", "enabled": true });
     let source = json!({ "address": "ntp.example.net", "nts": false, "min_poll": 4, "max_poll": 10, "enabled": true });
     for (path, form) in
         [("dns/resolver/hosts", host), ("dns/resolver/domains", domain), ("time/sources", source)]
