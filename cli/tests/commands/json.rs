@@ -41,7 +41,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 161] = [
+const COMMANDS: [(&str, &str); 165] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -135,6 +135,10 @@ const COMMANDS: [(&str, &str); 161] = [
     ("machine history", ""),
     ("uplink status", ""),
     ("uplink flows", ""),
+    ("config set", "uplinks.gateways.fibre.next_hop 192.0.2.9"),
+    ("config set", "uplinks.policies.all.target_id fibre"),
+    ("config commit", ""),
+    ("uplink migrate", "all"),
     ("time status", ""),
     ("time sources", ""),
     ("time stop", ""),
