@@ -22,10 +22,11 @@ const VOLATILE_COLLECTIONS: [Collection; 6] = [
 const CLOCK: (Collection, &str) = (Collection::Setting, "clock");
 
 /// Returns whether a background task may change this document at any time. The leader deletes the downloads of a
-/// blocklist some seconds after the list itself.
+/// blocklist, and the progress of a certificate's order, some seconds after the object itself.
 fn is_volatile(collection: Collection, key: &str) -> bool {
-    let is_download = ["blocklist/", "blocklist-state/"].iter().any(|kind| key.starts_with(kind));
-    (collection, key) == CLOCK || (collection == Collection::Config && is_download)
+    let prefixes = ["blocklist/", "blocklist-state/", "acme-progress/"];
+    let is_deleted_later = prefixes.iter().any(|prefix| key.starts_with(prefix));
+    (collection, key) == CLOCK || (collection == Collection::Config && is_deleted_later)
 }
 
 /// The replicated state without its volatile parts.
