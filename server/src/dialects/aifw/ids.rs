@@ -94,8 +94,10 @@ async fn set_settings(
     api: Node,
     Json(mut form): Json<Form>,
 ) -> AifwResult<Data<Form>> {
-    // The UI sends a default path even though the log is disabled.
-    form.remove("eve_log_path");
+    // The UI sends this default even though the log is disabled.
+    if text(&form, "eve_log_path") == "/var/log/aifw/eve.json" {
+        form.remove("eve_log_path");
+    }
     check(&form, &fixed())?;
     let (mut changes, current) = (copied(&form, &["home_net"], Value::Null), config(&api).await?);
     match text(&form, "mode").as_str() {

@@ -213,3 +213,9 @@ async fn a_real_model_gives_a_verdict() {
     firewall.use_model(&endpoint).await;
     firewall.analyze_until_classified("1").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_path_other_than_the_default_is_refused() {
+    let (firewall, form) = (Firewall::start().await, json!({ "eve_log_path": "/srv/eve.json" }));
+    assert!(firewall.refusal("PUT", "ids/config", &form).await.contains("eve_log_path"));
+}
