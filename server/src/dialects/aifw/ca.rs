@@ -1,6 +1,6 @@
 //! The page of the local certificate authority. Its downloads are those of the native API.
 
-use super::forms::{Form, extract};
+use super::forms::{Form, comma_separated, extract};
 use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
@@ -71,9 +71,9 @@ async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Value>>> {
 
 /// Splits the text that the UI sends, such as `dns:a.example, ip:192.0.2.1`.
 fn alternative_names(text: &str) -> Vec<&str> {
-    let names = text.split(',').map(|name| match name.split_once(':') {
+    let names = comma_separated(text).map(|name| match name.split_once(':') {
         Some((kind, name)) if ["dns", "ip"].contains(&&*kind.trim().to_lowercase()) => name.trim(),
-        _ => name.trim(),
+        _ => name,
     });
     names.filter(|name| !name.is_empty()).collect()
 }

@@ -52,6 +52,11 @@ pub(super) fn text(form: &Form, name: &str) -> String {
     form.get(name).and_then(Value::as_str).unwrap_or_default().trim().to_owned()
 }
 
+/// Splits a text at its commas, and drops blank items.
+pub(super) fn comma_separated(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
 /// Returns a secret field. `null` keeps the `current` secret, and an empty text removes it.
 pub(super) fn secret(form: &Form, name: &str, current: Option<Secret>) -> Option<Secret> {
     match form.get(name).and_then(Value::as_str) {

@@ -1,6 +1,6 @@
 //! The pages of the reverse proxy. The UI keeps Traefik's options as JSON in text fields.
 
-use super::forms::{Form, check, fields, text};
+use super::forms::{Form, check, comma_separated, fields, text};
 use super::rows::{Node, Style, Table, copied, parsed, shown};
 use super::{AifwResult, Bare, Done, Json, bad_request, read};
 use crate::http::extract::{NoQuery, Read};
@@ -78,7 +78,7 @@ fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<
         let value = text(form, theirs);
         // The forms of TCP and UDP routers send names separated by commas.
         object[ours] = if ours == "entry_points" && !value.is_empty() && !value.starts_with('[') {
-            value.split(',').map(str::trim).filter(|name| !name.is_empty()).collect()
+            comma_separated(&value).collect()
         } else {
             parsed(form, theirs)?
         };

@@ -1,6 +1,6 @@
 //! The migration of a policy's flows, for a subscriber behind a source NAT rule.
 
-use super::uplinks::{PORT, exchange, within};
+use super::uplinks::{PORT, exchange, open_flow, within};
 use crate::access::checks::until;
 use crate::access::clients::{Program, RealClient};
 use crate::access::services::{Site, TIMEOUT};
@@ -10,7 +10,6 @@ use anyhow::{Result, ensure};
 use model::MacAddr;
 use serde_json::json;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::time::Duration;
 
 const OLD: &str = "203.0.113.100";
 const NEW: &str = "203.0.113.101";
@@ -51,17 +50,11 @@ impl Site {
         });
         self.set("uplinks", uplinks).await?;
         let client = self.connect_without_cgnat().await?;
-        let open = || {
-            let socket = within(&client.ns, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
-            socket.set_read_timeout(Some(Duration::from_millis(50)))?;
-            socket.connect((TARGET, PORT))?;
-            anyhow::Ok(socket)
-        };
-        let flow = open()?;
+        let flow = open_flow(&client.ns)?;
         comes_from(&flow, OLD).await?;
         self.set("firewall.nat.out.redirect_addr", json!(NEW)).await?;
         until("a new flow has the new address", TIMEOUT, || {
-            ensure!(exchange(&open()?)?.contains(NEW), "it has the old one");
+            ensure!(exchange(&open_flow(&client.ns)?)?.contains(NEW), "it has the old one");
             Ok(())
         })
         .await?;

@@ -60,6 +60,14 @@ pub(super) struct Uplinks {
     first: String,
 }
 
+/// Opens a UDP flow from a namespace to the target.
+pub(super) fn open_flow(ns: &str) -> Result<UdpSocket> {
+    let flow = within(ns, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
+    flow.connect((TARGET, PORT))?;
+    flow.set_read_timeout(Some(Duration::from_millis(50)))?;
+    Ok(flow)
+}
+
 pub(super) fn exchange(flow: &UdpSocket) -> Result<String> {
     let (request_bytes, mut answer) = (boottime_now().as_ns().to_string(), [0; 512]);
     flow.send(request_bytes.as_bytes())?;
@@ -167,9 +175,7 @@ impl Site {
             serve(&ns, letter).map(|()| ns)
         };
         let (first, _) = (router('a', 251)?, router('b', 252)?);
-        let flow = within(&self.client.ns, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
-        flow.connect((TARGET, PORT))?;
-        flow.set_read_timeout(Some(Duration::from_millis(50)))?;
+        let flow = open_flow(&self.client.ns)?;
         let reply = eventually("the target answers", TIMEOUT, || async { exchange(&flow) }).await?;
         let outside =
             reply.strip_prefix('m').context("the flow does not use the default route")?.to_owned();
