@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ca_is_created_issues_and_is_replaced() {
     let firewall = Firewall::start().await;
-    let request = json!({ "cert_type": "server", "common_name": "a.example", "sans": "IP:192.0.2.1, 2001:db8::1,dns: b.example," });
+    let request =
+        json!({ "cert_type": "server", "common_name": "a.example", "sans": ["192.0.2.1"] });
     assert_eq!(firewall.get("ca").await["initialized"], false);
     assert_eq!(firewall.get("ca/certs").await, json!({ "data": [] }));
     assert!(firewall.refusal("POST", "ca/certs", &request).await.contains("CA first"));
@@ -32,10 +33,7 @@ async fn a_ca_is_created_issues_and_is_replaced() {
         listed,
         "id cert_type common_name sans serial not_before not_after status revoked_at created_at",
     );
-    assert_eq!(
-        [&listed["sans"], &listed["status"]],
-        ["a.example,192.0.2.1,2001:db8::1,b.example", "revoked"]
-    );
+    assert_eq!([&listed["sans"], &listed["status"]], ["a.example,192.0.2.1", "revoked"]);
 
     assert_ne!(firewall.expect_ok("POST", "ca", &form).await["fingerprint"], ca["fingerprint"]);
     assert_eq!(firewall.call("GET", &path, &Value::Null).await.status, 404);
@@ -58,4 +56,15 @@ async fn an_invalid_request_names_its_field() {
         let why = firewall.refusal("POST", "ca/certs", &request).await;
         assert!(why.contains(named), "{request}: {why}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn alternative_names_may_be_one_text_with_commas() {
+    let firewall = Firewall::start().await;
+    firewall.expect_ok("POST", "ca", &json!({})).await;
+    let sans = "IP:192.0.2.1, 2001:db8::1,dns: b.example,";
+    let request = json!({ "cert_type": "server", "common_name": "a.example", "sans": sans });
+    firewall.expect_ok("POST", "ca/certs", &request).await;
+    let listed = firewall.get("ca/certs").await;
+    assert_eq!(listed["data"][0]["sans"], "a.example,192.0.2.1,2001:db8::1,b.example");
 }

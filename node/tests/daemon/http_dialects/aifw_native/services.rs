@@ -43,11 +43,14 @@ async fn entries_are_created_disabled_and_deleted() {
         "hostname": "portal", "domain": "isp.example", "record_type": "A", "value": "192.0.2.80",
         "mx_priority": null, "description": null, "enabled": true,
     });
-    let domain = json!({ "domain": "corp.example", "server": "192.0.2.53:5353", "enabled": true });
+    let domain = |server| json!({ "domain": "corp.example", "server": server, "enabled": true });
     let source = json!({ "address": "ntp.example.net", "nts": false, "min_poll": 4, "max_poll": 10, "enabled": true });
-    for (path, form) in
-        [("dns/resolver/hosts", host), ("dns/resolver/domains", domain), ("time/sources", source)]
-    {
+    for (path, form) in [
+        ("dns/resolver/hosts", host),
+        ("dns/resolver/domains", domain("192.0.2.53")),
+        ("dns/resolver/domains", domain("192.0.2.53:5353")),
+        ("time/sources", source),
+    ] {
         let reply = firewall.call("POST", path, &form).await;
         assert_eq!(reply.status, 201, "{reply:?}");
         let mut record = firewall.get(path).await["data"][0].take();
