@@ -14,10 +14,12 @@
 #include <bpf/bpf_endian.h>
 #include <bpf/bpf_helpers.h>
 
+#include "counters.h"
+#include "mark.h"
+
 #define GROUPS_MAX 64
 #define PORTS_MAX 256
 #define CORE_PORTS_MAX 8
-#define SESSIONS_MAX 131072
 #define NAT_NETWORKS_MAX 1024
 #define PROTECTED_MAX 2048
 #define PORT_VLANS_MAX 65536
@@ -33,34 +35,6 @@
 #define F_RESTRICT 0x20 /* in the walled garden: nftables judges every packet */
 #define F_INSPECT 0x40  /* nftables copies its packets to the intrusion detection */
 #define F_NO_FAST_PATH (F_RESTRICT | F_INSPECT)
-
-/*
- * skb->mark of a packet from a subscriber: 01 slot:6 flags:7 index:17. The two top bits distinguish our marks from
- * those of other software.
- */
-#define MARK_SIGN 0x40000000u
-#define MARK_SIGN_MASK 0xc0000000u
-#define MARK_SLOT_SHIFT 24
-#define MARK_CLASS 0x00800000u
-#define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
-#define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */
-#define MARK_CONNTRACK 0x00100000u  /* set by nftables: the flow must stay in conntrack */
-#define MARK_HAIRPIN 0x00080000u    /* for a local subscriber, but to be delivered as if it came from the core */
-#define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
-#define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
-#define MARK_INDEX_MASK 0x0001ffffu
-
-/*
- * Signature of inbound packets that have a mapping or a flow. The mark carries the session index, because the address may be reassigned
- * before the packet leaves.
- */
-#define MARK_SIGN_FLOW 0x80000000u
-/* The mapping comes from a node that replicates no flows, so the firewall accepts the packet in their place. */
-#define MARK_REPLICATED 0x00800000u
-/* An inbound fragment that must be reassembled before its mapping can be found. No session has index 0. */
-#define MARK_FRAGMENT MARK_SIGN_FLOW
-/* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */
-#define MARK_REJECT 0xc0000000u
 
 /*
  * The XDP programs pass a packet's next step to the tc ingress programs in the source MAC field, which is not needed
@@ -195,49 +169,6 @@ struct down_value {
 	struct down_path path;
 };
 
-/* One direction of a session; a cache line, since the directions run on different CPUs. */
-struct direction {
-	__u64 packets;
-	__u64 bytes;
-	__u64 dropped;
-	__u64 tat_ns; /* theoretical arrival time of the token bucket */
-	__u64 refused; /* dropped because the port block was full */
-	__u32 flows; /* entries in the flow table, of flows that began in this direction */
-	/* Port search state for TCP, UDP and ICMP: the tick when the block was full, and where the last search ended. */
-	__u32 full[3];
-	__u16 cursor[3];
-	__u16 rejected; /* low 16 bits of the tick of the last ICMP error from CGNAT */
-};
-
-struct counters {
-	struct direction up;
-	struct direction down;
-};
-
-enum drop_reason {
-	DROP_NO_SESSION,
-	DROP_SPOOFED_SOURCE,
-	DROP_FENCE_SHUT,
-	DROP_POLICED,
-	DROP_MALFORMED,
-	DROP_OTHER_MAC,
-	DROP_NOT_IPV4,
-	DROP_NO_GROUP,
-	DROP_FOREIGN_FRAME,
-	DROP_SEGMENT_OFFLOAD,
-	DROP_NO_ROOM,
-	DROP_STALE_FLOW,
-	DROP_UNTRANSLATED,
-	DROP_BANNED,
-	DROP_DISALLOWED,
-	DROP_LINK_LOCAL,
-	DROP_NO_MAPPING,
-	DROP_NO_PORT,
-	DROP_CLUSTER_PORT,
-	DROP_FLOW_LIMIT,
-	DROP_REASONS,
-};
-
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, SESSIONS_MAX);
@@ -270,19 +201,6 @@ struct {
 	__type(key, struct network6);
 	__type(value, __be32);
 } networks6 SEC(".maps");
-
-/*
- * Session counters. The daemon reads them through mmap and adds traffic counted on other nodes. Index 0 has the flow
- * table's totals.
- */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, SESSIONS_MAX);
-	__uint(map_flags, BPF_F_MMAPABLE);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-	__type(key, __u32);
-	__type(value, struct counters);
-} session_flows SEC(".maps");
 
 /* Slot -> end of the quorum lease, in ns of CLOCK_BOOTTIME. */
 struct {
@@ -368,22 +286,6 @@ struct {
 	__type(key, __u32);
 	__type(value, __u32);
 } port_devices SEC(".maps");
-
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, DROP_REASONS);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-	__type(key, __u32);
-	__type(value, __u64);
-} drop_counts SEC(".maps");
-
-static __always_inline void count_drop(__u32 reason)
-{
-	__u64 *n = bpf_map_lookup_elem(&drop_counts, &reason);
-
-	if (n)
-		(*n)++; /* not atomic: per CPU, and neither XDP nor tc is re-entrant */
-}
 
 static __always_inline int drop_xdp(__u32 reason)
 {

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
+/* The packet marks that the tc programs and nftables exchange. src/ebpf/abi.rs has those that nftables uses. */
+#ifndef TANDEM_MARK_H
+#define TANDEM_MARK_H
+
+/*
+ * skb->mark of a packet from a subscriber: 01 slot:6 flags:7 index:17. The two top bits distinguish our marks from
+ * those of other software.
+ */
+#define MARK_SIGN 0x40000000u
+#define MARK_SIGN_MASK 0xc0000000u
+#define MARK_SLOT_SHIFT 24
+#define MARK_CLASS 0x00800000u
+#define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
+#define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */
+#define MARK_CONNTRACK 0x00100000u  /* set by nftables: the flow must stay in conntrack */
+#define MARK_HAIRPIN 0x00080000u    /* for a local subscriber, but to be delivered as if it came from the core */
+#define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
+#define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
+#define MARK_INDEX_MASK 0x0001ffffu
+
+/*
+ * Signature of inbound packets that have a mapping or a flow. The mark carries the session index, because the address may be reassigned
+ * before the packet leaves.
+ */
+#define MARK_SIGN_FLOW 0x80000000u
+/* The mapping comes from a node that replicates no flows, so the firewall accepts the packet in their place. */
+#define MARK_REPLICATED 0x00800000u
+/* An inbound fragment that must be reassembled before its mapping can be found. No session has index 0. */
+#define MARK_FRAGMENT MARK_SIGN_FLOW
+/* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */
+#define MARK_REJECT 0xc0000000u
+
+#endif
