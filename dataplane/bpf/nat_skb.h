@@ -94,8 +94,8 @@ static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bo
 /* Parses the transport header of an unfragmented packet or a first fragment. */
 static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 {
-	__u8 flags = 0, head[8];
-	__be16 *ports = (__be16 *)head;
+	__be16 ports[4]; /* or an ICMP header */
+	__u8 flags = 0;
 
 	v->l4 = AT_IP + v->ip.ihl * 4;
 	v->endpoint.tick = now_tick();
@@ -108,10 +108,10 @@ static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 	}
 	if (v->ip.protocol != IPPROTO_TCP && v->ip.protocol != IPPROTO_UDP && v->ip.protocol != IPPROTO_ICMP)
 		return NAT_OTHER_PROTOCOL;
-	if (v->ip.ihl < 5 || bpf_skb_load_bytes(skb, v->l4, head, sizeof(head)))
+	if (v->ip.ihl < 5 || bpf_skb_load_bytes(skb, v->l4, ports, sizeof(ports)))
 		return NAT_MALFORMED;
 	if (v->ip.protocol == IPPROTO_ICMP) {
-		if (is_icmp_error(head[0]))
+		if (is_icmp_error(*(__u8 *)ports))
 			return view_quoted(skb, v, out);
 		v->port_at = v->l4 + 4;
 		v->endpoint.port = ports[2];
