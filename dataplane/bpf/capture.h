@@ -60,13 +60,6 @@ struct {
 	__type(value, __u64);
 } capture_missed SEC(".maps");
 
-static __always_inline void *only_entry(void *map)
-{
-	__u32 zero = 0;
-
-	return bpf_map_lookup_elem(map, &zero);
-}
-
 static __always_inline bool is_capturing(void)
 {
 	struct capture *filter = only_entry(&capture_filter);

@@ -301,9 +301,7 @@ static __always_inline int drop_tc(__u32 reason)
 
 static __always_inline struct core *settings(void)
 {
-	__u32 zero = 0;
-
-	return bpf_map_lookup_elem(&core_device, &zero);
+	return only_entry(&core_device);
 }
 
 static __always_inline bool is_set(__u32 flag)

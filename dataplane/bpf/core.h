@@ -77,18 +77,24 @@ static __noinline int needs_hairpin(struct __sk_buff *skb)
 	return true;
 }
 
-/* Translates an IPv4 packet from the core, and looks up its flow. Without either it is left to the operator's NAT rules. */
-static __noinline int nat_ingress(struct __sk_buff *skb)
+/* Translates an IPv4 packet from the core. Not inlined, or its stack frame would add to that of the flow table. */
+static __noinline int translate_from_core(struct __sk_buff *skb)
 {
-	int result = NAT_DONE;
 	struct view v = {};
 
-	if (has_ip(skb, &v) && public_slot(v.ip.daddr)) {
-		if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS))
-			skb->mark = MARK_FRAGMENT;
-		else
-			result = translate_in(skb, &v, 0);
-	}
+	if (!has_ip(skb, &v) || !public_slot(v.ip.daddr))
+		return NAT_DONE;
+	if (!(v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)))
+		return translate_in(skb, &v, 0);
+	skb->mark = MARK_FRAGMENT;
+	return NAT_DONE;
+}
+
+/* Translates an IPv4 packet from the core, and looks up its flow. Without either it is left to the operator's NAT rules. */
+static __always_inline int nat_ingress(struct __sk_buff *skb)
+{
+	int result = translate_from_core(skb);
+
 	if (result == NAT_REWRITE_FAILED)
 		return drop_tc(DROP_NO_ROOM);
 	if (flow_ingress(skb, false) != TC_ACT_OK)

@@ -73,6 +73,14 @@ struct {
 	__type(value, __u64);
 } drop_counts SEC(".maps");
 
+/* Returns the entry of an array that has only one. */
+static __always_inline void *only_entry(void *map)
+{
+	__u32 zero = 0;
+
+	return bpf_map_lookup_elem(map, &zero);
+}
+
 static __always_inline void count_drop(__u32 reason)
 {
 	__u64 *n = bpf_map_lookup_elem(&drop_counts, &reason);

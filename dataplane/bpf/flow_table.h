@@ -172,11 +172,11 @@ static __always_inline bool is_replicated(const struct flow *flow, __u8 protocol
 }
 
 /* Queues an entry for replication; false if the ring buffer is full. */
-__noinline int flow_replicate(const struct tuple *key, const struct flow *flow)
+static __always_inline bool flow_replicate(const struct tuple *key, const struct flow *flow)
 {
 	struct flow_event *event;
 
-	if (!key || !flow || !is_replicated(flow, key->protocol))
+	if (!is_replicated(flow, key->protocol))
 		return true;
 	event = bpf_ringbuf_reserve(&flow_events, sizeof(*event), 0);
 	if (!event)

@@ -392,6 +392,19 @@ struct search {
 	__u16 best;
 };
 
+/* The mapping that is being created, and its search for a port. Both are too large for the stack. */
+struct new_mapping {
+	struct mapping_event event;
+	struct search search;
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct new_mapping);
+} nat_scratch SEC(".maps");
+
 static __always_inline __be16 port_at(const struct search *s, __u32 position)
 {
 	return bpf_htons((__u16)(s->firsts >> position / s->size * 16) + position % s->size);
@@ -432,11 +445,17 @@ __noinline int try_ports(__u32 first_step, struct search *s)
 }
 
 /* Moves a new mapping to another port. Once all are taken, searching pauses until the next tick or a further block. */
-static __always_inline bool claim_other(struct mapping_event *t, const struct block *block, struct direction *up)
+static __always_inline bool claim_other(struct new_mapping *new, const struct block *block, struct direction *up)
 {
+	struct mapping_event *t = &new->event;
+	struct search *s = &new->search;
 	__u32 protocol = t->outside.protocol == IPPROTO_TCP ? 0 : t->outside.protocol == IPPROTO_UDP ? 1 : 2;
-	struct inside from = { t->mapping.address, t->mapping.port, t->outside.protocol, 0 };
-	struct search s = {
+	__u32 full = t->mapping.seen * 8 + block->count, to;
+	struct inside from;
+
+	if (up->full[protocol] == full)
+		return false;
+	*s = (struct search){
 		.at = t->outside,
 		.tick = t->mapping.seen,
 		.firsts = block->first | (__u64)block->extra[0] << 16 | (__u64)block->extra[1] << 32 |
@@ -446,21 +465,18 @@ static __always_inline bool claim_other(struct mapping_event *t, const struct bl
 		.preferred = bpf_ntohs(t->outside.port) - block->first,
 		.cursor = up->cursor[protocol],
 	};
-	__u32 full = s.tick * 8 + block->count, to;
-
-	if (up->full[protocol] == full)
-		return false;
-	for (__u32 step = 0; step < 1 << 16 && !try_ports(step, &s); step += SEARCH_CHUNK)
+	for (__u32 step = 0; step < 1 << 16 && !try_ports(step, s); step += SEARCH_CHUNK)
 		;
-	if (s.rank == PORT_BUSY) {
+	if (s->rank == PORT_BUSY) {
 		up->full[protocol] = full;
 		return false;
 	}
-	up->cursor[protocol] = s.best;
-	to = t->outside.port = port_at(&s, s.best);
+	up->cursor[protocol] = s->best;
+	to = t->outside.port = port_at(s, s->best);
 	t->mapping.flags = M_MOVED;
-	if (!claim(t, s.rank))
+	if (!claim(t, s->rank))
 		return false;
+	from = (struct inside){ t->mapping.address, t->mapping.port, t->outside.protocol, 0 };
 	bpf_map_update_elem(&moved, &from, &to, BPF_ANY);
 	return true;
 }
@@ -488,26 +504,29 @@ static __always_inline bool claim_shared(struct mapping_event *t, const struct b
 /* Creates a mapping, preferably on `port`, and returns its outside port, or 0 if none is free. */
 __noinline __u32 nat_new(struct block *block, struct endpoint *e, struct counters *counters, __u32 port)
 {
-	struct mapping_event t = {};
+	struct new_mapping *new = only_entry(&nat_scratch);
+	struct mapping_event *t;
 
-	if (!block || !e || !counters || (e->effect & EFFECT_ERROR))
+	if (!new || !block || !e || !counters || (e->effect & EFFECT_ERROR))
 		return 0;
-	t.outside.address = block->public;
-	t.outside.port = port;
-	t.outside.protocol = e->protocol;
-	t.mapping.address = e->address;
-	t.mapping.port = e->port;
-	t.mapping.session = block->session;
-	t.mapping.seen = e->tick;
-	start_flow(&t.mapping, e);
-	t.mapping.synced = t.mapping.state == FLOW_OPEN ? e->tick : e->tick + LONG_AGO;
-	if (!claim(&t, PORT_FREE) && (is_tunnel(e->protocol) || !claim_other(&t, block, &counters->up)) &&
-	    !(is_dns(e) && claim_shared(&t, block)))
+	t = &new->event;
+	*t = (struct mapping_event){};
+	t->outside.address = block->public;
+	t->outside.port = port;
+	t->outside.protocol = e->protocol;
+	t->mapping.address = e->address;
+	t->mapping.port = e->port;
+	t->mapping.session = block->session;
+	t->mapping.seen = e->tick;
+	start_flow(&t->mapping, e);
+	t->mapping.synced = t->mapping.state == FLOW_OPEN ? e->tick : e->tick + LONG_AGO;
+	if (!claim(t, PORT_FREE) && (is_tunnel(e->protocol) || !claim_other(new, block, &counters->up)) &&
+	    !(is_dns(e) && claim_shared(t, block)))
 		return 0;
 	/* Replicate now: the flow may stay idle for a long time. */
-	if (t.mapping.state == FLOW_OPEN)
-		bpf_ringbuf_output(&told, &t, sizeof(t), BPF_RB_NO_WAKEUP);
-	return t.outside.port;
+	if (t->mapping.state == FLOW_OPEN)
+		bpf_ringbuf_output(&told, t, sizeof(*t), BPF_RB_NO_WAKEUP);
+	return t->outside.port;
 }
 
 /* Returns `port` if it is mapped to this inside endpoint, otherwise 0. */
