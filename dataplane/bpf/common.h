@@ -202,6 +202,16 @@ struct {
 	__type(value, __be32);
 } networks6 SEC(".maps");
 
+/* Session index -> slot of its group. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, SESSIONS_MAX);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __u32);
+	__type(value, __u64);
+} session_slots SEC(".maps");
+
 /* Slot -> end of the quorum lease, in ns of CLOCK_BOOTTIME. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

@@ -51,7 +51,7 @@ static __always_inline int hand_off(struct ethhdr *eth, __be16 step, __u32 value
 /* Returns the mark for a session's upstream packets. */
 static __always_inline __u32 mark_of(const struct up_path *session)
 {
-	return MARK_SIGN | (__u32)session->slot << MARK_SLOT_SHIFT | (session->flags & F_CLASS ? MARK_CLASS : 0) |
+	return MARK_SIGN | (session->flags & F_CLASS ? MARK_CLASS : 0) |
 	       (session->flags & F_RESTRICT ? MARK_RESTRICTED : 0) | (session->index & MARK_INDEX_MASK);
 }
 

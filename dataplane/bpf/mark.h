@@ -4,12 +4,11 @@
 #define TANDEM_MARK_H
 
 /*
- * skb->mark of a packet from a subscriber: 01 slot:6 flags:7 index:17. The two top bits distinguish our marks from
- * those of other software.
+ * skb->mark of a packet from a subscriber: 01 unused:6 flags:7 index:17. The two top bits distinguish our marks from
+ * those of other software. Index 0 stands for the VPN endpoint.
  */
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
-#define MARK_SLOT_SHIFT 24
 #define MARK_CLASS 0x00800000u
 #define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
 #define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */

@@ -72,9 +72,13 @@ int access_steered(struct xdp_md *ctx)
 	return from_access(ctx, false);
 }
 
+/* Returns the slot of the group that a marked packet comes from. */
 static __always_inline __u32 slot_of(__u32 mark)
 {
-	return (mark >> MARK_SLOT_SHIFT) & (GROUPS_MAX - 1);
+	__u32 index = mark & MARK_INDEX_MASK;
+	__u64 *slot = bpf_map_lookup_elem(&session_slots, &index);
+
+	return slot ? *slot : GROUPS_MAX;
 }
 
 /* Makes a subscriber's packet leave the core port from the virtual MAC, through its session's HTB class. */
@@ -303,12 +307,13 @@ int core_ingress(struct __sk_buff *skb)
 /* Sends a packet that the stack has routed for a subscriber, translated if its pool is private. */
 static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethhdr *eth, __u32 mark)
 {
-	struct group *group = group_at(slot_of(mark));
+	__u32 slot = slot_of(mark);
+	struct group *group = group_at(slot);
 	int verdict;
 
 	if (!group)
 		return drop_tc(DROP_NO_GROUP);
-	if (!fence_open(slot_of(mark)))
+	if (!fence_open(slot))
 		return drop_tc(DROP_FENCE_SHUT);
 	if (flow_egress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;

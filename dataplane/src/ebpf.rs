@@ -15,5 +15,7 @@ pub(crate) mod map;
 pub(crate) mod nat_networks;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
+#[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
+pub(crate) mod shared_array;
 pub(crate) mod steering;
 pub(crate) mod xdp;

@@ -122,6 +122,8 @@ impl Kernel {
         let loader::Loaded { mut programs, mut maps, fences, counts, nat, flows, route_changes } =
             loader::load(&cfg.pin_dir, FlowTable::capacity())?;
         let slots = restore_slots(&maps)?;
+        let table = restore_table(&maps, &slots)?;
+        table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         maps.prune_ports(&cfg.access, &devices)?;
         let all = devices.interfaces.keys().cloned().collect();
         attach_tc_programs(&cfg, &mut programs, &links, &present, &devices, &all)?;
@@ -137,8 +139,6 @@ impl Kernel {
         nft.open(&cfg, &BTreeMap::new(), empty, None).await?;
         let (htb, trees) = open_shaper(&cfg, &mut maps).await?;
 
-        let table = restore_table(&maps, &slots)?;
-        table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         let sessions = table.len();
         let table = Arc::new(Mutex::new(table));
         let nat = Nat::open(nat, Arc::clone(&table));
@@ -451,6 +451,7 @@ impl Kernel {
             let slot = self.slot(after.entry.group)?;
             let r = abi::records(&after, slot, self.cfg.shapers(), &fast_ports);
             let mut maps = self.maps_mut();
+            maps.session_slots.store(after.index, slot.into());
             maps.down.insert(r.down_key, r.down, 0).map_err(map_error("sessions_down"))?;
             maps.up.insert(r.up_key, r.up, 0).map_err(map_error("sessions_up"))?;
             prefixes::insert_all(&mut maps, &after.entry)?;
@@ -568,6 +569,8 @@ fn restore_table(maps: &Maps, slots: &BTreeMap<GroupId, u8>) -> Result<Table, Da
     for (address, down) in batch::all(&maps.down, "sessions_down")? {
         let Some(&group) = groups.get(&down.slot) else { continue };
         let mut placed = abi::placed(address, &down, group);
+        // Release 0.3.0 has no such map.
+        maps.session_slots.store(down.index, down.slot.into());
         if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
             placed.entry.rate.up_bps = up.rate_bps;
         }

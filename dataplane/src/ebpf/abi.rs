@@ -9,7 +9,7 @@ use model::{Attachment, MacAddr, NatBlock, PortId, Rate, SessionId, Vlans};
 use std::mem::size_of;
 use std::net::Ipv4Addr;
 
-/// Maximum groups per node: the size of the fence array, and the range of the slot field in a packet mark.
+/// Maximum groups per node: the size of the fence array.
 pub(crate) const GROUPS_MAX: usize = 64;
 /// `RULE_WORDS` of `bpf/classifier.h`.
 pub(crate) const RULE_WORDS: usize = 48;
@@ -39,10 +39,11 @@ pub(crate) const CORE_XDP: u32 = 0x10;
 pub(crate) const ISOLATED: u32 = 0x20;
 pub(crate) const ROUTED: u32 = 0x40;
 
-// Packet mark layout: a two-bit signature, then group slot, flags and session index.
+// Packet mark layout: a two-bit signature, then flags and session index.
 pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
 pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
-pub(crate) const MARK_SLOT_SHIFT: u32 = 24;
+/// The session index in the marks of the VPN endpoint's packets. No session has it.
+pub(crate) const VPN_INDEX: u32 = 0;
 /// Signature of inbound packets that have a CGNAT mapping or a flow.
 pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
 /// Set on translated packets whose mapping comes from a node that replicates no flows.

@@ -3,17 +3,11 @@
 //! One system call per session would take tenths of a second for 100,000 sessions. All counters are read during a
 //! takeover, when CPU time is scarce.
 
+use super::shared_array::{Atomics, SharedArray};
 use crate::config::Counters;
-use crate::error::DataplaneError;
-use crate::session_table::SESSIONS_MAX;
-use aya::maps::{Map, MapData};
-use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
-use std::ffi::c_void;
-use std::num::NonZeroUsize;
-use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// `struct direction` of `bpf/common.h`: one direction of a session.
+/// `struct direction` of `bpf/counters.h`: one direction of a session.
 #[repr(C)]
 struct Direction {
     packets: AtomicU64,
@@ -29,50 +23,26 @@ struct Direction {
 
 /// `struct counters`.
 #[repr(C)]
-struct Session {
+pub(super) struct Session {
     up: Direction,
     down: Direction,
 }
 
 const _: () = assert!(size_of::<Session>() == 128);
-const ENTRIES: usize = SESSIONS_MAX as usize;
-const MAP_BYTES: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Session>()).unwrap();
+
+// SAFETY: all its fields are atomic integers.
+unsafe impl Atomics for Session {}
 
 /// The `session_flows` map, indexed by session index.
-pub(crate) struct CounterMap {
-    at: NonNull<c_void>,
-    /// Keeps the map alive in case it is not pinned.
-    _map: MapData,
-}
-
-// SAFETY: the memory belongs to this value alone, and everything in it that changes is an atomic.
-unsafe impl Send for CounterMap {}
-// SAFETY: as above.
-unsafe impl Sync for CounterMap {}
+pub(crate) struct CounterMap(SharedArray<Session>);
 
 impl CounterMap {
-    /// Maps the counter array into this process.
-    ///
-    /// # Errors
-    /// [`DataplaneError::Map`] if the map is not an array or `mmap` fails.
-    pub(crate) fn open(map: Map) -> Result<Self, DataplaneError> {
-        let refused = |detail| DataplaneError::Map { map: "session_flows", detail };
-        let Map::Array(map) = map else { return Err(refused("not an array".to_owned())) };
-        let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-        // SAFETY: no address is given, so the kernel picks an unused range.
-        let at = unsafe { mmap(None, MAP_BYTES, access, MapFlags::MAP_SHARED, map.fd(), 0) }
-            .map_err(|e| refused(format!("mmap failed: {e}")))?;
-        Ok(Self { at, _map: map })
-    }
-
-    fn sessions(&self) -> &[Session] {
-        // SAFETY: `open` mapped this many entries, page-aligned, and they stay mapped until drop. Any bit pattern is a
-        // valid integer.
-        unsafe { std::slice::from_raw_parts(self.at.cast().as_ptr(), ENTRIES) }
+    pub(super) fn new(array: SharedArray<Session>) -> Self {
+        Self(array)
     }
 
     fn at(&self, index: u32) -> Option<&Session> {
-        self.sessions().get(usize::try_from(index).ok()?)
+        self.0.get(index)
     }
 
     /// Returns the counters of the session at this index.
@@ -127,15 +97,6 @@ impl CounterMap {
             let words = [&way.packets, &way.bytes, &way.dropped, &way.tat_ns, &way.refused];
             words.into_iter().for_each(|word| word.store(0, Ordering::Relaxed));
             way.search.iter().chain([&way.flows]).for_each(|word| word.store(0, Ordering::Relaxed));
-        }
-    }
-}
-
-impl Drop for CounterMap {
-    fn drop(&mut self) {
-        // SAFETY: mapped by `open`, and no reference into it outlives `self`.
-        if let Err(error) = unsafe { munmap(self.at, MAP_BYTES.get()) } {
-            tracing::warn!(%error, "cannot unmap the session counters");
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
+use crate::ebpf::shared_array::{Atomics, SharedArray};
 use crate::ebpf::xdp::{ACCESS_XDP, CORE_XDP};
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
@@ -23,6 +24,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use tracing::info;
 
@@ -58,6 +60,8 @@ pub(crate) struct Maps {
     pub(crate) htb_trees: HashMap<MapData, u32, u32>,
     pub(crate) up: HashMap<MapData, UpKey, UpValue>,
     pub(crate) down: HashMap<MapData, [u8; 4], DownValue>,
+    /// Session index to the slot of its group.
+    pub(crate) session_slots: SharedArray<AtomicU64>,
     /// IPv6 prefixes, with the IPv4 address of their session.
     pub(crate) networks6: LpmTrie<MapData, [u8; 16], [u8; 4]>,
     pub(crate) drops: PerCpuArray<MapData, u64>,
@@ -174,6 +178,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         port_devices: take(&mut ebpf, "port_devices")?,
         up: take(&mut ebpf, "sessions_up")?,
         down: take(&mut ebpf, "sessions_down")?,
+        session_slots: take_shared(&mut ebpf, "session_slots")?,
         networks6: take(&mut ebpf, "networks6")?,
         drops: take(&mut ebpf, "drop_counts")?,
         fast: take(&mut ebpf, "fast_counts")?,
@@ -202,7 +207,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         },
     };
     let fences = take(&mut ebpf, "fences")?;
-    let counts = CounterMap::open(take_map(&mut ebpf, "session_flows")?)?;
+    let counts = CounterMap::new(take_shared(&mut ebpf, "session_flows")?);
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
         moved: take(&mut ebpf, "moved")?,
@@ -247,6 +252,13 @@ fn take<M: TryFrom<Map, Error = MapError>>(
     name: &'static str,
 ) -> Result<M, DataplaneError> {
     M::try_from(take_map(ebpf, name)?).map_err(map_error(name))
+}
+
+fn take_shared<T: Atomics>(
+    ebpf: &mut Ebpf,
+    name: &'static str,
+) -> Result<SharedArray<T>, DataplaneError> {
+    SharedArray::open(take_map(ebpf, name)?, name)
 }
 
 fn take_map(ebpf: &mut Ebpf, name: &str) -> Result<Map, DataplaneError> {

@@ -270,6 +270,9 @@ impl Kernel {
         }
         self.routes.set_nas_stand_in(services.nas.is_some()).await?;
         self.put_forwards()?;
+        if let Some(slot) = slot {
+            lock(&self.maps).session_slots.store(crate::ebpf::abi::VPN_INDEX, slot.into());
+        }
         (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
         let context = RuleContext {
             remote: &remote_subscribers,

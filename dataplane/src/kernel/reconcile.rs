@@ -118,6 +118,7 @@ fn write_wrong(kernel: &Kernel, differences: &Differences) -> Result<(), Datapla
         maps.down.insert(key, value, 0).map_err(map_error("sessions_down"))?;
     }
     for (key, value, _) in &up.wrong {
+        maps.session_slots.store(value.index, value.slot.into());
         maps.up.insert(key, value, 0).map_err(map_error("sessions_up"))?;
     }
     for (net, address, _) in &networks6.wrong {

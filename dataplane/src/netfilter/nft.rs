@@ -5,7 +5,7 @@ use crate::config::{
 };
 use crate::ebpf::abi::{
     MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_REJECT, MARK_SIGN, MARK_SIGN_FLOW,
-    MARK_SIGN_MASK, MARK_SLOT_SHIFT,
+    MARK_SIGN_MASK, VPN_INDEX,
 };
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
@@ -369,9 +369,9 @@ fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, 
          add chain inet {t} tunnels {{ type filter hook output priority raw ; policy accept ; }}\n\
          add rule inet {t} tunnels meta mark {MARK:#x} meta l4proto udp ip saddr set {address}"
     );
-    let Some((core, slot)) = core else { return };
+    let Some((core, _)) = core else { return };
     // Runs after the operator's NAT rules, which would treat a packet with this mark as a subscriber's.
-    let fenced = MARK_SIGN | u32::from(slot) << MARK_SLOT_SHIFT;
+    let fenced = MARK_SIGN | VPN_INDEX;
     let _ = writeln!(
         s,
         "add chain inet {t} fenced {{ type filter hook postrouting priority srcnat + 20 ; policy accept ; }}\n\
