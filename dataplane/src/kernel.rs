@@ -401,6 +401,7 @@ impl Kernel {
         };
         let (old_routes, new_routes) = self.touched_routes(&steps);
         self.put_entries(&steps)?;
+        self.limit_buckets(&steps);
         self.delete_stale_flows(&steps);
         self.change_host_routes(&old_routes, &new_routes).await;
         shaped
@@ -417,6 +418,20 @@ impl Kernel {
         let new = steps.iter().filter(|step| step.before.is_none()).filter_map(|step| step.after);
         new.for_each(|placed| self.counts.clear(placed.index));
         Ok(steps)
+    }
+
+    /// Fits the token buckets to changed rates. A used burst would otherwise stop all traffic until it is paid for. Call
+    /// it after the maps have been updated.
+    pub(crate) fn limit_buckets(&self, steps: &[Step]) {
+        let now_ns = crate::boottime_now().as_ns();
+        for Step { before, after } in steps {
+            if let (Some(before), Some(after)) = (before, after)
+                && before.entry.limits() != after.entry.limits()
+            {
+                let latest_ns = abi::bucket_depths_ns(&after.entry).map(|depth| now_ns + depth);
+                self.counts.limit_buckets(after.index, latest_ns);
+            }
+        }
     }
 
     /// Schedules the conntrack cleanup for `steps`. Call it after the maps have been updated.

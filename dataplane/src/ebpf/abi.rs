@@ -252,6 +252,12 @@ fn burst_ns(rate_bps: u64) -> u64 {
     }
 }
 
+/// Returns the depths of a session's token buckets in ns, upstream and downstream.
+pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
+    let [down, up] = entry.limits();
+    [up, down].map(|limit| burst_ns(limit.rate_bps) + limit.credit_ns())
+}
+
 /// Returns the `sessions_up` key that matches frames of `entry`.
 pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
     let Attachment { port, vlans, mac } = entry.attachment;
@@ -280,6 +286,7 @@ pub(crate) fn records(
         | if entry.is_restricted { F_RESTRICT } else { 0 }
         | if entry.is_inspected { F_INSPECT } else { 0 };
     let [down_limit, up_limit] = entry.limits();
+    let [up_depth_ns, down_depth_ns] = bucket_depths_ns(&entry);
     let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
     let nat_count =
@@ -303,7 +310,7 @@ pub(crate) fn records(
             nat_extra: entry.extra_blocks,
             nat_count,
             rate_bps: entry.rate.up_bps,
-            burst_ns: burst_ns(entry.rate.up_bps) + up_limit.credit_ns(),
+            burst_ns: up_depth_ns,
             index,
             address: entry.address.octets(),
             port: port.0,
@@ -316,7 +323,7 @@ pub(crate) fn records(
         down: DownValue {
             session: entry.id.0,
             rate_bps: entry.rate.down_bps,
-            burst_ns: burst_ns(entry.rate.down_bps) + down_limit.credit_ns(),
+            burst_ns: down_depth_ns,
             index,
             port: port.0,
             outer: vlans.outer,

@@ -90,6 +90,14 @@ impl CounterMap {
         }
     }
 
+    /// Forgives what the token buckets, upstream and downstream, have been charged beyond these times.
+    pub(crate) fn limit_buckets(&self, index: u32, latest_ns: [u64; 2]) {
+        let Some(Session { up, down }) = self.at(index) else { return };
+        for (direction, latest_ns) in [up, down].into_iter().zip(latest_ns) {
+            direction.tat_ns.fetch_min(latest_ns, Ordering::Relaxed);
+        }
+    }
+
     /// Resets the counters for a new session at this index.
     pub(crate) fn clear(&self, index: u32) {
         let Some(Session { up, down }) = self.at(index) else { return };

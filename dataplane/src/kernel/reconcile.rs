@@ -67,6 +67,7 @@ pub(crate) async fn run(
     audit_routes(kernel, &steps, &mut drift).await?;
     drift = drift.plus(kernel.sync_nat_networks()?);
     write_wrong(kernel, &differences)?;
+    kernel.limit_buckets(&steps);
     kernel.delete_stale_flows(&steps);
     Ok(drift)
 }
