@@ -52,6 +52,10 @@ enum drop_reason {
 	DROP_REASONS,
 };
 
+/* The first reasons are in `drop_counts`, whose size is fixed by the map that earlier releases pinned. */
+#define FIRST_REASONS 20
+#define MORE_REASONS_MAX 64
+
 /*
  * Session counters. The daemon reads them through mmap and adds traffic counted on other nodes. Index 0 has the flow
  * table's totals.
@@ -67,11 +71,19 @@ struct {
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, DROP_REASONS);
+	__uint(max_entries, FIRST_REASONS);
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 	__type(key, __u32);
 	__type(value, __u64);
 } drop_counts SEC(".maps");
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, MORE_REASONS_MAX);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __u32);
+	__type(value, __u64);
+} more_drops SEC(".maps");
 
 /* Returns the entry of an array that has only one. */
 static __always_inline void *only_entry(void *map)
@@ -81,12 +93,19 @@ static __always_inline void *only_entry(void *map)
 	return bpf_map_lookup_elem(map, &zero);
 }
 
+static __always_inline void count_drops(__u32 reason, __u64 frames)
+{
+	__u32 at = reason < FIRST_REASONS ? reason : reason - FIRST_REASONS;
+	__u64 *n = reason < FIRST_REASONS ? bpf_map_lookup_elem(&drop_counts, &at) : bpf_map_lookup_elem(&more_drops, &at);
+
+	/* Atomic, because a tracepoint's program can be interrupted. */
+	if (n)
+		__sync_fetch_and_add(n, frames);
+}
+
 static __always_inline void count_drop(__u32 reason)
 {
-	__u64 *n = bpf_map_lookup_elem(&drop_counts, &reason);
-
-	if (n)
-		(*n)++; /* not atomic: per CPU, and neither XDP nor tc is re-entrant */
+	count_drops(reason, 1);
 }
 
 #endif

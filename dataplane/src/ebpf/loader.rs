@@ -64,7 +64,8 @@ pub(crate) struct Maps {
     pub(crate) session_slots: SharedArray<AtomicU64>,
     /// IPv6 prefixes, with the IPv4 address of their session.
     pub(crate) networks6: LpmTrie<MapData, [u8; 16], [u8; 4]>,
-    pub(crate) drops: PerCpuArray<MapData, u64>,
+    /// Drops by reason. The second map continues the first.
+    drops: [PerCpuArray<MapData, u64>; 2],
     /// Packet counters: the fast path upstream and downstream, and the relay.
     pub(crate) fast: PerCpuArray<MapData, u64>,
     /// Core interfaces and settings of the node.
@@ -180,7 +181,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         down: take(&mut ebpf, "sessions_down")?,
         session_slots: take_shared(&mut ebpf, "session_slots")?,
         networks6: take(&mut ebpf, "networks6")?,
-        drops: take(&mut ebpf, "drop_counts")?,
+        drops: [take(&mut ebpf, "drop_counts")?, take(&mut ebpf, "more_drops")?],
         fast: take(&mut ebpf, "fast_counts")?,
         core_device: take(&mut ebpf, "core_device")?,
         group_networks: take(&mut ebpf, "group_networks")?,
@@ -382,13 +383,9 @@ impl Maps {
 
     /// Returns the drops of all CPUs, by reason.
     pub(crate) fn drops(&self) -> Vec<(&'static str, u64)> {
-        (0_u32..)
-            .zip(DROP_REASONS)
-            .map(|(i, name)| {
-                let sum = self.drops.get(&i, 0).map(|per_cpu| per_cpu.iter().sum()).unwrap_or(0);
-                (name, sum)
-            })
-            .chain(self.policer.drops())
-            .collect()
+        let counts = self.drops.iter().flat_map(|map| {
+            (0..map.len()).map(|at| map.get(&at, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
+        });
+        DROP_REASONS.into_iter().zip(counts).chain(self.policer.drops()).collect()
     }
 }
