@@ -27,6 +27,7 @@ fn compile() -> Result<(), String> {
         .args(["-O2", "-g", "-Wall", "-Wextra", "-Werror", "-target", "bpf", "-mcpu=v3"])
         // Debian keeps asm/types.h in a directory per architecture, which -target bpf does not search.
         .arg(format!("-I/usr/include/{arch}-linux-gnu"))
+        .arg(format!("-D__TARGET_ARCH_{arch}"))
         // Keep paths of the build machine out of the debug information.
         .arg(
             "-fdebug-prefix-map=".to_owned()

@@ -142,19 +142,6 @@ static __always_inline int drop_unknown(struct up_key *key, __u32 slot, __u16 ty
 	return XDP_DROP;
 }
 
-/* Parse results for a subscriber's packet. */
-struct packet {
-	struct block block; /* of its session, unless the packet is cached */
-	__u64 now;
-	__u64 stamp;	    /* of the flow cache */
-	__u16 type; /* EtherType without encapsulation, host order */
-	__u16 strip; /* encapsulation bytes between the Ethernet and IP headers */
-	__u32 bytes;
-	__be32 source; /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
-	__u8 verdict; /* XDP action if no session is returned */
-	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
-};
-
 static __always_inline struct up_value *set_verdict(struct packet *packet, int verdict)
 {
 	packet->verdict = verdict;
@@ -171,30 +158,30 @@ static __always_inline int control(struct packet *packet, const struct port *por
 }
 
 /* Decides on an accepted, decapsulated packet. Returns XDP_REDIRECT if its cache entry can forward it. */
-static __always_inline int resolve_up(struct xdp_md *ctx, struct cached_up *cached, struct packet *packet)
+static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 {
+	struct cached_up *cached = &packet->cached.up;
 	bool is_ipv6 = packet->type == ETH_P_IPV6;
-	__u32 tick = route_tick(packet->now);
 
-	if (!is_valid(&cached->head, packet->stamp)) {
-		int verdict = is_ipv6 ? resolve_up6(ctx, cached, &packet->block, tick) :
-					resolve_up4(ctx, cached, &packet->block, tick);
+	if (packet->cache != CACHE_HIT) {
+		int verdict = is_ipv6 ? resolve_up6(ctx, cached, &packet->block) : resolve_up4(ctx, cached, &packet->block);
 
 		if (verdict != XDP_REDIRECT)
 			return verdict;
-		cached->head.stamp = packet->stamp;
-	} else if (cached->hop.tick != tick) {
-		if (is_ipv6)
-			route_up6(ctx, cached, tick);
-		else
-			route_up4(ctx, cached, tick);
+		cache_packet(packet, true);
+	} else if (cached->hop.generation != route_generation()) {
+		route_up(ctx, cached, is_ipv6);
+		/* The rest of the entry is as old as before. */
+		cached->head.filled_ns += 2 * BEING_WRITTEN;
+		cache_put(&packet->cached, true);
 	}
 	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
 }
 
 /* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
-static __always_inline int accept_packet(struct xdp_md *ctx, struct cached_up *cached, struct packet *packet)
+static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet)
 {
+	struct cached_up *cached = &packet->cached.up;
 	struct up_path *session = &cached->session;
 	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
 	__u8 vmac[ETH_ALEN] __attribute__((aligned(2)));
@@ -225,7 +212,7 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct cached_up *c
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
 	if (core && (core->flags & FAST) && !(session->flags & F_NO_FAST_PATH)) {
-		result = resolve_up(ctx, cached, packet);
+		result = resolve_up(ctx, packet);
 		if (result == XDP_REDIRECT)
 			return forward_up(ctx, cached, packet->type == ETH_P_IPV6, core);
 		if (result != XDP_PASS)
@@ -261,54 +248,54 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 }
 
 /*
- * Returns the flow cache entry for an upstream frame. That is the scratch entry unless the frame holds a complete,
- * eligible packet that does not change its flow's state. identify() diagnoses all other frames.
+ * Looks up an upstream frame in the flow cache, if it holds a complete and eligible packet. identify() diagnoses all
+ * other frames.
  */
-static __always_inline struct cached_up *cache_entry_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
+static __always_inline int cache_get_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	__u32 offset = offset_of(p), max_len = ~0u;
 	struct pppoe *pppoe = data + offset;
 	struct ethhdr *eth = data;
-	struct cache_key key = {};
+	struct cache_key *key = &packet->cached.head.key;
 	struct transport u = {};
 	void *ip = pppoe;
 	__u8 class;
 
 	packet->now = bpf_ktime_get_boot_ns();
-	packet->stamp = cache_stamp(packet->now);
+	*key = (struct cache_key){};
 	packet->type = p->type;
 	packet->strip = offset - sizeof(*eth);
 	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest))
-		return cache_scratch(&flows_up);
+		return CACHE_BYPASS;
 	if (p->type == ETHERTYPE_PPPOE_SESSION) {
 		if ((void *)(pppoe + 1) > end || pppoe->version_type != PPPOE_VERSION_TYPE || pppoe->code || !pppoe->sid)
-			return cache_scratch(&flows_up);
+			return CACHE_BYPASS;
 		packet->type = pppoe->protocol == bpf_htons(PPP_IPV4) ? ETH_P_IP :
 			       pppoe->protocol == bpf_htons(PPP_IPV6) ? ETH_P_IPV6 : 0;
 		packet->strip += PPPOE_LEN;
-		key.line = pppoe->sid;
+		key->line = pppoe->sid;
 		max_len = bpf_ntohs(pppoe->length);
 		ip = pppoe + 1;
 	}
-	key.macs = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
+	key->macs = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
 	if (packet->type == ETH_P_IP && read4(ip, end, &u)) {
 		packet->bytes = eligible4(ip, end, &u);
 		class = ((struct iphdr *)ip)->tos;
-		set_key4(&key, ip);
+		set_key4(key, ip);
 	} else if (packet->type == ETH_P_IPV6 && read6(ip, end, &u)) {
 		packet->bytes = eligible6(ip, end, &u);
 		class = bpf_ntohs(*(__be16 *)ip) >> ECN6_SHIFT;
-		set_key6(&key, ip);
+		set_key6(key, ip);
 	} else {
-		return cache_scratch(&flows_up);
+		return CACHE_BYPASS;
 	}
 	if (!packet->bytes || packet->bytes + TYPE_LEN > max_len)
-		return cache_scratch(&flows_up);
-	key.ports = key_ports(ctx, &u);
-	key.line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
+		return CACHE_BYPASS;
+	key->ports = key_ports(ctx, &u);
+	key->line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
 		    (__u64)(class & ~ECN_MASK) << 56;
-	return cache_entry(true, &key, packet->stamp, changes_state(&u, u.ports[1]));
+	return cache_get(&packet->cached, true, changes_state(&u, u.ports[1]), packet->now);
 }
 
 /* Looks up the access port for an interface and outer VLAN; false if there is none. */
@@ -343,6 +330,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	struct port port;
 	struct iphdr *ip;
 
+	packet->source = packet->control_port = 0;
 	if ((void *)(eth + 1) > end)
 		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 	if (!find_port(ctx->ingress_ifindex, p->outer, &port))

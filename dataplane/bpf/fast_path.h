@@ -26,6 +26,35 @@ struct {
 
 enum { FAST_UP, FAST_DOWN, RELAYED };
 
+/* The current packet of an XDP program, which is too large for the stack. */
+struct packet {
+	union cached cached;
+	struct block block; /* of its session, unless the packet is cached */
+	__u64 now;
+	__u16 type;  /* EtherType without encapsulation, host order */
+	__u16 strip; /* encapsulation bytes between the Ethernet and IP headers */
+	__u32 bytes;
+	__be32 source;	    /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
+	__u8 verdict;	    /* XDP action if no session is returned */
+	__u8 cache;	    /* result of cache_get() */
+	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct packet);
+} packet_scratch SEC(".maps");
+
+/* Adds the packet's flow to the cache after a miss. */
+static __always_inline void cache_packet(struct packet *packet, bool is_up)
+{
+	packet->cached.head.filled_ns = packet->now;
+	if (packet->cache == CACHE_MISS)
+		cache_put(&packet->cached, is_up);
+}
+
 static __always_inline void count_fast(__u32 direction)
 {
 	__u64 *n = bpf_map_lookup_elem(&fast_counts, &direction);
@@ -109,7 +138,7 @@ static __always_inline int map_source(struct cached_up *cached, struct block *bl
 }
 
 /* Resolves an accepted, decapsulated packet. The entry already has its session. */
-static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, struct block *block, __u32 route_tick)
+static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, struct block *block)
 {
 	void *end = (void *)(long)ctx->data_end;
 	struct flow_packet *p = new_flow_packet();
@@ -131,7 +160,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	cached->rewrite = (struct rewrite){};
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
-	route_up4(ctx, cached, route_tick);
+	route_up4(ctx, cached);
 	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, p->tick)))
 		return XDP_PASS;
 	if (found == FLOW_UNKNOWN) {
@@ -155,7 +184,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 }
 
 /* Like resolve_up4(). A flow that a NAT rule translates goes through the stack. */
-static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, struct block *block, __u32 route_tick)
+static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, struct block *block)
 {
 	void *end = (void *)(long)ctx->data_end;
 	struct flow_packet *p = new_flow_packet();
@@ -172,7 +201,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	set_transport(p, &u);
 	p->is_up = true;
 	p->session = block->session;
-	route_up6(ctx, cached, route_tick);
+	route_up6(ctx, cached);
 	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, p->tick)))
 		return XDP_PASS;
 	if (is_set(TRACKED))
@@ -381,35 +410,33 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 /* Handles a frame from the core that is addressed to a virtual MAC. */
 static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6)
 {
+	struct packet *packet = only_entry(&packet_scratch);
 	void *end = (void *)(long)ctx->data_end, *ip = ip_header(ctx);
-	__u64 now = bpf_ktime_get_boot_ns(), stamp = cache_stamp(now);
-	struct cached_down *cached;
-	struct cache_key key = {};
 	struct transport u = {};
+	struct cache_key *key;
 	__u32 bytes;
 	int verdict;
 
-	if (is_ipv6 ? !read6(ip, end, &u) : !read4(ip, end, &u))
+	if (!packet || (is_ipv6 ? !read6(ip, end, &u) : !read4(ip, end, &u)))
 		return XDP_PASS;
 	bytes = is_ipv6 ? eligible6(ip, end, &u) : eligible4(ip, end, &u);
 	if (!bytes)
 		return XDP_PASS;
+	key = &packet->cached.head.key;
+	*key = (struct cache_key){ .ports = key_ports(ctx, &u), .line = u.protocol };
 	if (is_ipv6)
-		set_key6(&key, ip);
+		set_key6(key, ip);
 	else
-		set_key4(&key, ip);
-	key.ports = key_ports(ctx, &u);
-	key.line = u.protocol;
-	cached = cache_entry(false, &key, stamp, changes_state(&u, u.ports[0]));
-	if (!cached)
-		return XDP_PASS;
-	if (!is_valid(&cached->head, stamp)) {
-		verdict = is_ipv6 ? resolve_down6(ctx, cached) : resolve_down4(ctx, cached);
+		set_key4(key, ip);
+	packet->now = bpf_ktime_get_boot_ns();
+	packet->cache = cache_get(&packet->cached, false, changes_state(&u, u.ports[0]), packet->now);
+	if (packet->cache != CACHE_HIT) {
+		verdict = is_ipv6 ? resolve_down6(ctx, &packet->cached.down) : resolve_down4(ctx, &packet->cached.down);
 		if (verdict != XDP_REDIRECT)
 			return verdict;
-		cached->head.stamp = stamp;
+		cache_packet(packet, false);
 	}
-	return forward_down(ctx, cached, is_ipv6, bytes, now);
+	return forward_down(ctx, &packet->cached.down, is_ipv6, bytes, packet->now);
 }
 
 #endif

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
- * Per-CPU flow cache: all that the fast path has decided for a recent flow, in one direction.
+ * Flow cache: all that the fast path has decided for a recent flow, in one direction.
  *
  * Most packets belong to a flow seen moments ago, and lookups in the large maps miss the CPU caches. An entry is
- * valid for a few ticks, or until the daemon changes a map. The fence and the rate limit are still checked for every
- * packet.
+ * valid for a few seconds, or until the daemon changes its session or a map that concerns all sessions. The fence and
+ * the rate limit are still checked for every packet.
+ *
+ * All CPUs share the cache, so that its capacity does not depend on their number or on how flows are spread. A program
+ * works on a copy of an entry. The entry's time serves as a sequence lock: it is odd during a write, and only grows.
  *
  * With many flows, a packet still waits for memory: for its entry, and for its session's counters. The cache is
- * therefore set-associative, with a directory that is small enough to stay in the CPU cache. It gives the addresses of
- * both, so that the CPU fetches them at the same time.
+ * therefore set-associative, with a much smaller directory. That gives the addresses of both, so that the CPU fetches
+ * them at the same time.
  */
 #ifndef TANDEM_FLOW_CACHE_H
 #define TANDEM_FLOW_CACHE_H
@@ -16,13 +19,15 @@
 #include "common.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
-/* Only a miss refreshes a flow and its mapping, so this must stay below all their timeouts. */
-#define CACHE_TICKS 8
+/* Only a miss refreshes a flow and its mapping, so this must stay below the margins of their timeouts. */
+#define CACHE_NS (16ull << TICK_SHIFT)
+/* A flow keeps its entry for this long, so that a full set is not rewritten by every packet. */
+#define CACHE_PROTECTED_NS (2ull << TICK_SHIFT)
 #define CACHE_WAYS 16
-#define STAMP_FILLED 0x80000000u
+#define BEING_WRITTEN 1ull
 
-/* Cache entries per CPU and direction, a multiple of CACHE_WAYS. The loader sets it by name. */
-const volatile __u32 known_places = 1024;
+/* Sets per direction. The loader sets it by name. */
+const volatile __u32 cache_sets = 1;
 
 /* All packet fields that affect the forwarding decision. */
 struct cache_key {
@@ -34,7 +39,7 @@ struct cache_key {
 
 struct cache_head {
 	struct cache_key key;
-	__u64 stamp; /* cache_stamp() when it was filled; 0 while the entry is incomplete */
+	__u64 filled_ns; /* read before the maps that the entry is filled from */
 };
 
 /* The translation of an IPv4 flow. An address of 0 leaves that endpoint as it is. */
@@ -47,10 +52,11 @@ struct rewrite {
 
 /* The result of a FIB lookup. */
 struct next_hop {
-	__u32 tick; /* route_tick() of the lookup */
-	__u16 mtu;  /* 0 if the route uses no core port or needs the stack */
+	__u32 generation; /* of the routes at the lookup */
+	__u16 mtu;	  /* 0 if the route uses no core port or needs the stack */
 	__u8 mac[ETH_ALEN];
-	__u32 port; /* index in core.devices */
+	__u16 port;   /* index in core.devices */
+	__u16 period; /* route_period() of the lookup */
 };
 
 /* An entry fills two CPU cache lines, of which the head is the first. */
@@ -69,68 +75,62 @@ struct cached_down {
 	__u32 pad;
 };
 
-_Static_assert(sizeof(struct cached_up) == 128 && sizeof(struct cached_down) == 128, "entries must fill exactly two cache lines");
+#define CACHED_WORDS 16
+
+union cached {
+	struct cache_head head;
+	struct cached_up up;
+	struct cached_down down;
+	__u64 words[CACHED_WORDS];
+};
+
+_Static_assert(sizeof(union cached) == 128, "an entry must fill exactly two cache lines");
 _Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_offsetof(struct cached_down, session.index),
-	       "cache_entry() reads the index of both");
-
-/* Hints about an entry: some bits of its key's hash, and the low bits of its session's index. */
-struct cache_way {
-	__u16 tag;
-	__u16 index;
-};
-
-/* The directory of CACHE_WAYS entries. Way 0 holds no flow; its tag is the way that was filled last. */
-struct cache_set {
-	struct cache_way ways[CACHE_WAYS];
-};
+	       "the index is read without regard to the direction");
 
 /*
- * One array holds the entries of all CPUs, which saves the indirection of a per-CPU array. BPF_F_MMAPABLE makes it
- * page-aligned.
+ * The directory of CACHE_WAYS entries. For each it has a tag, which is some bits of the key's hash, and below that the
+ * session's index; or 0 if the entry is unused. Way 0 holds no flow, but the way that was replaced last.
  */
+struct cache_set {
+	__u32 ways[CACHE_WAYS];
+};
+
+/* The upstream half is followed by the downstream half. BPF_F_MMAPABLE makes the arrays page-aligned. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1024);
+	__uint(max_entries, 2 * CACHE_WAYS); /* the loader sets it */
 	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
-	__type(value, struct cached_up);
-} flows_up SEC(".maps");
+	__type(value, union cached);
+} cache_entries SEC(".maps");
 
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1024);
-	__uint(map_flags, BPF_F_MMAPABLE);
-	__type(key, __u32);
-	__type(value, struct cached_down);
-} flows_down SEC(".maps");
-
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1024 / CACHE_WAYS);
+	__uint(max_entries, 2); /* the loader sets it */
 	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
 	__type(value, struct cache_set);
-} sets_up SEC(".maps"), sets_down SEC(".maps");
+} cache_directory SEC(".maps");
 
-/* Generation counter that the daemon increments after changing a map. */
+/* Session index -> when the daemon last changed the session, in ns of CLOCK_BOOTTIME. Index 0 concerns all sessions. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
+	__uint(max_entries, SESSIONS_MAX);
+	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
-	__type(value, __u32);
+	__type(value, __u64);
 } changes SEC(".maps");
 
-/* Returns the stamp for new entries. Read it before the maps that an entry is filled from. */
-static __always_inline __u64 cache_stamp(__u64 now)
+/* Keeps earlier reads before later ones. x86 does so by itself. */
+static __always_inline void read_barrier(void)
 {
-	__u32 zero = 0, *count = bpf_map_lookup_elem(&changes, &zero);
+#ifndef __TARGET_ARCH_x86_64
+	__u64 word = 0;
 
-	return (__u64)(count ? *(volatile __u32 *)count : 0) << 32 | STAMP_FILLED | now >> TICK_SHIFT;
-}
-
-static __always_inline bool is_valid(const struct cache_head *head, __u64 stamp)
-{
-	return stamp - head->stamp < CACHE_TICKS;
+	__sync_lock_test_and_set(&word, 1);
+#endif
+	asm volatile("" ::: "memory");
 }
 
 static __always_inline __u64 mix(__u64 hash, __u64 word)
@@ -145,83 +145,122 @@ static __always_inline bool is_same(const struct cache_key *a, const struct cach
 		 (a->line ^ b->line) | (a->macs ^ b->macs));
 }
 
-/* Returns the entry for a packet that is not cached: the CPU's first, which no lookup finds. */
-static __always_inline void *cache_scratch(void *cache)
-{
-	__u32 at = bpf_get_smp_processor_id() * known_places;
-	struct cache_head *head = bpf_map_lookup_elem(cache, &at);
+/* Where a key belongs. */
+struct cache_place {
+	struct cache_set *set;
+	__u32 first; /* the set's first entry */
+	__u32 tag;
+};
 
-	if (head)
-		head->stamp = 0;
-	return head;
+static __always_inline struct cache_place place_of(const struct cache_key *key, bool is_up)
+{
+	__u64 hash = mix(mix(key->addresses[0] + key->addresses[2] * GOLDEN, key->addresses[1] + key->addresses[3] * GOLDEN),
+			 key->ports);
+	__u32 sets = cache_sets, at;
+
+	hash = mix(hash, key->line);
+	at = ((hash >> 32) * sets >> 32) + (is_up ? 0 : sets);
+	return (struct cache_place){ bpf_map_lookup_elem(&cache_directory, &at), at * CACHE_WAYS,
+				     (hash & ~MARK_INDEX_MASK) | (MARK_INDEX_MASK + 1) };
 }
 
 /* Returns the way with this tag, or 0. */
-static __always_inline __u32 find_way(const struct cache_set *set, __u16 tag)
+static __always_inline __u32 find_way(const struct cache_set *set, __u32 tag)
 {
+#pragma unroll
 	for (__u32 way = 1; way < CACHE_WAYS; way++)
-		if (set->ways[way].tag == tag)
+		if ((set->ways[way] ^ tag) <= MARK_INDEX_MASK)
 			return way;
 	return 0;
 }
 
-/*
- * Returns a flow's entry. Unless it is valid, the caller fills it and then sets the stamp. A packet that changes the
- * flow's state gets the scratch entry, and the next packet must miss too. A new flow replaces the oldest of its set,
- * unless that was filled in this tick.
- */
-static __always_inline void *cache_entry(bool is_up, const struct cache_key *key, __u64 stamp, bool changes_state)
+static __always_inline __u32 *way_at(struct cache_set *set, __u64 way)
 {
-	__u64 hash = mix(mix(key->addresses[0] + key->addresses[2] * GOLDEN, key->addresses[1] + key->addresses[3] * GOLDEN),
-			 key->ports);
-	void *cache = is_up ? (void *)&flows_up : (void *)&flows_down;
-	__u32 sets = known_places / CACHE_WAYS, at, index;
-	struct counters *counters;
-	struct cache_head *head;
-	struct cache_set *set;
-	struct cache_way *hint;
-	__u64 way;
-	__u16 tag;
-
-	hash = mix(hash, key->line);
-	tag = hash >> 16 | 1;
-	at = bpf_get_smp_processor_id() * sets + ((hash >> 32) * sets >> 32);
-	set = bpf_map_lookup_elem(is_up ? (void *)&sets_up : (void *)&sets_down, &at);
-	if (!set)
-		return NULL;
-	way = find_way(set, tag);
-	if (!way && changes_state)
-		return cache_scratch(cache);
-	if (!way)
-		way = set->ways[0].tag = set->ways[0].tag % (CACHE_WAYS - 1) + 1;
 	/* Keeps the compiler from dropping the mask. */
 	asm volatile("" : "+r"(way));
-	hint = &set->ways[way & (CACHE_WAYS - 1)];
-	at = at * CACHE_WAYS + way;
-	head = bpf_map_lookup_elem(cache, &at);
-	at = hint->index;
-	counters = bpf_map_lookup_elem(&session_flows, &at);
-	if (!head || !counters)
-		return NULL;
-	/* Start to fetch the counters and the entry's second CPU cache line. */
-	(void)*(volatile __u64 *)(is_up ? &counters->up : &counters->down);
-	index = *(volatile __u32 *)&((struct cached_up *)head)->session.index;
-	if (is_same(&head->key, key)) {
-		if (changes_state) {
-			head->stamp = 0;
-			return cache_scratch(cache);
-		}
-		hint->index = index;
-		if (!is_valid(head, stamp))
-			head->stamp = 0;
-		return head;
+	return &set->ways[way & (CACHE_WAYS - 1)];
+}
+
+/* Results of cache_get(). Only after CACHE_MISS may the flow be added. */
+enum { CACHE_BYPASS, CACHE_MISS, CACHE_HIT };
+
+/*
+ * Completes `copy`, which has a key, from the cache. A packet that changes its flow's state removes the entry instead,
+ * so that the next packet misses too.
+ */
+static __always_inline int cache_get(union cached *copy, bool is_up, bool changes_state, __u64 now)
+{
+	struct cache_place place = place_of(&copy->head.key, is_up);
+	__u32 way = place.set ? find_way(place.set, place.tag) : 0, at, index;
+	__u64 filled_ns, *own_change, *any_change;
+	struct counters *counters;
+	union cached *entry;
+
+	if (!way)
+		return changes_state ? CACHE_BYPASS : CACHE_MISS;
+	if (changes_state) {
+		*way_at(place.set, way) = 0;
+		return CACHE_BYPASS;
 	}
-	if (changes_state || head->stamp == stamp)
-		return cache_scratch(cache);
-	hint->tag = tag;
-	head->stamp = 0;
-	head->key = *key;
-	return head;
+	at = place.first + way;
+	index = *way_at(place.set, way) & MARK_INDEX_MASK;
+	entry = bpf_map_lookup_elem(&cache_entries, &at);
+	counters = bpf_map_lookup_elem(&session_flows, &index);
+	own_change = bpf_map_lookup_elem(&changes, &index);
+	any_change = only_entry(&changes);
+	if (!entry || !counters || !own_change || !any_change)
+		return CACHE_MISS;
+	/* Start to fetch the counters. */
+	(void)*(volatile __u64 *)(is_up ? &counters->up : &counters->down);
+	filled_ns = *(volatile __u64 *)&entry->head.filled_ns;
+	read_barrier();
+	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
+		copy->words[i] = entry->words[i];
+	if (filled_ns <= *(volatile __u64 *)own_change || filled_ns <= *(volatile __u64 *)any_change ||
+	    now - filled_ns > CACHE_NS || copy->up.session.index != index || !is_same(&entry->head.key, &copy->head.key))
+		return CACHE_MISS;
+	read_barrier();
+	if ((filled_ns & BEING_WRITTEN) || filled_ns != *(volatile __u64 *)&entry->head.filled_ns)
+		return CACHE_MISS;
+	copy->head.filled_ns = filled_ns;
+	return CACHE_HIT;
+}
+
+/* Adds or replaces an entry, unless a newer one is in its way. */
+__noinline int cache_put(const union cached *copy, __u32 is_up)
+{
+	__u64 filled_ns, old_ns, min_age_ns = 0;
+	struct cache_place place;
+	union cached *entry;
+	__u32 way, at;
+
+	if (!copy)
+		return 0;
+	place = place_of(&copy->head.key, is_up);
+	if (!place.set)
+		return 0;
+	way = find_way(place.set, place.tag);
+	if (!way)
+		way = find_way(place.set, 0);
+	if (!way) {
+		way = place.set->ways[0] = place.set->ways[0] % (CACHE_WAYS - 1) + 1;
+		min_age_ns = CACHE_PROTECTED_NS;
+	}
+	at = place.first + way;
+	entry = bpf_map_lookup_elem(&cache_entries, &at);
+	if (!entry)
+		return 0;
+	filled_ns = copy->head.filled_ns & ~BEING_WRITTEN;
+	old_ns = *(volatile __u64 *)&entry->head.filled_ns;
+	if ((old_ns & BEING_WRITTEN) || filled_ns <= old_ns + min_age_ns ||
+	    __sync_val_compare_and_swap(&entry->head.filled_ns, old_ns, old_ns | BEING_WRITTEN) != old_ns)
+		return 0;
+	entry->head.key = copy->head.key;
+	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
+		entry->words[i] = copy->words[i];
+	__sync_lock_test_and_set(&entry->head.filled_ns, filled_ns);
+	*way_at(place.set, way) = place.tag | copy->up.session.index;
+	return 0;
 }
 
 #endif

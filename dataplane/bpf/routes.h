@@ -8,6 +8,7 @@
 
 #define ROUTES4_BITS 14
 #define ROUTES6_BITS 12
+#define ROUTE_PERIOD_SHIFT 3 /* a cached route expires within 2^n ticks */
 #define FAMILY_IPV4 2
 #define FAMILY_IPV6 10
 
@@ -36,19 +37,35 @@ struct route6 {
 	__u64 pad;
 };
 
+/* Each has a part for every CPU that is present. A per-CPU array would have one for every possible CPU. */
 struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1 << ROUTES4_BITS);
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << ROUTES4_BITS); /* the loader sets it */
+	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
 	__type(value, struct route4);
 } routes4 SEC(".maps");
 
 struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1 << ROUTES6_BITS);
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << ROUTES6_BITS); /* the loader sets it */
+	__uint(map_flags, BPF_F_MMAPABLE);
 	__type(key, __u32);
 	__type(value, struct route6);
 } routes6 SEC(".maps");
+
+/* The route cache of a CPU that was added after the programs were loaded. */
+struct spare_routes {
+	struct route4 ipv4;
+	struct route6 ipv6;
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct spare_routes);
+} spare_routes SEC(".maps");
 
 /* Generation counter that the daemon increments when routes, rules, links or neighbours change. */
 struct {
@@ -65,12 +82,31 @@ struct {
 	__type(value, __u32);
 } neighbour_uses SEC(".maps");
 
-/* Returns the validity stamp for cached routes. It changes with every route change and every few ticks. */
-static __always_inline __u32 route_tick(__u64 now)
+static __always_inline __u32 route_generation(void)
 {
-	__u32 zero = 0, *count = bpf_map_lookup_elem(&route_changes, &zero);
+	__u32 *count = only_entry(&route_changes);
 
-	return (now >> TICK_SHIFT) / CACHE_TICKS + (count ? *(volatile __u32 *)count : 0);
+	return count ? *(volatile __u32 *)count : 0;
+}
+
+/* Returns this CPU's entry of a route cache for a hash of the destination. */
+static __always_inline void *route_entry(bool is_ipv6, __u64 hash)
+{
+	__u32 bits = is_ipv6 ? ROUTES6_BITS : ROUTES4_BITS;
+	__u32 at = bpf_get_smp_processor_id() << bits | hash * GOLDEN >> (64 - bits);
+	void *entry = bpf_map_lookup_elem(is_ipv6 ? (void *)&routes6 : (void *)&routes4, &at);
+	struct spare_routes *spare;
+
+	if (entry)
+		return entry;
+	spare = only_entry(&spare_routes);
+	return !spare ? NULL : is_ipv6 ? (void *)&spare->ipv6 : (void *)&spare->ipv4;
+}
+
+/* Returns a next hop that leads nowhere, with the generation and period of a lookup that begins now. */
+static __always_inline struct next_hop no_hop(void)
+{
+	return (struct next_hop){ .generation = route_generation(), .period = now_tick() >> ROUTE_PERIOD_SHIFT };
 }
 
 /* Whether the stack should send this SYN. The kernel verifies a neighbour's MAC address only when it uses it itself. */
@@ -87,9 +123,10 @@ static __always_inline bool is_neighbour_due(const struct next_hop *hop, __u32 t
 
 /* Whether a cached route is still valid for this ingress device. None is while routes depend on ports. */
 static __always_inline bool is_fresh(const struct route *route, const struct xdp_md *ctx, const struct core *core,
-				     __u32 tick)
+				     const struct next_hop *now)
 {
-	return route->hop.tick == tick && route->device == ctx->ingress_ifindex && !(core->flags & BY_PORTS);
+	return route->hop.generation == now->generation && route->hop.period == now->period &&
+	       route->device == ctx->ingress_ifindex && !(core->flags & BY_PORTS);
 }
 
 /* Returns the number of the core port with this ifindex, or CORE_PORTS_MAX. */
@@ -104,15 +141,15 @@ __noinline int core_port(__u32 ifindex)
 }
 
 /* Does a FIB lookup for a packet from an access port and caches the result in `route`. */
-static __always_inline void lookup_route(struct xdp_md *ctx, __u32 port, struct route *route, struct bpf_fib_lookup *fib,
-					 __u32 tick)
+static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached_up *cached, struct route *route,
+					 struct bpf_fib_lookup *fib)
 {
 	/* Use the port's interface: a bond member has no routes. */
+	__u32 port = cached->session.port;
 	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
 
-	route->hop.tick = tick;
+	route->hop = cached->hop;
 	route->device = ctx->ingress_ifindex;
-	route->hop.mtu = 0;
 	/* access_ingress filters packets for members. */
 	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
 		return;
@@ -129,7 +166,7 @@ static __always_inline void lookup_route(struct xdp_md *ctx, __u32 port, struct 
  * Sets the next hop of an upstream packet, after its translation. Its MTU is 0 if the stack must handle the packet. Not
  * inlined, or its stack frame would add to that of the NAT code.
  */
-static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached, __u32 tick)
+static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 {
 	struct iphdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
 	__be16 *ports = (void *)(ip + 1);
@@ -137,17 +174,15 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached, _
 	struct core *core = settings();
 	struct route4 *route;
 	__be32 to;
-	__u32 at;
 
-	cached->hop.mtu = 0;
+	cached->hop = no_hop();
 	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
 		return;
 	to = cached->rewrite.destination ? cached->rewrite.destination : ip->daddr;
-	at = to * GOLDEN >> (64 - ROUTES4_BITS);
-	route = bpf_map_lookup_elem(&routes4, &at);
+	route = route_entry(false, to);
 	if (!route || !core)
 		return;
-	if (!is_fresh(&route->route, ctx, core, tick) || route->to != to ||
+	if (!is_fresh(&route->route, ctx, core, &cached->hop) || route->to != to ||
 	    ((core->flags & BY_SOURCE) && (route->source != ip->saddr || route->route.tos != ip->tos))) {
 		route->to = fib.ipv4_dst = to;
 		route->source = fib.ipv4_src = ip->saddr;
@@ -158,14 +193,14 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached, _
 			fib.sport = ports[0];
 			fib.dport = cached->rewrite.destination ? cached->rewrite.destination_port : ports[1];
 		}
-		lookup_route(ctx, cached->session.port, &route->route, &fib, tick);
+		lookup_route(ctx, cached, &route->route, &fib);
 	}
 	/* Hairpinning and IPsec happen in the stack. Check on every call, since neither shows up as a route change. */
 	if (!public_slot(to) && !is_protected(to))
 		cached->hop = route->route.hop;
 }
 
-static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached, __u32 tick)
+static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 {
 	struct ipv6hdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
 	__be16 *ports = (void *)(ip + 1);
@@ -173,17 +208,15 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached, _
 	struct core *core = settings();
 	struct route6 *route;
 	__be32 flow;
-	__u32 at;
 
-	cached->hop.mtu = 0;
+	cached->hop = no_hop();
 	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
 		return;
 	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
-	at = sum_words(&ip->daddr) * GOLDEN >> (64 - ROUTES6_BITS);
-	route = bpf_map_lookup_elem(&routes6, &at);
+	route = route_entry(true, sum_words(&ip->daddr));
 	if (!route || !core)
 		return;
-	if (!is_fresh(&route->route, ctx, core, tick) || !same_address(&route->to, &ip->daddr) ||
+	if (!is_fresh(&route->route, ctx, core, &cached->hop) || !same_address(&route->to, &ip->daddr) ||
 	    ((core->flags & BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {
 		route->to = ip->daddr;
 		route->source = ip->saddr;
@@ -196,9 +229,17 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached, _
 			fib.sport = ports[0];
 			fib.dport = ports[1];
 		}
-		lookup_route(ctx, cached->session.port, &route->route, &fib, tick);
+		lookup_route(ctx, cached, &route->route, &fib);
 	}
 	cached->hop = route->route.hop;
+}
+
+static __always_inline void route_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6)
+{
+	if (is_ipv6)
+		route_up6(ctx, cached);
+	else
+		route_up4(ctx, cached);
 }
 
 /* Whether the kernel routes an address to this access port. A network routed to a session may cover other routes. */

@@ -29,8 +29,7 @@ static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
-	struct packet packet = {};
-	struct cached_up *cached;
+	struct packet *packet;
 	struct ethhdr *eth = data;
 	struct parsed p;
 
@@ -43,18 +42,19 @@ static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
 		return drop_xdp(DROP_MALFORMED);
 	if (may_steer && steer(ctx, &p))
 		return XDP_REDIRECT;
-	cached = cache_entry_up(ctx, &p, &packet);
-	if (!cached)
+	packet = only_entry(&packet_scratch);
+	if (!packet)
 		return drop_xdp(DROP_NO_ROOM);
-	if (!is_valid(&cached->head, packet.stamp)) {
-		struct up_value *session = identify(ctx, &p, &packet);
+	packet->cache = cache_get_up(ctx, &p, packet);
+	if (packet->cache != CACHE_HIT) {
+		struct up_value *session = identify(ctx, &p, packet);
 
 		if (!session)
-			return packet.control_port ? police(ctx, &p, packet.control_port) : packet.verdict;
-		cached->session = session->path;
-		packet.block = session->block;
+			return packet->control_port ? police(ctx, &p, packet->control_port) : packet->verdict;
+		packet->cached.up.session = session->path;
+		packet->block = session->block;
 	}
-	return accept_packet(ctx, cached, &packet);
+	return accept_packet(ctx, packet);
 }
 
 SEC("xdp")

@@ -8,6 +8,7 @@ pub(crate) mod capture;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod counters;
 pub(crate) mod fence_view;
+pub(crate) mod flow_cache;
 #[expect(unsafe_code, reason = "one system call that no dependency wraps")]
 mod link;
 pub(crate) mod loader;

@@ -16,6 +16,7 @@ pub(crate) mod repair;
 mod route_audit;
 mod routed_core;
 mod routes6;
+mod session_maps;
 mod slots;
 mod steering;
 
@@ -30,7 +31,7 @@ use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::loader::detach_from_non_ports;
 use crate::ebpf::loader::{self, Fences, Maps, Programs};
-use crate::ebpf::map::{ignore_missing, map_error};
+use crate::ebpf::map::map_error;
 use crate::ebpf::nat_networks;
 use crate::ebpf::policing::PolicedLine;
 use crate::ebpf::prefixes;
@@ -108,7 +109,7 @@ impl fmt::Debug for Kernel {
 }
 
 impl Kernel {
-    /// Locks the maps for a change that affects forwarding. The flow cache is invalidated on unlock.
+    /// Locks the maps for a change that affects forwarding. The whole flow cache is invalidated on unlock.
     pub(crate) fn maps_mut(&self) -> MapsGuard<'_> {
         MapsGuard::of(lock(&self.maps))
     }
@@ -283,6 +284,7 @@ impl Kernel {
             Difference::between(&installed, wanted).count(&mut drift);
             nat_networks::change(map, &installed, wanted)?;
         }
+        maps.keep_cache_if(drift.is_none());
         Ok(drift)
     }
 
@@ -420,58 +422,11 @@ impl Kernel {
         Ok(steps)
     }
 
-    /// Fits the token buckets to changed rates. A used burst would otherwise stop all traffic until it is paid for. Call
-    /// it after the maps have been updated.
-    pub(crate) fn limit_buckets(&self, steps: &[Step]) {
-        let now_ns = crate::boottime_now().as_ns();
-        for Step { before, after } in steps {
-            if let (Some(before), Some(after)) = (before, after)
-                && before.entry.limits() != after.entry.limits()
-            {
-                let latest_ns = abi::bucket_depths_ns(&after.entry).map(|depth| now_ns + depth);
-                self.counts.limit_buckets(after.index, latest_ns);
-            }
-        }
-    }
-
     /// Schedules the conntrack cleanup for `steps`. Call it after the maps have been updated.
     pub(crate) fn delete_stale_flows(&self, steps: &[Step]) {
         if self.is_tracked() {
             self.conntrack_cleanup.note(steps);
         }
-    }
-
-    fn remove_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
-        let mut maps = self.maps_mut();
-        prefixes::remove_released(&mut maps, steps)?;
-        for Step { before, after } in steps {
-            let Some(before) = before else { continue };
-            let after = after.as_ref().map(|p| p.entry);
-            let key = abi::up_key(&before.entry);
-            if after.is_none_or(|e| abi::up_key(&e) != key) {
-                ignore_missing(maps.up.remove(&key)).map_err(map_error("sessions_up"))?;
-            }
-            if after.is_none_or(|e| e.address != before.entry.address) {
-                ignore_missing(maps.down.remove(&before.entry.address.octets()))
-                    .map_err(map_error("sessions_down"))?;
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn put_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
-        let fast_ports = lock(&self.fast_ports).clone();
-        for step in steps {
-            let Some(after) = step.after else { continue };
-            let slot = self.slot(after.entry.group)?;
-            let r = abi::records(&after, slot, self.cfg.shapers(), &fast_ports);
-            let mut maps = self.maps_mut();
-            maps.session_slots.store(after.index, slot.into());
-            maps.down.insert(r.down_key, r.down, 0).map_err(map_error("sessions_down"))?;
-            maps.up.insert(r.up_key, r.up, 0).map_err(map_error("sessions_up"))?;
-            prefixes::insert_all(&mut maps, &after.entry)?;
-        }
-        Ok(())
     }
 
     pub(crate) fn is_open(&self, entry: &SessionEntry) -> bool {

@@ -68,7 +68,7 @@ impl Htb {
             Some((interface, trees)) => Self::probe(interface, trees.handle(0), wanted).await?,
             None => Vec::new(),
         };
-        let leaves = Leaves::of(&has, leaf::memory_bytes());
+        let leaves = Leaves::of(&has, crate::sys::memory::total_bytes());
         leaves.log_choice(wanted);
         Ok(Self { leaves, line })
     }

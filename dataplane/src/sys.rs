@@ -1,6 +1,8 @@
 //! Operating system access: system calls, netlink, packet sockets, clocks and external tools.
 
 pub(crate) mod clock;
+pub(crate) mod cpus;
+pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mutex;
 pub(crate) mod netlink;

@@ -7,6 +7,7 @@ use crate::ebpf::abi::{
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
+use crate::ebpf::flow_cache::{self, FlowCache};
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
 use crate::ebpf::shared_array::{Atomics, SharedArray};
@@ -15,6 +16,7 @@ use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
 use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Link;
+use crate::sys::{cpus, memory};
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
@@ -40,11 +42,9 @@ const BPF_FS: &str = "/sys/fs/bpf";
 
 const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress", "core_egress"];
 
-/// Flow cache entries per direction (`bpf/flow_cache.h`): the total, and the minimum and maximum per CPU.
-const FLOWS_MAX: u32 = 1 << 17;
-const FLOWS_PER_CPU: (u32, u32) = (1 << 12, 1 << 16);
-/// Entries in a set of the flow cache, as in `bpf/flow_cache.h`.
-const CACHE_WAYS: u32 = 16;
+/// The sizes of a CPU's route caches, as in `bpf/routes.h`.
+const ROUTES4_BITS: u32 = 14;
+const ROUTES6_BITS: u32 = 12;
 
 static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
 
@@ -88,8 +88,7 @@ pub(crate) struct Maps {
     pub(crate) rule_fields: LpmTrie<MapData, FieldKey, RuleBits>,
     pub(crate) bans: LpmTrie<MapData, [u8; 4], u32>,
     pub(crate) has_bans: Array<MapData, u32>,
-    /// Generation counter. Incrementing it invalidates the flow cache.
-    changes: Array<MapData, u32>,
+    pub(crate) flow_cache: FlowCache,
     /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
     pub(crate) policer: ControlPolicer,
@@ -142,17 +141,18 @@ pub(crate) struct Loaded {
 }
 
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
-    let (cpus, entries) = flow_cache_size();
-    let total_entries = cpus * entries;
+    let sets = flow_cache::sets(memory::total_bytes());
+    let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
+    let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
     let mut ebpf = EbpfLoader::new()
         .default_map_pin_directory(pins)
-        .map_max_entries("flows_up", total_entries)
-        .map_max_entries("flows_down", total_entries)
-        .map_max_entries("sets_up", total_entries / CACHE_WAYS)
-        .map_max_entries("sets_down", total_entries / CACHE_WAYS)
-        .map_max_entries("cpu_queues", cpus)
+        .map_max_entries("cache_entries", 2 * sets * flow_cache::WAYS)
+        .map_max_entries("cache_directory", 2 * sets)
+        .map_max_entries("routes4", present_cpus << ROUTES4_BITS)
+        .map_max_entries("routes6", present_cpus << ROUTES6_BITS)
+        .map_max_entries("cpu_queues", possible_cpus)
         .map_max_entries("flow_table", flows)
-        .override_global("known_places", &entries, true)
+        .override_global("cache_sets", &sets, true)
         .load(OBJECT)
         .map_err(|e| load_error(&e))?;
     for name in [ACCESS_XDP, CORE_XDP] {
@@ -195,7 +195,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         rule_fields: take(&mut ebpf, "rule_fields")?,
         bans: take(&mut ebpf, "bans")?,
         has_bans: take(&mut ebpf, "has_bans")?,
-        changes: take(&mut ebpf, "changes")?,
+        flow_cache: FlowCache::new(take_shared(&mut ebpf, "changes")?),
         unknown: take(&mut ebpf, "unknown_sources")?,
         capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
         policer: ControlPolicer {
@@ -229,14 +229,6 @@ fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {
         frames: take(ebpf, "capture_frames")?,
         missed: take(ebpf, "capture_missed")?,
     })
-}
-
-/// Returns the number of possible CPUs and the flow cache entries per CPU and direction. The cache takes 32 MB on most
-/// hosts.
-fn flow_cache_size() -> (u32, u32) {
-    let cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
-    let cpus = cpus.unwrap_or(1).max(1);
-    (cpus, (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1).next_multiple_of(CACHE_WAYS))
 }
 
 /// Returns a program of the object, converted to its program type.
@@ -370,12 +362,6 @@ impl Programs {
 }
 
 impl Maps {
-    /// Invalidates the flow cache. Entries would otherwise expire within about a second.
-    pub(crate) fn invalidate_flow_cache(&mut self) {
-        let count = self.changes.get(&0, 0).unwrap_or_default();
-        let _ = self.changes.set(0, count.wrapping_add(1), 0);
-    }
-
     /// Returns the packet counts of the fast path, upstream and downstream, and of the relay.
     pub(crate) fn packets(&self) -> [u64; 3] {
         [0, 1, 2].map(|kind| self.fast.get(&kind, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))

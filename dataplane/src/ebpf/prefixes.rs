@@ -5,7 +5,6 @@ use crate::ebpf::loader::Maps;
 use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::session_table::Step;
 use aya::maps::lpm_trie::Key;
 use model::Ipv6Net;
 use std::collections::BTreeMap;
@@ -25,16 +24,12 @@ pub(crate) fn of(entry: &SessionEntry) -> impl Iterator<Item = (Ipv6Net, [u8; 4]
     entry.networks6.iter().map(move |net| (net, address))
 }
 
-/// Removes the prefixes that these steps take away from sessions.
-pub(crate) fn remove_released(maps: &mut Maps, steps: &[Step]) -> Result<(), DataplaneError> {
-    for Step { before, after } in steps {
-        let kept = after.map(|after| after.entry.networks6).unwrap_or_default();
-        let before = before.iter().flat_map(|before| before.entry.networks6.iter());
-        for net in before.filter(|net| !kept.iter().any(|kept| kept == *net)) {
-            remove(maps, net)?;
-        }
-    }
-    Ok(())
+/// Whether the map has an address or prefix of this session in a network of another, whose traffic it thus takes.
+pub(crate) fn is_inside_another(maps: &Maps, entry: &SessionEntry) -> bool {
+    let mut own = entry.networks6.iter().chain([Ipv6Net::host(entry.address.to_ipv6_mapped())]);
+    own.any(|net| {
+        maps.networks6.get(&key(net), 0).is_ok_and(|holder| holder != entry.address.octets())
+    })
 }
 
 /// Writes the prefixes of a session.

@@ -1,5 +1,4 @@
-//! Invalidates the fast path's route cache (`bpf/fast_path.h`) when routes, rules, links or neighbours change. Entries
-//! would otherwise expire within about a second.
+//! Invalidates the fast path's route cache (`bpf/routes.h`) when routes, rules, links or neighbours change.
 
 use crate::error::DataplaneError;
 use crate::sys::monitor::subscribe;

@@ -98,6 +98,7 @@ impl Kernel {
         for (network, scopes, _) in &difference.wrong {
             maps.bans.insert(&trie_key(*network), *scopes, 0).map_err(map_error("bans"))?;
         }
+        maps.keep_cache_if(drift.is_none());
         Ok(drift)
     }
 

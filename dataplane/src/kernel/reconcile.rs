@@ -108,6 +108,7 @@ fn remove_stale(kernel: &Kernel, differences: &Differences) -> Result<(), Datapl
     for key in &down.stale {
         ignore_missing(maps.down.remove(key)).map_err(map_error("sessions_down"))?;
     }
+    maps.keep_cache_if(up.stale.is_empty() && down.stale.is_empty() && networks6.stale.is_empty());
     Ok(())
 }
 
@@ -125,6 +126,7 @@ fn write_wrong(kernel: &Kernel, differences: &Differences) -> Result<(), Datapla
     for (net, address, _) in &networks6.wrong {
         prefixes::insert(&mut maps, *net, *address)?;
     }
+    maps.keep_cache_if(up.wrong.is_empty() && down.wrong.is_empty() && networks6.wrong.is_empty());
     Ok(())
 }
 

@@ -7,27 +7,13 @@ use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use tracing::{info, warn};
 
-/// The administrator's mask of CPUs that handle interrupts.
-const IRQ_AFFINITY: &str = "/proc/irq/default_smp_affinity";
-
-/// Returns the CPUs of a hexadecimal mask.
-fn cpus_of(mask: &str) -> Vec<u32> {
-    let digits = (0..).step_by(4).zip(mask.chars().rev().filter_map(|c| c.to_digit(16)));
-    let set = |(first, digit): (u32, u32)| {
-        (0..4).filter(move |bit| digit >> bit & 1 == 1).map(move |bit| first + bit)
-    };
-    digits.flat_map(set).collect()
-}
-
 impl Dataplane {
     /// Spreads sessions across the online CPUs that may handle interrupts, if an access port is a NIC. Virtual devices
     /// have no receive queue to overload.
     pub fn steer_if_needed(&self) {
         let Inner::Kernel(kernel) = &self.inner else { return };
         let has_nic = lock(&kernel.devices).ingress.values().any(|i| driver_of(&i.name).is_some());
-        let allowed = std::fs::read_to_string(IRQ_AFFINITY).map(|mask| cpus_of(&mask)).ok();
-        let mut cpus = aya::util::online_cpus().unwrap_or_default();
-        cpus.retain(|cpu| allowed.as_ref().is_none_or(|allowed| allowed.contains(cpu)));
+        let cpus = crate::sys::cpus::for_interrupts();
         if has_nic
             && cpus.len() > 1
             && let Err(error) = self.steer(&cpus)
@@ -64,16 +50,5 @@ impl Dataplane {
         let Inner::Kernel(kernel) = &self.inner else { return None };
         let programs = lock(&kernel.programs);
         programs.attached.modes().find(|(name, _)| *name == interface).map(|(_, how)| how)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_mask_is_read_from_its_last_digit() {
-        assert_eq!(cpus_of("3\n"), [0, 1]);
-        assert_eq!(cpus_of("01,0000001e"), [1, 2, 3, 4, 32]);
     }
 }

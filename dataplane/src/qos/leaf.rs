@@ -111,11 +111,6 @@ impl Leaves {
     }
 }
 
-/// Returns the host's total RAM.
-pub(crate) fn memory_bytes() -> u64 {
-    nix::sys::sysinfo::sysinfo().map_or(0, |machine| machine.ram_total())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
