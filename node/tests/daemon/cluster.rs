@@ -2,6 +2,7 @@
 
 mod aaa;
 mod acme;
+mod bootstrap;
 mod ca;
 mod config;
 mod events;

@@ -72,8 +72,16 @@ pub async fn init_cluster(
 ) -> ApiResult<InitResponse> {
     let plan = request.plan().map_err(|errors| ApiError::Invalid { errors })?;
     clock::check(&api.process.config.data_dir)?;
-    let created = api.membership.init(plan).await.map_err(host_error)?;
+    let created = uninterrupted(async move { api.membership.init(plan).await }).await?;
     Ok(Enveloped(created, Meta::default()))
+}
+
+/// Runs a change of this node's membership to its end, even if the client disconnects or the request times out. Half of
+/// it would leave a node with a store and an identity, but no running member.
+pub(super) async fn uninterrupted<T: Send + 'static>(
+    change: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::spawn(change).await.map_err(internal)?.map_err(host_error)
 }
 
 /// Create a join token
@@ -136,7 +144,7 @@ pub async fn join_cluster(
 ) -> ApiResult<JoinResponse> {
     let ticket = JoinTicket::decode(request.token.expose())
         .map_err(|e| ApiError::invalid("token", e.to_string()))?;
-    let joined = api.membership.join(ticket).await.map_err(host_error)?;
+    let joined = uninterrupted(async move { api.membership.join(ticket).await }).await?;
     Ok(Enveloped(joined, Meta::default()))
 }
 

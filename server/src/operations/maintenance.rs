@@ -1,5 +1,6 @@
 //! Cluster maintenance: drain, promotion, leadership transfer, backup and recovery.
 
+use super::cluster::uninterrupted;
 use crate::http::extract::{ApiResult, Body, Enveloped, OptionalBody, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::operations::{
@@ -16,7 +17,6 @@ use gateway::clock;
 use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
-use management::errors::host_error;
 use management::service::Api;
 use management::switchover::{STATUS_TIMEOUT, check_dispensable};
 use model::{Node, NodeId, NodeRole, Secret};
@@ -235,7 +235,8 @@ pub async fn restore_cluster(
     })?);
     let data = body.into_data_stream().map_err(std::io::Error::other).boxed();
     clock::check(&api.process.config.data_dir)?;
-    let created = api.membership.restore(data, &key, query.force).await.map_err(host_error)?;
+    let created =
+        uninterrupted(async move { api.membership.restore(data, &key, query.force).await }).await?;
     Ok(Enveloped(created, Meta::default()))
 }
 
@@ -281,7 +282,8 @@ pub async fn rejoin_cluster(
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<RejoinRequest>,
 ) -> ApiResult<JoinResponse> {
-    let joined = api.membership.rejoin(request.token.as_ref()).await.map_err(host_error)?;
+    let joined =
+        uninterrupted(async move { api.membership.rejoin(request.token.as_ref()).await }).await?;
     Ok(Enveloped(joined, Meta::default()))
 }
 
