@@ -22,6 +22,7 @@ mod simulated;
 mod sys;
 
 pub use config::core::{Core, Relay, RoutedGroups};
+pub use config::limit::Limit;
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
     AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, NasAddress, Networks6, PoolRoute,

@@ -63,13 +63,11 @@ impl Class {
             // The kernel keeps bytes per second.
             (bps / 8).max(1) * 8
         });
-        // `tc` takes the bucket's size in 32 bits.
-        let depth_ds_max = u64::from(u32::MAX) / (rate_bps / 80).max(1);
         Self {
             rate_bps,
             ceil_bps,
             depth_ds: if ceil_bps > rate_bps {
-                (limit.credit_ns() / DECISECOND_NS).min(depth_ds_max).max(1)
+                (limit.queue_credit_ns() / DECISECOND_NS).max(1)
             } else {
                 0
             },

@@ -5,6 +5,7 @@ use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
 use api::types::config::path;
 use api::types::{Configuration, FieldError};
+use dataplane::Limit;
 use model::{GroupService, Pool, Session};
 use raft_store::{Command, State};
 use std::collections::BTreeMap;
@@ -22,17 +23,49 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
                 warnings.extend(plan_warnings(state, &after));
                 warnings.extend(default_pool_warnings(state, &after));
             }
-            warnings.extend(secret_warnings(state, &compiled.config));
+            warnings.extend(new_warnings(state, &compiled.config));
             (warnings, Vec::new())
         }
         Err(errors) => (Vec::new(), errors),
     }
 }
 
-/// Returns the warnings about short RADIUS secrets that the running configuration does not have.
-pub(super) fn secret_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
-    let known = gateway::settings::running(state).config.radius.warnings();
-    config.radius.warnings().into_iter().filter(|warning| !known.contains(warning)).collect()
+/// Returns the warnings about short RADIUS secrets and reduced bursts that the running configuration does not have.
+pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
+    let all = |config: &Configuration| [config.radius.warnings(), burst_warnings(config)].concat();
+    let known = all(&gateway::settings::running(state).config);
+    all(config).into_iter().filter(|warning| !known.contains(warning)).collect()
+}
+
+/// Names the bursts that are lower or shorter than configured.
+pub(super) fn burst_warnings(config: &Configuration) -> Vec<FieldError> {
+    let mut warnings = Vec::new();
+    for (name, plan) in &config.plans {
+        let Some(burst) = &plan.burst else { continue };
+        let bps = |rate: &Option<String>| model::parse_rate(rate.as_deref()?).ok();
+        let directions = [
+            ("rate_down", &plan.rate_down, &burst.rate_down),
+            ("rate_up", &plan.rate_up, &burst.rate_up),
+        ];
+        for (key, rate, peak) in directions {
+            let Some((rate_bps, peak_bps)) = bps(rate).zip(bps(peak)) else { continue };
+            let limit = Limit::new(rate_bps, peak_bps, u32::from(burst.seconds) * 1000);
+            let lower = (rate_bps > 0 && limit.peak_bps() < peak_bps).then(|| {
+                format!("is limited to 255 times the plan's rate: {} bit/s", limit.peak_bps())
+            });
+            let shorter = limit.shortened_by_queue().map(|lasts| {
+                format!(
+                    "lasts {} s instead of {} on nodes with the shaper htb or cake",
+                    lasts.as_secs(),
+                    burst.seconds
+                )
+            });
+            let place = || path(&["plans", name, "burst", key]);
+            warnings
+                .extend(lower.into_iter().chain(shorter).map(|why| FieldError::new(place(), why)));
+        }
+    }
+    warnings
 }
 
 /// Says whose rate or access changes at once, and which customers a new plan applies to.

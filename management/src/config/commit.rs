@@ -291,7 +291,7 @@ impl ConfigStore {
         let unchecked = unchecked?;
         // A missing daemon must not block a rollback.
         let mut warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
-        warnings.extend(super::affected::secret_warnings(state, &compiled.config));
+        warnings.extend(super::affected::new_warnings(state, &compiled.config));
         let Compiled { config, commands, .. } = compiled;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);

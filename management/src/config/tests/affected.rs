@@ -65,3 +65,16 @@ fn warnings_count_the_sessions_that_keep_old_pool_settings() {
         "applied at the next renewal"
     );
 }
+
+#[test]
+fn a_burst_that_cannot_be_kept_gets_a_warning() {
+    let warnings = |rate: &str, peak: &str, seconds: u8| {
+        let burst = serde_json::json!({ "rate_down": peak, "seconds": seconds });
+        let plans = serde_json::json!({ "plans": { "p": { "rate_down": rate, "burst": burst } } });
+        let all = crate::config::affected::burst_warnings(&serde_json::from_value(plans).unwrap());
+        all.iter().map(|warning| format!("{warning:?}")).collect::<Vec<_>>().join("\n")
+    };
+    assert_eq!(warnings("1M", "20M", 10), "");
+    assert!(warnings("1M", "20M", 60).contains("lasts 14 s instead of 60"));
+    assert!(warnings("128k", "100M", 1).contains("32640000 bit/s"));
+}
