@@ -1,4 +1,4 @@
-//! Compiles the eBPF programs with clang and leaves the object in `OUT_DIR`.
+//! Compiles the eBPF programs with clang and leaves the objects in `OUT_DIR`.
 
 use std::env;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ const PACKAGES: &str = "the Debian packages clang, libbpf-dev and linux-libc-dev
 fn main() -> ExitCode {
     println!("cargo::rerun-if-changed=bpf");
     println!("cargo::rerun-if-env-changed=CLANG");
-    match compile() {
+    match ["tandem", "trace"].into_iter().try_for_each(compile) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             println!("cargo::error=eBPF programs: {why}; {PACKAGES}");
@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn compile() -> Result<(), String> {
+fn compile(name: &str) -> Result<(), String> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     let arch = env::var("CARGO_CFG_TARGET_ARCH").map_err(|e| e.to_string())?;
     let clang = env::var("CLANG").unwrap_or_else(|_| "clang".to_owned());
@@ -34,8 +34,8 @@ fn compile() -> Result<(), String> {
                 + &env::var("CARGO_MANIFEST_DIR").unwrap_or_default()
                 + "=.",
         )
-        .args(["-c", "bpf/tandem.bpf.c", "-o"])
-        .arg(out.join("tandem.bpf.o"))
+        .args(["-c", &format!("bpf/{name}.bpf.c"), "-o"])
+        .arg(out.join(format!("{name}.bpf.o")))
         .output()
         .map_err(|e| format!("cannot run {clang}: {e}"))?;
     if ran.status.success() {

@@ -178,16 +178,48 @@ static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
 }
 
-/* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
-static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet)
+/* Forwards a decapsulated packet or passes it to the stack, and bills it unless it goes to its session's queue. */
+static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, struct counters *counters, bool is_steered)
 {
 	struct cached_up *cached = &packet->cached.up;
-	struct up_path *session = &cached->session;
+	bool is_ipv6 = packet->type == ETH_P_IPV6;
+	struct core *core = settings();
+	int verdict = XDP_PASS;
+	struct ethhdr *eth;
+	__u32 mark;
+
+	if (core && (core->flags & FAST) && !(cached->session.flags & F_NO_FAST_PATH))
+		verdict = resolve_up(ctx, packet);
+	if (verdict == XDP_DROP)
+		return verdict;
+	mark = mark_of(&cached->session);
+	if (is_billed_later(cached->session.flags)) {
+		/* Only packets for the core pass the queue. */
+		if (verdict == XDP_PASS) {
+			cached->rewrite.destination = 0;
+			route_up(ctx, cached, is_ipv6);
+		}
+		if (cached->hop.mtu)
+			mark |= MARK_UNBILLED;
+	}
+	if (!(mark & MARK_UNBILLED))
+		count_packet(&counters->up, packet->bytes);
+	if (core && verdict == XDP_REDIRECT)
+		return forward_up(ctx, cached, is_ipv6, core, mark, is_steered);
+	eth = (void *)(long)ctx->data;
+	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
+		return drop_xdp(DROP_MALFORMED);
+	return hand_off(eth, HANDOFF_STACK, mark);
+}
+
+/* Polices, decapsulates and forwards a packet that passed anti-spoofing. */
+static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet, bool is_steered)
+{
+	struct up_path *session = &packet->cached.up.session;
 	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
 	__u8 vmac[ETH_ALEN] __attribute__((aligned(2)));
 	struct ethhdr *eth = (void *)(long)ctx->data;
 	__u64 now = packet->now;
-	struct core *core = settings();
 	int result;
 
 	if (!fence_open_at(session->slot, now))
@@ -211,17 +243,7 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 	eth->h_proto = bpf_htons(packet->type);
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
-	if (core && (core->flags & FAST) && !(session->flags & F_NO_FAST_PATH)) {
-		result = resolve_up(ctx, packet);
-		if (result == XDP_REDIRECT)
-			return forward_up(ctx, cached, packet->type == ETH_P_IPV6, core);
-		if (result != XDP_PASS)
-			return result;
-	}
-	eth = (void *)(long)ctx->data;
-	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
-		return drop_xdp(DROP_MALFORMED);
-	return hand_off(eth, HANDOFF_STACK, mark_of(session));
+	return send_up(ctx, packet, counters, is_steered);
 }
 
 /* Finds the session of a packet. */
@@ -316,6 +338,12 @@ static __always_inline bool find_port(__u32 ifindex, __u32 vlan, struct port *po
 	return port->port;
 }
 
+/* Whether a frame of several buffers holds the whole packet. */
+static __always_inline bool fits_frame(struct xdp_md *ctx, const struct packet *packet)
+{
+	return sizeof(struct ethhdr) + packet->strip + packet->bytes <= bpf_xdp_get_buff_len(ctx);
+}
+
 /* Validates a frame and returns its session, or NULL with packet->verdict set. */
 static __noinline struct up_value *identify(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
 {
@@ -396,7 +424,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		return set_verdict(packet, drop_xdp(DROP_NOT_IPV4));
 	}
 
-	if (packet->bytes > max_len || (void *)ip + packet->bytes > end)
+	if (packet->bytes > max_len || (packet->bytes > end - (void *)ip && !fits_frame(ctx, packet)))
 		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 	if (!same_mac(eth->h_dest, group->vmac))
 		return set_verdict(packet, drop_xdp(DROP_OTHER_MAC));

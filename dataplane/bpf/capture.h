@@ -127,39 +127,38 @@ __noinline int capture_submit(void)
 	return 0;
 }
 
-/* Copies by hand, because bpf_xdp_load_bytes() needs Linux 5.18. */
+/* The verifier of Linux 6.1 learns nothing from `bytes != 0`, so one comparison of this checks both bounds. */
+static __always_inline __u64 last_byte(__u64 bytes)
+{
+	__u64 last = bytes - 1;
+
+	asm volatile("" : "+r"(last));
+	return last;
+}
+
 static __noinline int capture_xdp(struct xdp_md *ctx, bool is_sent)
 {
 	__u8 *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	struct captured *c = only_entry(&capture_scratch);
-	__u32 snap_bytes, i;
+	__u64 bytes, last;
 
 	if (!c)
 		return 0;
 	c->is_sent = is_sent;
-	c->frame_bytes = end - data;
+	c->frame_bytes = bpf_xdp_get_buff_len(ctx);
 	if (data + CAPTURE_HEAD_BYTES <= end)
 		__builtin_memcpy(c->frame, __builtin_assume_aligned(data, 2), CAPTURE_HEAD_BYTES);
 	else if (data + sizeof(struct ethhdr) <= end)
 		__builtin_memcpy(c->frame, __builtin_assume_aligned(data, 2), sizeof(struct ethhdr));
 	else
 		return 0;
-	snap_bytes = capture_wanted();
-	if (!snap_bytes)
+	bytes = capture_wanted();
+	if (bytes > c->frame_bytes)
+		bytes = c->frame_bytes;
+	last = last_byte(bytes);
+	if (last >= CAPTURE_BYTES_MAX || bpf_xdp_load_bytes(ctx, 0, c->frame, last + 1))
 		return 0;
-	c->kept_bytes = c->frame_bytes < snap_bytes ? c->frame_bytes : snap_bytes;
-	/* A global function may have moved the packet, as far as the verifier knows. */
-	data = (void *)(long)*(volatile __u32 *)&ctx->data;
-	end = (void *)(long)*(volatile __u32 *)&ctx->data_end;
-#pragma clang loop unroll(disable)
-	for (i = 0; i < CAPTURE_BYTES_MAX; i++) {
-		__u8 *at = data + i;
-
-		asm volatile("" : "+r"(at));
-		if (at + 1 > end)
-			break;
-		c->frame[i] = *at;
-	}
+	c->kept_bytes = bytes;
 	return capture_submit();
 }
 
@@ -176,9 +175,7 @@ static __noinline int capture_skb(struct __sk_buff *skb)
 	bytes = capture_wanted();
 	if (bytes > skb->len)
 		bytes = skb->len;
-	/* The verifier of Linux 6.1 learns nothing from `bytes != 0`, so one comparison checks both bounds. */
-	last = bytes - 1;
-	asm volatile("" : "+r"(last));
+	last = last_byte(bytes);
 	if (last >= CAPTURE_BYTES_MAX || bpf_skb_load_bytes(skb, 0, c->frame, last + 1))
 		return 0;
 	c->kept_bytes = bytes;

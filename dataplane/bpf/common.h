@@ -45,6 +45,7 @@
 #define MAC_GROUP_BIT 0x01
 #define HANDOFF_STACK bpf_htons(0x5554) /* to be routed by the IP stack */
 #define HANDOFF_QUEUE bpf_htons(0x5551) /* routed already; to be queued on an access port */
+#define HANDOFF_DROP bpf_htons(0x5544)	/* counted as dropped; see steering.h */
 #define HANDOFF_CORE 0x5560		/* likewise on a core port, whose number is added; in host order */
 
 struct handoff {
@@ -83,6 +84,20 @@ struct core {
 	__u32 devices[CORE_PORTS_MAX]; /* ifindex of each core port, then zeros */
 	__u32 flags;
 	__u32 flows_max;
+};
+
+/* flags of struct runtime */
+#define XDP_ATTACHED 0x01    /* every frame of an access port should pass access_xdp */
+#define ACCESS_NATIVE 0x02   /* no access port is in generic mode */
+#define CORE_NATIVE 0x04     /* no core port is */
+#define BILLS_ON_XMIT 0x08   /* trace.bpf.c counts the packets that leave a session's queue */
+
+/* What this process has found out about the ports. All zeros is safe, but slow. */
+struct runtime {
+	__u32 flags;
+	/* CPUs from this number on must not redirect, since the driver has no transmit queue for them. */
+	__u16 cpus_to_core;
+	__u16 cpus_to_access;
 };
 
 /* An access port and the group that it belongs to. */
@@ -269,6 +284,13 @@ struct {
 	__type(value, struct core);
 } core_device SEC(".maps");
 
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct runtime);
+} runtime SEC(".maps");
+
 /* Interface index -> access port. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
@@ -319,6 +341,13 @@ static __always_inline bool is_set(__u32 flag)
 	struct core *core = settings();
 
 	return core && (core->flags & flag);
+}
+
+static __always_inline bool has_runtime(__u32 flag)
+{
+	struct runtime *now = only_entry(&runtime);
+
+	return now && (now->flags & flag);
 }
 
 static __always_inline __u32 now_tick(void)

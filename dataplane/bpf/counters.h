@@ -49,7 +49,18 @@ enum drop_reason {
 	DROP_NO_PORT,
 	DROP_CLUSTER_PORT,
 	DROP_FLOW_LIMIT,
-	DROP_REASONS,
+	DROP_UNPROCESSED,
+	DROP_CPU_QUEUE_FULL,
+	DROP_REDIRECT_FAILED,
+	DROP_TX_RING_FULL,
+	DROP_TX_QUEUE_FULL,
+	DROP_SHAPED,
+	DROP_FIREWALL,
+	DROP_NO_ROUTE,
+	DROP_NO_NEIGHBOUR,
+	DROP_TOO_BIG,
+	DROP_IP_HEADER,
+	DROP_IP_STACK,
 };
 
 /* The first reasons are in `drop_counts`, whose size is fixed by the map that earlier releases pinned. */
@@ -106,6 +117,13 @@ static __always_inline void count_drops(__u32 reason, __u64 frames)
 static __always_inline void count_drop(__u32 reason)
 {
 	count_drops(reason, 1);
+}
+
+/* Bills a packet. */
+static __always_inline void count_packet(struct direction *d, __u64 bytes)
+{
+	__sync_fetch_and_add(&d->packets, 1);
+	__sync_fetch_and_add(&d->bytes, bytes);
 }
 
 #endif

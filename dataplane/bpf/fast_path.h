@@ -77,6 +77,15 @@ static __always_inline int hand_off(struct ethhdr *eth, __be16 step, __u32 value
 	return XDP_PASS;
 }
 
+/* Whether this CPU may redirect a frame. `is_steered` says that it came through a CPUMAP (steering.h). */
+static __always_inline bool may_redirect(bool is_up, bool is_steered)
+{
+	struct runtime *now = only_entry(&runtime);
+
+	return now && (!is_steered || (now->flags & (is_up ? ACCESS_NATIVE : CORE_NATIVE))) &&
+	       bpf_get_smp_processor_id() < (is_up ? now->cpus_to_core : now->cpus_to_access);
+}
+
 /* Returns the mark for a session's upstream packets. */
 static __always_inline __u32 mark_of(const struct up_path *session)
 {
@@ -233,10 +242,11 @@ static __always_inline bool rewrite_packet(struct xdp_md *ctx, bool is_ipv6, con
 }
 
 /*
- * Sends a packet to the core by its cache entry. If its session has a queue, or the driver takes no redirected frames,
- * access_ingress passes it on.
+ * Sends a packet to the core by its cache entry. If its session has a queue, or it cannot be redirected, access_ingress
+ * passes it on with this mark.
  */
-static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6, struct core *core)
+static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6, struct core *core,
+				      __u32 mark, bool is_steered)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
 
@@ -245,8 +255,8 @@ static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cach
 	copy_mac(eth->h_source, eth->h_dest); /* the virtual MAC */
 	copy_mac(eth->h_dest, cached->hop.mac);
 	count_fast(FAST_UP);
-	if (!(cached->session.flags & F_REDIRECT))
-		return hand_off(eth, bpf_htons(HANDOFF_CORE + cached->hop.port), mark_of(&cached->session));
+	if (!(cached->session.flags & F_REDIRECT) || !may_redirect(true, is_steered))
+		return hand_off(eth, bpf_htons(HANDOFF_CORE + cached->hop.port), mark);
 	return bpf_redirect(core->devices[cached->hop.port % CORE_PORTS_MAX], 0);
 }
 
@@ -365,10 +375,10 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 
 /*
  * Sends a packet to its subscriber by its cache entry, after the checks of access_egress. If its session has a queue, or
- * the driver takes no redirected frames, that program gets it from core_ingress.
+ * it cannot be redirected, that program gets it from core_ingress.
  */
 static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *cached, bool is_ipv6, __u32 bytes,
-					__u64 now)
+					__u64 now, bool is_steered)
 {
 	struct down_path *session = &cached->session;
 	struct group *group = group_at(session->slot);
@@ -380,7 +390,7 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 	if (!group || (void *)(eth + 1) > (void *)(long)ctx->data_end || !same_mac(eth->h_dest, group->vmac) ||
 	    bytes > session->mtu)
 		return XDP_PASS;
-	if (!session->device) {
+	if (!session->device || !may_redirect(false, is_steered)) {
 		if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 			return drop_xdp(DROP_MALFORMED);
 		count_fast(FAST_DOWN);
@@ -403,12 +413,13 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 	    !put_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, session, group,
 		       bpf_htons(is_ipv6 ? ETH_P_IPV6 : ETH_P_IP), bytes))
 		return drop_xdp(DROP_NO_ROOM);
+	count_packet(&counters->down, bytes);
 	count_fast(FAST_DOWN);
 	return bpf_redirect(session->device, 0);
 }
 
 /* Handles a frame from the core that is addressed to a virtual MAC. */
-static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6)
+static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_steered)
 {
 	struct packet *packet = only_entry(&packet_scratch);
 	void *end = (void *)(long)ctx->data_end, *ip = ip_header(ctx);
@@ -436,7 +447,7 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6)
 			return verdict;
 		cache_packet(packet, false);
 	}
-	return forward_down(ctx, &packet->cached.down, is_ipv6, bytes, packet->now);
+	return forward_down(ctx, &packet->cached.down, is_ipv6, bytes, packet->now, is_steered);
 }
 
 #endif

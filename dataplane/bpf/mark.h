@@ -4,11 +4,12 @@
 #define TANDEM_MARK_H
 
 /*
- * skb->mark of a packet from a subscriber: 01 unused:6 flags:7 index:17. The two top bits distinguish our marks from
+ * skb->mark of a packet from a subscriber: 01 unused:5 flags:8 index:17. The two top bits distinguish our marks from
  * those of other software. Index 0 stands for the VPN endpoint.
  */
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
+#define MARK_UNBILLED 0x01000000u   /* to be billed when it leaves its session's queue */
 #define MARK_CLASS 0x00800000u
 #define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
 #define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */
@@ -29,5 +30,12 @@
 #define MARK_FRAGMENT MARK_SIGN_FLOW
 /* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */
 #define MARK_REJECT 0xc0000000u
+
+/*
+ * Signature of a subscriber's packet that has passed all checks and waits in a port's qdisc. The mark has the session
+ * index, and may have MARK_CLASS, MARK_UNBILLED and MARK_DOWN. skb->tc_index has the length of the IP packet.
+ */
+#define MARK_LEAVING 0xe0000000u
+#define MARK_DOWN 0x02000000u
 
 #endif

@@ -6,56 +6,78 @@
 #include "common.h"
 
 #define PEAK_BURST_NS 100000000ull
+/* Marks begin when less than this is left in a bucket. */
+#define MARK_BELOW_NS 30000000
+/* While a bucket drains more slowly than at 1/2^n of its rate, packets go on being marked. */
+#define MARK_DECAY_SHIFT 4
 
 /* Results of the policer. METER_CONGESTED passes the packet, marked if its sender supports ECN (RFC 3168). */
 enum { METER_PASS, METER_CONGESTED, METER_DROP };
 
+/* The rarely used state of one direction of a session. */
+struct policer {
+	__u64 peak_tat_ns; /* the second bucket of a session with a burst */
+	__u64 marked;	   /* the backlog at the last mark, plus a fraction of the time */
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 2 * SESSIONS_MAX);
+	__type(key, __u32);
+	__type(value, struct policer);
+} policers SEC(".maps");
+
 /*
- * Generic cell rate algorithm (ITU-T I.371). The bucket is one word, so compare-and-swap replaces locking. Marking
- * begins when the backlog exceeds mark_ns, so that a sender can slow down before it loses a packet.
+ * Generic cell rate algorithm (ITU-T I.371). The bucket is one word, so compare-and-swap replaces locking. Returns the
+ * time that is left of the bucket's depth, which is negative if the packet exceeds the rate.
  */
-static __always_inline int police_rate(__u64 *tat_ns, __u64 bytes, __u64 rate_bps, __u64 burst_ns, __u64 mark_ns,
-				       __u64 now)
+static __always_inline __s64 police_rate(__u64 *tat_ns, __u64 bytes, __u64 rate_bps, __u64 burst_ns, __u64 now)
 {
 	__u64 cost_ns;
 
 	if (!rate_bps)
-		return METER_PASS;
+		return burst_ns;
 	cost_ns = bytes * 8 * 1000000000ull / rate_bps;
 	/* Retry on contention. After the last attempt the packet passes uncharged. */
 	for (int i = 0; i < 4; i++) {
 		__u64 old = *(volatile __u64 *)tat_ns;
 		__u64 from = old > now ? old : now;
 
-		if (from - now > burst_ns)
-			return METER_DROP;
-		if (__sync_val_compare_and_swap(tat_ns, old, from + cost_ns) == old)
-			return from - now > mark_ns ? METER_CONGESTED : METER_PASS;
+		if (from - now > burst_ns || __sync_val_compare_and_swap(tat_ns, old, from + cost_ns) == old)
+			return burst_ns - (from - now);
 	}
-	return METER_PASS;
+	return burst_ns;
 }
 
-/* The second bucket of sessions with a burst, two for each session. */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 2 * SESSIONS_MAX);
-	__type(key, __u32);
-	__type(value, __u64);
-} peak_buckets SEC(".maps");
-
-/* Polices the peak rate of a burst. */
-__noinline int police_peak(__u32 bucket, __u64 bytes, __u64 peak_bps, __u64 now)
+/* Polices the peak rate of a burst, like police_rate(). */
+__noinline int police_peak(__u32 at, __u64 bytes, __u64 peak_bps, __u64 now)
 {
-	__u64 *tat_ns = bpf_map_lookup_elem(&peak_buckets, &bucket);
+	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
+	__s64 left_ns = policer ? police_rate(&policer->peak_tat_ns, bytes, peak_bps, PEAK_BURST_NS, now) : 0;
 
-	return tat_ns ? police_rate(tat_ns, bytes, peak_bps, PEAK_BURST_NS, PEAK_BURST_NS / 2, now) : METER_PASS;
+	return left_ns < 0 ? -1 : left_ns;
+}
+
+/*
+ * Whether to mark a packet that leaves so little in a bucket. Only a packet that empties it further is marked, so marks
+ * end as soon as the sender slows down, as drops would. Otherwise it would slow down again in each round trip.
+ */
+__noinline int is_mark_due(__u32 at, __u64 left_ns, __u64 now)
+{
+	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
+	__u64 level = MARK_BELOW_NS - left_ns + (now >> MARK_DECAY_SHIFT);
+
+	if (!policer || level <= policer->marked)
+		return false;
+	policer->marked = level;
+	return true;
 }
 
 /* The limits of one direction of a session. */
 struct limits {
 	__u64 rate_bps;
 	__u64 burst_ns;
-	__u32 bucket;
+	__u32 policer;
 	__u16 peak;
 	__u8 flags;
 };
@@ -64,28 +86,33 @@ struct limits {
 #define limits_of(path, is_down) \
 	((struct limits){ (path)->rate_bps, (path)->burst_ns, (path)->index * 2 + (is_down), (path)->peak, (path)->flags })
 
-/* Polices and counts a packet. With a burst, the first bucket is deep and marks only near its end. */
+/* Polices a packet, and counts it if it is dropped. */
 static __always_inline int meter(struct direction *d, struct limits limits, __u64 bytes, __u64 now)
 {
-	int result = METER_PASS, peak = METER_PASS;
+	__s64 left_ns, peak_left_ns;
 
-	if (limits.flags & F_POLICE) {
-		result = police_rate(&d->tat_ns, bytes, limits.rate_bps, limits.burst_ns,
-				     limits.burst_ns - (limits.burst_ns >> (limits.peak ? 5 : 1)), now);
-		if (limits.peak && result != METER_DROP)
-			peak = police_peak(limits.bucket, bytes, limits.rate_bps * limits.peak >> 8, now);
+	if (!(limits.flags & F_POLICE) || !limits.rate_bps)
+		return METER_PASS;
+	left_ns = police_rate(&d->tat_ns, bytes, limits.rate_bps, limits.burst_ns, now);
+	if (limits.peak && left_ns >= 0) {
+		peak_left_ns = police_peak(limits.policer, bytes, limits.rate_bps * limits.peak >> 8, now);
 		/* A packet above the peak rate must not use up the burst. */
-		if (peak == METER_DROP && limits.rate_bps)
+		if (peak_left_ns < 0)
 			__sync_fetch_and_add(&d->tat_ns, -(bytes * 8 * 1000000000ull / limits.rate_bps));
-		result = peak > result ? peak : result;
+		if (peak_left_ns < left_ns)
+			left_ns = peak_left_ns;
 	}
-	if (result == METER_DROP) {
+	if (left_ns < 0) {
 		__sync_fetch_and_add(&d->dropped, 1);
-		return result;
+		return METER_DROP;
 	}
-	__sync_fetch_and_add(&d->packets, 1);
-	__sync_fetch_and_add(&d->bytes, bytes);
-	return result;
+	return left_ns < MARK_BELOW_NS && is_mark_due(limits.policer, left_ns, now) ? METER_CONGESTED : METER_PASS;
+}
+
+/* Whether a session's packets are billed when they leave its queue, rather than when they are accepted. */
+static __always_inline bool is_billed_later(__u8 flags)
+{
+	return (flags & F_CLASS) && has_runtime(BILLS_ON_XMIT);
 }
 
 #endif

@@ -34,4 +34,32 @@ static __always_inline void set_class(struct __sk_buff *skb, __u32 device, __u32
 	skb->queue_mapping = tree + 1;
 }
 
+/* Returns the length of the IP packet after a plain Ethernet header, without the frame's padding. */
+static __always_inline __u32 ip_bytes(struct __sk_buff *skb)
+{
+	__u32 bytes = skb->len - ETH_HLEN, stated;
+	__be16 words[3];
+
+	if (skb->gso_size || bpf_skb_load_bytes(skb, ETH_HLEN, words, sizeof(words)))
+		return bytes;
+	stated = bpf_ntohs(words[0]) >> 12 == 6 ? sizeof(struct ipv6hdr) + bpf_ntohs(words[2]) : bpf_ntohs(words[1]);
+	return stated < bytes ? stated : bytes;
+}
+
+/* Passes a subscriber's packet to the qdisc of `device`. `mark` has its session index and the flags of MARK_LEAVING. */
+static __always_inline void enqueue(struct __sk_buff *skb, __u32 device, __u32 mark, __u32 bytes)
+{
+	set_class(skb, device, mark & MARK_CLASS ? mark & MARK_INDEX_MASK : 0);
+	skb->mark = MARK_LEAVING | mark;
+	/* When a program returns TC_ACT_OK, the hook overwrites tc_index with tc_classid. */
+	skb->tc_index = skb->tc_classid = bytes;
+}
+
+/* Passes a frame from a virtual MAC while its fence is open. Another program may have called enqueue() for it. */
+static __always_inline int pass_fenced(struct __sk_buff *skb, __u32 slot)
+{
+	skb->tc_classid = skb->tc_index;
+	return fence_open(slot) ? TC_ACT_OK : drop_tc(DROP_FENCE_SHUT);
+}
+
 #endif

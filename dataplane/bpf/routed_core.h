@@ -100,7 +100,7 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 	*ip = (struct iphdr){
 		.version = 4,
 		.ihl = 5,
-		.tot_len = bpf_htons(end - (void *)ip),
+		.tot_len = bpf_htons(bpf_xdp_get_buff_len(ctx) - sizeof(*eth)),
 		.frag_off = bpf_htons(IP_DONT_FRAGMENT),
 		.ttl = RELAY_TTL,
 		.protocol = protocol,
@@ -146,9 +146,8 @@ static __always_inline __u32 receiving_slot(struct xdp_md *ctx)
 }
 
 /* Returns XDP_PASS if the frame stays on this node. */
-static __noinline int from_routed_core(struct xdp_md *ctx)
+static __noinline int from_routed_core(struct xdp_md *ctx, __u32 is_relayed)
 {
-	bool is_relayed = end_relay(ctx);
 	__u32 slot = receiving_slot(ctx);
 	struct group *group = group_at(slot);
 	struct ethhdr *eth;

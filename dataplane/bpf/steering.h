@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * Spreads subscribers' frames across CPUs. A NIC picks the receive queue by IP addresses, and finds none behind a PPPoE
- * header or, usually, a second VLAN tag. Without this, one CPU would handle all of those frames.
+ * header or, usually, a second VLAN tag. Packets relayed by another node all have the same addresses. Without this, one
+ * CPU would handle all of those frames.
  */
 #ifndef TANDEM_STEERING_H
 #define TANDEM_STEERING_H
@@ -18,34 +19,69 @@ struct {
 	__type(value, __u32);
 } steering SEC(".maps");
 
-/* A queue for each CPU, from which a kernel thread feeds access_steered. The loader sets the size. */
+/* A queue for each CPU, from which a kernel thread feeds access_steered, or core_steered. The loader sets the size. */
 struct {
 	__uint(type, BPF_MAP_TYPE_CPUMAP);
 	__uint(max_entries, 1);
 	__type(key, __u32);
 	__type(value, struct bpf_cpumap_val);
-} cpu_queues SEC(".maps");
+} cpu_queues SEC(".maps"), relay_queues SEC(".maps");
 
-/* Queues a frame for the CPU of its session, unless that is this one. A session's frames thus stay in order. */
+/* Queues a frame for the CPU of a 16-bit hash, unless that is this one. Frames with one hash thus stay in order. */
+static __always_inline bool steer_to(void *queues, __u32 hash)
+{
+	__u32 slot = (hash ^ hash >> 8) % STEERING_SLOTS, *cpu = bpf_map_lookup_elem(&steering, &slot);
+
+	return cpu && *cpu && *cpu - 1 != bpf_get_smp_processor_id() &&
+	       bpf_redirect_map(queues, *cpu - 1, XDP_PASS) == XDP_REDIRECT;
+}
+
+/* Steers a frame from an access port by its session. */
 static __always_inline bool steer(struct xdp_md *ctx, const struct parsed *p)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	struct pppoe *pppoe = data + offset_of(p);
 	struct iphdr *ip = (void *)pppoe;
-	__u32 slot, *cpu;
+	__u32 hash;
 
 	if (p->type == ETHERTYPE_PPPOE_SESSION && (void *)(pppoe + 1) <= end)
-		slot = pppoe->sid;
+		hash = pppoe->sid;
 	else if (p->inner && p->type == ETH_P_IP && (void *)(ip + 1) <= end)
-		slot = ip->saddr ^ ip->saddr >> 16;
+		hash = ip->saddr ^ ip->saddr >> 16;
 	else if (p->inner && p->type == ETH_P_IPV6)
-		slot = p->outer ^ p->inner;
+		hash = p->outer ^ p->inner;
 	else
 		return false;
-	slot = (slot ^ slot >> 8) % STEERING_SLOTS;
-	cpu = bpf_map_lookup_elem(&steering, &slot);
-	return cpu && *cpu && *cpu - 1 != bpf_get_smp_processor_id() &&
-	       bpf_redirect_map(&cpu_queues, *cpu - 1, XDP_PASS) == XDP_REDIRECT;
+	return steer_to(&cpu_queues, hash);
+}
+
+/* Steers a relayed packet, after its decapsulation, by its addresses. */
+static __always_inline bool steer_relayed(struct xdp_md *ctx)
+{
+	void *end = (void *)(long)ctx->data_end;
+	struct ipv6hdr *ip6 = ip_header(ctx);
+	struct iphdr *ip = ip_header(ctx);
+	__u64 addresses;
+
+	if ((void *)(ip + 1) > end)
+		return false;
+	addresses = ip->saddr | (__u64)ip->daddr << 32;
+	if (ip->version == 6 && (void *)(ip6 + 1) <= end)
+		addresses = sum_words(&ip6->saddr) << 32 ^ sum_words(&ip6->daddr);
+	return steer_to(&relay_queues, mix(addresses, 0) >> 48);
+}
+
+/*
+ * Returns the action for a steered frame. In generic mode, Linux 6.1 and 6.12 stop running the program after the first
+ * frame of a batch that it does not pass (cpu_map_bpf_prog_run_skb). So there it passes all, and tc does the rest.
+ */
+static __always_inline int steered_action(struct xdp_md *ctx, int verdict, __u32 native_flag)
+{
+	struct ethhdr *eth = (void *)(long)ctx->data;
+
+	if (verdict != XDP_DROP || has_runtime(native_flag) || (void *)(eth + 1) > (void *)(long)ctx->data_end)
+		return verdict;
+	return hand_off(eth, HANDOFF_DROP, 0);
 }
 
 #endif

@@ -11,6 +11,8 @@
  * The programs check a group's fence before passing its traffic, and drop banned packets. access_xdp polices
  * the control frames that go to the daemon (policing.h).
  *
+ * Each XDP program exists twice. The one named *_linear takes no frames of several buffers (src/interfaces/nic.rs).
+ *
  * Some functions are global, so that the verifier checks them only once. None of those may take the program's context:
  * a kernel without BTF of its own does not recognise the type.
  */
@@ -25,7 +27,40 @@
 #include "routed_core.h"
 #include "steering.h"
 
-static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
+/* Bounds how many frames that never reach access_ingress, such as those of a bond's backup member, can hide a loss. */
+#define EXPECTED_MAX 4096
+
+/* The frames that access_xdp has passed to the packet sockets, and that access_ingress has yet to discard. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __s64);
+} expected_frames SEC(".maps");
+
+/* Passes or drops a frame that belongs to no session's traffic. */
+static __always_inline int to_daemon(struct xdp_md *ctx, const struct parsed *p, const struct packet *packet)
+{
+	int verdict = packet->control_port ? police(ctx, p, packet->control_port) : packet->verdict;
+	__s64 *expected = only_entry(&expected_frames);
+
+	if (verdict == XDP_PASS && expected && *expected < EXPECTED_MAX)
+		__sync_fetch_and_add(expected, 1);
+	return verdict;
+}
+
+/* Discards a frame without a handoff. If access_xdp has not passed so many, it has never seen this one. */
+static __always_inline int discard(const struct ethhdr *eth)
+{
+	__s64 *expected = only_entry(&expected_frames);
+
+	if (!expected || eth->h_proto == bpf_htons(ETH_P_SLOW) || __sync_fetch_and_add(expected, -1) > 0)
+		return TC_ACT_SHOT;
+	__sync_fetch_and_add(expected, 1);
+	return has_runtime(XDP_ATTACHED) ? drop_tc(DROP_UNPROCESSED) : TC_ACT_SHOT;
+}
+
+static __always_inline int from_access(struct xdp_md *ctx, bool is_steered)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
@@ -40,7 +75,7 @@ static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
 		return XDP_PASS;
 	if (parse_tags(data, end, &p) || (eth->h_source[0] & MAC_GROUP_BIT))
 		return drop_xdp(DROP_MALFORMED);
-	if (may_steer && steer(ctx, &p))
+	if (!is_steered && steer(ctx, &p))
 		return XDP_REDIRECT;
 	packet = only_entry(&packet_scratch);
 	if (!packet)
@@ -50,27 +85,32 @@ static __always_inline int from_access(struct xdp_md *ctx, bool may_steer)
 		struct up_value *session = identify(ctx, &p, packet);
 
 		if (!session)
-			return packet->control_port ? police(ctx, &p, packet->control_port) : packet->verdict;
+			return to_daemon(ctx, &p, packet);
 		packet->cached.up.session = session->path;
 		packet->block = session->block;
 	}
-	return accept_packet(ctx, packet);
+	return accept_packet(ctx, packet, is_steered);
 }
 
-SEC("xdp")
-int access_xdp(struct xdp_md *ctx)
+#define XDP_PROGRAM(name, linear_name, target, body) \
+	SEC("xdp.frags" target) int name(struct xdp_md *ctx) { return body(ctx); } \
+	SEC("xdp" target) int linear_name(struct xdp_md *ctx) { return body(ctx); }
+
+static __always_inline int receive_access(struct xdp_md *ctx)
 {
 	if (is_capturing())
 		capture_xdp(ctx, false);
-	return from_access(ctx, true);
+	return from_access(ctx, false);
 }
 
 /* Continues with a frame that access_xdp has steered to this CPU. */
-SEC("xdp/cpumap")
-int access_steered(struct xdp_md *ctx)
+static __always_inline int continue_access(struct xdp_md *ctx)
 {
-	return from_access(ctx, false);
+	return steered_action(ctx, from_access(ctx, true), ACCESS_NATIVE);
 }
+
+XDP_PROGRAM(access_xdp, access_xdp_linear, "", receive_access)
+XDP_PROGRAM(access_steered, access_steered_linear, "/cpumap", continue_access)
 
 /* Returns the slot of the group that a marked packet comes from. */
 static __always_inline __u32 slot_of(__u32 mark)
@@ -84,7 +124,7 @@ static __always_inline __u32 slot_of(__u32 mark)
 /* Makes a subscriber's packet leave the core port from the virtual MAC, through its session's HTB class. */
 static __always_inline bool address_to_core(struct __sk_buff *skb, const struct group *group, __u32 device, __u32 mark)
 {
-	set_class(skb, device, mark & MARK_CLASS ? mark & MARK_INDEX_MASK : 0);
+	enqueue(skb, device, mark & (MARK_UNBILLED | MARK_CLASS | MARK_INDEX_MASK), ip_bytes(skb));
 	return !bpf_skb_store_bytes(skb, ETH_ALEN, group->vmac, ETH_ALEN, 0);
 }
 
@@ -114,7 +154,7 @@ int access_ingress(struct __sk_buff *skb)
 		return bpf_redirect(device, 0);
 	}
 	if (handoff.step != HANDOFF_STACK)
-		return TC_ACT_SHOT;
+		return handoff.step == HANDOFF_DROP ? TC_ACT_SHOT : discard(eth);
 	if (cluster_traffic(skb, eth->h_proto) & (CLUSTER_PORT | CLUSTER_PORT_UNKNOWN))
 		return drop_tc(DROP_CLUSTER_PORT);
 	skb->mark = handoff.value;
@@ -172,10 +212,45 @@ static __always_inline struct down_value *receiver_of(struct __sk_buff *skb, __b
 	return session;
 }
 
-/* Not inlined, or its stack frame would add to that of the NAT code. */
-static __noinline int meter_down(struct counters *counters, const struct down_path *session, __u32 bytes, __u64 now)
+/* Bills the upstream packet of this mark now, because it will not pass its session's queue. */
+static __always_inline void bill_sender(__u32 mark, __u32 bytes)
 {
-	return meter(&counters->down, limits_of(session, true), bytes, now);
+	__u32 index = mark & MARK_INDEX_MASK;
+	struct counters *counters = bpf_map_lookup_elem(&session_flows, &index);
+
+	if (counters && (mark & (MARK_SIGN_MASK | MARK_UNBILLED)) == (MARK_SIGN | MARK_UNBILLED))
+		count_packet(&counters->up, bytes);
+}
+
+/*
+ * Polices, encapsulates and bills a packet for a subscriber on `device`. Not inlined, or its stack frame would add to
+ * that of the NAT code.
+ */
+static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, __u32 device, __be16 type, __u64 now)
+{
+	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
+	__u32 bytes = ip_bytes(skb), mark = MARK_DOWN | (session->index & MARK_INDEX_MASK);
+	struct group *group = group_at(session->slot);
+	int verdict;
+
+	if (!counters || !group)
+		return drop_tc(DROP_NO_GROUP);
+	verdict = meter(&counters->down, limits_of(session, true), bytes, now);
+	if (verdict == METER_DROP)
+		return drop_tc(DROP_POLICED);
+	if (verdict == METER_CONGESTED)
+		bpf_skb_ecn_set_ce(skb);
+	if (wrap(skb, session, group, type, bytes) != TC_ACT_OK)
+		return TC_ACT_SHOT;
+	bill_sender(skb->mark, bytes);
+	/* tc_index cannot hold the length of a larger packet, which only the node itself sends. */
+	if (is_billed_later(session->flags) && bytes <= 0xffff)
+		mark |= MARK_UNBILLED;
+	else
+		count_packet(&counters->down, bytes);
+	enqueue(skb, device, mark | (session->flags & F_CLASS ? MARK_CLASS : 0), bytes);
+	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
+	return device != skb->ifindex ? bpf_redirect(device, 0) : TC_ACT_OK;
 }
 
 /*
@@ -184,14 +259,11 @@ static __noinline int meter_down(struct counters *counters, const struct down_pa
  */
 static __always_inline int to_access(struct __sk_buff *skb)
 {
-	__u32 mark = skb->mark, bytes, port, *device;
+	__u32 mark = skb->mark, port, *device;
 	struct down_value *receiver;
-	struct counters *counters;
 	struct down_path *session;
-	struct group *group;
 	struct ethhdr eth;
 	__u64 now;
-	int verdict;
 
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
 		return drop_tc(DROP_MALFORMED);
@@ -203,7 +275,7 @@ static __always_inline int to_access(struct __sk_buff *skb)
 		slot = bpf_map_lookup_elem(&vmacs, &key);
 		if (!slot)
 			return drop_tc(DROP_NO_GROUP);
-		return fence_open(*slot) ? TC_ACT_OK : drop_tc(DROP_FENCE_SHUT);
+		return pass_fenced(skb, *slot);
 	}
 	receiver = receiver_of(skb, eth.h_proto);
 	if (!receiver)
@@ -211,11 +283,9 @@ static __always_inline int to_access(struct __sk_buff *skb)
 	session = &receiver->path;
 	port = session->port;
 	device = bpf_map_lookup_elem(&port_devices, &port);
-	counters = bpf_map_lookup_elem(&session_flows, &session->index);
-	if (!device || !counters)
+	if (!device)
 		return drop_tc(DROP_NO_SESSION);
-	group = group_at(session->slot);
-	if (!group)
+	if (!group_at(session->slot))
 		return drop_tc(DROP_NO_GROUP);
 	now = bpf_ktime_get_boot_ns();
 	if (!fence_open_at(session->slot, now))
@@ -228,21 +298,13 @@ static __always_inline int to_access(struct __sk_buff *skb)
 	if ((mark & MARK_SIGN_MASK) == MARK_SIGN && eth.h_proto == bpf_htons(ETH_P_IP) && needs_hairpin(skb)) {
 		struct core *core = settings();
 
-		skb->mark = mark | MARK_HAIRPIN;
+		bill_sender(mark, ip_bytes(skb));
+		skb->mark = (mark & ~MARK_UNBILLED) | MARK_HAIRPIN;
 		return core && core->devices[0] ? bpf_redirect(core->devices[0], 0) : drop_tc(DROP_UNTRANSLATED);
 	}
 	if (!(eth.h_source[0] & MAC_GROUP_BIT) && flow_egress(skb, true) != TC_ACT_OK)
 		return TC_ACT_SHOT;
-	bytes = skb->len - sizeof(eth);
-	verdict = meter_down(counters, session, bytes, now);
-	if (verdict == METER_DROP)
-		return drop_tc(DROP_POLICED);
-	if (verdict == METER_CONGESTED)
-		bpf_skb_ecn_set_ce(skb);
-	set_class(skb, *device, session->flags & F_CLASS ? session->index : 0);
-	verdict = wrap(skb, session, group, eth.h_proto, bytes);
-	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
-	return verdict == TC_ACT_OK && *device != skb->ifindex ? bpf_redirect(*device, 0) : verdict;
+	return deliver(skb, session, *device, eth.h_proto, now);
 }
 
 SEC("classifier")
@@ -263,7 +325,7 @@ int access_egress(struct __sk_buff *skb)
 SEC("classifier")
 int core_ingress(struct __sk_buff *skb)
 {
-	__u32 sign = skb->mark & MARK_SIGN_MASK;
+	__u32 mark = skb->mark;
 	struct vmac_key key = {};
 	struct handoff handoff;
 	struct in6_addr to;
@@ -272,13 +334,15 @@ int core_ingress(struct __sk_buff *skb)
 	__u32 *slot;
 
 	/* Reinjected by core_egress: packets from the wire have no mark. */
-	if (sign == MARK_SIGN_FLOW || sign == MARK_REJECT) {
+	if ((mark & MARK_SIGN_MASK) == MARK_SIGN_FLOW || mark == MARK_REJECT) {
 		bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
-		return sign == MARK_REJECT ? TC_ACT_OK : flow_ingress(skb, false);
+		return mark == MARK_REJECT ? TC_ACT_OK : flow_ingress(skb, false);
 	}
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
 		return TC_ACT_OK;
 	copy_mac((__u8 *)&handoff, eth.h_source);
+	if (handoff.step == HANDOFF_DROP && is_set(CORE_XDP))
+		return TC_ACT_SHOT;
 	if (handoff.step == HANDOFF_QUEUE && is_set(CORE_XDP)) {
 		__u32 port = handoff.value, *device = bpf_map_lookup_elem(&port_devices, &port);
 
@@ -348,7 +412,7 @@ int core_egress(struct __sk_buff *skb)
 		return TC_ACT_OK;
 	if ((mark & MARK_SIGN_MASK) == MARK_SIGN)
 		return subscriber_to_core(skb, &eth, mark);
-	/* nftables did not reject it, and its source is private. */
+	/* nftables did not reject it, and its source is private. It is counted already. */
 	if (mark == MARK_REJECT)
 		return TC_ACT_SHOT;
 	if (banned_skb(skb, &eth) && !(cluster_traffic(skb, eth.h_proto) & CLUSTER_INTERNAL))
@@ -363,7 +427,7 @@ int core_egress(struct __sk_buff *skb)
 	copy_mac(key.mac, eth.h_source);
 	by_mac = bpf_map_lookup_elem(&vmacs, &key);
 	if (by_mac)
-		return fence_open(*by_mac) ? TC_ACT_OK : drop_tc(DROP_FENCE_SHUT);
+		return pass_fenced(skb, *by_mac);
 	if (flow_egress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;
 	return eth.h_proto == bpf_htons(ETH_P_IP) ? nat_egress(skb, false) : TC_ACT_OK;
@@ -373,31 +437,44 @@ int core_egress(struct __sk_buff *skb)
  * Forwards eligible downstream packets on the fast path and drops unsolicited ones. Everything else passes
  * unchanged.
  */
-SEC("xdp")
-int core_xdp(struct xdp_md *ctx)
+static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool is_steered)
+{
+	int verdict = is_set(ROUTED) ? from_routed_core(ctx, is_relayed) : XDP_PASS;
+	struct ethhdr *eth = (void *)(long)ctx->data;
+
+	if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
+		return verdict;
+	if (!is_virtual(eth->h_dest) || !is_set(FAST))
+		return XDP_PASS;
+	if (eth->h_proto == bpf_htons(ETH_P_IP))
+		verdict = fast_down(ctx, false, is_steered);
+	else if (eth->h_proto == bpf_htons(ETH_P_IPV6))
+		verdict = fast_down(ctx, true, is_steered);
+	if (verdict == XDP_REDIRECT && is_capturing())
+		capture_xdp(ctx, true);
+	return verdict;
+}
+
+static __always_inline int receive_core(struct xdp_md *ctx)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
-	int verdict;
+	bool is_relayed;
 
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return XDP_PASS;
 	if (eth->h_source[0] & MAC_GROUP_BIT)
 		return drop_xdp(DROP_MALFORMED);
-	if (is_set(ROUTED)) {
-		verdict = from_routed_core(ctx);
-		eth = (void *)(long)ctx->data;
-		if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
-			return verdict;
-	}
-	if (!is_virtual(eth->h_dest) || !is_set(FAST))
-		return XDP_PASS;
-	if (eth->h_proto == bpf_htons(ETH_P_IP))
-		verdict = fast_down(ctx, false);
-	else
-		verdict = eth->h_proto == bpf_htons(ETH_P_IPV6) ? fast_down(ctx, true) : XDP_PASS;
-	if (verdict == XDP_REDIRECT && is_capturing())
-		capture_xdp(ctx, true);
-	return verdict;
+	is_relayed = is_set(ROUTED) && end_relay(ctx);
+	return is_relayed && steer_relayed(ctx) ? XDP_REDIRECT : from_core(ctx, is_relayed, false);
 }
+
+/* Continues with a relayed packet that core_xdp has steered to this CPU. */
+static __always_inline int continue_core(struct xdp_md *ctx)
+{
+	return steered_action(ctx, from_core(ctx, true, true), CORE_NATIVE);
+}
+
+XDP_PROGRAM(core_xdp, core_xdp_linear, "", receive_core)
+XDP_PROGRAM(core_steered, core_steered_linear, "/cpumap", continue_core)
 
 char LICENSE[] SEC("license") = "Dual MIT/GPL";

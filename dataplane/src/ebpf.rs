@@ -18,5 +18,8 @@ pub(crate) mod policing;
 pub(crate) mod prefixes;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod shared_array;
+#[cfg(test)]
+mod stack;
 pub(crate) mod steering;
+pub(crate) mod trace;
 pub(crate) mod xdp;

@@ -83,9 +83,17 @@ pub enum DataplaneError {
     },
     /// The kernel rejected the eBPF object.
     #[error(
-        "the kernel rejected the eBPF object; Linux 5.15 or newer with CONFIG_BPF_SYSCALL is needed: {detail}"
+        "the kernel rejected the eBPF object; Linux 6.1 or newer with CONFIG_BPF_SYSCALL is needed: {detail}"
     )]
     Load {
+        /// Loader or verifier message.
+        detail: String,
+    },
+    /// The tracepoint programs could not be attached.
+    #[error(
+        "cannot attach to the kernel's tracepoints; CONFIG_DEBUG_INFO_BTF and CONFIG_BPF_EVENTS are needed: {detail}"
+    )]
+    Tracepoints {
         /// Loader or verifier message.
         detail: String,
     },
@@ -212,6 +220,7 @@ impl DataplaneError {
             Self::VirtualMacInUse { .. } => "virtual_mac_in_use",
             Self::BpfFs { .. } => "bpffs",
             Self::Load { .. } => "load",
+            Self::Tracepoints { .. } => "tracepoints",
             Self::Xdp { .. } => "xdp",
             Self::Attach { .. } => "attach",
             Self::Map { .. } => "map",

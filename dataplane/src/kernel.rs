@@ -9,7 +9,9 @@ mod firewall;
 pub(crate) mod flow_state;
 mod host_routes;
 pub(crate) mod hotplug;
+pub(crate) mod losses;
 mod maps_guard;
+mod nic_audit;
 pub(crate) mod policy;
 mod reconcile;
 pub(crate) mod repair;
@@ -26,7 +28,6 @@ use crate::config::{
 };
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, GroupValue, VmacKey};
-use crate::ebpf::batch;
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::loader::detach_from_non_ports;
@@ -34,7 +35,6 @@ use crate::ebpf::loader::{self, Fences, Maps, Programs};
 use crate::ebpf::map::map_error;
 use crate::ebpf::nat_networks;
 use crate::ebpf::policing::PolicedLine;
-use crate::ebpf::prefixes;
 use crate::error::DataplaneError;
 use crate::fast_path::ports::FastPathPorts;
 use crate::fast_path::route_watcher::RouteWatcher;
@@ -48,17 +48,20 @@ use crate::netfilter::nft::{Nft, RuleContext};
 use crate::qos::{self, Htb, PortTrees, Ports};
 use crate::routing::pools::{Routes, Via};
 use crate::routing::static_routes::StaticRoutes;
-use crate::session_table::{IndexedSession, Step, Table};
+use crate::session_table::{Step, Table};
 use crate::sys::mutex::lock;
-use attach::{attach_tc_programs, attach_xdp_programs, attachments, open_shaper};
+use attach::{attach_tc_programs, attachments, open_shaper};
 use firewall::FirewallState;
 use flow_state::Sweeper;
+use losses::MissedFrames;
 use maps_guard::MapsGuard;
-use model::{GroupId, Ipv6Net, PortId, SessionId, Tick};
+use model::{GroupId, PortId, SessionId, Tick};
+use nic_audit::NicState;
+use session_maps::restore_table;
 use slots::{restore_slots, slot_of};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use tracing::warn;
 
 /// The data plane in the kernel.
@@ -80,7 +83,8 @@ pub(crate) struct Kernel {
     pub(crate) remote_subscribers: Mutex<RemoteSubscribers>,
     /// Services open to subscribers and VPN peers.
     pub(crate) services: Mutex<Services>,
-    pub(crate) links: Links,
+    pub(crate) links: Arc<Links>,
+    nics: Arc<Mutex<NicState>>,
     pub(crate) interfaces: Interfaces,
     /// The devices that the programs are attached to.
     pub(crate) devices: Mutex<Devices>,
@@ -92,8 +96,12 @@ pub(crate) struct Kernel {
     pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
     flows: Arc<FlowTable>,
-    /// Number of CPUs across which sessions are spread.
-    steered_cpus: OnceLock<usize>,
+    /// The CPUs across which sessions are spread.
+    steered_cpus: Mutex<Vec<u32>>,
+    /// The first CPUs that cannot redirect to the core, and to the access ports.
+    redirect_limits: Mutex<[Option<u32>; 2]>,
+    /// Frames that the NICs had no room for.
+    missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,
     _route_watcher: RouteWatcher,
     conntrack_cleanup: FlowCleaner,
@@ -120,14 +128,17 @@ impl Kernel {
         let interfaces = Interfaces::open()?;
         let present = interfaces.list().await?;
         let devices = Devices::of(&cfg.access, cfg.core.interfaces(), &present)?;
+        let takes_frags = devices.all().all(|(name, _)| links.has_headers_in_first_buffer(name));
         let loader::Loaded { mut programs, mut maps, fences, counts, nat, flows, route_changes } =
-            loader::load(&cfg.pin_dir, FlowTable::capacity())?;
+            loader::load(&cfg.pin_dir, FlowTable::capacity(), takes_frags)?;
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         maps.prune_ports(&cfg.access, &devices)?;
         let all = devices.interfaces.keys().cloned().collect();
-        attach_tc_programs(&cfg, &mut programs, &links, &present, &devices, &all)?;
+        attach_tc_programs(&cfg, &mut programs, &links, &all)?;
+        let mut nics = NicState::default();
+        nics.disable_offloads(&links, &devices);
         detach_from_non_ports(&devices, &present);
         let nft = Nft::new(&cfg);
         let empty = RuleContext {
@@ -146,9 +157,8 @@ impl Kernel {
         let counts = Arc::new(counts);
         let flows = Arc::new(FlowTable::open(flows, Arc::clone(&table), Arc::clone(&counts)));
 
-        let fast_ports = attach_xdp_programs(&cfg, &mut programs, &devices)?;
-        tracing::info!(pins = %programs.pins().display(), sessions, "data plane open");
-        Ok(Self {
+        let pins = programs.pins().to_owned();
+        let kernel = Self {
             access: cfg.access.iter().map(|p| (p.port.0, p.interface.clone())).collect(),
             service_tags: Mutex::default(),
             work: tokio::sync::Mutex::new(()),
@@ -160,16 +170,19 @@ impl Kernel {
             groups: Mutex::default(),
             remote_subscribers: Mutex::default(),
             services: Mutex::default(),
-            links,
+            links: Arc::new(links),
+            nics: Arc::new(Mutex::new(nics)),
             interfaces,
-            devices: Mutex::new(devices),
-            fast_ports: Mutex::new(fast_ports),
+            devices: Mutex::new(devices.clone()),
+            fast_ports: Mutex::default(),
             routes: Routes::open().await?,
             discard_routes: StaticRoutes::open_discards()?,
             route_audit: route_audit::RouteAudit::default(),
             nft,
             firewall: Mutex::default(),
-            steered_cpus: OnceLock::new(),
+            steered_cpus: Mutex::default(),
+            redirect_limits: Mutex::default(),
+            missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
             _route_watcher: RouteWatcher::follow(route_changes)?,
             conntrack_cleanup: FlowCleaner::open(),
@@ -179,7 +192,10 @@ impl Kernel {
             trees: Mutex::new(trees),
             programs: Mutex::new(programs),
             cfg,
-        })
+        };
+        kernel.attach_xdp(&devices)?;
+        tracing::info!(pins = %pins.display(), sessions, "data plane open");
+        Ok(kernel)
     }
 
     /// Returns the slot of a known group.
@@ -340,10 +356,9 @@ impl Kernel {
             }
         }
         let devices = lock(&self.devices).clone();
-        let mut programs = lock(&self.programs);
-        let missing_xdp = programs.missing_xdp(&devices);
+        let missing_xdp = lock(&self.programs).missing_xdp(&devices);
         if missing_xdp > 0 {
-            *lock(&self.fast_ports) = attach_xdp_programs(&self.cfg, &mut programs, &devices)?;
+            self.attach_xdp(&devices)?;
             repaired += u64::try_from(missing_xdp).unwrap_or(u64::MAX);
         }
         Ok(repaired)
@@ -467,10 +482,6 @@ impl Kernel {
         placed.is_some()
     }
 
-    pub(crate) fn drops(&self) -> Vec<(&'static str, u64)> {
-        lock(&self.maps).drops()
-    }
-
     pub(crate) fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
         let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
         lock(&self.maps).policer.take_policed(&ports)
@@ -524,28 +535,4 @@ impl Kernel {
         );
         results.into_iter().collect()
     }
-}
-
-/// Rebuilds the session table from the maps of a previous process. Sessions of unknown groups are left in the maps for
-/// the reconciler.
-fn restore_table(maps: &Maps, slots: &BTreeMap<GroupId, u8>) -> Result<Table, DataplaneError> {
-    let groups: BTreeMap<u8, GroupId> = slots.iter().map(|(&g, &s)| (s, g)).collect();
-    let mut networks6: BTreeMap<[u8; 4], Vec<Ipv6Net>> = BTreeMap::new();
-    for (net, address) in prefixes::installed(maps)? {
-        networks6.entry(address).or_default().push(net);
-    }
-    let mut found: Vec<IndexedSession> = Vec::new();
-    let up: BTreeMap<_, _> = batch::all(&maps.up, "sessions_up")?.into_iter().collect();
-    for (address, down) in batch::all(&maps.down, "sessions_down")? {
-        let Some(&group) = groups.get(&down.slot) else { continue };
-        let mut placed = abi::placed(address, &down, group);
-        // Release 0.3.0 has no such map.
-        maps.session_slots.store(down.index, down.slot.into());
-        if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
-            placed.entry.rate.up_bps = up.rate_bps;
-        }
-        placed.entry.networks6 = networks6.remove(&address).into_iter().flatten().collect();
-        found.push(placed);
-    }
-    Ok(Table::restore(found))
 }

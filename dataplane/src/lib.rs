@@ -15,6 +15,7 @@ mod interfaces;
 mod kernel;
 mod nat;
 mod netfilter;
+pub mod nic;
 mod qos;
 mod routing;
 mod session_table;
@@ -41,6 +42,7 @@ pub use interfaces::wireguard;
 pub use kernel::fast_path::Forwarding;
 pub use kernel::flow_state::{SyncCursor, SyncEntry};
 pub use kernel::hotplug::{LinkChange, LinkEvents};
+pub use kernel::losses::LOSS_REASONS;
 pub use kernel::policy::UnknownSource;
 pub use kernel::repair::Repaired;
 pub use nat::Mapping;
@@ -401,7 +403,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns how many packets the programs dropped, by reason.
+    /// Returns how many frames were dropped, by reason.
     #[must_use]
     pub fn drops(&self) -> Vec<(&'static str, u64)> {
         match &self.inner {

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod cpus;
+pub(crate) mod ethtool;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mutex;

@@ -39,6 +39,12 @@ pub(crate) const CORE_XDP: u32 = 0x10;
 pub(crate) const ISOLATED: u32 = 0x20;
 pub(crate) const ROUTED: u32 = 0x40;
 
+// Flags of `struct runtime`.
+pub(crate) const XDP_ATTACHED: u32 = 0x01;
+pub(crate) const ACCESS_NATIVE: u32 = 0x02;
+pub(crate) const CORE_NATIVE: u32 = 0x04;
+pub(crate) const BILLS_ON_XMIT: u32 = 0x08;
+
 // Packet mark layout: a two-bit signature, then flags and session index.
 pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
 pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
@@ -67,7 +73,7 @@ pub(crate) const M_MOVED: u8 = 0x01;
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
-pub(crate) const DROP_REASONS: [&str; 20] = [
+pub(crate) const DROP_REASONS: [&str; 32] = [
     "no_session",
     "spoofed_source",
     "fence_shut",
@@ -88,6 +94,18 @@ pub(crate) const DROP_REASONS: [&str; 20] = [
     "no_port",
     "cluster_port",
     "flow_limit",
+    "unprocessed",
+    "cpu_queue_full",
+    "redirect_failed",
+    "tx_ring_full",
+    "tx_queue_full",
+    "shaped",
+    "firewall",
+    "no_route",
+    "no_neighbour",
+    "too_big",
+    "ip_header",
+    "ip_stack",
 ];
 
 macro_rules! layout {
@@ -127,6 +145,10 @@ layout!(
 layout!(
     /// `struct core`.
     CoreValue, 40, { devices: [u32; Core::INTERFACES_MAX], flags: u32, flows_max: u32 }
+);
+layout!(
+    /// `struct runtime`.
+    RuntimeValue, 8, { flags: u32, cpus_to_core: u16, cpus_to_access: u16 }
 );
 layout!(
     /// `struct group_network`.

@@ -3,7 +3,7 @@
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
     GroupNetworkValue, GroupValue, MappingValue, PortValue, PortVlanKey, RelayValue, RuleBits,
-    UpKey, UpValue, VmacKey,
+    RuntimeValue, UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
@@ -11,6 +11,7 @@ use crate::ebpf::flow_cache::{self, FlowCache};
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
 use crate::ebpf::shared_array::{Atomics, SharedArray};
+use crate::ebpf::trace::Tracer;
 use crate::ebpf::xdp::{ACCESS_XDP, CORE_XDP};
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
@@ -20,7 +21,7 @@ use crate::sys::{cpus, memory};
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
-use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
+use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
 use std::collections::BTreeSet;
 use std::fs;
@@ -46,7 +47,7 @@ const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress
 const ROUTES4_BITS: u32 = 14;
 const ROUTES6_BITS: u32 = 12;
 
-static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
+pub(super) static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
 
 /// The eBPF maps, either reused from a previous process or new.
 pub(crate) struct Maps {
@@ -70,6 +71,7 @@ pub(crate) struct Maps {
     pub(crate) fast: PerCpuArray<MapData, u64>,
     /// Core interfaces and settings of the node.
     pub(crate) core_device: Array<MapData, CoreValue>,
+    pub(crate) runtime: Array<MapData, RuntimeValue>,
     /// The networks that a routed core sends to each group.
     pub(crate) group_networks: LpmTrie<MapData, [u8; 16], GroupNetworkValue>,
     pub(crate) relays: Array<MapData, RelayValue>,
@@ -104,7 +106,12 @@ pub(crate) type Fences = Array<MapData, u64>;
 pub(crate) struct Programs {
     pub(super) ebpf: Ebpf,
     pub(super) pins: PathBuf,
+    /// Whether the XDP programs take frames of several buffers, which large MTUs need. Programs that share a CPUMAP must
+    /// agree on this.
+    pub(super) takes_frags: bool,
     pub(crate) attached: Attached,
+    /// The tracepoint programs, once they are attached.
+    pub(super) tracer: Option<Tracer>,
 }
 
 pub(super) fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
@@ -151,14 +158,11 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
         .map_max_entries("routes4", present_cpus << ROUTES4_BITS)
         .map_max_entries("routes6", present_cpus << ROUTES6_BITS)
         .map_max_entries("cpu_queues", possible_cpus)
+        .map_max_entries("relay_queues", possible_cpus)
         .map_max_entries("flow_table", flows)
         .override_global("cache_sets", &sets, true)
         .load(OBJECT)
         .map_err(|e| load_error(&e))?;
-    for name in [ACCESS_XDP, CORE_XDP] {
-        let xdp: &mut Xdp = program(&mut ebpf, name)?;
-        xdp.load().map_err(|e| load_error(&e))?;
-    }
     for name in TC_PROGRAMS {
         let tc: &mut SchedClassifier = program(&mut ebpf, name)?;
         tc.load().map_err(|e| load_error(&e))?;
@@ -167,7 +171,11 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
 }
 
 /// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`. A new flow table gets room for `flows` entries.
-pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError> {
+pub(crate) fn load(
+    pin_dir: &Path,
+    flows: u32,
+    takes_frags: bool,
+) -> Result<Loaded, DataplaneError> {
     let pins = prepare_pins(pin_dir)?;
     let mut ebpf = load_programs(&pins, flows)?;
     let maps = Maps {
@@ -184,6 +192,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         drops: [take(&mut ebpf, "drop_counts")?, take(&mut ebpf, "more_drops")?],
         fast: take(&mut ebpf, "fast_counts")?,
         core_device: take(&mut ebpf, "core_device")?,
+        runtime: take(&mut ebpf, "runtime")?,
         group_networks: take(&mut ebpf, "group_networks")?,
         relays: take(&mut ebpf, "relays")?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
@@ -219,7 +228,10 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         events: take(&mut ebpf, "flow_events")?,
     };
     let route_changes = take(&mut ebpf, "route_changes")?;
-    let programs = Programs { ebpf, pins, attached: Attached::default() };
+    let (attached, tracer) = (Attached::default(), None);
+    let mut programs = Programs { ebpf, pins, takes_frags, attached, tracer };
+    // A kernel that refuses a program must do so before any is attached.
+    [ACCESS_XDP, CORE_XDP].into_iter().try_for_each(|name| programs.xdp(name).map(drop))?;
     Ok(Loaded { programs, maps, fences, counts, nat, flows, route_changes })
 }
 
@@ -240,7 +252,7 @@ where
     ebpf.program_mut(name).ok_or_else(missing)?.try_into().map_err(|e| load_error(&e))
 }
 
-fn take<M: TryFrom<Map, Error = MapError>>(
+pub(super) fn take<M: TryFrom<Map, Error = MapError>>(
     ebpf: &mut Ebpf,
     name: &'static str,
 ) -> Result<M, DataplaneError> {

@@ -1,7 +1,7 @@
 //! Attaches the XDP programs, each in the best mode that its port allows.
 
 use super::link::detach;
-use super::loader::Programs;
+use super::loader::{Programs, load_error, program};
 use crate::config::XdpMode;
 use crate::config::core::Core;
 use crate::error::{DataplaneError, chain};
@@ -23,6 +23,16 @@ pub(super) const ACCESS_XDP: &str = "access_xdp";
 pub(super) const CORE_XDP: &str = "core_xdp";
 
 impl Programs {
+    /// Returns an XDP program, in the variant that this node uses. Loads it at the first call.
+    pub(super) fn xdp(&mut self, name: &str) -> Result<&mut Xdp, DataplaneError> {
+        let variant = if self.takes_frags { "" } else { "_linear" };
+        let xdp: &mut Xdp = program(&mut self.ebpf, &format!("{name}{variant}"))?;
+        if xdp.fd().is_err() {
+            xdp.load().map_err(|e| load_error(&e))?;
+        }
+        Ok(xdp)
+    }
+
     /// Attaches an XDP program, or atomically replaces the one from a previous process, and returns the mode. The link
     /// is pinned so that it outlives the process.
     fn attach_xdp(
@@ -33,7 +43,7 @@ impl Programs {
         mode: XdpMode,
     ) -> Result<&'static str, DataplaneError> {
         let pins = self.pins.clone();
-        let xdp: &mut Xdp = super::loader::program(&mut self.ebpf, program)?;
+        let xdp = self.xdp(program)?;
         let tries: &[(&'static str, AyaXdpMode)] = match mode {
             XdpMode::Auto => &[("native", AyaXdpMode::Driver), ("generic", AyaXdpMode::Skb)],
             XdpMode::Native => &[("native", AyaXdpMode::Driver)],
@@ -120,10 +130,10 @@ impl Programs {
         if mode == XdpMode::Auto {
             // A device that falls back may stop taking frames from the other side, hence the second round.
             for _ in 0..2 {
-                if !cores().all(|(_, index)| attached.takes_redirects(index)) {
+                if !cores().all(|(_, index)| attached.takes_redirects(index, devices)) {
                     access().try_for_each(|to| self.fall_back(ACCESS_XDP, to, &mut attached))?;
                 }
-                if !devices.ports.values().all(|index| attached.takes_redirects(*index)) {
+                if !devices.ports.values().all(|index| attached.takes_redirects(*index, devices)) {
                     cores().try_for_each(|to| self.fall_back(CORE_XDP, to, &mut attached))?;
                 }
             }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 /// Drivers that take redirected frames while they have a native program. Linux reports this only since 6.3.
-const REDIRECT_DRIVERS: [&str; 12] = [
+pub(crate) const REDIRECT_DRIVERS: [&str; 12] = [
     "bnxt_en",
     "ena",
     "i40e",
@@ -85,15 +85,19 @@ impl Attached {
         self.0.get(&index).is_some_and(|(_, attachment)| *attachment == XdpAttachment::Native)
     }
 
-    fn is_generic(&self, index: u32) -> bool {
+    pub(crate) fn is_generic(&self, index: u32) -> bool {
         self.has(index) && !self.is_native(index)
     }
 
     /// Whether an interface's driver can now transmit frames that native XDP redirects.
-    pub(crate) fn takes_redirects(&self, index: u32) -> bool {
+    ///
+    /// Before Linux 6.3, a bond counts only if it has the program itself. It then refuses members without XDP; otherwise
+    /// a redirect to such a member would crash the kernel.
+    pub(crate) fn takes_redirects(&self, index: u32, devices: &Devices) -> bool {
         let by_driver = || {
-            let driver = self.0.get(&index).and_then(|(name, _)| driver_of(name));
-            self.is_native(index) && driver.is_some_and(|name| REDIRECT_DRIVERS.contains(&&*name))
+            let Some((name, XdpAttachment::Native)) = self.0.get(&index) else { return false };
+            let drivers: Vec<String> = devices.stack(name).filter_map(driver_of).collect();
+            !drivers.is_empty() && drivers.iter().all(|name| REDIRECT_DRIVERS.contains(&&**name))
         };
         features(index).map_or_else(|_| by_driver(), |all| all & NETDEV_XDP_ACT_NDO_XMIT != 0)
     }
@@ -149,9 +153,12 @@ const CTRL_ATTR_FAMILY_NAME: u16 = 2;
 const NETDEV_CMD_DEV_GET: u8 = 1;
 const NETDEV_A_DEV_IFINDEX: u16 = 1;
 const NETDEV_A_DEV_XDP_FEATURES: u16 = 3;
+pub(crate) const NETDEV_XDP_ACT_BASIC: u64 = 1;
 const NETDEV_XDP_ACT_NDO_XMIT: u64 = 4;
+pub(crate) const NETDEV_XDP_ACT_RX_SG: u64 = 32;
 
-fn features(device: u32) -> io::Result<u64> {
+/// Returns the `NETDEV_XDP_ACT_*` flags of a device. Fails before Linux 6.3.
+pub(crate) fn features(device: u32) -> io::Result<u64> {
     let mut socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;

@@ -7,7 +7,7 @@ use crate::config::AccessPort;
 use crate::config::core::Core;
 use crate::error::DataplaneError;
 use crate::interfaces::settings::{Interfaces, Link, MasterKind};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the driver of a NIC, or `None` for a virtual device.
 pub(crate) fn driver_of(interface: &str) -> Option<String> {
@@ -24,6 +24,8 @@ pub(crate) struct Devices {
     pub(crate) ports: BTreeMap<u16, u32>,
     /// The devices that receive subscriber frames, by ifindex.
     pub(crate) ingress: BTreeMap<u32, IngressDevice>,
+    /// The devices below each interface that has some, such as a bond's members: name to ifindex.
+    pub(crate) lower: BTreeMap<String, BTreeMap<String, u32>>,
     /// Active member of each active-backup bond. When it changes, switches must relearn our MAC addresses.
     pub(crate) active: BTreeMap<String, u32>,
 }
@@ -74,11 +76,37 @@ impl Devices {
         check(link, links)?;
         self.interfaces.insert(name.to_owned(), link.index);
         for below in link.with_lower_devices(links) {
+            if below.index != link.index {
+                self.lower
+                    .entry(name.to_owned())
+                    .or_default()
+                    .insert(below.name.clone(), below.index);
+            }
             if let Some(MasterKind::Bond(bond)) = below.master_kind {
                 self.active.extend(bond.active.map(|active| (below.name.clone(), active)));
             }
         }
         Ok(link)
+    }
+
+    /// Returns the interfaces and the devices below them.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&String, &u32)> {
+        self.interfaces.iter().chain(self.lower.values().flatten())
+    }
+
+    /// Returns the ifindexes of the NICs, and of the interfaces that have none below them.
+    pub(crate) fn lowest(&self) -> BTreeSet<u32> {
+        let is_lowest = |(name, _): &(&String, &u32)| {
+            self.interfaces.contains_key(*name) && !self.lower.contains_key(*name)
+                || driver_of(name).is_some()
+        };
+        self.all().filter(is_lowest).map(|(_, index)| *index).collect()
+    }
+
+    /// Returns an interface and the devices below it.
+    pub(crate) fn stack<'a>(&'a self, interface: &'a str) -> impl Iterator<Item = &'a str> {
+        let lower = self.lower.get(interface).into_iter().flat_map(BTreeMap::keys);
+        std::iter::once(interface).chain(lower.map(String::as_str))
     }
 
     /// Returns the devices of an access port: its interface and its ingress devices.

@@ -116,7 +116,7 @@ impl Link {
 /// Configures the interfaces of the network namespace where it was opened.
 #[derive(Debug)]
 pub struct Interfaces {
-    handle: Handle,
+    pub(super) handle: Handle,
     task: tokio::task::JoinHandle<()>,
 }
 

@@ -1,9 +1,7 @@
-//! Prepares access and core interfaces: flags, MTU, offloads and sysctls.
+//! Prepares access and core interfaces: flags, MTU and sysctls.
 
 use crate::config::{AccessPort, Config};
 use crate::error::DataplaneError;
-use crate::interfaces::devices::Devices;
-use crate::interfaces::settings::Link;
 use crate::sys::syscall;
 use nix::net::if_::if_nametoindex;
 use std::fs;
@@ -20,7 +18,7 @@ const INTERFACE_NAME_BYTES_MAX: usize = 15;
 /// Configures interfaces through a control socket in the data plane's network namespace.
 #[derive(Debug)]
 pub(crate) struct Links {
-    control: OwnedFd,
+    pub(crate) control: OwnedFd,
 }
 
 impl Links {
@@ -75,12 +73,6 @@ impl Links {
     /// Prepares an access interface: promiscuous, no kernel ARP or IPv6, and an MTU with room for encapsulation.
     pub(crate) fn prepare_access(&self, name: &str) -> Result<(), DataplaneError> {
         self.prepare(name, libc::IFF_UP | libc::IFF_NOARP | libc::IFF_PROMISC)?;
-        if let Err(e) = syscall::disable_tx_offloads(&self.control, name) {
-            tracing::warn!(
-                interface = name, error = %e,
-                "cannot disable transmit offloads, so packets from this node may not reach PPPoE subscribers; run `ethtool -K {name} tx off tso off gso off`"
-            );
-        }
         // Once a pool has enabled IPv6 it stays enabled across restarts, because disabling it deletes the routes.
         if !is_ipv6_enabled(name) {
             sysctl_if_present(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1")?;
@@ -96,25 +88,6 @@ impl Links {
             );
         }
         Ok(())
-    }
-
-    /// Disables GRO and LRO on the NICs below VLAN devices and bonds: merged packets cannot be sent to PPPoE or tagged
-    /// subscribers. Also disables VLAN stripping on bond members.
-    pub(crate) fn prepare_lower_devices(&self, devices: &Devices, links: &[Link]) {
-        let ours = links.iter().filter(|link| devices.interfaces.contains_key(&link.name));
-        for link in ours.flat_map(|link| link.with_lower_devices(links).into_iter().skip(1)) {
-            let name = &link.name;
-            let mut done = syscall::disable_rx_coalescing(&self.control, name);
-            if devices.ingress.contains_key(&link.index) {
-                done = done.and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
-            }
-            if let Err(e) = done {
-                tracing::warn!(
-                    interface = name, error = %e,
-                    "cannot disable receive offloads, so subscribers will lose packets; run `ethtool -K {name} gro off lro off rx-gro-hw off rxvlan off`"
-                );
-            }
-        }
     }
 
     /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
@@ -139,14 +112,6 @@ impl Links {
     fn prepare(&self, name: &str, flags: i32) -> Result<(), DataplaneError> {
         syscall::add_interface_flags(&self.control, name, flags)
             .map_err(|source| interface_error(name, "set flags", source))?;
-        let done = syscall::disable_rx_coalescing(&self.control, name)
-            .and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
-        if let Err(e) = done {
-            tracing::warn!(
-                interface = name, error = %e,
-                "cannot disable receive offloads; run `ethtool -K {name} gro off lro off rxvlan off`"
-            );
-        }
         for setting in ["rp_filter", "send_redirects", "accept_redirects"] {
             sysctl(&format!("net/ipv4/conf/{name}/{setting}"), "0")?;
         }

@@ -9,7 +9,6 @@ use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::fast_path::ports::FastPathPorts;
 use crate::interfaces::devices::Devices;
-use crate::interfaces::settings::Link;
 use crate::interfaces::setup::{self, Links};
 use crate::qos::{Htb, PortTrees, Trees};
 use crate::sys::mutex::lock;
@@ -31,8 +30,6 @@ pub(crate) fn attach_tc_programs(
     cfg: &Config,
     programs: &mut Programs,
     links: &Links,
-    present: &[Link],
-    devices: &Devices,
     names: &BTreeSet<String>,
 ) -> Result<(), DataplaneError> {
     // Attach egress first, so that no kernel traffic leaves an access port while it is being set up.
@@ -48,20 +45,20 @@ pub(crate) fn attach_tc_programs(
     for interface in cfg.core.interfaces().filter(|name| names.contains(*name)) {
         links.prepare_core(interface, cfg.core.is_routed())?;
     }
-    links.prepare_lower_devices(devices, present);
     Ok(())
 }
 
 /// Attaches the XDP programs and returns the ports whose packets they can redirect.
-pub(crate) fn attach_xdp_programs(
+fn attach_xdp_programs(
     cfg: &Config,
     programs: &mut Programs,
     devices: &Devices,
 ) -> Result<FastPathPorts, DataplaneError> {
     let core = if cfg.fast || cfg.core.is_routed() { &cfg.core } else { &Core::None };
     let attached = programs.attach_xdp_programs(devices, core, cfg.xdp)?;
-    let fast_ports =
-        FastPathPorts::of(devices, core, attached, |index| attached.takes_redirects(index));
+    let fast_ports = FastPathPorts::of(devices, core, attached, |index| {
+        attached.takes_redirects(index, devices)
+    });
     tracing::info!(up = ?fast_ports.up, down = ?fast_ports.down.keys(), "ports with XDP redirect");
     Ok(fast_ports)
 }
@@ -90,6 +87,16 @@ fn write_trees(maps: &mut Maps, trees: &PortTrees) -> Result<(), DataplaneError>
 }
 
 impl Kernel {
+    /// Attaches the XDP programs, and adapts to the modes that they get.
+    pub(super) fn attach_xdp(&self, devices: &Devices) -> Result<(), DataplaneError> {
+        let fast_ports = attach_xdp_programs(&self.cfg, &mut lock(&self.programs), devices)?;
+        *lock(&self.fast_ports) = fast_ports;
+        // Some drivers change their offloads when they get a program.
+        lock(&self.nics).disable_offloads(&self.links, devices);
+        self.follow_queues(devices);
+        self.write_runtime()
+    }
+
     /// Installs HTB trees on the interfaces that have lost theirs; returns how many had.
     pub(super) async fn repair_trees(&self) -> Result<u64, DataplaneError> {
         if self.htb.is_none() {

@@ -4,7 +4,7 @@ use crate::ebpf::loader::detach_from_non_ports;
 use crate::error::DataplaneError;
 use crate::interfaces::devices::Devices;
 use crate::kernel::Kernel;
-use crate::kernel::attach::{attach_tc_programs, attach_xdp_programs};
+use crate::kernel::attach::attach_tc_programs;
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::failed;
 use futures::StreamExt as _;
@@ -79,7 +79,7 @@ impl Kernel {
         let recreated = recreated(&devices, &found);
         Ok(if !recreated.is_empty() {
             LinkChange::Recreated(recreated.into_iter().collect())
-        } else if devices.ingress != found.ingress {
+        } else if devices.ingress != found.ingress || devices.lower != found.lower {
             LinkChange::Members
         } else if devices.active != found.active {
             LinkChange::ActiveMember
@@ -94,14 +94,8 @@ impl Kernel {
         let present = self.interfaces.list().await?;
         let devices = Devices::of(&self.cfg.access, self.cfg.core.interfaces(), &present)?;
         let recreated = recreated(&lock(&self.devices), &devices);
-        attach_tc_programs(
-            &self.cfg,
-            &mut lock(&self.programs),
-            &self.links,
-            &present,
-            &devices,
-            &recreated,
-        )?;
+        attach_tc_programs(&self.cfg, &mut lock(&self.programs), &self.links, &recreated)?;
+        lock(&self.nics).disable_offloads(&self.links, &devices);
         if !recreated.is_empty() {
             self.repair_trees().await?;
         }
@@ -112,8 +106,8 @@ impl Kernel {
         for group in groups {
             self.write_ports(self.slot(group.id)?, &group.ports)?;
         }
-        *lock(&self.fast_ports) =
-            attach_xdp_programs(&self.cfg, &mut lock(&self.programs), &devices)?;
+        lock(&self.programs).trace_devices(&devices)?;
+        self.attach_xdp(&devices)?;
         self.update_fast_path().await
     }
 }

@@ -1,13 +1,15 @@
-//! Writes changes of sessions to the maps. A change invalidates only the cached flows that it can affect.
+//! The sessions in the maps. A change invalidates only the cached flows that it can affect.
 
 use super::Kernel;
 use crate::config::SessionEntry;
 use crate::ebpf::loader::Maps;
 use crate::ebpf::map::{ignore_missing, map_error};
-use crate::ebpf::{abi, prefixes};
+use crate::ebpf::{abi, batch, prefixes};
 use crate::error::DataplaneError;
-use crate::session_table::{IndexedSession, Step};
+use crate::session_table::{IndexedSession, Step, Table};
 use crate::sys::mutex::lock;
+use model::{GroupId, Ipv6Net};
+use std::collections::BTreeMap;
 
 impl Kernel {
     /// Removes the entries that these steps take away.
@@ -82,4 +84,31 @@ fn put(
     maps.down.insert(records.down_key, records.down, 0).map_err(map_error("sessions_down"))?;
     maps.up.insert(records.up_key, records.up, 0).map_err(map_error("sessions_up"))?;
     prefixes::insert_all(maps, &session.entry)
+}
+
+/// Rebuilds the session table from the maps of a previous process. Sessions of unknown groups are left in the maps for
+/// the reconciler.
+pub(super) fn restore_table(
+    maps: &Maps,
+    slots: &BTreeMap<GroupId, u8>,
+) -> Result<Table, DataplaneError> {
+    let groups: BTreeMap<u8, GroupId> = slots.iter().map(|(&g, &s)| (s, g)).collect();
+    let mut networks6: BTreeMap<[u8; 4], Vec<Ipv6Net>> = BTreeMap::new();
+    for (net, address) in prefixes::installed(maps)? {
+        networks6.entry(address).or_default().push(net);
+    }
+    let mut found: Vec<IndexedSession> = Vec::new();
+    let up: BTreeMap<_, _> = batch::all(&maps.up, "sessions_up")?.into_iter().collect();
+    for (address, down) in batch::all(&maps.down, "sessions_down")? {
+        let Some(&group) = groups.get(&down.slot) else { continue };
+        let mut placed = abi::placed(address, &down, group);
+        // Release 0.3.0 has no such map.
+        maps.session_slots.store(down.index, down.slot.into());
+        if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
+            placed.entry.rate.up_bps = up.rate_bps;
+        }
+        placed.entry.networks6 = networks6.remove(&address).into_iter().flatten().collect();
+        found.push(placed);
+    }
+    Ok(Table::restore(found))
 }

@@ -3,17 +3,30 @@
 use crate::error::DataplaneError;
 use crate::fast_path::ports::XdpAttachment;
 use crate::interfaces::devices::driver_of;
+use crate::sys::cpus;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use tracing::{info, warn};
 
+/// A packet that XDP cannot redirect costs about this many times as much.
+const HANDOFF_COST: usize = 4;
+
+/// Returns those of `cpus` that can redirect to the core, unless all together forward more without redirects. Sessions
+/// are spread evenly, so the slowest CPU sets the pace.
+fn with_queues(cpus: Vec<u32>, limit: Option<u32>) -> Vec<u32> {
+    let able: Vec<u32> =
+        cpus.iter().copied().filter(|cpu| limit.is_none_or(|n| *cpu < n)).collect();
+    if able.len() > 1 && able.len() * HANDOFF_COST >= cpus.len() { able } else { cpus }
+}
+
 impl Dataplane {
-    /// Spreads sessions across the online CPUs that may handle interrupts, if an access port is a NIC. Virtual devices
-    /// have no receive queue to overload.
+    /// Spreads sessions across the online CPUs that may handle interrupts, if a port is a NIC. Virtual devices have no
+    /// receive queue to overload.
     pub fn steer_if_needed(&self) {
         let Inner::Kernel(kernel) = &self.inner else { return };
-        let has_nic = lock(&kernel.devices).ingress.values().any(|i| driver_of(&i.name).is_some());
-        let cpus = crate::sys::cpus::for_interrupts();
+        let has_nic = lock(&kernel.devices).all().any(|(name, _)| driver_of(name).is_some());
+        let [to_core, _] = kernel.redirect_limits();
+        let cpus = with_queues(cpus::for_interrupts(), to_core);
         if has_nic
             && cpus.len() > 1
             && let Err(error) = self.steer(&cpus)
@@ -22,16 +35,16 @@ impl Dataplane {
         }
     }
 
-    /// Spreads PPPoE and QinQ frames across these CPUs by session. Only the first call has an effect.
+    /// Spreads PPPoE and QinQ frames across these CPUs by session, and relayed packets by their addresses.
     ///
     /// # Errors
-    /// [`DataplaneError`] if the kernel refuses. Frames then stay on the CPU that receives them.
+    /// [`DataplaneError`] if the kernel refuses. Frames then go where they went before.
     pub fn steer(&self, cpus: &[u32]) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
-        let mut programs = lock(&kernel.programs);
-        if kernel.steered_cpus.get().is_none() {
-            programs.steer(cpus)?;
-            let _ = kernel.steered_cpus.set(cpus.len());
+        let mut steered = lock(&kernel.steered_cpus);
+        if *steered != cpus {
+            lock(&kernel.programs).steer(cpus, kernel.cfg.core.is_routed())?;
+            *steered = cpus.to_vec();
             info!(?cpus, "spreading PPPoE and QinQ sessions across CPUs");
         }
         Ok(())
@@ -41,7 +54,7 @@ impl Dataplane {
     #[must_use]
     pub fn steered_cpus(&self) -> Option<usize> {
         let Inner::Kernel(kernel) = &self.inner else { return None };
-        kernel.steered_cpus.get().copied()
+        Some(lock(&kernel.steered_cpus).len()).filter(|cpus| *cpus > 0)
     }
 
     /// Returns how XDP is attached to an interface, or `None` if it is not.
@@ -50,5 +63,25 @@ impl Dataplane {
         let Inner::Kernel(kernel) = &self.inner else { return None };
         let programs = lock(&kernel.programs);
         programs.attached.modes().find(|(name, _)| *name == interface).map(|(_, how)| how)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_go_to_the_cpus_with_a_transmit_queue_unless_those_are_few() {
+        // CPUs, queues, CPUs used
+        let rows = [
+            (82, Some(63), 63),
+            (64, Some(16), 16),
+            (64, Some(8), 64),
+            (2, Some(1), 2),
+            (8, None, 8),
+        ];
+        for (cpus, queues, used) in rows {
+            assert_eq!(with_queues((0..cpus).collect(), queues), Vec::from_iter(0..used));
+        }
     }
 }

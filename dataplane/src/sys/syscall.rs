@@ -376,100 +376,23 @@ pub(crate) fn interface_mac(fd: &OwnedFd, interface: &str) -> io::Result<[u8; 6]
 }
 
 const SIOCETHTOOL: libc::Ioctl = 0x8946;
-const ETHTOOL_STXCSUM: u32 = 0x17;
-const ETHTOOL_STSO: u32 = 0x1f;
-const ETHTOOL_SGSO: u32 = 0x24;
-const ETHTOOL_GFLAGS: u32 = 0x25;
-const ETHTOOL_SFLAGS: u32 = 0x26;
-const ETHTOOL_SGRO: u32 = 0x2c;
-const ETHTOOL_GSTRINGS: u32 = 0x1b;
-const ETHTOOL_GSSET_INFO: u32 = 0x37;
-const ETHTOOL_SFEATURES: u32 = 0x3b;
-/// String set ID of the feature names, and the size of one name.
-const ETH_SS_FEATURES: u32 = 4;
-const ETH_GSTRING_BYTES: usize = 32;
-/// `ETH_FLAG_*` bits: hardware VLAN insertion, VLAN stripping, large receive offload.
-const ETH_FLAG_RXVLAN: u32 = 1 << 8;
-const ETH_FLAG_LRO: u32 = 1 << 15;
+/// `SO_NETNS_COOKIE` of `asm-generic/socket.h`.
+const SO_NETNS_COOKIE: c_int = 71;
 
-/// `struct ethtool_value`.
-#[repr(C)]
-struct EthtoolValue {
-    cmd: u32,
-    data: u32,
-}
-
-fn ethtool(fd: &OwnedFd, interface: &str, value: &mut EthtoolValue) -> io::Result<()> {
+/// Sends an ethtool command. `words` holds the request, and must have room for the whole reply.
+pub(super) fn ethtool(fd: &OwnedFd, interface: &str, words: &mut [u32]) -> io::Result<()> {
     let mut req = ifreq(interface)?;
-    req.ifr_ifru.ifru_data = (value as *mut EthtoolValue).cast();
+    req.ifr_ifru.ifru_data = words.as_mut_ptr().cast();
     interface_ioctl(fd, SIOCETHTOOL, &mut req)
 }
 
-/// Sends a variable-length ethtool command. `bytes` holds the request and has room for the reply.
-fn ethtool_raw(fd: &OwnedFd, interface: &str, bytes: &mut [u8]) -> io::Result<()> {
-    let mut req = ifreq(interface)?;
-    req.ifr_ifru.ifru_data = bytes.as_mut_ptr().cast();
-    interface_ioctl(fd, SIOCETHTOOL, &mut req)
-}
-
-/// Disables all receive coalescing: LRO, GRO and hardware GRO.
-pub(crate) fn disable_rx_coalescing(fd: &OwnedFd, interface: &str) -> io::Result<()> {
-    ethtool(fd, interface, &mut EthtoolValue { cmd: ETHTOOL_SGRO, data: 0 })?;
-    disable_flags(fd, interface, ETH_FLAG_LRO)?;
-    disable_feature(fd, interface, b"rx-gro-hw")
-}
-
-/// Disables transmit checksum and segmentation offloads, which NICs cannot apply inside PPPoE.
-pub(crate) fn disable_tx_offloads(fd: &OwnedFd, interface: &str) -> io::Result<()> {
-    for cmd in [ETHTOOL_STXCSUM, ETHTOOL_STSO, ETHTOOL_SGSO] {
-        match ethtool(fd, interface, &mut EthtoolValue { cmd, data: 0 }) {
-            // The device lacks this offload.
-            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {}
-            done => done?,
-        }
-    }
-    Ok(())
-}
-
-/// Disables VLAN stripping, which would hide the outer tag from XDP.
-pub(crate) fn disable_vlan_stripping(fd: &OwnedFd, interface: &str) -> io::Result<()> {
-    disable_flags(fd, interface, ETH_FLAG_RXVLAN)
-}
-
-fn disable_flags(fd: &OwnedFd, interface: &str, unwanted: u32) -> io::Result<()> {
-    let mut flags = EthtoolValue { cmd: ETHTOOL_GFLAGS, data: 0 };
-    ethtool(fd, interface, &mut flags)?;
-    if flags.data & unwanted == 0 {
-        return Ok(());
-    }
-    let data = flags.data & !unwanted;
-    ethtool(fd, interface, &mut EthtoolValue { cmd: ETHTOOL_SFLAGS, data })
-}
-
-/// Disables an ethtool feature by name. Does nothing if it is unknown or fixed.
-fn disable_feature(fd: &OwnedFd, interface: &str, name: &[u8]) -> io::Result<()> {
-    let words = |words: &[u32]| words.iter().flat_map(|w| w.to_ne_bytes()).collect::<Vec<u8>>();
-    let mut info = words(&[ETHTOOL_GSSET_INFO, 0]);
-    info.extend((1_u64 << ETH_SS_FEATURES).to_ne_bytes());
-    info.extend([0; 4]);
-    ethtool_raw(fd, interface, &mut info)?;
-    let count = info.last_chunk::<4>().map_or(0, |count| u32::from_ne_bytes(*count));
-
-    let mut names = words(&[ETHTOOL_GSTRINGS, ETH_SS_FEATURES, count]);
-    let at = names.len();
-    names.resize(at + count as usize * ETH_GSTRING_BYTES, 0);
-    ethtool_raw(fd, interface, &mut names)?;
-    let mut known = names[at..].chunks(ETH_GSTRING_BYTES);
-    let is_it = |known: &[u8]| known.split(|byte| *byte == 0).next() == Some(name);
-    let Some(feature) = known.position(is_it) else { return Ok(()) };
-
-    let blocks = count.div_ceil(u32::BITS);
-    let mut set = words(&[ETHTOOL_SFEATURES, blocks]);
-    for block in 0..blocks as usize {
-        let is_here = feature / u32::BITS as usize == block;
-        let changed = if is_here { 1 << (feature % u32::BITS as usize) } else { 0 };
-        // The `valid` mask, then the `requested` bits.
-        set.extend(words(&[changed, 0]));
-    }
-    ethtool_raw(fd, interface, &mut set)
+/// Returns the number that identifies a socket's network namespace until the next boot.
+pub(crate) fn namespace_cookie(fd: &OwnedFd) -> io::Result<u64> {
+    let (mut cookie, mut len) = (0_u64, socklen::<u64>());
+    // SAFETY: both pointers lead to locals, and `len` is the size of the first.
+    check(unsafe {
+        let value = (&raw mut cookie).cast();
+        libc::getsockopt(fd.as_raw_fd(), libc::SOL_SOCKET, SO_NETNS_COOKIE, value, &raw mut len)
+    })?;
+    Ok(cookie)
 }

@@ -1,12 +1,13 @@
 //! The flow cache (`bpf/flow_cache.h`) never outlives the state that it was built from.
 
-use crate::frame::{ICMP, udp};
+use crate::frame::{Encap, ICMP, udp};
 use crate::lab::{
-    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run_nft_optional_both_paths,
+    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run_nft_optional,
+    run_nft_optional_both_paths, session,
 };
 use crate::nat::{block, from_client, from_router, is_data, open, public_source_to, subscriber};
 use dataplane::{SessionChange, SessionEntry};
-use model::{Ban, BanScope, Tick, UnixMs};
+use model::{Ban, BanScope, Ipv6Net, SessionId, Tick, UnixMs};
 use std::net::Ipv4Addr;
 
 const PORTS: (u16, u16) = (4000, 5000);
@@ -90,5 +91,53 @@ fn an_expiring_packet_of_a_cached_flow_goes_to_the_stack() {
         let expired = |f: &[u8]| is_data(f) && f[22 + 9] == ICMP && f[22 + 20] == 11;
         receive(&lab.client, "time exceeded", expired).await;
         assert_eq!(drain_udp(&lab.core), []);
+    });
+}
+
+#[test]
+fn logins_and_audits_leave_the_flows_of_other_sessions_cached() {
+    run_nft_optional("cache-keep", Setup::default(), async |lab: &mut Lab| {
+        open(lab).await;
+        lab.put(subscriber()).await;
+        let outside = warm_cache(lab).await;
+        // From now on, only the cache knows the flow's mapping.
+        let (address, port) = (outside.0.octets(), outside.1.to_be_bytes());
+        let key = [&address[..], &port, &[17, 0]].concat();
+        let key: Vec<String> = key.iter().map(u8::to_string).collect();
+        let map = lab.pin("mappings");
+        lab.node_command("bpftool", &format!("map delete pinned {map} key {}", key.join(" ")));
+
+        let address = Ipv4Addr::new(100, 64, 0, 10);
+        let other = SessionEntry { id: SessionId(2), address, ..session(Encap::pppoe(8)) };
+        lab.put(other).await;
+        lab.apply(&[SessionChange::Remove(other)]).await;
+        lab.dp().set_bans(&[]).unwrap();
+        lab.dp().follow_routing_rules().await.unwrap();
+        lab.core.send(&down(outside, 7)).unwrap();
+        receive(&lab.client, "a reply by the cache", is_data).await;
+
+        lab.put(SessionEntry { mtu: Some(1400), ..subscriber() }).await;
+        lab.core.send(&down(outside, 8)).unwrap();
+        lab.wait_dropped("no_mapping", 0, 1).await;
+    });
+}
+
+#[test]
+fn a_session_inside_a_routed_network_takes_over_its_cached_flows() {
+    run_nft_optional("cache-nested", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        let address = Ipv4Addr::new(100, 64, 7, 7);
+        let networks6 = Ipv6Net::around(address.to_ipv6_mapped(), 96 + 24).into_iter().collect();
+        let outer = SessionEntry { networks6, ..session(Encap::pppoe(7)) };
+        let inner = SessionEntry { id: SessionId(2), address, ..session(Encap::pppoe(8)) };
+        let changes =
+            [SessionChange::Put(outer), SessionChange::Put(inner), SessionChange::Remove(inner)];
+        for (change, sid) in changes.into_iter().zip([7, 8, 7]) {
+            lab.apply(&[change]).await;
+            for marker in 0..3 {
+                lab.core.send(&down((address, PORTS.0), marker)).unwrap();
+                assert_eq!(receive(&lab.client, "a packet", is_data).await.0[17], sid);
+            }
+        }
     });
 }

@@ -41,6 +41,11 @@ static HAS_NFTABLES: LazyLock<bool> = LazyLock::new(|| {
     probe.is_ok_and(|out| out.status.success())
 });
 
+/// Whether the kernel has the BTF that tracepoint programs need.
+pub(crate) fn can_trace() -> bool {
+    std::path::Path::new("/sys/kernel/btf/vmlinux").exists()
+}
+
 /// Lab options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
@@ -102,6 +107,13 @@ pub(crate) fn ip(args: &str) -> Result<(), String> {
 pub(crate) fn enter(name: &str) {
     let ns = File::open(format!("/run/netns/{name}")).unwrap();
     setns(ns, CloneFlags::CLONE_NEWNET).unwrap();
+}
+
+/// Binds this thread to a CPU. The node receives the frames that the thread sends on the same one.
+pub(crate) fn pin_to(cpu: usize) {
+    let mut only = nix::sched::CpuSet::new();
+    only.set(cpu).unwrap();
+    nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &only).unwrap();
 }
 
 /// Keeps the kernel of this namespace from looking for IPv6 routers and neighbours.
@@ -278,6 +290,9 @@ impl Lab {
         self.dp = None;
         let dp = Dataplane::open(self.cfg.clone()).await.unwrap();
         dp.put_group(&group(None)).await.unwrap();
+        if can_trace() {
+            dp.trace_drops().unwrap();
+        }
         self.dp = Some(dp);
     }
 
@@ -293,6 +308,15 @@ impl Lab {
             ip(&format!("netns exec {namespace} ethtool -K {link} gro on")).unwrap();
         }
         self.reopen().await;
+    }
+
+    /// Sets the MTU of both ends of both links.
+    pub(crate) fn set_mtu(&self, bytes: u32) {
+        let Names { client, node, core, .. } = &self.names;
+        for (namespace, link) in [(node, "acc0"), (node, "core0"), (client, "sub0"), (core, "net0")]
+        {
+            ip(&format!("-n {namespace} link set {link} mtu {bytes}")).unwrap();
+        }
     }
 
     /// Configures both ends as real IP hosts: an IPoE subscriber, and a server whose packets are delayed by `delay`.

@@ -2,9 +2,10 @@
 
 use crate::frame::{Encap, checksum, ipv4, read_udp, udp};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, GROUP, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, receive,
-    run_nft_optional, session,
+    ADDRESS, CLIENT_MAC, GROUP, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp,
+    pin_to, receive, run_nft_optional, session,
 };
+use crate::steering::{has_one_cpu, packets_by_cpu};
 use dataplane::{ClusterPorts, Relay, RoutedGroups, Shaper, XdpMode};
 use model::{MacAddr, Rate};
 use std::net::Ipv4Addr;
@@ -18,22 +19,27 @@ fn down(marker: u32) -> Vec<u8> {
     udp((SERVER, 53), (ADDRESS, 4000), marker, 1400)
 }
 
+/// Makes the core routed, with a peer and a session.
+async fn prepare_relay(lab: &mut Lab) {
+    lab.node_command("ip", &format!("link set core0 address {PORT_MAC}"));
+    lab.make_routed().await;
+    let ports = ClusterPorts { raft: 7400, lease: 7401 };
+    lab.dp()
+        .set_cluster_endpoints(&[(NODE_ADDRESS.into(), ports), (PEER.into(), ports)].into())
+        .await
+        .unwrap();
+    let routed = RoutedGroups {
+        networks: [("100.64.0.0/16".parse().unwrap(), GROUP)].into(),
+        relays: [(GROUP, Relay { source: NODE_ADDRESS, peer: PEER })].into(),
+    };
+    lab.dp().set_routed_groups(&routed).await.unwrap();
+    lab.put(session(ENCAP)).await;
+}
+
 #[test]
 fn a_standby_relays_a_packet_once_and_the_active_node_takes_it_only_from_a_member() {
     run_nft_optional("relay", Setup::default(), async |lab| {
-        lab.node_command("ip", &format!("link set core0 address {PORT_MAC}"));
-        lab.make_routed().await;
-        let ports = ClusterPorts { raft: 7400, lease: 7401 };
-        lab.dp()
-            .set_cluster_endpoints(&[(NODE_ADDRESS.into(), ports), (PEER.into(), ports)].into())
-            .await
-            .unwrap();
-        let routed = RoutedGroups {
-            networks: [("100.64.0.0/16".parse().unwrap(), GROUP)].into(),
-            relays: [(GROUP, Relay { source: NODE_ADDRESS, peer: PEER })].into(),
-        };
-        lab.dp().set_routed_groups(&routed).await.unwrap();
-        lab.put(session(ENCAP)).await;
+        prepare_relay(lab).await;
         let send =
             |packet: &[u8]| lab.core.send(&ENCAP.data(PORT_MAC, ROUTER_MAC, packet)).unwrap();
 
@@ -59,6 +65,41 @@ fn a_standby_relays_a_packet_once_and_the_active_node_takes_it_only_from_a_membe
         }
         assert_eq!(lab.fast()[1], 2);
     });
+}
+
+#[test]
+fn relayed_packets_are_spread_across_cpus() {
+    const SERVERS: u8 = 100;
+    if has_one_cpu() {
+        return;
+    }
+    for xdp in [XdpMode::Generic, XdpMode::Native] {
+        run_nft_optional("relay-cpus", Setup { xdp, ..Setup::default() }, async move |lab| {
+            pin_to(0);
+            prepare_relay(lab).await;
+            lab.dp().steer(&[0, 1]).unwrap();
+            let send_all = |lab: &Lab| {
+                for n in 0..SERVERS {
+                    let packet = udp((Ipv4Addr::new(203, 0, 113, n), 443), (ADDRESS, 4000), 0, 100);
+                    let relayed = ipv4(IPIP, PEER, NODE_ADDRESS, &packet);
+                    lab.core.send(&ENCAP.data(PORT_MAC, ROUTER_MAC, &relayed)).unwrap();
+                }
+            };
+            send_all(lab);
+            lab.wait_dropped("fence_shut", 0, SERVERS.into()).await;
+            lab.open_fence();
+            send_all(lab);
+            let mut delivered = 0;
+            lab.wait("all packets", || {
+                delivered += drain_udp(&lab.client).len();
+                delivered == usize::from(SERVERS)
+            })
+            .await;
+            let by_cpu = packets_by_cpu(lab, true);
+            assert!(by_cpu[..2].iter().all(|packets| *packets > 25), "{xdp:?}: {by_cpu:?}");
+            assert_eq!(lab.dp().relayed_packets(), 0);
+        });
+    }
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! Sessions whose frames arrive in one receive queue are spread across CPUs.
 
 use crate::frame::{Encap, read_udp, udp};
-use crate::lab::{CLIENT_MAC, Lab, SERVER, Setup, VMAC, drain, receive, run_nft_optional, session};
+use crate::lab::{
+    CLIENT_MAC, Lab, SERVER, Setup, VMAC, drain, drain_udp, pin_to, receive, run_nft_optional,
+    session,
+};
 use dataplane::{SessionChange, SessionEntry, XdpMode};
 use model::SessionId;
 use std::collections::BTreeMap;
@@ -10,10 +13,13 @@ use std::net::Ipv4Addr;
 const SESSIONS: u8 = 64;
 const FRAMES_EACH: u32 = 8;
 
-/// Returns the upstream packets that each CPU has forwarded on the fast path.
-fn packets_by_cpu(lab: &Lab) -> Vec<u64> {
+/// Returns the upstream or downstream packets that each CPU has forwarded on the fast path.
+pub(crate) fn packets_by_cpu(lab: &Lab, is_down: bool) -> Vec<u64> {
     let pin = lab.pin("fast_counts");
-    let shown = lab.node_command("bpftool", &format!("-j map lookup pinned {pin} key 0 0 0 0"));
+    let shown = lab.node_command(
+        "bpftool",
+        &format!("-j map lookup pinned {pin} key {} 0 0 0", u8::from(is_down)),
+    );
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     let byte =
         |text: &serde_json::Value| u64::from_str_radix(&text.as_str().unwrap()[2..], 16).unwrap();
@@ -23,22 +29,28 @@ fn packets_by_cpu(lab: &Lab) -> Vec<u64> {
     shown["values"].as_array().unwrap().iter().map(count).collect()
 }
 
+/// Whether a test that needs two CPUs must be skipped.
+pub(crate) fn has_one_cpu() -> bool {
+    let has_one = aya::util::online_cpus().unwrap().len() < 2;
+    if has_one {
+        println!("SKIPPED: only one CPU");
+    }
+    has_one
+}
+
 fn address(n: u8) -> Ipv4Addr {
     Ipv4Addr::new(100, 64, 1, n)
 }
 
 #[test]
 fn sessions_of_one_queue_are_spread_across_cpus_and_stay_in_order() {
-    if aya::util::online_cpus().unwrap().len() < 2 {
-        println!("SKIPPED: only one CPU");
+    if has_one_cpu() {
         return;
     }
     for xdp in [XdpMode::Generic, XdpMode::Native] {
         run_nft_optional("steer", Setup { xdp, ..Setup::default() }, async move |lab: &mut Lab| {
             // The frames of a NIC's queue arrive on one CPU.
-            let mut first = nix::sched::CpuSet::new();
-            first.set(0).unwrap();
-            nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &first).unwrap();
+            pin_to(0);
             lab.open_fence();
             let entry = |n: u8| SessionEntry {
                 id: SessionId(n.into()),
@@ -66,7 +78,7 @@ fn sessions_of_one_queue_are_spread_across_cpus_and_stay_in_order() {
                 .await;
             }
             let half = u64::from(SESSIONS) * u64::from(FRAMES_EACH) / 2;
-            assert_eq!(packets_by_cpu(lab)[..2], [half; 2], "{xdp:?}");
+            assert_eq!(packets_by_cpu(lab, false)[..2], [half; 2], "{xdp:?}");
             // Packets for the stack arrive from both CPUs too.
             for n in [1, 2] {
                 let ping = crate::frame::ping(address(n), SERVER);
@@ -74,6 +86,36 @@ fn sessions_of_one_queue_are_spread_across_cpus_and_stay_in_order() {
                 receive(&lab.core, "the ping", |f| f[23] == 1 && f[26..30] == address(n).octets())
                     .await;
             }
+        });
+    }
+}
+
+#[test]
+fn a_dropped_frame_does_not_take_the_rest_of_its_batch_along() {
+    const PAIRS: u32 = 100;
+    if has_one_cpu() {
+        return;
+    }
+    for xdp in [XdpMode::Generic, XdpMode::Native] {
+        run_nft_optional("batch", Setup { xdp, ..Setup::default() }, async move |lab: &mut Lab| {
+            pin_to(0);
+            lab.open_fence();
+            lab.put(SessionEntry { address: address(1), ..session(Encap::pppoe(1)) }).await;
+            lab.dp().steer(&[1]).unwrap();
+            for marker in 0..PAIRS {
+                for source in [address(2), address(1)] {
+                    let packet = udp((source, 4000), (SERVER, 443), marker, 100);
+                    lab.client.send(&Encap::pppoe(1).data(VMAC, CLIENT_MAC, &packet)).unwrap();
+                }
+            }
+            let mut markers = Vec::new();
+            lab.wait("every valid frame, in order", || {
+                markers.extend(drain_udp(&lab.core).iter().map(|(_, _, marker)| *marker));
+                markers.iter().copied().eq(0..PAIRS)
+            })
+            .await;
+            let drops = ["spoofed_source", "unprocessed"].map(|reason| lab.dropped(reason));
+            assert_eq!(drops, [PAIRS.into(), 0], "{xdp:?}");
         });
     }
 }

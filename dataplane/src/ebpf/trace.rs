@@ -1,0 +1,108 @@
+//! Loads and attaches the tracepoint programs (`bpf/trace.bpf.c`).
+
+use super::loader::{Programs, program, take};
+use super::map::{ignore_missing, map_error};
+use super::steering::{ACCESS_QUEUES, RELAY_QUEUES};
+use crate::error::{DataplaneError, chain};
+use crate::interfaces::devices::Devices;
+use aya::maps::{Array, HashMap, Map, MapData};
+use aya::programs::BtfTracePoint;
+use aya::programs::links::FdLink;
+use aya::{Btf, Ebpf, EbpfLoader, include_bytes_aligned};
+
+pub(super) static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/trace.bpf.o"));
+
+/// The tracepoints at which frames are lost. Each program has the name of its tracepoint.
+const LOSSES: [&str; 6] = [
+    "kfree_skb",
+    "xdp_cpumap_enqueue",
+    "xdp_cpumap_kthread",
+    "xdp_redirect_err",
+    "xdp_devmap_xmit",
+    "xdp_exception",
+];
+/// The tracepoint at which shaped packets are billed. Its link is pinned under this name, since a node may forward while
+/// its daemon restarts.
+const BILLING: &str = "net_dev_start_xmit";
+const DEVICES: &str = "traced_devices";
+
+/// The attached tracepoint programs.
+#[derive(Debug)]
+pub(crate) struct Tracer {
+    _ebpf: Ebpf,
+    devices: HashMap<MapData, u32, u32>,
+}
+
+fn failed(error: &(dyn std::error::Error + 'static)) -> DataplaneError {
+    DataplaneError::Tracepoints { detail: chain(error) }
+}
+
+impl Tracer {
+    fn follow(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
+        let old: Vec<u32> = self.devices.keys().flatten().collect();
+        for index in old.iter().filter(|old| devices.all().all(|(_, index)| index != *old)) {
+            ignore_missing(self.devices.remove(index)).map_err(map_error(DEVICES))?;
+        }
+        devices.all().try_for_each(|(name, index)| {
+            let is_port = u32::from(devices.interfaces.contains_key(name));
+            self.devices.insert(index, is_port, 0).map_err(map_error(DEVICES))
+        })
+    }
+}
+
+impl Programs {
+    /// Attaches the tracepoint programs for the network namespace with this cookie. Without queues, nothing is billed
+    /// there.
+    pub(crate) fn trace(
+        &mut self,
+        cookie: u64,
+        devices: &Devices,
+        has_queues: bool,
+    ) -> Result<(), DataplaneError> {
+        let btf = Btf::from_sys_fs().map_err(|e| failed(&e))?;
+        let (access_id, relay_id) = (self.queues_id(ACCESS_QUEUES)?, self.queues_id(RELAY_QUEUES)?);
+        let mut ebpf = EbpfLoader::new()
+            .btf(Some(&btf))
+            .default_map_pin_directory(&self.pins)
+            .override_global("net_cookie", &cookie, true)
+            .override_global("cpu_queues_id", &access_id, true)
+            .override_global("relay_queues_id", &relay_id, true)
+            .load(OBJECT)
+            .map_err(|e| failed(&e))?;
+        let mut billing = None;
+        for name in LOSSES.into_iter().chain(has_queues.then_some(BILLING)) {
+            let tracepoint: &mut BtfTracePoint = program(&mut ebpf, name)?;
+            tracepoint.load(name, &btf).map_err(|e| failed(&e))?;
+            let id = tracepoint.attach().map_err(|e| failed(&e))?;
+            if name == BILLING {
+                billing = Some(FdLink::from(tracepoint.take_link(id).map_err(|e| failed(&e))?));
+            }
+        }
+        let mut billing_id: Array<MapData, u32> = take(&mut ebpf, "billing_id")?;
+        let mut tracer = Tracer { devices: take(&mut ebpf, DEVICES)?, _ebpf: ebpf };
+        tracer.follow(devices)?;
+        billing_id.set(0, access_id, 0).map_err(map_error("billing_id"))?;
+        let pin = self.pins.join(BILLING);
+        // There is none at the first start.
+        let _ = std::fs::remove_file(&pin);
+        billing.map(|link| link.pin(pin)).transpose().map_err(|e| failed(&e))?;
+        self.tracer = Some(tracer);
+        Ok(())
+    }
+
+    pub(crate) fn is_tracing(&self) -> bool {
+        self.tracer.is_some()
+    }
+
+    /// Makes the tracepoint programs count for these devices.
+    pub(crate) fn trace_devices(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
+        self.tracer.as_mut().map_or(Ok(()), |tracer| tracer.follow(devices))
+    }
+
+    fn queues_id(&mut self, name: &'static str) -> Result<u32, DataplaneError> {
+        let Map::CpuMap(map) = self.map(name)? else {
+            return Err(DataplaneError::Map { map: name, detail: "not a CPUMAP".to_owned() });
+        };
+        Ok(map.info().map_err(map_error(name))?.id())
+    }
+}

@@ -1,0 +1,163 @@
+//! The audit of the NICs: repairs their offloads, and follows their queues. Other programs change both without notice.
+
+use super::Kernel;
+use crate::ebpf::abi::{ACCESS_NATIVE, BILLS_ON_XMIT, CORE_NATIVE, RuntimeValue, XDP_ATTACHED};
+use crate::ebpf::map::map_error;
+use crate::error::DataplaneError;
+use crate::interfaces::devices::Devices;
+use crate::interfaces::offloads::{self, WrongOffloads};
+use crate::interfaces::setup::Links;
+use crate::sys::mutex::lock;
+use crate::{Dataplane, Inner};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tracing::{info, warn};
+
+/// The offloads that could not be turned off, by device.
+#[derive(Debug, Default)]
+pub(super) struct NicState(BTreeMap<String, Vec<String>>);
+
+impl NicState {
+    /// Turns off the offloads that disturb forwarding. Returns those that were on, by device.
+    pub(super) fn disable_offloads(
+        &mut self,
+        links: &Links,
+        devices: &Devices,
+    ) -> BTreeMap<String, Vec<String>> {
+        let (known, mut repaired) = (std::mem::take(&mut self.0), BTreeMap::new());
+        for (device, names) in offloads::unwanted(devices) {
+            let was_stuck = known.get(&device).map_or(&[][..], Vec::as_slice);
+            let wrong = match links.disable_offloads(&device, &names, was_stuck) {
+                Ok(wrong) => wrong,
+                // The link monitor reports a missing device.
+                Err(error) if error.raw_os_error() == Some(libc::ENODEV) => continue,
+                Err(error) => WrongOffloads {
+                    repaired: Vec::new(),
+                    stuck: vec![format!("unknown ({error})")],
+                },
+            };
+            if !wrong.stuck.is_empty() && wrong.stuck != was_stuck {
+                warn!(
+                    event = "TANDEM-OFFLOAD-STUCK",
+                    interface = device,
+                    offloads = wrong.stuck.join(", "),
+                    "offloads stay on, so PPPoE and tagged subscribers may lose packets; see `ethtool -k {device}`"
+                );
+            }
+            if !wrong.repaired.is_empty() {
+                repaired.insert(device.clone(), wrong.repaired);
+            }
+            self.0.insert(device, wrong.stuck);
+        }
+        repaired
+    }
+}
+
+/// Returns the first CPU that cannot redirect to all of these interfaces, if there is one.
+fn redirect_limit<'a>(
+    links: &Links,
+    devices: &Devices,
+    interfaces: impl Iterator<Item = &'a str>,
+) -> Option<u32> {
+    let limit = |name| devices.stack(name).filter_map(|name| links.redirect_limit(name)).min();
+    interfaces.filter_map(limit).min()
+}
+
+impl Dataplane {
+    /// Turns off offloads that have been turned on, adapts to the NICs' queues, and counts the frames that they have
+    /// missed. Returns the number of devices that were repaired. Call it every few seconds.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub async fn audit_nics(&self) -> Result<usize, DataplaneError> {
+        let Inner::Kernel(kernel) = &self.inner else { return Ok(0) };
+        let working = kernel.work.lock().await;
+        let devices = lock(&kernel.devices).clone();
+        drop(working);
+        let (links, nics, cfg) =
+            (Arc::clone(&kernel.links), Arc::clone(&kernel.nics), kernel.cfg.clone());
+        kernel.count_missed(&devices).await;
+        // These calls wait while any NIC of the host is being reset.
+        let audit = tokio::task::spawn_blocking(move || {
+            let repaired = lock(&nics).disable_offloads(&links, &devices);
+            (repaired, redirect_limits(&cfg, &links, &devices))
+        });
+        let Ok((repaired, limits)) = audit.await else { return Ok(0) };
+        for (interface, offloads) in &repaired {
+            warn!(
+                event = "TANDEM-OFFLOAD-REPAIRED",
+                interface,
+                offloads = offloads.join(", "),
+                "turned off offloads that another program had turned on"
+            );
+        }
+        if kernel.set_redirect_limits(limits) {
+            kernel.write_runtime()?;
+            self.steer_if_needed();
+        }
+        Ok(repaired.len())
+    }
+
+    /// Returns the offloads of a device that disturb forwarding, and that its driver keeps on.
+    #[must_use]
+    pub fn stuck_offloads(&self, device: &str) -> Vec<String> {
+        let Inner::Kernel(kernel) = &self.inner else { return Vec::new() };
+        lock(&kernel.nics).0.get(device).cloned().unwrap_or_default()
+    }
+}
+
+/// Returns the limits towards the core, and towards the access ports.
+fn redirect_limits(cfg: &crate::Config, links: &Links, devices: &Devices) -> [Option<u32>; 2] {
+    [
+        redirect_limit(links, devices, cfg.core.interfaces()),
+        redirect_limit(links, devices, cfg.access_interfaces()),
+    ]
+}
+
+impl Kernel {
+    pub(super) fn follow_queues(&self, devices: &Devices) {
+        self.set_redirect_limits(redirect_limits(&self.cfg, &self.links, devices));
+    }
+
+    /// Returns whether the limits have changed.
+    fn set_redirect_limits(&self, limits @ [to_core, to_access]: [Option<u32>; 2]) -> bool {
+        let is_new = std::mem::replace(&mut *lock(&self.redirect_limits), limits) != limits;
+        if is_new {
+            info!(to_core, to_access, "CPUs from which native XDP can redirect");
+        }
+        is_new
+    }
+
+    /// Returns the first CPUs that must not redirect to the core, and to the access ports. Generic XDP has no such limit.
+    pub(super) fn redirect_limits(&self) -> [Option<u32>; 2] {
+        let devices = lock(&self.devices).clone();
+        let [to_core, to_access] = *lock(&self.redirect_limits);
+        let attached = &lock(&self.programs).attached;
+        let mut cores = self.cfg.core.interfaces().filter_map(|name| devices.interfaces.get(name));
+        [
+            to_core.filter(|_| devices.ingress.keys().any(|index| attached.is_native(*index))),
+            to_access.filter(|_| cores.any(|index| attached.is_native(*index))),
+        ]
+    }
+
+    /// Passes the modes and limits of the ports to the programs.
+    pub(super) fn write_runtime(&self) -> Result<(), DataplaneError> {
+        let devices = lock(&self.devices).clone();
+        let cpus =
+            |limit: Option<u32>| limit.and_then(|n| u16::try_from(n).ok()).unwrap_or(u16::MAX);
+        let [cpus_to_core, cpus_to_access] = self.redirect_limits().map(cpus);
+        let programs = lock(&self.programs);
+        let is_generic = |index: &u32| programs.attached.is_generic(*index);
+        let mut cores = self.cfg.core.interfaces().filter_map(|name| devices.interfaces.get(name));
+        let flags = [
+            (XDP_ATTACHED, true),
+            (ACCESS_NATIVE, !devices.ingress.keys().any(is_generic)),
+            (CORE_NATIVE, !cores.any(is_generic)),
+            (BILLS_ON_XMIT, programs.is_tracing() && self.htb.is_some()),
+        ];
+        drop(programs);
+        let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
+        let value = RuntimeValue { flags, cpus_to_core, cpus_to_access };
+        lock(&self.maps).runtime.set(0, value, 0).map_err(map_error("runtime"))
+    }
+}
