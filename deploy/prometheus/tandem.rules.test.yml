@@ -271,6 +271,22 @@ tests:
               summary: "bngd on bng1 restarted more than once in 15 minutes"
               description: "See `journalctl -u bngd` for the cause."
 
+  - name: a CPU's queue overflows once, while the policer drops all the time
+    interval: 5s
+    input_series:
+      - { series: 'tandem_dataplane_dropped_total{site="s", instance="bng1", reason="cpu_queue_full"}', values: '0x12 172x120' }
+      - { series: 'tandem_dataplane_dropped_total{site="s", instance="bng1", reason="policed"}', values: '0+100000x132' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TandemPacketLoss
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, instance: bng1, reason: cpu_queue_full }
+            exp_annotations:
+              summary: "bng1 loses frames: cpu_queue_full"
+              description: "No limit or rule dropped them. See the runbook: `TandemPacketLoss`."
+      - eval_time: 10m
+        alertname: TandemPacketLoss
+
   - name: one line floods, one had a short burst, and one has emptied the pool
     interval: 5s
     input_series:

@@ -213,6 +213,14 @@ groups:
           summary: "{{ $labels.instance }} is rejecting changes because too many are pending"
           description: "New sessions are delayed. Check the disks and the Raft leader."
 
+      - alert: TandemPacketLoss
+        expr: increase(tandem_dataplane_dropped_total{reason=~"rx_ring_full|cpu_queue_full|redirect_failed|tx_ring_full|tx_queue_full|unprocessed|no_room|segment_offload"}[5m]) > 100
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} loses frames: {{ $labels.reason }}"
+          description: "No limit or rule dropped them. See the runbook: `TandemPacketLoss`."
+
       - alert: TandemLineFlooding
         expr: sum by (site, instance, line) (rate(tandem_line_dropped_total{reason=~"control_.+"}[1m])) > 10
         for: 2m

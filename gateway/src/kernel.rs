@@ -6,6 +6,7 @@ pub mod geoip;
 pub mod intergroup_routes;
 pub mod links;
 pub mod nat_sync;
+pub(crate) mod nic_monitor;
 pub mod programmer;
 pub mod redirect;
 pub mod repair;

@@ -20,6 +20,7 @@ use crate::kernel::geoip;
 use crate::kernel::intergroup_routes;
 use crate::kernel::links;
 use crate::kernel::nat_sync::{self, NatSync};
+use crate::kernel::nic_monitor;
 use crate::kernel::programmer::Programmer;
 use crate::kernel::repair;
 use crate::kernel::vrid_conflicts::{self, VridConflicts};
@@ -292,6 +293,9 @@ impl Member {
         spawn_common(&context, manager);
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
             tokio::spawn(repair::run(plane.clone(), drift_tx.clone()));
+            if context.has_kernel() {
+                tokio::spawn(nic_monitor::run(plane.clone(), drift_tx.clone()));
+            }
             let programmer = Programmer {
                 store,
                 dataplane: plane,
@@ -440,7 +444,7 @@ async fn open_dataplane(
         shaper: cfg.shaper,
         pin_dir: Path::new("/sys/fs/bpf/tandem").join(&node_config.name),
     };
-    Dataplane::open(config).await
+    Dataplane::open(config).await.inspect(nic_monitor::trace_drops)
 }
 
 /// Returns the interface with the cluster address, unless it also carries subscriber traffic.

@@ -61,11 +61,12 @@ fn xdp_status(context: &NodeContext, interface: &Interface) -> Option<XdpStatus>
     let plane = context.dataplane.as_ref()?;
     let attachment = plane.xdp_attachment(&interface.name)?;
     let cpus = plane.steered_cpus().filter(|_| interface.role != "core");
-    Some(XdpStatus {
-        mode: attachment.mode().to_owned(),
-        reason: attachment.reason().to_owned(),
-        cpus,
-    })
+    let (mut reason, stuck) =
+        (attachment.reason().to_owned(), plane.stuck_offloads(&interface.name));
+    if !stuck.is_empty() {
+        reason += &format!("; the driver keeps {} on", stuck.join(", "));
+    }
+    Some(XdpStatus { mode: attachment.mode().to_owned(), reason, cpus })
 }
 
 /// Returns this host's interfaces.

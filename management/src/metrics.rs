@@ -335,6 +335,11 @@ fn drops(text: &mut Text, member: &Member) {
             "Frames dropped in the kernel, by reason.",
             rows.collect(),
         );
+        text.gauge(
+            "tandem_dataplane_tracing",
+            "Whether frames that the kernel drops outside the eBPF programs are counted.",
+            one(u64::from(plane.is_tracing())),
+        );
         let rows = ["up", "down"].into_iter().zip(plane.fast_packets());
         text.counter(
             "tandem_dataplane_fast_packets_total",

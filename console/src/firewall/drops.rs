@@ -6,6 +6,9 @@ use crate::text;
 /// Prefix of the counter's lines in `/metrics`.
 const COUNTER: &str = "tandem_dataplane_dropped_total{reason=\"";
 
+/// The suggested action for frames that are lost inside the node.
+const LOSS: &str = "See TandemPacketLoss in the runbook.";
+
 /// The drop count for one reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Dropped {
@@ -57,6 +60,20 @@ fn explain(reason: &str) -> (&str, &'static str) {
             "NAT port block exhausted",
             "The node log names the subscriber. Use a larger port block.",
         ),
+        "shaped" => {
+            ("Rate limit exceeded, in the queue", "Normal. The subscriber's page shows the limit.")
+        }
+        "firewall" => ("Firewall rule", "See the rules on this page."),
+        "no_route" => ("No route to the destination", "Check the node's routes."),
+        "no_neighbour" => ("The next hop does not respond", "Check the link to the core router."),
+        "too_big" => ("Larger than the MTU", "Normal. The sender gets an ICMP error."),
+        "ip_header" => ("Expired TTL or invalid IP header", "Normal with traceroute."),
+        "ip_stack" => ("Discard route, or a closed port of the node", "Normal."),
+        "rx_ring_full" => ("Lost: the NIC's receive ring was full", LOSS),
+        "cpu_queue_full" => ("Lost: a CPU's queue was full", LOSS),
+        "tx_ring_full" | "tx_queue_full" => ("Lost: a port could not send fast enough", LOSS),
+        "redirect_failed" => ("Lost: the driver refused an XDP redirect", LOSS),
+        "unprocessed" => ("Lost: the kernel did not run the XDP program", LOSS),
         other => (other, ""),
     }
 }
