@@ -229,7 +229,7 @@ pub(crate) enum Bench {
     },
     /// Measure the per-packet cost, compared with plain kernel routing and nftables NAT.
     Forward {
-        /// Flags of the benchmark: --rounds, --packets, --subscribers, --routes, --json.
+        /// Flags of the benchmark: --rounds, --packets, --subscribers, --provider, --routes, --only, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },

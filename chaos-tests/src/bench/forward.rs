@@ -4,7 +4,9 @@
 
 mod frames;
 mod gateway;
+mod logins;
 mod programs;
+mod report;
 mod rules;
 mod track;
 
@@ -13,15 +15,21 @@ use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
 use frames::{Access, Mix, Subscriber};
 use gateway::{BPF_FS, Direction, Drops, ENDS, Gateway, Kind, Variant};
+use logins::Logins;
 use nix::mount::{MsFlags, mount};
-use nix::sched::sched_setaffinity;
+use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
-use serde::Serialize;
+use report::Report;
 use std::collections::BTreeMap;
 use track::{Track, precise};
 
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
+/// The busy rows: flows of each subscriber, and logins per second.
+const BUSY_FLOWS_EACH: usize = 8;
+const BUSY_LOGINS_PER_S: u32 = 50;
+/// The busy rows are measured in every third round, because a measurement takes eight times as long.
+const BUSY_ROUND_STEP: usize = 3;
 
 /// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
@@ -35,54 +43,18 @@ pub struct ForwardArgs {
     /// Subscribers in the many-subscriber cases, with one flow each.
     #[arg(long, default_value_t = 10_000)]
     pub subscribers: usize,
-    /// Subscribers in the provider cases, with one flow each.
+    /// Subscribers in the provider cases, with one flow each, and in the busy cases, with eight.
     #[arg(long, default_value_t = 30_000)]
     pub provider: usize,
     /// Also measure the provider cases and new flows with this many routes to the core.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     pub routes: u32,
+    /// Run only the rows whose name contains this word, such as `busy`, and those that measure reception.
+    #[arg(long, value_name = "WORD")]
+    pub only: Option<String>,
     /// Print a final line of JSON.
     #[arg(long)]
     pub json: bool,
-}
-
-/// The JSON summary printed with `--json`.
-#[derive(Clone, Copy, Debug, Serialize)]
-struct Report {
-    ns: Ns,
-    ratio_vs_plain: Ratio,
-    /// Percentage of the provider case's packets that took the fast path.
-    provider_fast_percent: f64,
-}
-
-/// CPU time per packet in ns, excluding reception.
-#[derive(Clone, Copy, Debug, Serialize)]
-struct Ns {
-    plain_up: f64,
-    plain_down: f64,
-    nft_nat_up: f64,
-    nft_nat_down: f64,
-    pppoe_up: f64,
-    pppoe_down: f64,
-    pppoe_nat_up: f64,
-    pppoe_nat_down: f64,
-    ipoe_nat_up: f64,
-    ipoe_nat_down: f64,
-    provider_up: f64,
-    provider_down: f64,
-    provider_plain_up: f64,
-    provider_plain_down: f64,
-    cake_up: f64,
-    cake_down: f64,
-    new_flow: f64,
-    nft_nat_new_flow: f64,
-}
-
-/// Cost of PPPoE with NAT, relative to plain routing.
-#[derive(Clone, Copy, Debug, Serialize)]
-struct Ratio {
-    up: f64,
-    down: f64,
 }
 
 const IPOE: Access = Access { pppoe: false, nat: false, mix: Mix::Udp };
@@ -102,6 +74,8 @@ const TANDEM_IPOE_NAT: &str = "Tandem, IPoE, NAT";
 const CAKE: &str = "Tandem, PPPoE, NAT, cake";
 const PROVIDER_PLAIN: &str = "plain kernel routing, provider";
 const PROVIDER: &str = "Tandem, provider";
+const BUSY_PLAIN: &str = "plain kernel routing, busy";
+const BUSY: &str = "Tandem, busy";
 const NFT_NEW_FLOWS: &str = "kernel, port blocks, new flows";
 const NEW_FLOWS: &str = "Tandem, rules, NAT, new flows";
 
@@ -130,8 +104,27 @@ fn variants(
         (NFT_NEW_FLOWS, Kind::Nftables, Access { mix: Mix::NewFlows, ..IPOE_NAT }, many),
         (NEW_FLOWS, tandem, Access { mix: Mix::NewFlows, ..PPPOE_NAT }, many),
     ]
-    .map(|(name, kind, access, subscribers)| Variant { name, kind, access, subscribers, routes: 0 })
+    .map(|(name, kind, access, subscribers)| Variant {
+        name,
+        kind,
+        access,
+        subscribers,
+        flows_each: 1,
+        logins_per_s: 0,
+        routes: 0,
+    })
     .to_vec();
+    for (base, name, logins_per_s) in
+        [(PROVIDER_PLAIN, BUSY_PLAIN, 0), (PROVIDER, BUSY, BUSY_LOGINS_PER_S)]
+    {
+        let base = all.iter().find(|variant| variant.name == base).copied();
+        all.extend(base.map(|base| Variant {
+            name,
+            flows_each: BUSY_FLOWS_EACH,
+            logins_per_s,
+            ..base
+        }));
+    }
     for (base, name) in
         [(PROVIDER, "Tandem, provider, full table"), (NEW_FLOWS, "Tandem, new flows, full table")]
     {
@@ -139,6 +132,22 @@ fn variants(
         all.extend(base.map(|base| Variant { name, routes, ..base }));
     }
     all
+}
+
+/// Returns the variants that `--only` selects, after those that measure reception.
+fn selected(args: &ForwardArgs) -> Result<Vec<Variant>> {
+    let (mut all, word) = (variants(args), args.only.as_deref().unwrap_or_default().to_lowercase());
+    let is_named = |variant: &Variant| variant.name.to_lowercase().contains(&word);
+    let names: Vec<_> = all.iter().map(|variant| variant.name).collect();
+    ensure!(
+        all.iter().any(is_named),
+        "no row contains {word:?}; the rows are: {}",
+        names.join("; ")
+    );
+    all.retain(|variant| {
+        is_named(variant) || matches!(variant.kind, Kind::DropFrames | Kind::DropPackets)
+    });
+    Ok(all)
 }
 
 /// Median CPU time per packet in ns, for one variant and direction.
@@ -149,6 +158,13 @@ struct Cost {
     own: f64,
     /// Share of the packets on Tandem's fast path.
     fast: Option<f64>,
+}
+
+impl Cost {
+    /// Packets per second on one core, including reception.
+    fn per_s(&self) -> f64 {
+        1e9 / self.total.max(1.0)
+    }
 }
 
 type Costs = BTreeMap<(&'static str, Direction), Cost>;
@@ -171,6 +187,7 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
 }
 
 fn measure(args: &ForwardArgs) -> Result<Report> {
+    let variants = selected(args)?;
     hide(crate::lab::netns::NAMES)?;
     let none: Option<&str> = None;
     mount(Some("bpf"), BPF_FS, Some("bpf"), MsFlags::empty(), none)
@@ -180,11 +197,12 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     gateway::silence_ipv6()?;
     let mut drops = Drops::load()?;
     let mut gateways = Vec::new();
-    for (n, variant) in variants(args).into_iter().enumerate() {
+    for (n, variant) in variants.into_iter().enumerate() {
         let gateway = Gateway::build(n, variant, &mut drops)
             .with_context(|| format!("{}, gateway {n}", variant.name))?;
         gateways.push(gateway);
     }
+    let other_cpus = track::other_cpus()?;
     sched_setaffinity(Pid::from_raw(0), &track::cpu()?)?;
     let mut tracks = Vec::new();
     let mut outsides = Vec::new();
@@ -198,8 +216,13 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
         outsides.push(outside);
     }
-    let costs = rounds(args, &mut tracks)?;
+    let (costs, logins_per_s) = rounds(args, &mut tracks, other_cpus)?;
     print_costs(&gateways, &costs, args);
+    if let Some(rate) = logins_per_s {
+        println!(
+            "busy: {BUSY_FLOWS_EACH} flows for each subscriber, {rate:.1} logins and logouts a second"
+        );
+    }
     let runs = PROGRAM_RUNS.min(args.packets);
     for (gateway, outside) in gateways.iter().zip(&outsides) {
         if [TANDEM_IPOE_NAT, TANDEM_PPPOE_NAT].contains(&gateway.variant.name) {
@@ -210,21 +233,31 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
             }
         }
     }
-    Ok(report(&costs))
+    Ok(Report::of(&costs, logins_per_s))
 }
 
-/// Measures every track in each round and returns the medians.
-fn rounds(args: &ForwardArgs, tracks: &mut [(&Gateway, Track)]) -> Result<Costs> {
+/// Measures the tracks in turn. Returns the medians, and the rate of logins that the busy row reached.
+fn rounds(
+    args: &ForwardArgs,
+    tracks: &mut [(&Gateway, Track)],
+    other_cpus: CpuSet,
+) -> Result<(Costs, Option<f64>)> {
     // For each track: the times, the packets sent, and those on the fast path.
     let mut results = vec![(Vec::new(), 0, 0); tracks.len()];
-    for _ in 0..args.rounds {
+    let mut logins = tracks.iter().find_map(|(gateway, _)| Logins::of(gateway, other_cpus));
+    for round in 0..args.rounds {
         for ((gateway, track), (times, sent, fast)) in tracks.iter_mut().zip(&mut results) {
+            if gateway.variant.flows_each > 1 && round % BUSY_ROUND_STEP != 0 {
+                continue;
+            }
             let plane = gateway.dataplane.as_ref();
             let fast_packets = || plane.map_or(0, |plane| plane.fast_packets().iter().sum::<u64>());
-            // The daemon would replicate these.
-            while plane.is_some_and(|plane| !plane.take_sync_entries().is_empty()) {}
+            gateway.discard_sync_entries();
             let before = fast_packets();
-            let measured = track.measure(args.packets);
+            let measured = match logins.as_mut().filter(|_| gateway.variant.logins_per_s > 0) {
+                Some(logins) => logins.during(|| track.measure(args.packets)),
+                None => track.measure(args.packets),
+            };
             let (ns, packets) = measured
                 .with_context(|| format!("{}, {:?}", gateway.variant.name, track.direction))?;
             times.push(ns);
@@ -245,7 +278,7 @@ fn rounds(args: &ForwardArgs, tracks: &mut [(&Gateway, Track)]) -> Result<Costs>
         let fast = gateway.dataplane.is_some().then(|| precise(*fast) / precise(*sent));
         costs.insert((gateway.variant.name, track.direction), Cost { total, own, fast });
     }
-    Ok(costs)
+    Ok((costs, logins.as_ref().map(Logins::per_s)))
 }
 
 /// Returns the median (the upper one for an even count); zero if empty.
@@ -265,17 +298,17 @@ fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {
     for gateway in gateways {
         let name = gateway.variant.name;
         let text = |direction| {
-            let Some(Cost { total, own, fast }) = costs.get(&(name, direction)) else {
+            let Some(cost @ Cost { own, fast, .. }) = costs.get(&(name, direction)) else {
                 return String::new();
             };
             let fast = fast.map(|share| format!("{:.1}%", 100.0 * share)).unwrap_or_default();
-            format!("{own:>9.0} {:>9.0} {fast:>6}", 1e6 / total.max(1.0))
+            format!("{own:>9.0} {:>9.0} {fast:>6}", cost.per_s() / 1e3)
         };
         println!("{name:<34} {} {}", text(Direction::Up), text(Direction::Down));
     }
     let ForwardArgs { subscribers, provider, .. } = args;
     println!(
-        "many, new flows: {subscribers} subscribers; provider: {provider}; otherwise one subscriber with 64 flows"
+        "many, new flows: {subscribers} subscribers; provider, busy: {provider}; otherwise one subscriber with 64 flows"
     );
     let shaped = gateways.iter().filter(|gateway| gateway.variant.kind == Kind::Cake);
     for shaped in
@@ -284,40 +317,6 @@ fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {
         if shaped.by != "cake" {
             println!("cake: this kernel lacks CAKE, so the row uses its fallback, {}", shaped.by);
         }
-    }
-}
-
-fn report(costs: &Costs) -> Report {
-    let ns = |name, direction| (costs[&(name, direction)].own * 10.0).round() / 10.0;
-    let (up, down) = (Direction::Up, Direction::Down);
-    let fast = |direction| costs[&(PROVIDER, direction)].fast.unwrap_or_default();
-    let ratio = |direction| {
-        let ratio = costs[&(TANDEM_PPPOE_NAT, direction)].own / costs[&(PLAIN, direction)].own;
-        (ratio * 100.0).round() / 100.0
-    };
-    Report {
-        ns: Ns {
-            plain_up: ns(PLAIN, up),
-            plain_down: ns(PLAIN, down),
-            nft_nat_up: ns(NFT_NAT, up),
-            nft_nat_down: ns(NFT_NAT, down),
-            pppoe_up: ns(TANDEM_PPPOE, up),
-            pppoe_down: ns(TANDEM_PPPOE, down),
-            pppoe_nat_up: ns(TANDEM_PPPOE_NAT, up),
-            pppoe_nat_down: ns(TANDEM_PPPOE_NAT, down),
-            ipoe_nat_up: ns(TANDEM_IPOE_NAT, up),
-            ipoe_nat_down: ns(TANDEM_IPOE_NAT, down),
-            provider_up: ns(PROVIDER, up),
-            provider_down: ns(PROVIDER, down),
-            provider_plain_up: ns(PROVIDER_PLAIN, up),
-            provider_plain_down: ns(PROVIDER_PLAIN, down),
-            cake_up: ns(CAKE, up),
-            cake_down: ns(CAKE, down),
-            new_flow: ns(NEW_FLOWS, up),
-            nft_nat_new_flow: ns(NFT_NEW_FLOWS, up),
-        },
-        ratio_vs_plain: Ratio { up: ratio(up), down: ratio(down) },
-        provider_fast_percent: ((fast(up) + fast(down)) * 500.0).round() / 10.0,
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) const NETWORKS: [Ipv4Addr; 2] =
 pub(super) const NETWORK6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 0);
 /// First and last public address, and the port block size.
 pub(super) const PUBLIC: [Ipv4Addr; 2] =
-    [Ipv4Addr::new(203, 0, 112, 1), Ipv4Addr::new(203, 0, 113, 224)];
+    [Ipv4Addr::new(203, 0, 112, 1), Ipv4Addr::new(203, 0, 113, 226)];
 pub(super) const BLOCK_PORTS: u16 = 1024;
 /// Ports below 1024 are not assigned.
 const BLOCKS_PER_ADDRESS: u16 = 63;
@@ -44,8 +44,14 @@ const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 pub(super) struct Subscriber(pub(super) u16);
 
 impl Subscriber {
-    /// Limited by the number of port blocks.
+    /// Most subscribers with traffic, limited by the number of port blocks.
     pub(super) const MAX: usize = 480 * BLOCKS_PER_ADDRESS as usize;
+    /// Number of subscribers after those, which only log in and out.
+    pub(super) const FURTHER: usize = 2 * BLOCKS_PER_ADDRESS as usize;
+
+    pub(super) fn nth(n: usize) -> Self {
+        Self(u16::try_from(n).unwrap_or(u16::MAX))
+    }
 
     pub(super) fn mac(self) -> MacAddr {
         let [high, low] = self.0.to_be_bytes();
@@ -113,10 +119,10 @@ pub(super) struct Flow {
     far: End,
 }
 
-/// Returns 64 flows for a single subscriber, or else one flow per subscriber in random order.
-pub(super) fn flows(subscribers: usize, access: Access) -> Vec<Flow> {
-    let flow = |at: usize, subscriber: usize, far: usize| {
-        let subscriber = Subscriber(u16::try_from(subscriber).unwrap_or(u16::MAX));
+/// Returns 64 flows for a single subscriber, or else `each` flows (at most nine) per subscriber in random order.
+pub(super) fn flows(subscribers: usize, each: usize, access: Access) -> Vec<Flow> {
+    let flow = |at: usize, n: usize, far: usize| {
+        let subscriber = Subscriber::nth(n % subscribers);
         let wrapped = |n: usize| u16::try_from(n % usize::from(FAR_ENDS)).unwrap_or_default();
         let (inside, far): (IpAddr, IpAddr) = if access.mix == Mix::Provider && at % 20 < 9 {
             let far = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, wrapped(far), 0, 0, 0, 1);
@@ -128,16 +134,17 @@ pub(super) fn flows(subscribers: usize, access: Access) -> Vec<Flow> {
         Flow {
             subscriber,
             protocol: if access.mix == Mix::Udp || at / 20 % 20 < 7 { UDP } else { TCP },
-            inside: (inside, 40_000 + wrapped(at)).into(),
+            // Each flow of a subscriber has its own range of ports.
+            inside: (inside, 40_000 - FAR_ENDS * wrapped(n / subscribers) + wrapped(at)).into(),
             far: (far, FAR_PORT).into(),
         }
     };
     if subscribers == 1 {
         return (0..FLOWS_ALONE).map(|at| flow(at, 0, 0)).collect();
     }
-    let mut order: Vec<usize> = (0..subscribers).collect();
+    let mut order: Vec<usize> = (0..subscribers * each).collect();
     order.shuffle(&mut Pcg64::seed_from_u64(1));
-    order.into_iter().enumerate().map(|(at, subscriber)| flow(at, subscriber, at * 7)).collect()
+    order.into_iter().enumerate().map(|(at, n)| flow(at, n, at * 7)).collect()
 }
 
 impl Flow {
@@ -327,13 +334,14 @@ mod tests {
 
     #[test]
     fn no_two_subscribers_share_a_port_block() {
-        let block = |n| Subscriber(u16::try_from(n).unwrap()).block(NAT).unwrap();
-        let mut blocks: Vec<NatBlock> = (0..Subscriber::MAX).map(block).collect();
+        let block = |n| Subscriber::nth(n).block(NAT).unwrap();
+        let all = Subscriber::MAX + Subscriber::FURTHER;
+        let mut blocks: Vec<NatBlock> = (0..all).map(block).collect();
         assert_eq!(blocks.first().unwrap().first_port, 1024);
         assert_eq!(blocks.last().unwrap().public, PUBLIC[1]);
         blocks.sort();
         blocks.dedup();
-        assert_eq!(blocks.len(), Subscriber::MAX);
+        assert_eq!(blocks.len(), all);
         assert!(blocks.iter().all(|block| block.last_port - block.first_port == 1023));
     }
 
@@ -343,7 +351,7 @@ mod tests {
             [(false, Mix::Udp), (true, Mix::Udp), (true, Mix::Provider), (false, Mix::NewFlows)]
         {
             let access = Access { pppoe, nat: false, mix };
-            for flow in flows(1, access).into_iter().chain(flows(300, access)) {
+            for flow in flows(1, 1, access).into_iter().chain(flows(300, 1, access)) {
                 let frame = flow.up(77, access);
                 assert!(flow.far.is_ipv6() || frame.len() == if pppoe { 68 } else { 60 });
                 let Arrival { at, from, sid, .. } = read(&frame).unwrap().unwrap();
@@ -356,9 +364,18 @@ mod tests {
     }
 
     #[test]
+    fn each_subscriber_has_its_number_of_different_flows() {
+        let mut ports = vec![std::collections::BTreeSet::new(); 3000];
+        for flow in flows(ports.len(), 8, Access { mix: Mix::Provider, ..NAT }) {
+            ports[usize::from(flow.subscriber.0)].insert(flow.inside.port());
+        }
+        assert!(ports.iter().all(|ports| ports.len() == 8));
+    }
+
+    #[test]
     fn the_provider_mix_has_its_shares() {
         let access = Access { mix: Mix::Provider, ..NAT };
-        let all = flows(2000, access);
+        let all = flows(250, 8, access);
         let percent = |is: &dyn Fn(&&Flow) -> bool| all.iter().filter(is).count() / 20;
         assert_eq!(percent(&|flow| flow.far.is_ipv6()), 45);
         assert_eq!(percent(&|flow| flow.protocol == UDP), 35);

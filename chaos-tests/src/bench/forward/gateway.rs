@@ -67,6 +67,10 @@ pub(super) struct Variant {
     pub(super) kind: Kind,
     pub(super) access: Access,
     pub(super) subscribers: usize,
+    /// Flows of each subscriber, if there are several subscribers.
+    pub(super) flows_each: usize,
+    /// Rate of logins, and of logouts, of further subscribers during a measurement.
+    pub(super) logins_per_s: u32,
     /// Number of routes to the core besides the default route.
     pub(super) routes: u32,
 }
@@ -94,7 +98,7 @@ pub(super) struct Gateway {
     pub(super) flows: Vec<Flow>,
     pub(super) dataplane: Option<Dataplane>,
     /// Tasks of the data plane. Its threads live in the gateway's namespace.
-    _runtime: Option<Runtime>,
+    pub(super) runtime: Option<Runtime>,
 }
 
 impl Gateway {
@@ -144,9 +148,9 @@ impl Gateway {
         if variant.access.mix == Mix::Provider {
             route_ipv6(&namespace, [&access, &core])?;
         }
-        let flows = flows(variant.subscribers, variant.access);
+        let flows = flows(variant.subscribers, variant.flows_each, variant.access);
         let mut gateway =
-            Self { variant, namespace, access, core, flows, dataplane: None, _runtime: None };
+            Self { variant, namespace, access, core, flows, dataplane: None, runtime: None };
         match variant.kind {
             Kind::DropFrames => {
                 for side in [&gateway.access, &gateway.core] {
@@ -166,7 +170,7 @@ impl Gateway {
             Kind::Tandem(_) | Kind::Cake => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 gateway.dataplane = Some(runtime.block_on(gateway.open())?);
-                gateway._runtime = Some(runtime);
+                gateway.runtime = Some(runtime);
             }
         }
         Ok(gateway)
@@ -182,6 +186,11 @@ impl Gateway {
 
     pub(super) fn forwards(&self) -> bool {
         !matches!(self.variant.kind, Kind::DropFrames | Kind::DropPackets)
+    }
+
+    /// Empties the queues of new mappings and flows, which the daemon would replicate.
+    pub(super) fn discard_sync_entries(&self) {
+        while self.dataplane.as_ref().is_some_and(|plane| !plane.take_sync_entries().is_empty()) {}
     }
 
     /// Directory of the data plane's pinned objects.
@@ -231,7 +240,7 @@ impl Gateway {
     }
 
     fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
-        (0..self.variant.subscribers).map(|n| Subscriber(u16::try_from(n).unwrap_or(u16::MAX)))
+        (0..self.variant.subscribers).map(Subscriber::nth)
     }
 
     /// Opens the data plane and programs all sessions, as a starting node does.
@@ -289,7 +298,7 @@ impl Gateway {
         }
     }
 
-    fn session(&self, subscriber: Subscriber) -> SessionEntry {
+    pub(super) fn session(&self, subscriber: Subscriber) -> SessionEntry {
         let access @ Access { pppoe, mix, .. } = self.variant.access;
         let bps = if mix == Mix::Udp && self.variant.kind != Kind::Cake { 0 } else { RATE_BPS };
         SessionEntry {

@@ -21,9 +21,9 @@ use std::time::Duration;
 /// Frames per burst; a veth ring holds 256.
 const BURST: usize = 192;
 /// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
-/// packet. Beyond 10,000 subscribers it grows with their number.
+/// packet. Beyond 10,000 flows it grows with their number.
 const MANY_TURN: usize = 10;
-const SUBSCRIBERS_PER_TURN: usize = 1000;
+const FLOWS_PER_TURN: usize = 1000;
 /// Time for which the sender yields the CPU between polls.
 const NAP: Duration = Duration::from_micros(50);
 /// Timeout for a burst to arrive, even on a busy host.
@@ -81,7 +81,7 @@ impl Track {
         };
         let new_flows = (access.mix == Mix::NewFlows).then(|| (gateway.flows.clone(), access));
         let turn = match gateway.variant.subscribers {
-            many @ 2.. if new_flows.is_none() => MANY_TURN.max(many / SUBSCRIBERS_PER_TURN),
+            2.. if new_flows.is_none() => MANY_TURN.max(gateway.flows.len() / FLOWS_PER_TURN),
             _ => 1,
         };
         let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
@@ -105,6 +105,7 @@ impl Track {
         let mut seen: Vec<Option<End>> = vec![None; self.frames.len()];
         for burst in self.frames.chunks(BURST) {
             self.burst(burst.iter())?;
+            gateway.discard_sync_entries();
             while let Ok(got) = listener.try_recv(&mut buf) {
                 let Some(packet @ Arrival { at, .. }) = read(&buf[..got.len])? else { continue };
                 let flow = gateway.flows.get(at).context("unknown flow index")?;
@@ -258,6 +259,15 @@ pub(super) fn cpu() -> Result<CpuSet> {
     let mut set = CpuSet::new();
     set.set(last.context("no CPU")?)?;
     Ok(set)
+}
+
+/// Returns the other CPUs of this process's affinity mask, or the only one.
+pub(super) fn other_cpus() -> Result<CpuSet> {
+    let (mut others, measured) = (sched_getaffinity(Pid::from_raw(0))?, cpu()?);
+    for cpu in (0..CpuSet::count()).filter(|cpu| measured.is_set(*cpu) == Ok(true)) {
+        others.unset(cpu)?;
+    }
+    Ok(if others == CpuSet::new() { measured } else { others })
 }
 
 /// Enables threaded NAPI on an interface and returns the threads.
