@@ -200,6 +200,10 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     for (n, variant) in variants.into_iter().enumerate() {
         let gateway = Gateway::build(n, variant, &mut drops)
             .with_context(|| format!("{}, gateway {n}", variant.name))?;
+        if let Some(plane) = gateway.dataplane.as_ref().filter(|_| variant.kind == Kind::Cake) {
+            // Its programs run for the packets of every gateway, once, as on a node.
+            plane.trace_drops()?;
+        }
         gateways.push(gateway);
     }
     let other_cpus = track::other_cpus()?;
