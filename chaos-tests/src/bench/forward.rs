@@ -2,26 +2,24 @@
 //!
 //! Runs in private namespaces, which vanish with the process.
 
-mod frames;
-mod gateway;
+mod kernel;
 mod logins;
 mod programs;
 mod report;
-mod rules;
-mod track;
 
-use crate::lab::netns::{enter, hide, ip_batch};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
-use frames::{Access, Mix, Subscriber};
-use gateway::{BPF_FS, Direction, Drops, ENDS, Gateway, Kind, Variant};
 use logins::Logins;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 use report::Report;
 use std::collections::BTreeMap;
-use track::{Track, precise};
+use testbed::drops::Drops;
+use testbed::frames::{Access, Mix, Subscriber};
+use testbed::gateway::{self, BPF_FS, Direction, ENDS, Gateway, Kind, Variant};
+use testbed::netns::{NAMES, enter, hide, ip_batch};
+use testbed::track::{self, Track, median, precise};
 
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
@@ -88,20 +86,20 @@ fn variants(
         (DROP_PACKETS, Kind::DropPackets, IPOE, 1),
         (DROP_FRAMES, Kind::DropFrames, IPOE, 1),
         (DROP_PPPOE_FRAMES, Kind::DropFrames, PPPOE, 1),
-        (PLAIN, Kind::Plain, IPOE, 1),
-        (NFT_NAT, Kind::Nftables, IPOE_NAT, 1),
+        (PLAIN, Kind::Kernel, IPOE, 1),
+        (NFT_NAT, Kind::Kernel, IPOE_NAT, 1),
         ("Tandem, IPoE", tandem, IPOE, 1),
         (TANDEM_IPOE_NAT, tandem, IPOE_NAT, 1),
         (TANDEM_PPPOE, tandem, PPPOE, 1),
         (TANDEM_PPPOE_NAT, tandem, PPPOE_NAT, 1),
         ("Tandem, PPPoE, NAT, generic XDP", Kind::Tandem(XdpMode::Generic), PPPOE_NAT, 1),
-        ("plain kernel routing, many", Kind::Plain, IPOE, many),
-        ("kernel, port blocks, many", Kind::Nftables, IPOE_NAT, many),
+        ("plain kernel routing, many", Kind::Kernel, IPOE, many),
+        ("kernel, port blocks, many", Kind::Kernel, IPOE_NAT, many),
         ("Tandem, PPPoE, NAT, many", tandem, PPPOE_NAT, many),
         (CAKE, Kind::Cake, PPPOE_NAT, 1),
-        (PROVIDER_PLAIN, Kind::Plain, Access { mix: Mix::Provider, ..IPOE }, provider),
+        (PROVIDER_PLAIN, Kind::Kernel, Access { mix: Mix::Provider, ..IPOE }, provider),
         (PROVIDER, tandem, Access { mix: Mix::Provider, ..PPPOE_NAT }, provider),
-        (NFT_NEW_FLOWS, Kind::Nftables, Access { mix: Mix::NewFlows, ..IPOE_NAT }, many),
+        (NFT_NEW_FLOWS, Kind::Kernel, Access { mix: Mix::NewFlows, ..IPOE_NAT }, many),
         (NEW_FLOWS, tandem, Access { mix: Mix::NewFlows, ..PPPOE_NAT }, many),
     ]
     .map(|(name, kind, access, subscribers)| Variant {
@@ -188,7 +186,7 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
 
 fn measure(args: &ForwardArgs) -> Result<Report> {
     let variants = selected(args)?;
-    hide(crate::lab::netns::NAMES)?;
+    hide(NAMES)?;
     let none: Option<&str> = None;
     mount(Some("bpf"), BPF_FS, Some("bpf"), MsFlags::empty(), none)
         .with_context(|| format!("cannot mount {BPF_FS}"))?;
@@ -203,6 +201,9 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         if let Some(plane) = gateway.dataplane.as_ref().filter(|_| variant.kind == Kind::Cake) {
             // Its programs run for the packets of every gateway, once, as on a node.
             plane.trace_drops()?;
+        }
+        if variant.kind == Kind::Kernel {
+            kernel::configure(&gateway).context(variant.name)?;
         }
         gateways.push(gateway);
     }
@@ -283,12 +284,6 @@ fn rounds(
         costs.insert((gateway.variant.name, track.direction), Cost { total, own, fast });
     }
     Ok((costs, logins.as_ref().map(Logins::per_s)))
-}
-
-/// Returns the median (the upper one for an even count); zero if empty.
-fn median(values: &mut [f64]) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
 fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {

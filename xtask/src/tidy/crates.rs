@@ -35,15 +35,26 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Upper-layer crates and their allowed dependencies. These may also use any protocol crate.
 const UPPER_LAYERS: &[(&str, &[&str])] = &[
+    ("testbed", &["model", "dataplane"]),
     ("gateway", &["model", "platform", "dataplane", "raft-store", "api"]),
     ("management", &["model", "dataplane", "raft-store", "api", "gateway"]),
     ("server", &["model", "dataplane", "raft-store", "api", "gateway", "management"]),
     (
         "node",
-        &["model", "dataplane", "raft-store", "api", "gateway", "management", "server", "console"],
+        &[
+            "model",
+            "dataplane",
+            "raft-store",
+            "api",
+            "gateway",
+            "management",
+            "server",
+            "console",
+            "testbed",
+        ],
     ),
     ("fuzz", &["model", "raft-store"]),
-    ("chaos-tests", &["model", "dataplane", "raft-store", "api"]),
+    ("chaos-tests", &["model", "dataplane", "testbed", "raft-store", "api"]),
     ("sim", &["model", "platform", "dataplane", "raft-store", "gateway", "chaos-tests"]),
 ];
 

@@ -1,8 +1,5 @@
 //! Logins and logouts of further subscribers while a gateway is measured.
 
-use super::frames::Subscriber;
-use super::gateway::Gateway;
-use crate::lab::netns::enter;
 use anyhow::{Context as _, Result, anyhow};
 use dataplane::{Dataplane, SessionChange, SessionEntry, boottime_now};
 use model::SessionId;
@@ -10,6 +7,9 @@ use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 use std::collections::VecDeque;
 use std::time::Duration;
+use testbed::frames::Subscriber;
+use testbed::gateway::Gateway;
+use testbed::netns::enter;
 use tokio::sync::oneshot;
 
 /// Number of further subscribers that stay logged in.

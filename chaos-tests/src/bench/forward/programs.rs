@@ -1,9 +1,5 @@
 //! Times each data plane program on its own with `BPF_PROG_TEST_RUN`, using a fresh copy of one packet per run.
 
-use super::frames::{End, ROUTER_MAC};
-use super::gateway::{Direction, Drops, Gateway};
-use super::median;
-use crate::lab::netns::enter;
 use anyhow::{Context as _, Result};
 use aya::maps::MapInfo;
 use aya::programs::{
@@ -15,6 +11,11 @@ use model::{MacAddr, Vlans};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use testbed::drops::Drops;
+use testbed::frames::{End, ROUTER_MAC};
+use testbed::gateway::{Direction, Gateway};
+use testbed::netns::enter;
+use testbed::track::median;
 
 /// A map that each program of the data plane uses.
 const COMMON_MAP: &str = "fences";
@@ -175,7 +176,7 @@ fn packets(
     let flow = gateway.flows.first().context("no flow")?;
     let device = |direction| -> Result<(u32, MacAddr)> {
         let name = &gateway.sides(direction).0.inside;
-        let shown = crate::lab::netns::run("ip", &["-j", "link", "show", "dev", name])?;
+        let shown = testbed::netns::run("ip", &["-j", "link", "show", "dev", name])?;
         let shown: serde_json::Value = serde_json::from_str(&shown)?;
         let index = shown[0]["ifindex"].as_u64().context("no index")?;
         let mac = shown[0]["address"].as_str().context("no address")?;

@@ -1,12 +1,12 @@
 //! The JSON summary of `bench forward`. Figures of rows that were not run are left out.
 
-use super::gateway::Direction::{self, Down, Up};
 use super::{
     BUSY, BUSY_PLAIN, CAKE, Costs, NEW_FLOWS, NFT_NAT, NFT_NEW_FLOWS, PLAIN, PROVIDER,
     PROVIDER_PLAIN, TANDEM_IPOE_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
+use testbed::gateway::Direction::{self, Down, Up};
 
 /// Rows by the start of their keys.
 const ROWS: [(&str, &str); 10] = [

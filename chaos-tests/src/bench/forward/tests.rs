@@ -47,9 +47,3 @@ fn a_word_selects_its_rows_and_those_for_reception() {
     );
     assert!(names("idle").unwrap_err().to_string().contains(BUSY));
 }
-
-#[test]
-fn the_median_is_the_middle_value() {
-    assert_eq!(median(&mut [3.0, 1.0, 2.0]).to_bits(), 2.0_f64.to_bits());
-    assert_eq!(median(&mut []).to_bits(), 0.0_f64.to_bits());
-}

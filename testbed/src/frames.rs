@@ -9,9 +9,9 @@ use rand_pcg::Pcg64;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The gateway's virtual MAC.
-pub(super) const VMAC: MacAddr = MacAddr::virtual_router(51);
+pub(crate) const VMAC: MacAddr = MacAddr::virtual_router(51);
 /// The core router.
-pub(super) const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xfe]);
+pub const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xfe]);
 /// Number of flows in the single-subscriber case.
 const FLOWS_ALONE: usize = 64;
 /// Number of remote addresses in the many-subscriber case.
@@ -19,14 +19,13 @@ const FAR_ENDS: u16 = 4096;
 const FIRST_FAR_END: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const FAR_PORT: u16 = 9000;
 /// The subscribers' IPv4 networks, each a /16. The second is for those without NAT in a mix.
-pub(super) const NETWORKS: [Ipv4Addr; 2] =
-    [Ipv4Addr::new(100, 64, 0, 0), Ipv4Addr::new(100, 65, 0, 0)];
+pub const NETWORKS: [Ipv4Addr; 2] = [Ipv4Addr::new(100, 64, 0, 0), Ipv4Addr::new(100, 65, 0, 0)];
 /// The /48 from which each subscriber has a /64.
-pub(super) const NETWORK6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 0);
+pub const NETWORK6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 0);
 /// First and last public address, and the port block size.
-pub(super) const PUBLIC: [Ipv4Addr; 2] =
+pub(crate) const PUBLIC: [Ipv4Addr; 2] =
     [Ipv4Addr::new(203, 0, 112, 1), Ipv4Addr::new(203, 0, 113, 226)];
-pub(super) const BLOCK_PORTS: u16 = 1024;
+pub(crate) const BLOCK_PORTS: u16 = 1024;
 /// Ports below 1024 are not assigned.
 const BLOCKS_PER_ADDRESS: u16 = 63;
 /// Length of the IP packet in a minimum-size frame: 64 bytes less 14 of header and 4 of FCS.
@@ -41,19 +40,20 @@ const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 
 /// A subscriber, identified by its zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Subscriber(pub(super) u16);
+pub struct Subscriber(pub(crate) u16);
 
 impl Subscriber {
     /// Most subscribers with traffic, limited by the number of port blocks.
-    pub(super) const MAX: usize = 480 * BLOCKS_PER_ADDRESS as usize;
+    pub const MAX: usize = 480 * BLOCKS_PER_ADDRESS as usize;
     /// Number of subscribers after those, which only log in and out.
-    pub(super) const FURTHER: usize = 2 * BLOCKS_PER_ADDRESS as usize;
+    pub const FURTHER: usize = 2 * BLOCKS_PER_ADDRESS as usize;
 
-    pub(super) fn nth(n: usize) -> Self {
+    /// Returns the subscriber with this index.
+    pub fn nth(n: usize) -> Self {
         Self(u16::try_from(n).unwrap_or(u16::MAX))
     }
 
-    pub(super) fn mac(self) -> MacAddr {
+    pub(crate) fn mac(self) -> MacAddr {
         let [high, low] = self.0.to_be_bytes();
         MacAddr([2, 0x10, 0, 0, high, low])
     }
@@ -62,7 +62,8 @@ impl Subscriber {
         access.mix == Mix::Provider && self.0 % 2 == 1
     }
 
-    pub(super) fn address(self, access: Access) -> Ipv4Addr {
+    /// Returns the IPv4 address.
+    pub fn address(self, access: Access) -> Ipv4Addr {
         let network = NETWORKS[usize::from(self.is_second_half(access))];
         Ipv4Addr::from(u32::from(network) + 10 + u32::from(self.0))
     }
@@ -71,16 +72,16 @@ impl Subscriber {
         Ipv6Addr::from(u128::from(NETWORK6) | (u128::from(self.0) + 1) << 64 | 9)
     }
 
-    pub(super) fn link(self) -> Option<Ipv6Net> {
+    pub(crate) fn link(self) -> Option<Ipv6Net> {
         Ipv6Net::around(self.address6(), 64)
     }
 
-    pub(super) fn pppoe_sid(self) -> u16 {
+    pub(crate) fn pppoe_sid(self) -> u16 {
         self.0 + 1
     }
 
     /// Returns the port block, if the subscriber is behind NAT.
-    pub(super) fn block(self, access: Access) -> Option<NatBlock> {
+    pub fn block(self, access: Access) -> Option<NatBlock> {
         let public = Ipv4Addr::from(u32::from(PUBLIC[0]) + u32::from(self.0 / BLOCKS_PER_ADDRESS));
         let first_port = (1 + self.0 % BLOCKS_PER_ADDRESS) * BLOCK_PORTS;
         let block = NatBlock { public, first_port, last_port: first_port + (BLOCK_PORTS - 1) };
@@ -90,7 +91,7 @@ impl Subscriber {
 
 /// The kinds of flows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mix {
+pub enum Mix {
     /// UDP over IPv4.
     Udp,
     /// 45 % IPv6 and 35 % UDP. Only half of the subscribers have NAT, and Tandem has policers and firewall rules.
@@ -101,18 +102,21 @@ pub(super) enum Mix {
 
 /// Encapsulation, NAT mode and traffic of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Access {
-    pub(super) pppoe: bool,
-    pub(super) nat: bool,
-    pub(super) mix: Mix,
+pub struct Access {
+    /// PPPoE, or else IPoE.
+    pub pppoe: bool,
+    /// Whether there are subscribers behind NAT.
+    pub nat: bool,
+    /// The traffic.
+    pub mix: Mix,
 }
 
 /// Address and port.
-pub(super) type End = SocketAddr;
+pub type End = SocketAddr;
 
 /// One flow of a subscriber.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Flow {
+pub struct Flow {
     subscriber: Subscriber,
     protocol: u8,
     inside: End,
@@ -120,7 +124,7 @@ pub(super) struct Flow {
 }
 
 /// Returns 64 flows for a single subscriber, or else `each` flows (at most nine) per subscriber in random order.
-pub(super) fn flows(subscribers: usize, each: usize, access: Access) -> Vec<Flow> {
+pub(crate) fn flows(subscribers: usize, each: usize, access: Access) -> Vec<Flow> {
     let flow = |at: usize, n: usize, far: usize| {
         let subscriber = Subscriber::nth(n % subscribers);
         let wrapped = |n: usize| u16::try_from(n % usize::from(FAR_ENDS)).unwrap_or_default();
@@ -149,7 +153,7 @@ pub(super) fn flows(subscribers: usize, each: usize, access: Access) -> Vec<Flow
 
 impl Flow {
     /// Returns an upstream frame that carries the flow index `at`.
-    pub(super) fn up(&self, at: usize, access: Access) -> Vec<u8> {
+    pub fn up(&self, at: usize, access: Access) -> Vec<u8> {
         let flags = if access.mix == Mix::NewFlows { SYN } else { ACK };
         let packet = self.packet(at, self.inside, self.far, flags);
         if !access.pppoe {
@@ -162,31 +166,32 @@ impl Flow {
     }
 
     /// Returns a downstream frame, addressed to the flow's public endpoint `outside`.
-    pub(super) fn down(&self, at: usize, outside: End) -> Vec<u8> {
+    pub fn down(&self, at: usize, outside: End) -> Vec<u8> {
         self.frame(ROUTER_MAC, &self.packet(at, self.far, outside, ACK))
     }
 
     /// Moves the flow to the next source port, which makes it a new one.
-    pub(super) fn renew(&mut self) {
+    pub(crate) fn renew(&mut self) {
         self.inside.set_port(self.inside.port().wrapping_add(1));
     }
 
-    pub(super) fn mac(&self) -> MacAddr {
+    /// The subscriber's MAC address.
+    pub fn mac(&self) -> MacAddr {
         self.subscriber.mac()
     }
 
     /// The subscriber-side address and port.
-    pub(super) fn inside(&self) -> End {
+    pub fn inside(&self) -> End {
         self.inside
     }
 
     /// Returns an upstream IP packet with the source `from`, before or after NAT.
-    pub(super) fn datagram_up(&self, from: End) -> Vec<u8> {
+    pub fn datagram_up(&self, from: End) -> Vec<u8> {
         self.packet(0, from, self.far, ACK)
     }
 
     /// Returns a downstream IP packet after NAT.
-    pub(super) fn datagram_down(&self) -> Vec<u8> {
+    pub fn datagram_down(&self) -> Vec<u8> {
         self.packet(0, self.far, self.inside, ACK)
     }
 
@@ -194,7 +199,7 @@ impl Flow {
     ///
     /// # Errors
     /// Fails if an address, a port or the TTL is wrong.
-    pub(super) fn came_up(&self, packet: &Arrival, access: Access) -> Result<End> {
+    pub(crate) fn came_up(&self, packet: &Arrival, access: Access) -> Result<End> {
         let Arrival { from, to, ttl, .. } = *packet;
         let is_right = match self.subscriber.block(access).filter(|_| from.is_ipv4()) {
             Some(block) => {
@@ -214,7 +219,7 @@ impl Flow {
     ///
     /// # Errors
     /// Fails if an address, a port or the PPPoE session is wrong.
-    pub(super) fn came_down(&self, packet: &Arrival, access: Access) -> Result<()> {
+    pub(crate) fn came_down(&self, packet: &Arrival, access: Access) -> Result<()> {
         let wanted = (self.far, self.inside, access.pppoe.then(|| self.subscriber.pppoe_sid()));
         ensure!((packet.from, packet.to, packet.sid) == wanted, "{self:?} got {packet:?}");
         Ok(())
@@ -285,9 +290,9 @@ fn frame(src: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
 
 /// A forwarded packet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Arrival {
+pub(crate) struct Arrival {
     /// The flow index.
-    pub(super) at: usize,
+    pub(crate) at: usize,
     from: End,
     to: End,
     ttl: u8,
@@ -298,7 +303,7 @@ pub(super) struct Arrival {
 ///
 /// # Errors
 /// Fails if headers or checksums are wrong.
-pub(super) fn read(bytes: &[u8]) -> Result<Option<Arrival>> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Option<Arrival>> {
     let frame = Frame::parse(bytes)?;
     let (packet, sid) = match frame.ethertype {
         ethertype::IPV4 | ethertype::IPV6 => (frame.payload, None),

@@ -5,9 +5,10 @@
 //! busy NIC. The sink drops packets as early as possible, in the gateway's thread; with a real NIC the transmitting
 //! core also frees them.
 
-use super::frames::{Access, Arrival, End, Flow, Mix, read};
-use super::gateway::{Direction, Drops, ENDS, Gateway, ethtool, has_native_xdp};
-use crate::lab::netns::{enter, run};
+use crate::drops::Drops;
+use crate::frames::{Access, Arrival, End, Flow, Mix, read};
+use crate::gateway::{Direction, ENDS, Gateway, ethtool, has_native_xdp};
+use crate::netns::{enter, run};
 use anyhow::{Context as _, Result, bail, ensure};
 use dataplane::{PacketSocket, boottime_now};
 use nix::ifaddrs::getifaddrs;
@@ -30,12 +31,13 @@ const NAP: Duration = Duration::from_micros(50);
 const ARRIVE_WITHIN: Duration = Duration::from_secs(10);
 
 /// One direction through a gateway, ready to be measured.
-pub(super) struct Track {
-    pub(super) direction: Direction,
+pub struct Track {
+    /// The direction of its frames.
+    pub direction: Direction,
     /// Whether a native XDP program receives the frames.
-    pub(super) native: bool,
+    pub native: bool,
     /// Whether its frames are PPPoE, which take longer to receive.
-    pub(super) pppoe: bool,
+    pub pppoe: bool,
     /// Multiplier for the packets per measurement.
     turn: usize,
     frames: Vec<Vec<u8>>,
@@ -55,7 +57,7 @@ impl Track {
     ///
     /// # Errors
     /// Fails if a packet is lost or wrong, or an interface has no NAPI thread.
-    pub(super) fn open(
+    pub fn open(
         gateway: &Gateway,
         direction: Direction,
         outside: &mut Vec<End>,
@@ -146,7 +148,7 @@ impl Track {
     ///
     /// # Errors
     /// Fails if a packet is lost.
-    pub(super) fn measure(&mut self, packets: usize) -> Result<(f64, u64)> {
+    pub fn measure(&mut self, packets: usize) -> Result<(f64, u64)> {
         let packets = packets * self.turn;
         if let Some((flows, access)) = &mut self.new_flows {
             let next = |n: usize| {
@@ -231,8 +233,9 @@ fn frames_sent(gateway: &Gateway, device: &str) -> Result<u64> {
     Ok(counts.lines().filter_map(sent).sum())
 }
 
+/// Converts a count.
 #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
-pub(super) fn precise(n: u64) -> f64 {
+pub fn precise(n: u64) -> f64 {
     n as f64
 }
 
@@ -252,8 +255,8 @@ fn sender(device: &str) -> Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Returns the CPU for the benchmark: the last one in this process's affinity mask.
-pub(super) fn cpu() -> Result<CpuSet> {
+/// Returns the CPU to measure on: the last one in this process's affinity mask.
+pub fn cpu() -> Result<CpuSet> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let last = (0..CpuSet::count()).rev().find(|cpu| allowed.is_set(*cpu).unwrap_or(false));
     let mut set = CpuSet::new();
@@ -262,7 +265,7 @@ pub(super) fn cpu() -> Result<CpuSet> {
 }
 
 /// Returns the other CPUs of this process's affinity mask, or the only one.
-pub(super) fn other_cpus() -> Result<CpuSet> {
+pub fn other_cpus() -> Result<CpuSet> {
     let (mut others, measured) = (sched_getaffinity(Pid::from_raw(0))?, cpu()?);
     for cpu in (0..CpuSet::count()).filter(|cpu| measured.is_set(*cpu) == Ok(true)) {
         others.unset(cpu)?;
@@ -305,4 +308,21 @@ fn threads_of(device: &str) -> Result<Vec<Pid>> {
         }
     }
     Ok(found)
+}
+
+/// Returns the median (the upper one for an even count); zero if empty.
+pub fn median(values: &mut [f64]) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_median_is_the_middle_value() {
+        assert_eq!(median(&mut [3.0, 1.0, 2.0]).to_bits(), 2.0_f64.to_bits());
+        assert_eq!(median(&mut []).to_bits(), 0.0_f64.to_bits());
+    }
 }

@@ -1,6 +1,6 @@
 //! The firewall of a typical provider: 20 filter rules and 100 port forwards.
 
-use super::frames::{Access, Subscriber};
+use crate::frames::{Access, Subscriber};
 use model::firewall::{
     Addresses, Direction, Endpoint, FilterRule, Firewall, Interface, NatRule, PortRange, Ports,
     Protocol, Traffic, Translation, Verdict,
@@ -41,7 +41,7 @@ fn to(protocol: Protocol, address: Option<Ipv4Addr>, port: u16) -> Traffic {
     Traffic { protocol, destination, ..Traffic::default() }
 }
 
-pub(super) fn provider(access: Access) -> Firewall {
+pub(crate) fn provider(access: Access) -> Firewall {
     let blocked = BLOCKED
         .map(|(protocol, port)| (Verdict::Drop, Interface::Access, to(protocol, None, port)));
     let rules = [(Verdict::Pass, Interface::Access, to(Protocol::Tcp, Some(MAIL_RELAY), 25))]

@@ -1,13 +1,11 @@
-//! The gateways under comparison, each in its own network namespace between the same two endpoints.
+//! Gateways, each in its own network namespace between the same two endpoints.
 
-use super::frames::{
+use crate::drops::Drops;
+use crate::frames::{
     Access, BLOCK_PORTS, Flow, Mix, NETWORK6, NETWORKS, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows,
 };
-use crate::lab::netns::{enter, ip_batch, run};
-use anyhow::{Context as _, Result, bail, ensure};
-use aya::programs::tc::qdisc_add_clsact;
-use aya::programs::{SchedClassifier, TcAttachType, Xdp};
-use aya::{Ebpf, EbpfLoader};
+use crate::netns::{enter, ip_batch, run, sysctl};
+use anyhow::{Result, ensure};
 use dataplane::{
     AccessPort, Config, Dataplane, GroupConfig, Ipv6Route, Overhead, PoolRoute, RemoteSubscribers,
     SessionEntry, Shaper, XdpMode, boottime_now,
@@ -16,89 +14,91 @@ use model::firewall::{ClusterAccess, Firewall};
 use model::{
     Attachment, GroupId, Ipv4Range, Ipv6Net, NatPool, PortId, Rate, SessionId, UnixMs, Vlans,
 };
-use std::fmt::Write as _;
-use std::io::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// Namespace of the traffic source and sink.
-pub(super) const ENDS: &str = "ends";
+pub const ENDS: &str = "ends";
 /// Mount point of the BPF file system.
-pub(super) const BPF_FS: &str = "/sys/fs/bpf";
+pub const BPF_FS: &str = "/sys/fs/bpf";
 const PORT: PortId = PortId(1);
 const GROUP: GroupId = GroupId(1);
-/// Longer than any benchmark.
+/// Longer than any measurement.
 const FENCE: Duration = Duration::from_secs(24 * 3600);
 const MTU_IPOE: u16 = 1500;
 /// A rate that is enforced, and never reached.
 const RATE_BPS: u64 = 10_000_000_000;
 
-const DROP_SOURCE: &str = r#"
-__attribute__((section("xdp"), used)) int drop_frame(void *ctx) { return 1; }
-__attribute__((section("classifier"), used)) int drop_packet(void *ctx) { return 2; }
-char LICENSE[] __attribute__((section("license"), used)) = "Dual MIT/GPL";
-"#;
-
 /// Forwarding implementation of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     /// Drops frames in the driver; measures the reception cost for XDP.
     DropFrames,
     /// Drops packets before the IP stack; measures the reception cost for the stack.
     DropPackets,
-    /// Plain kernel routing.
-    Plain,
-    /// Kernel routing with port-block NAT in nftables.
-    Nftables,
+    /// The kernel, whose routing and NAT the caller configures.
+    Kernel,
     /// Tandem's data plane.
     Tandem(XdpMode),
     /// The same with a queue for each session.
     Cake,
 }
 
-/// A benchmark variant.
+/// The description of a gateway and its traffic.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Variant {
+pub struct Variant {
     /// Name in tables.
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
-    pub(super) access: Access,
-    pub(super) subscribers: usize,
+    pub name: &'static str,
+    /// What forwards.
+    pub kind: Kind,
+    /// The kind of subscribers and traffic.
+    pub access: Access,
+    /// Number of subscribers with traffic.
+    pub subscribers: usize,
     /// Flows of each subscriber, if there are several subscribers.
-    pub(super) flows_each: usize,
+    pub flows_each: usize,
     /// Rate of logins, and of logouts, of further subscribers during a measurement.
-    pub(super) logins_per_s: u32,
+    pub logins_per_s: u32,
     /// Number of routes to the core besides the default route.
-    pub(super) routes: u32,
+    pub routes: u32,
 }
 
 /// Traffic direction: upstream or downstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Direction {
+pub enum Direction {
+    /// From the subscribers.
     Up,
+    /// To the subscribers.
     Down,
 }
 
 /// One side of a gateway: its interface and the veth peer.
 #[derive(Clone, Debug)]
-pub(super) struct Side {
-    pub(super) inside: String,
-    pub(super) outside: String,
+pub struct Side {
+    /// The interface in the gateway's namespace.
+    pub inside: String,
+    /// Its peer in [`ENDS`].
+    pub outside: String,
 }
 
 /// A running gateway. Dropping it cleans up nothing; its namespace vanishes with the process.
-pub(super) struct Gateway {
-    pub(super) variant: Variant,
-    pub(super) namespace: String,
-    pub(super) access: Side,
-    pub(super) core: Side,
-    pub(super) flows: Vec<Flow>,
-    pub(super) dataplane: Option<Dataplane>,
+pub struct Gateway {
+    /// What it was built from.
+    pub variant: Variant,
+    /// Name of its network namespace.
+    pub namespace: String,
+    /// The side of the subscribers.
+    pub access: Side,
+    /// The side of the core router.
+    pub core: Side,
+    /// The subscribers' flows, in the order of sending.
+    pub flows: Vec<Flow>,
+    /// The data plane, if Tandem forwards.
+    pub dataplane: Option<Dataplane>,
     /// Tasks of the data plane. Its threads live in the gateway's namespace.
-    pub(super) runtime: Option<Runtime>,
+    pub runtime: Option<Runtime>,
 }
 
 impl Gateway {
@@ -106,7 +106,7 @@ impl Gateway {
     ///
     /// # Errors
     /// Fails if a system call or an external command fails.
-    pub(super) fn build(n: usize, variant: Variant, drops: &mut Drops) -> Result<Self> {
+    pub fn build(n: usize, variant: Variant, drops: &mut Drops) -> Result<Self> {
         // NAPI threads are named after their interface, so names must be unique across namespaces.
         let side = |letter: char| {
             let (letter, id) = (letter.to_ascii_lowercase(), std::process::id());
@@ -119,7 +119,7 @@ impl Gateway {
         // A kernel router needs the virtual MAC on its interfaces; Tandem accepts it in addition to its own.
         let own = match variant.kind {
             Kind::Tandem(_) | Kind::Cake => String::new(),
-            Kind::DropFrames | Kind::DropPackets | Kind::Plain | Kind::Nftables => {
+            Kind::DropFrames | Kind::DropPackets | Kind::Kernel => {
                 format!("address {VMAC}")
             }
         };
@@ -162,11 +162,7 @@ impl Gateway {
                     drops.packets(&side.inside)?;
                 }
             }
-            Kind::Plain => gateway.route()?,
-            Kind::Nftables => {
-                gateway.route()?;
-                gateway.translate()?;
-            }
+            Kind::Kernel => {}
             Kind::Tandem(_) | Kind::Cake => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
                 gateway.dataplane = Some(runtime.block_on(gateway.open())?);
@@ -177,69 +173,30 @@ impl Gateway {
     }
 
     /// Returns the ingress and egress side for `direction`.
-    pub(super) fn sides(&self, direction: Direction) -> (&Side, &Side) {
+    pub fn sides(&self, direction: Direction) -> (&Side, &Side) {
         match direction {
             Direction::Up => (&self.access, &self.core),
             Direction::Down => (&self.core, &self.access),
         }
     }
 
-    pub(super) fn forwards(&self) -> bool {
+    /// Whether packets leave the gateway.
+    pub fn forwards(&self) -> bool {
         !matches!(self.variant.kind, Kind::DropFrames | Kind::DropPackets)
     }
 
     /// Empties the queues of new mappings and flows, which the daemon would replicate.
-    pub(super) fn discard_sync_entries(&self) {
+    pub fn discard_sync_entries(&self) {
         while self.dataplane.as_ref().is_some_and(|plane| !plane.take_sync_entries().is_empty()) {}
     }
 
     /// Directory of the data plane's pinned objects.
-    pub(super) fn pins(&self) -> PathBuf {
+    pub fn pins(&self) -> PathBuf {
         PathBuf::from(BPF_FS).join(&self.namespace)
     }
 
-    /// Configures minimal kernel routing.
-    fn route(&self) -> Result<()> {
-        sysctl("net/ipv4/ip_forward", "1")?;
-        sysctl("net/ipv4/conf/all/rp_filter", "0")?;
-        for side in [&self.access, &self.core] {
-            sysctl(&format!("net/ipv4/conf/{}/rp_filter", side.inside), "0")?;
-        }
-        let access = &self.access.inside;
-        let mut lines =
-            format!("link set {access} arp off\nroute add {}/15 dev {access}\n", NETWORKS[0]);
-        if self.variant.access.mix == Mix::Provider {
-            // One neighbour for all subscribers, as with IPv4. The kernel's table would not hold one for each.
-            lines += &format!("route add {NETWORK6}/48 via fe80::1 dev {access}\n");
-        }
-        ip_batch(Some(&self.namespace), &lines)
-    }
-
-    /// Adds one SNAT rule that maps each subscriber to its port block.
-    fn translate(&self) -> Result<()> {
-        let mut blocks = String::new();
-        for subscriber in self.subscribers() {
-            let Some(block) = subscriber.block(self.variant.access) else { continue };
-            write!(
-                blocks,
-                "{} : {} . {}-{}, ",
-                subscriber.address(self.variant.access),
-                block.public,
-                block.first_port,
-                block.last_port
-            )?;
-        }
-        let rules = format!(
-            "table ip blocks {{\n\
-             map blocks {{ type ipv4_addr : interval ipv4_addr . inet_service ; elements = {{ {blocks} }} ; }}\n\
-             chain out {{ type nat hook postrouting priority srcnat ; \
-             oifname \"{}\" meta l4proto {{ tcp, udp, icmp }} snat ip to ip saddr map @blocks ; }}\n}}\n",
-            self.core.inside
-        );
-        feed("nft", &["-f", "-"], &rules).map(drop)
-    }
-
-    fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
+    /// Returns the subscribers that have traffic.
+    pub fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
         (0..self.variant.subscribers).map(Subscriber::nth)
     }
 
@@ -263,7 +220,7 @@ impl Gateway {
         let rules = if access.mix == Mix::Udp {
             Firewall::default()
         } else {
-            super::rules::provider(access)
+            crate::rules::provider(access)
         };
         plane.set_firewall(&rules, &ClusterAccess::default(), UnixMs::default()).await?;
         plane.set_groups(&[self.group()], RemoteSubscribers::default()).await?;
@@ -298,7 +255,8 @@ impl Gateway {
         }
     }
 
-    pub(super) fn session(&self, subscriber: Subscriber) -> SessionEntry {
+    /// Returns a subscriber's session.
+    pub fn session(&self, subscriber: Subscriber) -> SessionEntry {
         let access @ Access { pppoe, mix, .. } = self.variant.access;
         let bps = if mix == Mix::Udp && self.variant.kind != Kind::Cake { 0 } else { RATE_BPS };
         SessionEntry {
@@ -348,90 +306,19 @@ fn route_ipv6(namespace: &str, sides: [&Side; 2]) -> Result<()> {
     ip_batch(Some(namespace), &lines)
 }
 
-/// BPF programs that drop all traffic at the earliest hook.
-pub(super) struct Drops(Ebpf);
-
-impl Drops {
-    const FRAMES: &str = "drop_frame";
-    const PACKETS: &str = "drop_packet";
-
-    /// Compiles and loads the programs.
-    ///
-    /// # Errors
-    /// Fails if the programs cannot be compiled with clang or loaded.
-    pub(super) fn load() -> Result<Self> {
-        let flags = ["-O2", "-target", "bpf", "-x", "c", "-c", "-", "-o", "-"];
-        let object = feed("clang", &flags, DROP_SOURCE)?;
-        let mut this = Self(EbpfLoader::new().load(&object)?);
-        this.of_frames()?.load()?;
-        this.of_packets()?.load()?;
-        Ok(this)
-    }
-
-    pub(super) fn of_frames(&mut self) -> Result<&mut Xdp> {
-        Ok(self.0.program_mut(Self::FRAMES).context(Self::FRAMES)?.try_into()?)
-    }
-
-    pub(super) fn of_packets(&mut self) -> Result<&mut SchedClassifier> {
-        Ok(self.0.program_mut(Self::PACKETS).context(Self::PACKETS)?.try_into()?)
-    }
-
-    /// Drops frames in the driver of an interface of this thread's namespace.
-    ///
-    /// # Errors
-    /// Fails on a kernel error.
-    pub(super) fn frames(&mut self, device: &str) -> Result<()> {
-        self.of_frames()?.attach(device, aya::programs::xdp::XdpMode::Driver)?;
-        Ok(())
-    }
-
-    /// Drops packets before the stack.
-    ///
-    /// # Errors
-    /// As [`frames`](Self::frames).
-    pub(super) fn packets(&mut self, device: &str) -> Result<()> {
-        qdisc_add_clsact(device)?;
-        self.of_packets()?.attach(device, TcAttachType::Ingress)?;
-        Ok(())
-    }
-}
-
-/// Runs a program with `input` and returns its output.
-fn feed(program: &str, args: &[&str], input: &str) -> Result<Vec<u8>> {
-    let mut child = Command::new(program)
-        .args(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot run {program}; is its package installed?"))?;
-    if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(input.as_bytes())?;
-    }
-    let out = child.wait_with_output()?;
-    if !out.status.success() {
-        bail!("{program}: {}", String::from_utf8_lossy(&out.stderr).trim());
-    }
-    Ok(out.stdout)
-}
-
 /// Disables IPv6, so that the namespace sends no packets of its own.
 ///
 /// # Errors
 /// Returns an error if the sysctl fails.
-pub(super) fn silence_ipv6() -> Result<()> {
+pub fn silence_ipv6() -> Result<()> {
     sysctl("net/ipv6/conf/all/disable_ipv6", "1")
-}
-
-fn sysctl(path: &str, value: &str) -> Result<()> {
-    std::fs::write(format!("/proc/sys/{path}"), value).with_context(|| format!("cannot set {path}"))
 }
 
 /// Sets offload features of an interface in a namespace.
 ///
 /// # Errors
 /// Returns an error if `ethtool` fails.
-pub(super) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Result<()> {
+pub(crate) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Result<()> {
     let net = format!("--net=/run/netns/{namespace}");
     let args = [&[&*net, "ethtool", "-K", device], features].concat();
     run("nsenter", &args).map(drop)
@@ -441,7 +328,7 @@ pub(super) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Resul
 ///
 /// # Errors
 /// Fails if there is no such interface.
-pub(super) fn has_native_xdp(device: &str) -> Result<bool> {
+pub(crate) fn has_native_xdp(device: &str) -> Result<bool> {
     /// `XDP_ATTACHED_DRV` of `linux/if_link.h`.
     const IN_DRIVER: u64 = 1;
     let shown: serde_json::Value =

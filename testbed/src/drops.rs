@@ -1,0 +1,63 @@
+//! The sinks of test traffic.
+
+use crate::netns::feed;
+use anyhow::{Context as _, Result};
+use aya::programs::tc::qdisc_add_clsact;
+use aya::programs::{SchedClassifier, TcAttachType, Xdp};
+use aya::{Ebpf, EbpfLoader};
+
+const DROP_SOURCE: &str = r#"
+__attribute__((section("xdp"), used)) int drop_frame(void *ctx) { return 1; }
+__attribute__((section("classifier"), used)) int drop_packet(void *ctx) { return 2; }
+char LICENSE[] __attribute__((section("license"), used)) = "Dual MIT/GPL";
+"#;
+
+/// BPF programs that drop all traffic at the earliest hook.
+pub struct Drops(Ebpf);
+
+impl Drops {
+    const FRAMES: &str = "drop_frame";
+    const PACKETS: &str = "drop_packet";
+
+    /// Compiles and loads the programs.
+    ///
+    /// # Errors
+    /// Fails if the programs cannot be compiled with clang or loaded.
+    pub fn load() -> Result<Self> {
+        let flags = ["-O2", "-target", "bpf", "-x", "c", "-c", "-", "-o", "-"];
+        let object = feed("clang", &flags, DROP_SOURCE)?;
+        let mut this = Self(EbpfLoader::new().load(&object)?);
+        this.of_frames()?.load()?;
+        this.of_packets()?.load()?;
+        Ok(this)
+    }
+
+    /// Returns the XDP program.
+    pub fn of_frames(&mut self) -> Result<&mut Xdp> {
+        Ok(self.0.program_mut(Self::FRAMES).context(Self::FRAMES)?.try_into()?)
+    }
+
+    /// Returns the tc program.
+    pub fn of_packets(&mut self) -> Result<&mut SchedClassifier> {
+        Ok(self.0.program_mut(Self::PACKETS).context(Self::PACKETS)?.try_into()?)
+    }
+
+    /// Drops frames in the driver of an interface of this thread's namespace.
+    ///
+    /// # Errors
+    /// Fails on a kernel error.
+    pub fn frames(&mut self, device: &str) -> Result<()> {
+        self.of_frames()?.attach(device, aya::programs::xdp::XdpMode::Driver)?;
+        Ok(())
+    }
+
+    /// Drops packets before the stack.
+    ///
+    /// # Errors
+    /// As [`frames`](Self::frames).
+    pub fn packets(&mut self, device: &str) -> Result<()> {
+        qdisc_add_clsact(device)?;
+        self.of_packets()?.attach(device, TcAttachType::Ingress)?;
+        Ok(())
+    }
+}

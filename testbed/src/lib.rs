@@ -1,0 +1,10 @@
+//! Synthetic subscribers that send packets through a gateway in private namespaces, and the measurement of its CPU time.
+//!
+//! `bngd selftest` and `cargo xtask bench forward` use it.
+
+pub mod drops;
+pub mod frames;
+pub mod gateway;
+pub mod netns;
+mod rules;
+pub mod track;
