@@ -1,16 +1,11 @@
 //! The sinks of test traffic.
 
-use crate::netns::feed;
 use anyhow::{Context as _, Result};
 use aya::programs::tc::qdisc_add_clsact;
 use aya::programs::{SchedClassifier, TcAttachType, Xdp};
-use aya::{Ebpf, EbpfLoader};
+use aya::{Ebpf, include_bytes_aligned};
 
-const DROP_SOURCE: &str = r#"
-__attribute__((section("xdp"), used)) int drop_frame(void *ctx) { return 1; }
-__attribute__((section("classifier"), used)) int drop_packet(void *ctx) { return 2; }
-char LICENSE[] __attribute__((section("license"), used)) = "Dual MIT/GPL";
-"#;
+static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/drops.bpf.o"));
 
 /// BPF programs that drop all traffic at the earliest hook.
 pub struct Drops(Ebpf);
@@ -19,14 +14,12 @@ impl Drops {
     const FRAMES: &str = "drop_frame";
     const PACKETS: &str = "drop_packet";
 
-    /// Compiles and loads the programs.
+    /// Loads the programs.
     ///
     /// # Errors
-    /// Fails if the programs cannot be compiled with clang or loaded.
+    /// Fails if the kernel rejects them.
     pub fn load() -> Result<Self> {
-        let flags = ["-O2", "-target", "bpf", "-x", "c", "-c", "-", "-o", "-"];
-        let object = feed("clang", &flags, DROP_SOURCE)?;
-        let mut this = Self(EbpfLoader::new().load(&object)?);
+        let mut this = Self(Ebpf::load(OBJECT)?);
         this.of_frames()?.load()?;
         this.of_packets()?.load()?;
         Ok(this)

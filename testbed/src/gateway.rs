@@ -4,8 +4,9 @@ use crate::drops::Drops;
 use crate::frames::{
     Access, BLOCK_PORTS, Flow, Mix, NETWORK6, NETWORKS, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows,
 };
-use crate::netns::{enter, ip_batch, run, sysctl};
-use anyhow::{Result, ensure};
+use crate::netns::{NAMES, enter, hide, ip_batch, run, sysctl};
+use crate::offloads::{self, GRO, SEGMENTATION};
+use anyhow::{Context as _, Result, ensure};
 use dataplane::{
     AccessPort, Config, Dataplane, GroupConfig, Ipv6Route, Overhead, PoolRoute, RemoteSubscribers,
     SessionEntry, Shaper, XdpMode, boottime_now,
@@ -14,6 +15,8 @@ use model::firewall::{ClusterAccess, Firewall};
 use model::{
     Attachment, GroupId, Ipv4Range, Ipv6Net, NatPool, PortId, Rate, SessionId, UnixMs, Vlans,
 };
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,7 +25,7 @@ use tokio::runtime::Runtime;
 /// Namespace of the traffic source and sink.
 pub const ENDS: &str = "ends";
 /// Mount point of the BPF file system.
-pub const BPF_FS: &str = "/sys/fs/bpf";
+const BPF_FS: &str = "/sys/fs/bpf";
 const PORT: PortId = PortId(1);
 const GROUP: GroupId = GroupId(1);
 /// Longer than any measurement.
@@ -132,9 +135,9 @@ impl Gateway {
             for (place, dev) in [(&*namespace, inside), (ENDS, outside)] {
                 ip_batch(Some(place), &format!("link set {dev} mtu 1600 up\n"))?;
                 // With TSO or GSO on, packets from a socket bypass the peer's NAPI queue.
-                ethtool(place, dev, &["tso", "off", "gso", "off"])?;
+                offloads::set(place, dev, SEGMENTATION, false)?;
             }
-            ethtool(ENDS, outside, &["gro", "on"])?;
+            offloads::set(ENDS, outside, GRO, true)?;
         }
         let lines = format!(
             "link set lo up\naddr add 192.0.2.11/24 dev {core}\nroute add default via 192.0.2.254\n\
@@ -143,8 +146,6 @@ impl Gateway {
         );
         ip_batch(Some(&namespace), &lines)?;
         ip_batch(Some(&namespace), &core_routes(variant.routes))?;
-        // Flows must not expire while other variants are measured.
-        sysctl("net/netfilter/nf_conntrack_udp_timeout", "3600")?;
         if variant.access.mix == Mix::Provider {
             route_ipv6(&namespace, [&access, &core])?;
         }
@@ -183,6 +184,11 @@ impl Gateway {
     /// Whether packets leave the gateway.
     pub fn forwards(&self) -> bool {
         !matches!(self.variant.kind, Kind::DropFrames | Kind::DropPackets)
+    }
+
+    /// Returns the number of packets that have taken Tandem's fast path.
+    pub fn fast_packets(&self) -> u64 {
+        self.dataplane.as_ref().map_or(0, |plane| plane.fast_packets().iter().sum())
     }
 
     /// Empties the queues of new mappings and flows, which the daemon would replicate.
@@ -306,22 +312,29 @@ fn route_ipv6(namespace: &str, sides: [&Side; 2]) -> Result<()> {
     ip_batch(Some(namespace), &lines)
 }
 
-/// Disables IPv6, so that the namespace sends no packets of its own.
+/// Moves this thread into private mount and network namespaces, and there into [`ENDS`].
+///
+/// The host's interfaces, named namespaces and pinned objects are out of reach from then on. The kernel removes all that
+/// is built here when the thread's process ends, however it ends.
 ///
 /// # Errors
-/// Returns an error if the sysctl fails.
-pub fn silence_ipv6() -> Result<()> {
-    sysctl("net/ipv6/conf/all/disable_ipv6", "1")
+/// Fails on a kernel error.
+pub fn isolate() -> Result<()> {
+    // All of /run, because the host may lack the directory for the names.
+    hide("/run")?;
+    unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace")?;
+    std::fs::create_dir(NAMES)?;
+    let none: Option<&str> = None;
+    mount(Some("bpf"), BPF_FS, Some("bpf"), MsFlags::empty(), none)
+        .with_context(|| format!("cannot mount {BPF_FS}"))?;
+    ip_batch(None, &format!("netns add {ENDS}\n"))?;
+    enter(ENDS)?;
+    silence_ipv6()
 }
 
-/// Sets offload features of an interface in a namespace.
-///
-/// # Errors
-/// Returns an error if `ethtool` fails.
-pub(crate) fn ethtool(namespace: &str, device: &str, features: &[&str]) -> Result<()> {
-    let net = format!("--net=/run/netns/{namespace}");
-    let args = [&[&*net, "ethtool", "-K", device], features].concat();
-    run("nsenter", &args).map(drop)
+/// Disables IPv6, so that the namespace sends no packets of its own.
+fn silence_ipv6() -> Result<()> {
+    sysctl("net/ipv6/conf/all/disable_ipv6", "1")
 }
 
 /// Whether an interface in this thread's namespace has a native XDP program.

@@ -6,5 +6,6 @@ pub mod drops;
 pub mod frames;
 pub mod gateway;
 pub mod netns;
+mod offloads;
 mod rules;
 pub mod track;

@@ -7,8 +7,9 @@
 
 use crate::drops::Drops;
 use crate::frames::{Access, Arrival, End, Flow, Mix, read};
-use crate::gateway::{Direction, ENDS, Gateway, ethtool, has_native_xdp};
+use crate::gateway::{Direction, ENDS, Gateway, Kind, has_native_xdp};
 use crate::netns::{enter, run};
+use crate::offloads::{self, GRO};
 use anyhow::{Context as _, Result, bail, ensure};
 use dataplane::{PacketSocket, boottime_now};
 use nix::ifaddrs::getifaddrs;
@@ -21,10 +22,6 @@ use std::time::Duration;
 
 /// Frames per burst; a veth ring holds 256.
 const BURST: usize = 192;
-/// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
-/// packet. Beyond 10,000 flows it grows with their number.
-const MANY_TURN: usize = 10;
-const FLOWS_PER_TURN: usize = 1000;
 /// Time for which the sender yields the CPU between polls.
 const NAP: Duration = Duration::from_micros(50);
 /// Timeout for a burst to arrive, even on a busy host.
@@ -38,8 +35,6 @@ pub struct Track {
     pub native: bool,
     /// Whether its frames are PPPoE, which take longer to receive.
     pub pppoe: bool,
-    /// Multiplier for the packets per measurement.
-    turn: usize,
     frames: Vec<Vec<u8>>,
     /// The flows from which new frames are made for each measurement, if every packet must begin a flow.
     new_flows: Option<(Vec<Flow>, Access)>,
@@ -82,13 +77,8 @@ impl Track {
             false => (gateway.namespace.clone(), from.inside.clone()),
         };
         let new_flows = (access.mix == Mix::NewFlows).then(|| (gateway.flows.clone(), access));
-        let turn = match gateway.variant.subscribers {
-            2.. if new_flows.is_none() => MANY_TURN.max(gateway.flows.len() / FLOWS_PER_TURN),
-            _ => 1,
-        };
         let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
-        let track =
-            Self { direction, native, pppoe, turn, frames, new_flows, sender, threads, end };
+        let track = Self { direction, native, pppoe, frames, new_flows, sender, threads, end };
         if gateway.forwards() {
             track.try_all(gateway, outside)?;
             track.install_sink(gateway, drops)?;
@@ -131,25 +121,25 @@ impl Track {
     /// Makes the sink drop packets early from now on: XDP frames in the driver, others before the IP stack.
     fn install_sink(&self, gateway: &Gateway, drops: &mut Drops) -> Result<()> {
         let (_, to) = gateway.sides(self.direction);
-        let before = frames_sent(gateway, &to.inside)?;
+        let before = gateway.fast_packets();
         for burst in self.frames.chunks(BURST) {
             self.burst(burst.iter())?;
         }
-        let frames = frames_sent(gateway, &to.inside)? - before;
-        if frames * 2 > u64::try_from(self.frames.len())? {
+        let fast = gateway.fast_packets() - before;
+        // The fast path has socket buffers in generic mode, and for a queue.
+        let sends_frames = self.native && gateway.variant.kind != Kind::Cake;
+        if sends_frames && fast * 2 > u64::try_from(self.frames.len())? {
             return drops.frames(&to.outside);
         }
-        ethtool(ENDS, &to.outside, &["gro", "off"])?;
+        offloads::set(ENDS, &to.outside, GRO, false)?;
         drops.packets(&to.outside)
     }
 
-    /// Sends at least `packets` packets, or a multiple with many subscribers. Returns the gateway's CPU time per packet
-    /// in ns, and the number of packets.
+    /// Sends at least `packets` packets. Returns the gateway's CPU time per packet in ns, and the number of packets.
     ///
     /// # Errors
     /// Fails if a packet is lost.
     pub fn measure(&mut self, packets: usize) -> Result<(f64, u64)> {
-        let packets = packets * self.turn;
         if let Some((flows, access)) = &mut self.new_flows {
             let next = |n: usize| {
                 let at = n % flows.len();
@@ -223,16 +213,6 @@ impl Track {
     }
 }
 
-/// Number of frames that XDP has transmitted on a gateway interface.
-fn frames_sent(gateway: &Gateway, device: &str) -> Result<u64> {
-    let net = format!("--net=/run/netns/{}", gateway.namespace);
-    let counts = run("nsenter", &[&net, "ethtool", "-S", device])?;
-    let sent = |line: &str| {
-        line.trim().strip_prefix("tx_queue_")?.split_once("_xdp_xmit: ")?.1.parse::<u64>().ok()
-    };
-    Ok(counts.lines().filter_map(sent).sum())
-}
-
 /// Converts a count.
 #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
 pub fn precise(n: u64) -> f64 {
@@ -280,11 +260,14 @@ fn napi_threads(namespace: &str, device: &str) -> Result<Vec<Pid>> {
     let enable = || run("ip", &["netns", "exec", namespace, "sh", "-c", &line]);
     if enable().is_err() {
         // A veth uses NAPI only with native XDP or with GRO.
-        ethtool(namespace, device, &["gro", "on"])?;
+        offloads::set(namespace, device, GRO, true)?;
         enable()?;
     }
     let threads = threads_of(device)?;
-    ensure!(!threads.is_empty(), "the kernel has no thread for {device}");
+    ensure!(
+        !threads.is_empty(),
+        "the kernel's thread for {device} is not visible; run this on the host, not in a container"
+    );
     let cpu = cpu()?;
     for thread in &threads {
         // SCHED_BATCH threads do not preempt others.

@@ -10,19 +10,22 @@ mod report;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
 use logins::Logins;
-use nix::mount::{MsFlags, mount};
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 use report::Report;
 use std::collections::BTreeMap;
 use testbed::drops::Drops;
 use testbed::frames::{Access, Mix, Subscriber};
-use testbed::gateway::{self, BPF_FS, Direction, ENDS, Gateway, Kind, Variant};
-use testbed::netns::{NAMES, enter, hide, ip_batch};
+use testbed::gateway::{self, Direction, Gateway, Kind, Variant};
+use testbed::netns::sysctl;
 use testbed::track::{self, Track, median, precise};
 
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
+/// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
+/// packet. Beyond 10,000 flows it grows with their number.
+const MANY_TURN: usize = 10;
+const FLOWS_PER_TURN: usize = 1000;
 /// The busy rows: flows of each subscriber, and logins per second.
 const BUSY_FLOWS_EACH: usize = 8;
 const BUSY_LOGINS_PER_S: u32 = 50;
@@ -186,13 +189,7 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
 
 fn measure(args: &ForwardArgs) -> Result<Report> {
     let variants = selected(args)?;
-    hide(NAMES)?;
-    let none: Option<&str> = None;
-    mount(Some("bpf"), BPF_FS, Some("bpf"), MsFlags::empty(), none)
-        .with_context(|| format!("cannot mount {BPF_FS}"))?;
-    ip_batch(None, &format!("netns add {ENDS}\n"))?;
-    enter(ENDS)?;
-    gateway::silence_ipv6()?;
+    gateway::isolate()?;
     let mut drops = Drops::load()?;
     let mut gateways = Vec::new();
     for (n, variant) in variants.into_iter().enumerate() {
@@ -204,6 +201,10 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
         if variant.kind == Kind::Kernel {
             kernel::configure(&gateway).context(variant.name)?;
+        }
+        if dataplane::tracked_flows().is_some() {
+            // Flows must not expire while other variants are measured.
+            sysctl("net/netfilter/nf_conntrack_udp_timeout", "3600")?;
         }
         gateways.push(gateway);
     }
@@ -255,19 +256,18 @@ fn rounds(
             if gateway.variant.flows_each > 1 && round % BUSY_ROUND_STEP != 0 {
                 continue;
             }
-            let plane = gateway.dataplane.as_ref();
-            let fast_packets = || plane.map_or(0, |plane| plane.fast_packets().iter().sum::<u64>());
             gateway.discard_sync_entries();
-            let before = fast_packets();
+            let before = gateway.fast_packets();
+            let packets = args.packets * turn(gateway);
             let measured = match logins.as_mut().filter(|_| gateway.variant.logins_per_s > 0) {
-                Some(logins) => logins.during(|| track.measure(args.packets)),
-                None => track.measure(args.packets),
+                Some(logins) => logins.during(|| track.measure(packets)),
+                None => track.measure(packets),
             };
             let (ns, packets) = measured
                 .with_context(|| format!("{}, {:?}", gateway.variant.name, track.direction))?;
             times.push(ns);
             *sent += packets;
-            *fast += fast_packets() - before;
+            *fast += gateway.fast_packets() - before;
         }
     }
     let mut costs = Costs::new();
@@ -284,6 +284,12 @@ fn rounds(
         costs.insert((gateway.variant.name, track.direction), Cost { total, own, fast });
     }
     Ok((costs, logins.as_ref().map(Logins::per_s)))
+}
+
+/// Returns the multiplier for the packets per measurement.
+fn turn(gateway: &Gateway) -> usize {
+    let is_many = gateway.variant.subscribers > 1 && gateway.variant.access.mix != Mix::NewFlows;
+    if is_many { MANY_TURN.max(gateway.flows.len() / FLOWS_PER_TURN) } else { 1 }
 }
 
 fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {
