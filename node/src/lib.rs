@@ -6,4 +6,5 @@
 pub mod daemon;
 pub mod dev;
 pub mod precheck;
+pub mod selftest;
 pub mod tls;

@@ -8,6 +8,7 @@ use gateway::member::MemberError;
 use management::telemetry::{self, TelemetryError};
 use node::daemon::{Daemon, DaemonError};
 use node::precheck;
+use node::selftest::{self, SelftestArgs, SelftestError};
 use raft_store::OpenError;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
@@ -52,6 +53,11 @@ enum Task {
     CheckConfig,
     /// Run a single development node with simulated sessions; needs no root and forwards no packets.
     Dev(node::dev::DevArgs),
+    /// Measure forwarding on this machine, estimate how many subscribers it can carry, and describe its NICs.
+    ///
+    /// Synthetic subscribers send packets through the real eBPF programs in private namespaces. NICs are only read, so
+    /// this is safe beside a running daemon. It needs root, and keeps one CPU busy for less than a minute.
+    Selftest(SelftestArgs),
     /// Write the man pages (roff) to a directory.
     #[command(hide = true)]
     Man {
@@ -64,13 +70,14 @@ const EXAMPLES: &str = "Examples:
   bngd --config /etc/tandem/bngd.toml
   bngd check-config --config ./bngd.toml
   bngd dev --sessions 20
+  bngd selftest eth1 eth2
 
 Exit codes:
   0   clean shutdown
   1   failure; a restart may help
   2   usage error
   65  the store belongs to another node or cluster
-  77  missing capabilities for a data node
+  77  missing capabilities for a data node or the selftest
   78  invalid configuration";
 
 /// Exit codes for which a restart does not help; the systemd unit lists them too. The numbers follow sysexits.h.
@@ -104,6 +111,11 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
     }
     if error.is::<TelemetryError>() {
         return ExitCode::from(EXIT_USAGE);
+    }
+    match error.downcast_ref() {
+        Some(SelftestError::NotRoot) => return ExitCode::from(EXIT_NO_PERMISSION),
+        Some(SelftestError::NoInterface { .. }) => return ExitCode::from(EXIT_USAGE),
+        Some(_) | None => {}
     }
     let daemon = error.downcast_ref::<DaemonError>();
     // The disk is too slow for the configured timer profile, which a restart does not fix.
@@ -164,6 +176,7 @@ fn run(args: Args) -> anyhow::Result<()> {
                 Ok(Daemon::prepare(config).await?.run().await?)
             })
         }
+        Task::Selftest(test) => selftest::run(&test, &args.config),
         Task::Man { dir } => man(&dir),
         Task::Dev(dev) => on_runtime(&telemetry, node::dev::run(dev)),
     }

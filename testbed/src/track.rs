@@ -236,7 +236,7 @@ fn sender(device: &str) -> Result<OwnedFd> {
 }
 
 /// Returns the CPU to measure on: the last one in this process's affinity mask.
-pub fn cpu() -> Result<CpuSet> {
+fn cpu() -> Result<CpuSet> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let last = (0..CpuSet::count()).rev().find(|cpu| allowed.is_set(*cpu).unwrap_or(false));
     let mut set = CpuSet::new();
@@ -244,12 +244,16 @@ pub fn cpu() -> Result<CpuSet> {
     Ok(set)
 }
 
-/// Returns the other CPUs of this process's affinity mask, or the only one.
-pub fn other_cpus() -> Result<CpuSet> {
+/// Moves this thread to the CPU to measure on. Returns the other CPUs of its affinity mask, or the only one.
+///
+/// # Errors
+/// Fails on a kernel error.
+pub fn pin() -> Result<CpuSet> {
     let (mut others, measured) = (sched_getaffinity(Pid::from_raw(0))?, cpu()?);
     for cpu in (0..CpuSet::count()).filter(|cpu| measured.is_set(*cpu) == Ok(true)) {
         others.unset(cpu)?;
     }
+    sched_setaffinity(Pid::from_raw(0), &measured)?;
     Ok(if others == CpuSet::new() { measured } else { others })
 }
 

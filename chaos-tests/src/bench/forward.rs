@@ -10,8 +10,7 @@ mod report;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
 use logins::Logins;
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
+use nix::sched::CpuSet;
 use report::Report;
 use std::collections::BTreeMap;
 use testbed::drops::Drops;
@@ -208,8 +207,7 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
         gateways.push(gateway);
     }
-    let other_cpus = track::other_cpus()?;
-    sched_setaffinity(Pid::from_raw(0), &track::cpu()?)?;
+    let other_cpus = track::pin()?;
     let mut tracks = Vec::new();
     let mut outsides = Vec::new();
     for gateway in &gateways {

@@ -7,5 +7,6 @@ mod cluster;
 mod http_access;
 mod http_contract;
 mod http_dialects;
+mod selftest;
 mod single;
 mod support;
