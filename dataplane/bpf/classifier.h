@@ -49,6 +49,8 @@ __noinline int may_match(const struct flow_packet *p)
 
 	if (!p)
 		return true;
+	if (p->is_sampled)
+		return false;
 	key.value.in6_u.u6_addr8[0] = p->tuple.protocol;
 	key.value.in6_u.u6_addr8[1] = !!p->is_up << 1 | !!p->tuple.is_ipv6;
 	kind = rules_for(&key, FIELD_KIND);

@@ -12,13 +12,44 @@ static __always_inline bool is_hairpin_hop(const __u8 *mac)
 	return mac_bits(mac) == bpf_htons(0x0200);
 }
 
-/* Sends a packet from the core port's egress to its ingress, addressed to a group. */
+/* Sends a packet from the core port's egress to its ingress. */
+static __always_inline int to_ingress(struct __sk_buff *skb, __u32 mark)
+{
+	skb->mark = mark;
+	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
+}
+
+/* The same, addressed to a group. */
 static __always_inline int reinject(struct __sk_buff *skb, const struct group *group, __u32 mark)
 {
 	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))
 		return drop_tc(DROP_NO_ROOM);
-	skb->mark = mark;
-	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
+	return to_ingress(skb, mark);
+}
+
+/* Sends a subscriber's packet from an access port's egress to the core port's, addressed to its receiver's group. */
+static __always_inline int via_core(struct __sk_buff *skb, __u32 slot)
+{
+	struct group *group = group_at(slot);
+	struct core *core = settings();
+
+	if (!group || !core || !core->devices[0])
+		return drop_tc(DROP_UNTRANSLATED);
+	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))
+		return drop_tc(DROP_NO_ROOM);
+	skb->mark |= MARK_HAIRPIN;
+	return bpf_redirect(core->devices[0], 0);
+}
+
+/* Whether such a packet returns to this node. On a shared segment it can instead reach the group on another node. */
+static __always_inline bool stays_on_node(const __u8 *vmac)
+{
+	struct vmac_key key = {};
+	__u32 *slot;
+
+	copy_mac(key.mac, vmac);
+	slot = bpf_map_lookup_elem(&vmacs, &key);
+	return !slot || fence_open(*slot) || is_set(ROUTED);
 }
 
 /*
@@ -48,7 +79,7 @@ static __noinline int hairpin(struct __sk_buff *skb)
 }
 
 /*
- * Whether a packet from one local subscriber to another must be translated by CGNAT, as if it went through the core.
+ * Whether a packet from one subscriber to another of its group must be translated by CGNAT, as if it went through the core.
  * That holds under isolation, and for a mapping that the receiver may know by its public address.
  */
 static __noinline int needs_hairpin(struct __sk_buff *skb)
@@ -114,10 +145,9 @@ static __always_inline int reject(struct __sk_buff *skb, __u32 reason)
 	if (!counters || !is_error_due(counters, tick))
 		return TC_ACT_SHOT;
 	counters->up.rejected = tick;
-	skb->mark = MARK_REJECT;
 	/* nftables would verify a transport checksum first, which protocols such as 6in4 do not have. */
 	bpf_csum_level(skb, BPF_CSUM_LEVEL_INC);
-	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
+	return to_ingress(skb, MARK_REJECT);
 }
 
 /*

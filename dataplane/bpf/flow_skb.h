@@ -202,20 +202,52 @@ static __always_inline void note_packet(struct __sk_buff *skb, const struct flow
 	skb->tc_classid = number; /* the hook copies it to tc_index */
 }
 
+/* Returns the slot of the group that a marked packet comes from. */
+static __always_inline __u32 slot_of(__u32 mark)
+{
+	__u32 index = mark & MARK_INDEX_MASK;
+	__u64 *slot = bpf_map_lookup_elem(&session_slots, &index);
+
+	return slot ? *slot : GROUPS_MAX;
+}
+
+/* Whether a subscriber's packet with this mark is for another group, and so must pass the core. */
+static __always_inline bool is_for_other_group(__u32 mark, const struct down_value *receiver)
+{
+	struct core *core = settings();
+
+	return receiver && receiver->path.slot != slot_of(mark) && core && core->devices[0];
+}
+
+/* Leaves a packet to the rules. If it is for another group, they must take it for one that leaves by the core. */
+static __noinline int leave_to_rules(struct __sk_buff *skb, const struct flow_packet *p)
+{
+	const struct in6_addr *to = &p->tuple.destination;
+
+	if (p->is_up && !p->is_sampled &&
+	    is_for_other_group(skb->mark, p->tuple.is_ipv6 ? session_at(session_key6(to)) : session_of4(unmapped(to))))
+		skb->mark |= MARK_OTHER_GROUP;
+	return TC_ACT_OK;
+}
+
 /* Handles a packet from a subscriber or from the core before it enters the stack. Returns a tc action. */
 static __noinline int flow_ingress(struct __sk_buff *skb, __u32 is_up)
 {
-	struct flow_packet *p = is_set(TRACKED) ? new_flow_packet() : NULL;
+	bool is_sampled = !is_set(TRACKED);
+	struct flow_packet *p = !is_sampled || take_sample(now_tick()) ? new_flow_packet() : NULL;
 	__u32 mark = skb->mark;
 	int found;
 
-	/* After reassembly, a packet has the mark and the note of its first fragment. */
-	if (!p || !flow_parse(skb, p) || p->fragment == LATER_FRAGMENT)
+	if (!p)
 		return TC_ACT_OK;
+	p->is_up = !!is_up;
+	p->is_sampled = is_sampled;
+	/* After reassembly, a packet has the mark and the note of its first fragment. */
+	if (!flow_parse(skb, p) || p->fragment == LATER_FRAGMENT)
+		return leave_to_rules(skb, p);
 	/* The egress hook would see a packet for an IPsec tunnel only in encrypted form. */
 	if (!p->tuple.is_ipv6 && is_protected(unmapped(is_up ? &p->tuple.destination : &p->tuple.source)))
 		return TC_ACT_OK;
-	p->is_up = !!is_up;
 	p->is_mapped = !is_up && (mark & MARK_INDEX_MASK);
 	found = flow_find(p);
 	/* A subscriber's ICMP error must be about its own flow. */
@@ -225,8 +257,12 @@ static __noinline int flow_ingress(struct __sk_buff *skb, __u32 is_up)
 	if (found == FLOW_UNKNOWN || (found == FLOW_NEW_DESTINATION && p->fragment)) {
 		if (!p->is_error)
 			note_packet(skb, p);
-		return TC_ACT_OK;
+		return leave_to_rules(skb, p);
 	}
+	if (p->is_sampled)
+		return TC_ACT_OK;
+	if (found == FLOW_BLOCKED)
+		return drop_tc(DROP_DISALLOWED);
 	mark = MARK_ACCEPTED | (is_up ? mark : MARK_SIGN_FLOW | p->index);
 	if (found == FLOW_NEW_SOURCE) {
 		mark |= MARK_NEW_SOURCE;
@@ -263,7 +299,7 @@ static __noinline int flow_egress(struct __sk_buff *skb, __u32 to_access)
 	__u32 mark = skb->mark, number = skb->tc_index;
 	struct flow_packet *p, *note;
 
-	if (!(mark & MARK_NEW_SOURCE) && ((mark & (MARK_ACCEPTED | MARK_CONNTRACK)) || !is_set(TRACKED)))
+	if (!(mark & MARK_NEW_SOURCE) && ((mark & (MARK_ACCEPTED | MARK_CONNTRACK)) || (!number && !is_set(TRACKED))))
 		return TC_ACT_OK;
 	p = new_flow_packet();
 	if (!p || !flow_parse(skb, p))
@@ -284,6 +320,8 @@ static __noinline int flow_egress(struct __sk_buff *skb, __u32 to_access)
 	p->port = p->tuple.destination_port;
 	p->tuple = note->tuple;
 	p->is_up = note->is_up;
+	p->is_mapped = note->is_mapped;
+	p->is_sampled = note->is_sampled;
 	p->to_access = !!to_access;
 	return flow_create(p) ? TC_ACT_OK : drop_tc(DROP_FLOW_LIMIT);
 }

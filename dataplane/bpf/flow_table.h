@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
- * The flow table: flows that the firewall has accepted, with the translation that a NAT rule gave them. It is in use
- * while there are rules for forwarded traffic, and has CGNAT subscribers by their private addresses.
+ * The flow table: flows that the firewall has accepted, with the translation that a NAT rule gave them. It has CGNAT
+ * subscribers by their private addresses. While there is no rule for forwarded traffic, it decides nothing, and is
+ * filled from a sample of the packets so that the first rule finds the open flows.
  *
  * A flow between a subscriber and the core has one entry for both directions. If it is translated, or runs between two
  * subscribers, each direction has its own. flow_skb.h learns flows from the stack; src/flows.rs replicates and expires
@@ -25,6 +26,16 @@
 
 /* A session may have this fraction (1/2^n) of the entries that are still free. */
 #define SHARE_SHIFT 3
+/* Beyond that it may send this many DNS and NTP queries in 2^n ticks, until a fraction (1/2^n) of the table is left. */
+#define EXTRA_QUERIES 256
+#define EXTRA_PERIOD_SHIFT 5
+#define EXTRA_FLOOR_SHIFT 4
+#define OVER_SHARE_MAX 16384
+
+/* Packets that each CPU looks up in a tick while there are no rules. */
+#define SAMPLES_PER_TICK 4096
+
+#define TCP_ACK 0x10
 
 /* Roles of an entry: for packets from the access ports (up) or from the core (down), in one direction of the flow. */
 #define UP_ORIGINAL 0x01
@@ -34,6 +45,7 @@
 #define PAIRED_UP 0x10 /* the other direction has its own entry, for packets from the access ports */
 #define PAIRED_DOWN 0x20
 #define BRIEF 0x40 /* DNS or NTP */
+#define ORIGINAL (UP_ORIGINAL | DOWN_ORIGINAL)
 #define INBOUND (DOWN_ORIGINAL | UP_REPLY)
 
 /* states of a flow */
@@ -43,6 +55,9 @@
 #define FIN_REPLY 0x08
 #define RESET 0x10
 #define UNSYNCED 0x20 /* the ring buffer was full */
+/* The daemon sets these two, in the entry for the initiator's packets. Those packets then go to the rules. */
+#define BLOCKED 0x40 /* the rules reject the flow, so its replies are dropped */
+#define ENDED 0x80   /* the NAT rules no longer give it this translation, so it has no replies */
 #define ESTABLISHED (SEEN_ORIGINAL | SEEN_REPLY)
 #define FINISHED (FIN_ORIGINAL | FIN_REPLY)
 
@@ -90,10 +105,11 @@ struct flow_packet {
 	__u16 l4;
 	__u16 quoted;
 	__u16 ports;
+	__u8 is_sampled; /* there are no rules, so the table may have missed other packets of the flow */
 };
 
 /* results of flow_find() */
-enum { FLOW_UNKNOWN, FLOW_KNOWN, FLOW_NEW_DESTINATION, FLOW_NEW_SOURCE };
+enum { FLOW_UNKNOWN, FLOW_KNOWN, FLOW_NEW_DESTINATION, FLOW_NEW_SOURCE, FLOW_BLOCKED };
 
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
@@ -118,6 +134,44 @@ struct {
 	__type(key, __u32);
 	__type(value, struct flow_packet);
 } flow_scratch SEC(".maps");
+
+/* A session that has used up its share of the table. */
+struct over_share {
+	__u64 refused; /* packets */
+	__u32 period;
+	__u32 queries; /* in that period */
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_LRU_HASH);
+	__uint(max_entries, OVER_SHARE_MAX);
+	__type(key, __u64); /* session ID */
+	__type(value, struct over_share);
+} over_share SEC(".maps");
+
+struct samples {
+	__u32 tick;
+	__u32 count;
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct samples);
+} flow_samples SEC(".maps");
+
+/* Whether this CPU may look up another packet although there are no rules. */
+static __always_inline bool take_sample(__u32 tick)
+{
+	struct samples *samples = only_entry(&flow_samples);
+
+	if (!samples)
+		return false;
+	if (samples->tick != tick)
+		*samples = (struct samples){ .tick = tick };
+	return samples->count++ < SAMPLES_PER_TICK;
+}
 
 static __always_inline struct flow_packet *new_flow_packet(void)
 {
@@ -190,11 +244,20 @@ static __always_inline bool flow_replicate(const struct tuple *key, const struct
 /* Returns the states that a packet adds to its flow. */
 static __always_inline __u8 state_of(const struct flow_packet *p, bool is_reply)
 {
+	/* A sample may lack the handshake. A subscriber's acknowledgement stands for it. */
+	__u8 state = p->is_sampled && p->is_up && (p->tcp & (TCP_SYN | TCP_ACK)) == TCP_ACK ? ESTABLISHED : 0;
+
 	if (p->tcp & TCP_RST)
 		return RESET;
 	if (is_reply)
-		return SEEN_REPLY | (p->tcp & TCP_FIN ? FIN_REPLY : 0);
-	return p->tcp & TCP_SYN ? 0 : SEEN_ORIGINAL | (p->tcp & TCP_FIN ? FIN_ORIGINAL : 0);
+		return state | SEEN_REPLY | (p->tcp & TCP_FIN ? FIN_REPLY : 0);
+	return p->tcp & TCP_SYN ? 0 : state | SEEN_ORIGINAL | (p->tcp & TCP_FIN ? FIN_ORIGINAL : 0);
+}
+
+/* Returns the result of flow_find() for a packet of a flow that is blocked or ended. A SYN begins another flow. */
+static __always_inline int stopped(const struct flow_packet *p, __u8 state, bool is_reply)
+{
+	return is_reply && !(state & ENDED) && (p->tcp & (TCP_SYN | TCP_ACK)) != TCP_SYN ? FLOW_BLOCKED : FLOW_UNKNOWN;
 }
 
 /* Updates an entry for one packet. Writes only on change, because the CPUs of both directions read the entry. */
@@ -237,7 +300,7 @@ __noinline int flow_session(struct flow_packet *p, const struct in6_addr *addres
 	return true;
 }
 
-/* Updates the entry of a paired flow's other direction; false if another flow has replaced it. */
+/* Updates the entry of a paired flow's other direction. Returns FLOW_KNOWN unless that is replaced or stopped. */
 __noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 is_reply)
 {
 	const struct in6_addr *own, *source, *destination;
@@ -246,7 +309,7 @@ __noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 i
 	struct tuple key;
 
 	if (!p)
-		return false;
+		return FLOW_UNKNOWN;
 	t = &p->tuple;
 	own = is_reply ? &t->source : &t->destination;
 	source = is_reply ? &t->destination : &p->address;
@@ -256,16 +319,18 @@ __noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 i
 	other = bpf_map_lookup_elem(&flow_table, &key);
 	if (!other || !(other->roles & (PAIRED_UP | PAIRED_DOWN)) || !same_address(&other->address, own) ||
 	    other->port != (is_reply ? t->source_port : t->destination_port))
-		return false;
+		return FLOW_UNKNOWN;
+	if (other->state & (BLOCKED | ENDED))
+		return stopped(p, other->state, is_reply);
 	if (!p->is_error)
 		flow_touch(&key, other, state_of(p, is_reply), p->tick);
-	return true;
+	return FLOW_KNOWN;
 }
 
 /* Looks up and updates a packet's flow. If it is translated, sets the packet's `address` and `port`. */
 __noinline int flow_find(struct flow_packet *p)
 {
-	int result = FLOW_KNOWN;
+	int result = FLOW_KNOWN, pair;
 	const struct tuple *t;
 	struct flow *flow;
 	struct tuple key;
@@ -299,11 +364,52 @@ __noinline int flow_find(struct flow_packet *p)
 	if (!p->is_up && !p->is_mapped && result != FLOW_NEW_DESTINATION && !t->is_ipv6 &&
 	    is_private(unmapped(&t->destination)))
 		return FLOW_UNKNOWN;
-	if ((flow->roles & (PAIRED_UP | PAIRED_DOWN)) && !flow_touch_pair(p, flow->roles, is_reply))
-		return FLOW_UNKNOWN;
+	if (flow->state & (BLOCKED | ENDED))
+		return stopped(p, flow->state, is_reply);
+	pair = flow->roles & (PAIRED_UP | PAIRED_DOWN) ? flow_touch_pair(p, flow->roles, is_reply) : FLOW_KNOWN;
+	if (pair != FLOW_KNOWN)
+		return pair;
 	if (!p->is_error)
 		flow_touch(&key, flow, state_of(p, is_reply), p->tick);
 	return result;
+}
+
+/*
+ * Like flow_find(), for the fast path. Without rules, a flow is known unless it should be added. The end of a connection
+ * is always looked up, or its entry would stay for hours.
+ */
+static __always_inline int flow_lookup(struct flow_packet *p)
+{
+	int found;
+
+	p->is_sampled = !is_set(TRACKED);
+	if (p->is_sampled && !(p->tcp & (TCP_FIN | TCP_RST)) && !take_sample(p->tick))
+		return FLOW_KNOWN;
+	found = flow_find(p);
+	return p->is_sampled && found != FLOW_UNKNOWN ? FLOW_KNOWN : found;
+}
+
+/* Handles a new flow of a session that has used up its share. Returns true if it is a query that still gets an entry. */
+static __always_inline bool exceed_share(__u64 session, __u32 tick, bool is_query)
+{
+	struct over_share *over = bpf_map_lookup_elem(&over_share, &session);
+
+	if (!over) {
+		struct over_share first = {};
+
+		bpf_map_update_elem(&over_share, &session, &first, BPF_NOEXIST);
+		over = bpf_map_lookup_elem(&over_share, &session);
+		if (!over)
+			return false;
+	}
+	if (over->period != tick >> EXTRA_PERIOD_SHIFT) {
+		over->period = tick >> EXTRA_PERIOD_SHIFT;
+		over->queries = 0;
+	}
+	if (is_query && over->queries++ < EXTRA_QUERIES)
+		return true;
+	__sync_fetch_and_add(&over->refused, 1);
+	return false;
 }
 
 /*
@@ -311,8 +417,10 @@ __noinline int flow_find(struct flow_packet *p)
  * is always room for sessions with few flows. Inbound flows, which a scanner can open for every session, fill at most
  * half of the table.
  */
-static __always_inline bool take_share(__u32 index, bool is_inbound)
+static __always_inline bool take_share(const struct flow_packet *p, __u8 roles)
 {
+	__u32 index = p->index;
+	bool is_inbound = roles & INBOUND;
 	struct counters *own = bpf_map_lookup_elem(&session_flows, &index), *all;
 	struct core *core = settings();
 	__u32 zero = 0;
@@ -324,7 +432,9 @@ static __always_inline bool take_share(__u32 index, bool is_inbound)
 	free = (__s64)core->flows_max - all->up.flows - all->down.flows;
 	if (is_inbound && free > (__s64)(core->flows_max / 2) - all->down.flows)
 		free = (__s64)(core->flows_max / 2) - all->down.flows;
-	if ((is_inbound ? own->down.flows : own->up.flows) >= free >> SHARE_SHIFT)
+	if ((is_inbound ? own->down.flows : own->up.flows) >= free >> SHARE_SHIFT &&
+	    (p->is_sampled || !exceed_share(p->session, p->tick,
+					    !is_inbound && (roles & BRIEF) && free > core->flows_max >> EXTRA_FLOOR_SHIFT)))
 		return false;
 	__sync_fetch_and_add(is_inbound ? &own->down.flows : &own->up.flows, 1);
 	__sync_fetch_and_add(is_inbound ? &all->down.flows : &all->up.flows, 1);
@@ -352,14 +462,26 @@ __noinline int flow_put(struct flow_packet *p, __u32 roles, __u32 is_reply)
 	flow.address = *(is_reply ? &t->destination : &p->address);
 	flow.port = is_reply ? t->destination_port : p->port;
 	old = bpf_map_lookup_elem(&flow_table, &key);
-	if (old && old->session == flow.session && old->roles == flow.roles && old->port == flow.port &&
-	    same_address(&old->address, &flow.address) && !is_closed(old->state) && is_live(old, t->protocol, p->tick))
-		return true;
-	if (!old && !take_share(p->index, roles & INBOUND))
+	if (old && old->session == flow.session && (old->roles | (roles & ORIGINAL)) == flow.roles && old->port == flow.port &&
+	    same_address(&old->address, &flow.address) && !is_closed(old->state) && is_live(old, t->protocol, p->tick)) {
+		if (old->roles == flow.roles && !(old->state & (BLOCKED | ENDED)))
+			return true;
+		/* The rules have accepted the flow again, and it goes on where it was. */
+		flow.state |= old->state & (ESTABLISHED | FINISHED);
+	}
+	if (!old && !take_share(p, flow.roles))
 		return false;
 	if (!flow_replicate(&key, &flow))
 		flow.state |= UNSYNCED;
 	return !bpf_map_update_elem(&flow_table, &key, &flow, BPF_ANY);
+}
+
+/* Whether a sampled packet tells who began its flow. Inbound ones mostly belong to flows that the subscriber began. */
+static __always_inline bool shows_initiator(const struct flow_packet *p)
+{
+	if (p->tuple.protocol == IPPROTO_TCP)
+		return p->is_up ? !(p->tcp & TCP_FIN) : (p->tcp & (TCP_SYN | TCP_ACK)) == TCP_SYN;
+	return !p->is_mapped;
 }
 
 /*
@@ -371,7 +493,7 @@ __noinline int flow_create(struct flow_packet *p)
 	__u32 original, reply;
 	const struct tuple *t;
 
-	if (!p || (p->tcp & TCP_RST))
+	if (!p || (p->tcp & TCP_RST) || (p->is_sampled && !shows_initiator(p)))
 		return true;
 	t = &p->tuple;
 	original = p->is_up ? UP_ORIGINAL : DOWN_ORIGINAL;
@@ -379,12 +501,12 @@ __noinline int flow_create(struct flow_packet *p)
 	if (!p->session && !flow_session(p, p->is_up ? &t->source : &p->address))
 		return true;
 	if (p->is_up != p->to_access && p->port == t->destination_port && same_address(&p->address, &t->destination))
-		return flow_put(p, original | reply, false);
+		return flow_put(p, original | reply, false) || p->is_sampled;
 	if (!flow_put(p, original | (p->to_access ? PAIRED_UP : PAIRED_DOWN), false))
-		return false;
+		return p->is_sampled;
 	if (p->is_up && p->to_access && !flow_session(p, &p->address))
 		return true;
-	return flow_put(p, reply | (p->is_up ? PAIRED_UP : PAIRED_DOWN), true);
+	return flow_put(p, reply | (p->is_up ? PAIRED_UP : PAIRED_DOWN), true) || p->is_sampled;
 }
 
 #endif

@@ -118,8 +118,7 @@ static __always_inline void replicate(const struct outside *at, struct mapping *
 	struct mapping_event t = { *at, *m };
 
 	/* If the ring buffer is full, a packet in a later tick retries. */
-	if (!bpf_ringbuf_output(&told, &t, sizeof(t), BPF_RB_NO_WAKEUP))
-		m->synced = tick;
+	m->synced = bpf_ringbuf_output(&told, &t, sizeof(t), BPF_RB_NO_WAKEUP) ? tick + LONG_AGO : tick;
 }
 
 /* Returns the state of a new flow. A TCP segment without SYN belongs to a connection that began on another node. */
@@ -186,9 +185,10 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 		return true;
 	}
 	if (m->state == FLOW_OPEN) {
-		if (!(m->flags & M_SHARED))
-			m->flags |= M_SHARED;
-		return false;
+		if (m->flags & M_SHARED)
+			return false;
+		m->flags |= M_SHARED;
+		return true;
 	}
 	start_flow(m, e);
 	return m->state == FLOW_OPEN;

@@ -3,11 +3,12 @@
 
 mod classifier;
 mod entry;
+mod review;
 
 pub(crate) use classifier::Classifier;
 pub use entry::FlowEntry;
 
-use crate::ebpf::abi::{FlowEvent, FlowKey, FlowValue};
+use crate::ebpf::abi::{FlowEvent, FlowKey, FlowValue, OverShareValue};
 use crate::ebpf::batch;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::loader::FlowMaps;
@@ -15,13 +16,14 @@ use crate::ebpf::map::{ignore_missing, map_error};
 use crate::error::DataplaneError;
 use crate::netfilter::conntrack::Flow;
 use crate::netfilter::conntrack_limits::flows_max;
+use crate::netfilter::ruleset::Ruleset;
 use crate::session_table::Table;
 use crate::sys::clock::tick;
 use crate::sys::mutex::lock;
 use aya::maps::{HashMap, MapData, RingBuf};
 use model::{GroupId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 const MAP: &str = "flow_table";
@@ -32,6 +34,11 @@ const CAPACITY_MAX: u32 = 1 << 22;
 const ORPHAN_GRACE: u32 = 60;
 /// The index at which the session counters hold the table's totals.
 const TOTALS: u32 = 0;
+/// Without rules, flows may fill this fraction (1/n) of the table. No session is then at its share when the first rule
+/// is committed.
+const PART_WITHOUT_RULES: u32 = 4;
+/// Reviewed entries that may wait for replication. The other nodes review their own copies too.
+const REVIEWED_MAX: usize = 1 << 15;
 
 /// The flow table of one node.
 pub(crate) struct FlowTable {
@@ -39,8 +46,16 @@ pub(crate) struct FlowTable {
     events: Mutex<RingBuf<MapData>>,
     sessions: Arc<Mutex<Table>>,
     counts: Arc<CounterMap>,
-    /// The number of entries allowed. 0 while there are no rules, and `u32::MAX` until they are known.
+    over_share: Mutex<HashMap<MapData, u64, OverShareValue>>,
+    /// The number of entries allowed.
     limit: AtomicU32,
+    /// Whether there are rules for forwarded traffic, so that the table has every flow.
+    is_complete: AtomicBool,
+    rules: Mutex<Option<Arc<Ruleset>>>,
+    /// The keys of blocked flows, which every change of the rules may release.
+    blocked: Mutex<BTreeSet<FlowKey>>,
+    /// Entries that a review has changed, for replication.
+    reviewed: Mutex<Vec<FlowEntry>>,
 }
 
 impl FlowTable {
@@ -54,23 +69,46 @@ impl FlowTable {
         sessions: Arc<Mutex<Table>>,
         counts: Arc<CounterMap>,
     ) -> Self {
-        let (entries, events) = (Mutex::new(maps.entries), Mutex::new(maps.events));
-        Self { entries, events, sessions, counts, limit: AtomicU32::new(u32::MAX) }
+        Self {
+            entries: Mutex::new(maps.entries),
+            events: Mutex::new(maps.events),
+            over_share: Mutex::new(maps.over_share),
+            sessions,
+            counts,
+            limit: AtomicU32::default(),
+            is_complete: AtomicBool::default(),
+            rules: Mutex::default(),
+            blocked: Mutex::default(),
+            reviewed: Mutex::default(),
+        }
     }
 
-    /// Sets the number of entries allowed, as far as the map has room, and returns it. With 0, the next sweep removes all.
-    pub(crate) fn set_limit(&self, entries: u64) -> u32 {
+    /// Sets the number of entries allowed, as far as the map has room, and returns it.
+    pub(crate) fn set_limit(&self, entries: u64, has_rules: bool) -> u32 {
         let limit = u32::try_from(entries).unwrap_or(u32::MAX).min(Self::capacity());
+        let limit = if has_rules { limit } else { limit / PART_WITHOUT_RULES };
         self.limit.store(limit, Ordering::Relaxed);
+        self.is_complete.store(has_rules, Ordering::Relaxed);
         limit
     }
 
     /// Returns the number of entries, including those that expired since the last sweep, and the limit. `None` while
-    /// the table is not in use.
+    /// no rule needs the table.
     pub(crate) fn usage(&self) -> Option<(u64, u64)> {
         let limit = self.limit.load(Ordering::Relaxed);
         let entries = self.counts.flows(TOTALS).into_iter().map(u64::from).sum();
-        (1..=CAPACITY_MAX).contains(&limit).then_some((entries, limit.into()))
+        self.is_complete.load(Ordering::Relaxed).then_some((entries, limit.into()))
+    }
+
+    /// Returns the packets that were dropped because a session had used up its share of the table.
+    pub(crate) fn refused(&self, session: SessionId) -> u64 {
+        lock(&self.over_share).get(&session.0, 0).map_or(0, |over| over.refused)
+    }
+
+    /// Returns [`Self::refused`] for the sessions that have any such drops.
+    pub(crate) fn all_refused(&self) -> Result<Vec<(SessionId, u64)>, DataplaneError> {
+        let all = batch::all(&lock(&self.over_share), "over_share")?.into_iter();
+        Ok(all.map(|(id, over)| (SessionId(id), over.refused)).filter(|(_, n)| *n > 0).collect())
     }
 
     pub(crate) fn under_pressure(&self) -> bool {
@@ -80,7 +118,24 @@ impl FlowTable {
     /// Drains a bounded number of the entries that are queued for replication.
     pub(crate) fn take_events(&self) -> Vec<FlowEntry> {
         let (events, now) = (batch::drain(&mut lock(&self.events)), tick());
-        events.into_iter().map(|FlowEvent { key, flow }| FlowEntry::new(key, flow, now)).collect()
+        let events =
+            events.into_iter().map(|FlowEvent { key, flow }| FlowEntry::new(key, flow, now));
+        events.chain(std::mem::take(&mut *lock(&self.reviewed))).collect()
+    }
+
+    /// Queues reviewed entries for replication, if this node is active for their groups. They replace those that were on
+    /// their way while the other nodes reviewed theirs.
+    pub(crate) fn replicate(
+        &self,
+        mut changed: Vec<FlowEntry>,
+        is_active: impl Fn(GroupId) -> bool,
+    ) {
+        changed.retain(|entry| {
+            entry.needs_replication() && self.holder(entry).is_some_and(|h| is_active(h.group))
+        });
+        let mut reviewed = lock(&self.reviewed);
+        reviewed.append(&mut changed);
+        reviewed.truncate(REVIEWED_MAX);
     }
 
     fn slice(&self, at: Option<u32>) -> Result<(Vec<FlowEntry>, Option<u32>), DataplaneError> {
@@ -118,7 +173,7 @@ impl FlowTable {
         entry::keys_of(flow).into_iter().flatten().any(|key| entries.get(&key, 0).is_ok())
     }
 
-    /// Installs replicated entries. A local one wins if this node is active for its group.
+    /// Installs replicated entries, under this node's rules. A local one wins if this node is active for its group.
     pub(crate) fn learn(
         &self,
         replicated: &[FlowEntry],
@@ -127,12 +182,14 @@ impl FlowTable {
         let now = tick();
         let mut active = BTreeMap::new();
         for entry in replicated {
-            let group =
-                lock(&self.sessions).get(entry.session()).map(|session| session.entry.group);
+            let holder = self.holder(entry);
+            // The lock keeps a review of the table from passing this entry before it is there.
             let mut entries = lock(&self.entries);
-            let is_active = group.is_some_and(|g| *active.entry(g).or_insert_with(|| is_active(g)));
+            let is_active = holder
+                .is_some_and(|h| *active.entry(h.group).or_insert_with(|| is_active(h.group)));
             if !is_active || entries.get(&entry.key, 0).is_err() {
-                entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
+                let value = self.reviewed(entry, holder, false).value_at(now);
+                entries.insert(entry.key, value, 0).map_err(map_error(MAP))?;
             }
         }
         Ok(())
@@ -140,7 +197,6 @@ impl FlowTable {
 
     /// Removes the expired entries, and recounts each session's share. Blocks; `go_on` is asked between slices.
     pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
-        let is_in_use = self.limit.load(Ordering::Relaxed) > 0;
         // For each session: its index, its counters before the sweep, and the entries found.
         let mut shares: BTreeMap<SessionId, (u32, [u32; 2], [u32; 2])> = lock(&self.sessions)
             .iter()
@@ -153,8 +209,11 @@ impl FlowTable {
             for entry in slice {
                 let share = shares.get_mut(&entry.session());
                 let is_orphan = share.is_none() && entry.idle > ORPHAN_GRACE;
-                if (is_orphan || !is_in_use || !entry.is_live()) && self.remove(&entry)? {
+                if (is_orphan || !entry.is_live()) && self.remove(&entry)? {
                     continue;
+                } else if entry.is_blocked() {
+                    // A former process may have blocked it.
+                    self.note_blocked(&entry);
                 }
                 let class = usize::from(entry.is_inbound());
                 total[class] += 1;
@@ -176,35 +235,13 @@ impl FlowTable {
         Ok(())
     }
 
-    /// Has the rules judge the next packet from the initiator of each of these sessions' flows. Blocks.
-    ///
-    /// The entries stay for the replies. Without them a reply would begin a new flow in the other direction, which a rule
-    /// against the initiator does not match.
-    pub(crate) fn revoke_sessions(
-        &self,
-        sessions: &BTreeSet<SessionId>,
-    ) -> Result<(), DataplaneError> {
-        let mut at = None;
-        loop {
-            let (slice, next) = self.slice(at)?;
-            for entry in slice.iter().filter(|entry| sessions.contains(&entry.session())) {
-                lock(&self.entries)
-                    .insert(entry.key, entry.revoked(), 0)
-                    .map_err(map_error(MAP))?;
-            }
-            at = next;
-            if at.is_none() {
-                return Ok(());
-            }
-        }
-    }
-
     /// Removes an entry, unless a packet has used it since it was read.
     fn remove(&self, entry: &FlowEntry) -> Result<bool, DataplaneError> {
         let mut entries = lock(&self.entries);
         let is_unused = entries.get(&entry.key, 0).is_ok_and(|now| now.seen == entry.value.seen);
         if is_unused {
             ignore_missing(entries.remove(&entry.key)).map_err(map_error(MAP))?;
+            lock(&self.blocked).remove(&entry.key);
         }
         Ok(is_unused)
     }

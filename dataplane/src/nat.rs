@@ -6,7 +6,7 @@ mod sweep;
 
 pub(crate) use forwards::Forwards;
 
-use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, MappingEvent, MappingValue};
+use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, M_SHARED, MappingEvent, MappingValue};
 use crate::ebpf::batch;
 use crate::ebpf::loader::NatMaps;
 use crate::ebpf::map::ignore_missing;
@@ -145,6 +145,8 @@ pub(crate) struct Nat {
     moved: Mutex<HashMap<MapData, EndpointKey, [u8; 4]>>,
     events: Mutex<RingBuf<MapData>>,
     table: Arc<Mutex<Table>>,
+    /// The ports that no mapping may have; `None` until the rules are known.
+    reserved: Mutex<Option<Forwards>>,
     /// Number of mappings after the last sweep.
     count: AtomicU64,
 }
@@ -157,12 +159,41 @@ impl Nat {
             moved: Mutex::new(moved),
             events: Mutex::new(events),
             table,
+            reserved: Mutex::default(),
             count: AtomicU64::new(0),
         })
     }
 
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_reserved(&self, forwards: &Forwards) -> bool {
+        lock(&self.reserved).as_ref() == Some(forwards)
+    }
+
+    /// Removes the mappings on newly forwarded ports. Their subscribers get other ports with their next packets. Blocks.
+    pub(crate) fn reserve(&self, forwards: Forwards) -> Result<(), DataplaneError> {
+        let old = lock(&self.reserved).replace(forwards.clone());
+        if !forwards.has_more_than(&old.unwrap_or_default()) {
+            return Ok(());
+        }
+        // After a failure, the next call must do the work again.
+        self.remove_on(&forwards).inspect_err(|_| *lock(&self.reserved) = None)
+    }
+
+    fn remove_on(&self, forwards: &Forwards) -> Result<(), DataplaneError> {
+        let mut at = None;
+        loop {
+            let (slice, next) = self.slice(at)?;
+            for (outside, value) in slice.iter().filter(|(outside, _)| forwards.contain(*outside)) {
+                self.remove(outside, value)?;
+            }
+            at = next;
+            if at.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// Drains the mapping events that are queued for replication.
@@ -208,8 +239,8 @@ impl Nat {
         batch::slice(&lock(&self.mappings), "mappings", at)
     }
 
-    /// Installs replicated mappings. A live local mapping on the same port wins if this node is active for its group;
-    /// on a standby the local one is outdated and is replaced.
+    /// Installs replicated mappings, except on forwarded ports. A live local mapping on the same port wins if this node
+    /// is active for its group; on a standby the local one is outdated and is replaced.
     pub(crate) fn learn(
         &self,
         replicated: &[Mapping],
@@ -217,15 +248,22 @@ impl Nat {
     ) -> Result<(), DataplaneError> {
         let now = tick();
         let mut mappings = lock(&self.mappings);
-        for mapping in replicated {
+        let reserved = lock(&self.reserved);
+        let is_free = |mapping: &&Mapping| !reserved.iter().any(|all| all.contain(mapping.outside));
+        for mapping in replicated.iter().filter(is_free) {
             let Mapping { outside, value, idle } = mapping;
+            let mut flags = value.flags;
             if let Ok(local) = mappings.get(outside, 0) {
                 let same = (local.address, local.port, local.session)
                     == (value.address, value.port, value.session);
                 let age = now.saturating_sub(local.seen);
                 let is_expired = age > idle_max(outside.protocol, local.state);
-                if !same && !is_expired && self.group_of(&local).is_some_and(&is_active) {
-                    continue;
+                if !is_expired && self.group_of(&local).is_some_and(&is_active) {
+                    if !same {
+                        continue;
+                    }
+                    // The former active node does not know of the connections since the takeover.
+                    flags |= local.flags & M_SHARED;
                 }
                 if !same && local.flags & M_MOVED != 0 {
                     let inside =
@@ -236,7 +274,7 @@ impl Nat {
             }
             let seen = now.saturating_sub(*idle);
             let synced = u16::try_from(now & 0xffff).unwrap_or_default();
-            let value = MappingValue { seen, synced, ..*value };
+            let value = MappingValue { seen, synced, flags, ..*value };
             mappings.insert(outside, value, 0).map_err(map_error("mappings"))?;
             if value.flags & M_MOVED != 0 {
                 let [a, b] = outside.port;
@@ -257,9 +295,12 @@ impl Nat {
 
     fn remove(&self, outside: &EndpointKey, value: &MappingValue) -> Result<(), DataplaneError> {
         ignore_missing(lock(&self.mappings).remove(outside)).map_err(map_error("mappings"))?;
-        if value.flags & M_MOVED != 0 {
-            let inside = EndpointKey { address: value.address, port: value.port, ..*outside };
-            ignore_missing(lock(&self.moved).remove(&inside)).map_err(map_error("moved"))?;
+        let inside = EndpointKey { address: value.address, port: value.port, ..*outside };
+        let mut moved = lock(&self.moved);
+        // The inside endpoint may have a newer mapping on another port.
+        let is_current = |[a, b, ..]: [u8; 4]| [a, b] == outside.port;
+        if value.flags & M_MOVED != 0 && moved.get(&inside, 0).is_ok_and(is_current) {
+            ignore_missing(moved.remove(&inside)).map_err(map_error("moved"))?;
         }
         Ok(())
     }

@@ -6,4 +6,5 @@ pub(crate) mod conntrack_limits;
 pub(crate) mod firewall;
 mod nas_address;
 pub(crate) mod nft;
+pub(crate) mod ruleset;
 mod walled_garden;

@@ -1,5 +1,9 @@
 //! The table of programmed sessions, and allocation of their kernel indexes.
 
+mod addresses;
+
+pub(crate) use addresses::{Addresses, Holder, mapped};
+
 use crate::config::{Drift, SessionChange, SessionEntry};
 use crate::error::DataplaneError;
 use model::SessionId;

@@ -2,10 +2,12 @@
 
 use crate::ebpf::abi::{FlowKey, FlowValue};
 use crate::netfilter::conntrack::Flow;
+use crate::netfilter::ruleset::{Packet, Ruleset, Side};
+use crate::session_table::Holder;
 use crate::sys::clock::ticks_to_s;
 use model::SessionId;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const TCP: u8 = 6;
 
@@ -13,7 +15,12 @@ const TCP: u8 = 6;
 const UP_ORIGINAL: u8 = 0x01;
 const UP_REPLY: u8 = 0x02;
 const DOWN_ORIGINAL: u8 = 0x04;
+const DOWN_REPLY: u8 = 0x08;
+const PAIRED_UP: u8 = 0x10;
+const PAIRED_DOWN: u8 = 0x20;
 const BRIEF: u8 = 0x40;
+const ORIGINAL: u8 = UP_ORIGINAL | DOWN_ORIGINAL;
+const PAIRED: u8 = PAIRED_UP | PAIRED_DOWN;
 
 // States.
 const SEEN_REPLY: u8 = 0x02;
@@ -21,6 +28,14 @@ const ESTABLISHED: u8 = 0x03;
 const FINISHED: u8 = 0x0c;
 const RESET: u8 = 0x10;
 const UNSYNCED: u8 = 0x20;
+const BLOCKED: u8 = 0x40;
+const ENDED: u8 = 0x80;
+
+/// Converts between the session ID of an entry and the one in its encoding. Release 0.3.0 does not know that a flow can
+/// be blocked or ended. It finds no session for such an entry, and so has the rules judge the flow's packets.
+fn encoded_session(session: u64, state: u8) -> u64 {
+    if state & (BLOCKED | ENDED) == 0 { session } else { !session }
+}
 
 /// An entry of the flow table, with enough state for another node to take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +72,7 @@ impl FlowEntry {
             &[key.protocol, key.is_ipv6, value.state, value.roles],
             &value.address,
             &value.port,
-            &value.session.to_be_bytes(),
+            &encoded_session(value.session, value.state).to_be_bytes(),
             &u16::try_from(self.idle).unwrap_or(u16::MAX).to_be_bytes(),
         ];
         let mut bytes = [0; Self::BYTES];
@@ -75,7 +90,8 @@ impl FlowEntry {
         let (source, destination) = (take(rest), take(rest));
         let (source_port, destination_port) = (take(rest), take(rest));
         let [protocol, is_ipv6, state, roles] = take(rest);
-        let (address, port, session) = (take(rest), take(rest), u64::from_be_bytes(take(rest)));
+        let (address, port) = (take(rest), take(rest));
+        let session = encoded_session(u64::from_be_bytes(take(rest)), state);
         Self {
             key: FlowKey {
                 source,
@@ -128,20 +144,86 @@ impl FlowEntry {
         self.idle <= self.timeout()
     }
 
-    /// Returns its value without the roles for the initiator's packets.
-    pub(super) fn revoked(&self) -> FlowValue {
-        FlowValue { roles: self.value.roles & !(UP_ORIGINAL | DOWN_ORIGINAL), ..self.value }
+    pub(super) fn is_blocked(&self) -> bool {
+        self.has(BLOCKED)
     }
 
-    /// Returns the flow for the connection list, or `None` for IPv6 and for the second entry of a pair.
+    fn endpoint(&self, address: [u8; 16], port: [u8; 2]) -> SocketAddr {
+        let address = IpAddr::from(address);
+        let address = if self.key.is_ipv6 == 0 { address.to_canonical() } else { address };
+        SocketAddr::new(address, u16::from_be_bytes(port))
+    }
+
+    /// Returns the endpoints of the key, first the one on the access side.
+    fn endpoints(&self) -> [SocketAddr; 2] {
+        let FlowKey { source, destination, source_port, destination_port, .. } = self.key;
+        [self.endpoint(source, source_port), self.endpoint(destination, destination_port)]
+    }
+
+    /// Returns all addresses that the flow has, before and after its translation.
+    pub(super) fn ends(&self) -> [IpAddr; 3] {
+        let [near, far] = self.endpoints();
+        [near, far, self.endpoint(self.value.address, self.value.port)].map(|end| end.ip())
+    }
+
+    /// Returns the entry without the role for outbound packets from the initiator, if it has that.
+    pub(super) fn revoked(&self) -> Option<Self> {
+        let value = FlowValue { roles: self.value.roles & !UP_ORIGINAL, ..self.value };
+        (value != self.value).then_some(Self { value, ..*self })
+    }
+
+    /// Whether a change of the rules can affect the flow, although no filters have changed.
+    pub(super) fn depends_on_rules(&self) -> bool {
+        self.is_blocked() || (self.value.roles & PAIRED != 0 && self.value.roles & ORIGINAL != 0)
+    }
+
+    /// Returns the role for the initiator's packets, even if it has been revoked, as release 0.3.0 does when filters
+    /// change. `None` for the second entry of a pair, and if the other roles do not tell.
+    fn original_role(&self) -> Option<u8> {
+        match self.value.roles & !BRIEF {
+            DOWN_REPLY | PAIRED_DOWN => Some(UP_ORIGINAL),
+            UP_REPLY => Some(DOWN_ORIGINAL),
+            roles => Some(roles & ORIGINAL).filter(|role| *role != 0),
+        }
+    }
+
+    /// Returns the entry with the flags that follow from the rules. The filter rules judge only a flow that is blocked
+    /// or revoked, or whose subscriber has new filters. Of a pair, the first entry has the flags for both.
+    pub(super) fn under(
+        &self,
+        rules: &Ruleset,
+        holder: Option<Holder>,
+        is_refiltered: bool,
+    ) -> Self {
+        let Some(role) = self.original_role() else { return *self };
+        let (value, [near, far]) = (self.value, self.endpoints());
+        let access = Side::Access(holder.map(|holder| holder.port));
+        let (source, destination, sides) = match (role, value.roles & PAIRED) {
+            (UP_ORIGINAL, PAIRED_UP) => (near, far, [access, access]),
+            (UP_ORIGINAL, _) => (near, far, [access, Side::Core]),
+            _ => (far, near, [Side::Core, access]),
+        };
+        let sent = Packet { protocol: self.key.protocol, source, destination };
+        let to = self.endpoint(value.address, value.port);
+        let is_ended = to != destination && !rules.gives_destination(sent, sides[0], to);
+        let is_blocked = (is_refiltered || self.is_blocked() || value.roles & role == 0)
+            && !rules.accepts(Packet { destination: to, ..sent }, sides);
+        let state = value.state & !(BLOCKED | ENDED)
+            | if is_blocked { BLOCKED } else { 0 }
+            | if is_ended { ENDED } else { 0 };
+        Self { value: FlowValue { state, roles: value.roles | role, ..value }, ..*self }
+    }
+
+    /// Returns the flow for the connection list, or `None` for IPv6, for a flow that may not continue, and for the second
+    /// entry of a pair.
     pub(super) fn flow(&self) -> Option<Flow> {
         let Self { key, value, idle } = *self;
         let end =
             |address, port| (Ipv6Addr::from(address).to_ipv4_mapped(), u16::from_be_bytes(port));
         let near = end(key.source, key.source_port);
         let far = end(key.destination, key.destination_port);
-        let (source, destination) = match value.roles & (UP_ORIGINAL | DOWN_ORIGINAL) {
-            _ if key.is_ipv6 != 0 => return None,
+        let (source, destination) = match value.roles & ORIGINAL {
+            _ if key.is_ipv6 != 0 || value.state & (BLOCKED | ENDED) != 0 => return None,
             UP_ORIGINAL => (near, far),
             DOWN_ORIGINAL => (far, near),
             _ => return None,
@@ -204,5 +286,15 @@ mod tests {
         assert_eq!([key.protocol, key.is_ipv6, value.state, value.roles], [36, 37, 38, 39]);
         assert_eq!((value.address[0], value.port), (40, [56, 57]));
         assert_eq!((value.session, idle), (0x3a3b_3c3d_3e3f_4041, 0x4243));
+    }
+
+    #[test]
+    fn release_0_3_finds_no_session_for_a_flow_that_may_not_continue() {
+        for state in [BLOCKED, ENDED] {
+            let value = FlowValue { session: 7, state, ..FlowValue::default() };
+            let entry = FlowEntry::new(FlowKey::default(), value, 0);
+            assert_eq!(entry.to_bytes()[58..66], (!7_u64).to_be_bytes());
+            assert_eq!(FlowEntry::from_bytes(&entry.to_bytes()), entry);
+        }
     }
 }

@@ -10,6 +10,7 @@ use crate::netfilter::cluster::ClusterEndpoints;
 use crate::netfilter::conntrack_limits;
 use crate::netfilter::firewall::{FirewallText, Site, Table, TableChange, table, text};
 use crate::netfilter::nft::{Listed, RuleContext, Script};
+use crate::netfilter::ruleset::Ruleset;
 use crate::sys::mutex::lock;
 use model::UnixMs;
 use model::firewall::{Addresses, ClusterAccess, Firewall};
@@ -33,7 +34,7 @@ pub(crate) struct FirewallState {
 /// The firewall's settings for the eBPF programs, apart from its rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FirewallSettings {
-    /// Whether a rule applies to forwarded traffic, so that flows must be in the flow table.
+    /// Whether a rule applies to forwarded traffic, so that every flow must be in the flow table.
     pub(super) is_tracked: bool,
     pub(super) isolate_nat: bool,
     pub(super) flows_max: Option<u32>,
@@ -66,12 +67,15 @@ impl Kernel {
         self.with_classifier(
             |own, maps| if *own == classifier { Ok(()) } else { own.suspend(maps) },
         )?;
+        let has_nat = Forwards::are_installed(&lock(&self.maps)) || !firewall.nat.is_empty();
+        self.reserve_ports(firewall).await?;
         self.load(DesiredFirewall { firewall: firewall.clone(), cluster: cluster.clone(), at })
             .await?;
         if settings != self.firewall_settings() {
             self.update_fast_path().await?;
         }
-        self.with_classifier(|own, maps| own.install(&classifier, maps))
+        self.with_classifier(|own, maps| own.install(&classifier, maps))?;
+        self.follow_rules(Ruleset::of(firewall, &self.cfg, at), has_nat).await
     }
 
     fn with_classifier<T>(&self, change: impl FnOnce(&mut Classifier, &mut Maps) -> T) -> T {
@@ -92,6 +96,7 @@ impl Kernel {
     async fn load(&self, wanted: DesiredFirewall) -> Result<(), DataplaneError> {
         let new = self.table_of(&wanted, self.endpoints());
         let Firewall { flows_max, isolate_nat, .. } = wanted.firewall;
+        let had_no_rules = self.firewall_settings().is_some_and(|settings| !settings.is_tracked);
         let written = {
             let mut loaded = lock(&self.firewall);
             let before = loaded.wanted.replace(wanted).map(|was| was.firewall).unwrap_or_default();
@@ -108,6 +113,10 @@ impl Kernel {
             }
             loaded.written.take()
         };
+        // The packets of open flows must bypass the first rules from the start.
+        if had_no_rules && self.is_tracked() {
+            self.update_fast_path().await?;
+        }
         if let Some(LoadedTable { table, listed }) = written
             && let Some(change) = table.diff_to(&new, &self.nft.firewall_table())
         {
@@ -131,7 +140,6 @@ impl Kernel {
         change: &TableChange,
         mut listed: Listed,
     ) -> Result<Listed, DataplaneError> {
-        self.put_forwards()?;
         self.nft.run(&change.script).await?;
         listed.forget(&change.removed);
         for chain in &change.written {

@@ -5,10 +5,8 @@ use crate::error::DataplaneError;
 use crate::flows::{FlowEntry, FlowTable};
 use crate::nat::{Mapping, Nat};
 use crate::netfilter::conntrack::{self, Flow};
-use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner, boottime_now};
 use model::{GroupId, SessionId};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -78,8 +76,14 @@ impl Sweeper {
     }
 }
 
+impl Kernel {
+    pub(super) fn is_active(&self, group: GroupId) -> bool {
+        self.fence(group) > boottime_now()
+    }
+}
+
 impl Dataplane {
-    fn kernel(&self) -> Option<&Kernel> {
+    pub(super) fn kernel(&self) -> Option<&Kernel> {
         match &self.inner {
             Inner::Kernel(kernel) => Some(kernel),
             Inner::Simulated(_) => None,
@@ -118,32 +122,6 @@ impl Dataplane {
         Ok(flows)
     }
 
-    /// Forgets that the firewall has accepted the flows of these sessions, so that the rules judge their next packets.
-    /// This scans both flow tables.
-    ///
-    /// # Errors
-    /// [`DataplaneError::Map`].
-    pub async fn forget_flows(&self, ids: BTreeSet<SessionId>) -> Result<(), DataplaneError> {
-        let Some(kernel) = self.kernel().filter(|kernel| kernel.is_tracked()) else {
-            return Ok(());
-        };
-        let sessions: Vec<_> = {
-            let table = lock(&kernel.table);
-            ids.iter().filter_map(|id| table.get(*id).copied()).collect()
-        };
-        let flows = kernel.flows.clone();
-        let forgotten = tokio::task::spawn_blocking(move || {
-            if let Err(error) = conntrack::delete_flows_of(&sessions) {
-                warn!(%error, "cannot delete the conntrack entries of sessions whose filters changed");
-            }
-            flows.revoke_sessions(&ids)
-        });
-        let forgotten = forgotten.await.unwrap_or(Ok(()));
-        // This invalidates the flow cache.
-        drop(kernel.maps_mut());
-        forgotten
-    }
-
     /// Returns the number of NAT mappings as of the last sweep, some seconds ago.
     #[must_use]
     pub fn mappings_count(&self) -> u64 {
@@ -154,6 +132,15 @@ impl Dataplane {
     #[must_use]
     pub fn flow_table_usage(&self) -> Option<(u64, u64)> {
         self.kernel()?.flows.usage()
+    }
+
+    /// Returns the packets dropped because a session had used up its share of the flow table, for each session that has
+    /// such drops. They count from the start of this process.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub fn refused_flows(&self) -> Result<Vec<(SessionId, u64)>, DataplaneError> {
+        self.kernel().map_or(Ok(Vec::new()), |kernel| kernel.flows.all_refused())
     }
 
     /// Drains a bounded batch of new or changed entries, for replication to the standby nodes.
@@ -197,7 +184,7 @@ impl Dataplane {
                 SyncEntry::Flow(flow) => flows.push(*flow),
             }
         }
-        let is_active = |group| kernel.fence(group) > boottime_now();
+        let is_active = |group| kernel.is_active(group);
         kernel.nat.learn(&mappings, is_active)?;
         kernel.flows.learn(&flows, is_active)
     }

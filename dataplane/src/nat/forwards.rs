@@ -36,6 +36,21 @@ impl Forwards {
         Self { endpoints: endpoints.take(ALL_MAX).collect(), any: !firewall.nat.is_empty() }
     }
 
+    /// Whether the kernel has NAT rules, perhaps from a former process.
+    pub(crate) fn are_installed(maps: &Maps) -> bool {
+        maps.has_nat_rules.get(&0, 0).is_ok_and(|any| any != 0)
+    }
+
+    /// Whether the outside endpoint of a mapping is reserved.
+    pub(super) fn contain(&self, outside: EndpointKey) -> bool {
+        let on = |address| EndpointKey { address, pad: 0, ..outside };
+        [outside.address, [0; 4]].into_iter().any(|address| self.endpoints.contains(&on(address)))
+    }
+
+    pub(super) fn has_more_than(&self, other: &Self) -> bool {
+        !self.endpoints.is_subset(&other.endpoints)
+    }
+
     /// Replaces the contents of the `forwards` map.
     pub(crate) fn put(&self, maps: &mut Maps) -> Result<(), DataplaneError> {
         let failed = || map_error("forwards");

@@ -5,10 +5,12 @@ mod cleanup;
 mod flow;
 pub(crate) mod log;
 mod padding;
+mod review;
 mod wire;
 
 pub(crate) use cleanup::{FlowCleaner, delete_flows_of};
 pub use flow::Flow;
+pub(crate) use review::{end_rejected, end_translations};
 
 use crate::error::DataplaneError;
 use nix::sys::socket::{

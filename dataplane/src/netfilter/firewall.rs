@@ -10,7 +10,9 @@ pub use hits::{Hits, RuleHits};
 pub(crate) use table::{Table, TableChange};
 
 use crate::config::{Config, GroupConfig};
-use crate::ebpf::abi::{MARK_FRAGMENT, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
+use crate::ebpf::abi::{
+    MARK_FRAGMENT, MARK_OTHER_GROUP, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK,
+};
 use crate::ebpf::nat_networks;
 use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
@@ -35,6 +37,8 @@ pub(crate) struct Site {
     core: Vec<String>,
     /// Private networks that CGNAT translates.
     private: Vec<String>,
+    /// Whether the node has more than one group.
+    has_groups: bool,
     cluster: ClusterAccess,
     endpoints: ClusterEndpoints,
 }
@@ -57,6 +61,7 @@ pub fn firewall_text(firewall: &Firewall, cluster: &ClusterAccess, at: UnixMs) -
         access: BTreeMap::from([(PortId(1), "access".to_owned())]),
         core: vec!["core".to_owned()],
         private: Vec::new(),
+        has_groups: false,
         cluster: cluster.clone(),
         endpoints: ClusterEndpoints::new(),
     };
@@ -198,6 +203,7 @@ impl Site {
             access: cfg.access.iter().map(|p| (p.port, p.interface.clone())).collect(),
             core: cfg.core.interfaces().map(str::to_owned).collect(),
             private: private.keys().map(|(len, network)| format!("{network}/{len}")).collect(),
+            has_groups: groups.len() > 1,
             cluster: cluster.clone(),
             endpoints,
         }
@@ -278,20 +284,38 @@ impl Site {
         }
     }
 
+    /// Returns the match for packets whose interface `key` is this one. It ends in a space.
+    fn on(&self, key: &str, interface: &Interface) -> Option<String> {
+        let names = self.interfaces(interface);
+        (!names.is_empty()).then(|| format!("{key} {} ", any_of(&names)))
+    }
+
+    fn entering(&self, interface: &Interface) -> Vec<String> {
+        self.on("iifname", interface).into_iter().collect()
+    }
+
+    /// Returns the matches for packets that leave by an interface. Those for a subscriber of another group leave by the
+    /// core, even if that group is active on this node and the kernel routes them to an access port.
+    fn leaving(&self, interface: &Interface) -> Vec<String> {
+        let Some(on) = self.on("oifname", interface) else { return Vec::new() };
+        let [mask, other] = [MARK_SIGN_MASK, MARK_SIGN].map(|sign| sign | MARK_OTHER_GROUP);
+        let is_core = |name: &String| self.core.iter().any(|core| quoted(core) == *name);
+        match (self.has_groups, self.interfaces(interface).iter().any(is_core)) {
+            (false, _) => vec![on],
+            (true, false) => vec![format!("{on}meta mark and {mask:#x} != {other:#x} ")],
+            (true, true) => vec![on, format!("meta mark and {mask:#x} == {other:#x} ")],
+        }
+    }
+
     /// Renders a filter rule: one line for each combination that nftables cannot match in a single rule.
     fn filter(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
         let places = match &rule.interface {
             None => vec![String::new()],
-            Some(interface) => {
-                let names = self.interfaces(interface);
-                let sides: &[&str] = match rule.direction {
-                    Direction::In => &["iifname"],
-                    Direction::Out => &["oifname"],
-                    Direction::Any => &["iifname", "oifname"],
-                };
-                let sides = sides.iter().filter(|_| !names.is_empty());
-                sides.map(|side| format!("{side} {} ", any_of(&names))).collect()
-            }
+            Some(interface) => match rule.direction {
+                Direction::In => self.entering(interface),
+                Direction::Out => self.leaving(interface),
+                Direction::Any => [self.entering(interface), self.leaving(interface)].concat(),
+            },
         };
         let mut lines = Vec::new();
         for traffic in matches(firewall, &rule.traffic) {
@@ -329,7 +353,6 @@ impl Site {
 
     /// Renders a NAT rule for the prerouting or the postrouting hook.
     fn translate(&self, firewall: &Firewall, rule: &NatRule, is_prerouting: bool) -> Vec<String> {
-        let names = self.interfaces(&rule.interface);
         let with_port = |ports: String| if ports.is_empty() { ports } else { format!(":{ports}") };
         let to = |what: &str, address: IpAddr, ports: String| match address {
             IpAddr::V4(address) => format!("{what} ip to {address}{}", with_port(ports)),
@@ -359,14 +382,19 @@ impl Site {
             (Translation::Source(..) | Translation::Masquerade, true)
             | (Translation::Destination(..), false) => return Vec::new(),
         };
-        if names.is_empty() {
-            return Vec::new();
-        }
-        let side = if is_prerouting { "iifname" } else { "oifname" };
-        let place = format!("{side} {}", any_of(&names));
-        matches(firewall, &traffic)
-            .into_iter()
-            .map(|selector| format!("{place} {selector}counter {action} comment \"{}\"", rule.id))
+        let places = match (rule.translation, is_prerouting) {
+            (_, true) => self.entering(&rule.interface),
+            // It takes the address of the interface that the kernel has chosen.
+            (Translation::Masquerade, false) => Vec::from_iter(self.on("oifname", &rule.interface)),
+            (_, false) => self.leaving(&rule.interface),
+        };
+        let end = format!("counter {action} comment \"{}\"", rule.id);
+        let selectors = matches(firewall, &traffic);
+        let lines = |place| selectors.iter().map(move |selector| (place, selector));
+        places
+            .iter()
+            .flat_map(lines)
+            .map(|(place, selector)| format!("{place}{selector}{end}"))
             .collect()
     }
 }

@@ -4,8 +4,8 @@ use crate::config::{
     Config, GroupConfig, Ipv6Route, ProxyEndpoint, RemoteSubscribers, Services, VpnEndpoint,
 };
 use crate::ebpf::abi::{
-    MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_REJECT, MARK_SIGN, MARK_SIGN_FLOW,
-    MARK_SIGN_MASK, VPN_INDEX,
+    MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_HAIRPIN, MARK_REJECT, MARK_SIGN,
+    MARK_SIGN_FLOW, MARK_SIGN_MASK, VPN_INDEX,
 };
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
@@ -18,8 +18,6 @@ use std::net::Ipv4Addr;
 
 /// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
 const IPSEC_MSS_BYTES: u16 = 1360;
-/// A subscriber's packet may return from the core, to a port forward. Conntrack must take it for a new flow then.
-const SECOND_PASS: &str = "ct original zone set 1";
 
 /// The script that loads the firewall table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,10 +194,7 @@ impl Nft {
             if let (Some(core), Some(nat)) = (core, &pool.nat) {
                 guard_private(&mut s, t, core, &net, nat, isolate_nat);
             } else if let Some(core) = core.filter(|_| tracked) {
-                let _ = writeln!(
-                    s,
-                    "add rule inet {t} plain iifname {core} ip saddr {net} {SECOND_PASS}"
-                );
+                second_pass(&mut s, t, core, &format!("ip saddr {net}"));
             }
             for field in ["saddr", "daddr"] {
                 if !tracked {
@@ -502,12 +497,20 @@ fn protect_node(
     }
 }
 
+/// Makes conntrack take a subscriber's packet for a new flow when it returns from the core, to a port forward. One that
+/// goes on to another group keeps its entry, because a second one would have the same replies.
+fn second_pass(s: &mut String, t: &str, core: &str, source: &str) {
+    let _ = writeln!(
+        s,
+        "add rule inet {t} plain iifname {core} {source} meta mark != {MARK_HAIRPIN:#x} ct original zone set 1"
+    );
+}
+
 /// Adds the rules for an IPv6 pool: no conntrack unless firewall rules need it.
 fn rules6(s: &mut String, t: &str, route: &Ipv6Route, core: Option<&str>, tracked: bool) {
     let Ipv6Route { network, .. } = route;
     if let Some(core) = core.filter(|_| tracked) {
-        let _ =
-            writeln!(s, "add rule inet {t} plain iifname {core} ip6 saddr {network} {SECOND_PASS}");
+        second_pass(s, t, core, &format!("ip6 saddr {network}"));
     }
     for field in ["saddr", "daddr"] {
         if !tracked {

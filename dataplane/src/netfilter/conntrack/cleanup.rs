@@ -2,8 +2,9 @@
 //! subscriber on the address could otherwise use them to bypass its rules.
 
 use super::open_socket;
-use super::wire::{self, CTA_ID, CTA_TUPLE_IP, CTA_TUPLE_ORIG, GENERIC_BYTES, find};
-use crate::session_table::{IndexedSession, Step};
+use super::review::Entry;
+use super::wire::{self, CTA_ID, CTA_TUPLE_ORIG, GENERIC_BYTES};
+use crate::session_table::{IndexedSession, Step, mapped};
 use crate::sys::clock::boottime_now;
 use crate::sys::mutex::lock;
 use crate::sys::netlink::Attributes;
@@ -11,7 +12,7 @@ use model::Ipv6Net;
 use nix::sys::socket::{MsgFlags, send};
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv6Addr;
 use std::ops::ControlFlow;
 use std::os::fd::AsRawFd as _;
 use std::sync::{Arc, Mutex};
@@ -132,12 +133,18 @@ pub(crate) fn delete_flows_of(sessions: &[IndexedSession]) -> io::Result<()> {
     delete_stale(&stale)
 }
 
-/// Scans the conntrack table and deletes the stale flows.
 fn delete_stale(stale: &StaleFlows) -> io::Result<()> {
+    delete_if(|Entry { sent, .. }| {
+        stale.matches(mapped(sent.source.ip()), mapped(sent.destination.ip()))
+    })
+}
+
+/// Scans the conntrack table and deletes the stale flows.
+pub(super) fn delete_if(is_stale: impl Fn(&Entry) -> bool) -> io::Result<()> {
     let socket = open_socket()?;
     super::for_each_flow(
         wire::ALL,
-        |body| deletion(body, stale),
+        |body| deletion(body, &is_stale),
         |deletions| {
             if !deletions.is_empty() {
                 // No acknowledgement is requested: a flow may have expired already.
@@ -149,20 +156,12 @@ fn delete_stale(stale: &StaleFlows) -> io::Result<()> {
 }
 
 /// Returns the delete request for a flow, if it is stale.
-fn deletion(body: &[u8], stale: &StaleFlows) -> Option<Vec<u8>> {
-    let attributes = || Attributes(body.get(GENERIC_BYTES..).unwrap_or_default());
-    let (_, tuple, whole) = attributes().find(|(kind, ..)| *kind == CTA_TUPLE_ORIG)?;
-    let mut ends =
-        Attributes(find(tuple, CTA_TUPLE_IP)?).filter_map(|(_, value, _)| address(value));
-    let (from, to) = (ends.next()?, ends.next()?);
+fn deletion(body: &[u8], is_stale: impl Fn(&Entry) -> bool) -> Option<Vec<u8>> {
+    let attributes = body.get(GENERIC_BYTES..)?;
+    Entry::read(attributes).filter(is_stale)?;
     // Match on the ID too: a new flow may have reused the tuple.
-    let (_, _, id) = attributes().find(|(kind, ..)| *kind == CTA_ID)?;
-    stale.matches(from, to).then(|| wire::delete(body[0], &[whole, id].concat()))
-}
-
-fn address(bytes: &[u8]) -> Option<Ipv6Addr> {
-    let ipv4 = <[u8; 4]>::try_from(bytes).map(|bytes| Ipv4Addr::from(bytes).to_ipv6_mapped());
-    ipv4.ok().or_else(|| <[u8; 16]>::try_from(bytes).ok().map(Ipv6Addr::from))
+    let key = Attributes(attributes).filter(|(kind, ..)| [CTA_TUPLE_ORIG, CTA_ID].contains(kind));
+    Some(wire::delete(body[0], &key.map(|(.., whole)| whole).collect::<Vec<_>>().concat()))
 }
 
 #[cfg(test)]
@@ -171,10 +170,7 @@ mod tests {
 
     #[test]
     fn a_flow_is_stale_if_its_subscriber_left_or_it_predates_the_subscriber() {
-        let ip = |text: &str| match text.parse().unwrap() {
-            std::net::IpAddr::V4(ipv4) => ipv4.to_ipv6_mapped(),
-            std::net::IpAddr::V6(ipv6) => ipv6,
-        };
+        let ip = |text: &str| mapped(text.parse().unwrap());
         let net = |address, len| Ipv6Net::around(ip(address), len).unwrap();
         let stale = StaleFlows {
             // An address and a network routed to it.

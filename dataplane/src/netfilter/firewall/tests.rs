@@ -8,6 +8,7 @@ fn site() -> Site {
         access: BTreeMap::from([(PortId(1), "eth1".into()), (PortId(2), "eth2".into())]),
         core: vec!["eth0".into()],
         private: vec!["100.64.0.0/16".into()],
+        has_groups: false,
         cluster: ClusterAccess {
             addresses: ["10.0.0.11", "10.0.0.12", "2001:db8::11"]
                 .map(|a| a.parse().unwrap())

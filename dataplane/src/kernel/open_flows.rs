@@ -1,0 +1,132 @@
+//! Makes open flows follow a change of the rules, or of a session's filters.
+
+use super::Kernel;
+use crate::Dataplane;
+use crate::error::DataplaneError;
+use crate::flows::{FlowEntry, FlowTable};
+use crate::nat::Forwards;
+use crate::netfilter::conntrack;
+use crate::netfilter::ruleset::Ruleset;
+use crate::session_table::{Addresses, IndexedSession, Table};
+use crate::sys::mutex::lock;
+use model::SessionId;
+use model::firewall::Firewall;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Mutex};
+use tracing::warn;
+
+fn all_addresses(table: &Mutex<Table>) -> Addresses {
+    let sessions: Vec<IndexedSession> = lock(table).iter().copied().collect();
+    Addresses::of(&sessions)
+}
+
+fn log_failure(deleted: io::Result<()>) {
+    if let Err(error) = deleted {
+        warn!(%error, "cannot delete conntrack entries; their flows continue as they were accepted");
+    }
+}
+
+impl Kernel {
+    /// Reserves the forwarded ports, and removes the CGNAT mappings that have them. Call it before the rules are loaded,
+    /// or replies to such a mapping would reach the forward's target.
+    pub(super) async fn reserve_ports(&self, firewall: &Firewall) -> Result<(), DataplaneError> {
+        let forwards = Forwards::of(firewall);
+        if self.nat.has_reserved(&forwards) {
+            return Ok(());
+        }
+        forwards.put(&mut self.maps_mut())?;
+        let nat = self.nat.clone();
+        let reserved = tokio::task::spawn_blocking(move || nat.reserve(forwards)).await;
+        drop(self.maps_mut());
+        reserved.unwrap_or(Ok(()))
+    }
+
+    /// Ends the flows whose translation the loaded rules no longer give, and releases blocked ones that they accept.
+    /// `has_nat` is false if neither they nor the previous rules include NAT rules.
+    pub(super) async fn follow_rules(
+        &self,
+        rules: Ruleset,
+        has_nat: bool,
+    ) -> Result<(), DataplaneError> {
+        let (old, new, table) = (self.flows.rules(), Arc::new(rules), self.table.clone());
+        if old.as_ref() == Some(&new) {
+            return Ok(());
+        }
+        self.flows.set_rules(Some(new.clone()));
+        let before = old.clone();
+        let reviewed = self.review(move |flows| match old {
+            Some(old) if old.has_same_nat(&new) => flows.review_blocked(),
+            None if !has_nat => flows.review_blocked(),
+            old => {
+                // Conntrack comes first, because it would give a flow's next packet the old translation.
+                log_failure(conntrack::end_translations(
+                    old.as_deref(),
+                    &new,
+                    &all_addresses(&table),
+                ));
+                flows.review_all(&Addresses::default())
+            }
+        });
+        // After a failure, the next call must do the work again.
+        reviewed.await.inspect_err(|_| self.flows.set_rules(before))
+    }
+
+    /// Changes flow table entries on a thread that may block, then replicates them and invalidates the flow cache.
+    async fn review(
+        &self,
+        work: impl FnOnce(&FlowTable) -> Result<Vec<FlowEntry>, DataplaneError> + Send + 'static,
+    ) -> Result<(), DataplaneError> {
+        let flows = self.flows.clone();
+        let changed = tokio::task::spawn_blocking(move || work(&flows)).await;
+        let changed = changed.unwrap_or(Ok(Vec::new()));
+        if !changed.as_ref().is_ok_and(Vec::is_empty) {
+            drop(self.maps_mut());
+        }
+        self.flows.replicate(changed?, |group| self.is_active(group));
+        Ok(())
+    }
+
+    fn sessions(&self, ids: &BTreeSet<SessionId>) -> Vec<IndexedSession> {
+        let table = lock(&self.table);
+        ids.iter().filter_map(|id| table.get(*id).copied()).collect()
+    }
+}
+
+impl Dataplane {
+    /// Has the rules judge the open flows of sessions whose filters have changed. Flows that they accept are not touched,
+    /// and the others are blocked in both directions. This scans the flow table and conntrack.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub async fn recheck_flows(&self, ids: BTreeSet<SessionId>) -> Result<(), DataplaneError> {
+        let Some(kernel) = self.kernel().filter(|kernel| kernel.is_tracked()) else {
+            return Ok(());
+        };
+        let (refiltered, table) = (Addresses::of(&kernel.sessions(&ids)), kernel.table.clone());
+        let reviewed = kernel.review(move |flows| {
+            if let Some(rules) = flows.rules() {
+                log_failure(conntrack::end_rejected(&rules, &refiltered, &all_addresses(&table)));
+            }
+            flows.review_all(&refiltered)
+        });
+        reviewed.await
+    }
+
+    /// Sends the next outbound packet of each of these sessions' flows through the rules, so that source NAT chooses its
+    /// address again. This scans the flow table and conntrack.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub async fn forget_flows(&self, ids: BTreeSet<SessionId>) -> Result<(), DataplaneError> {
+        let Some(kernel) = self.kernel().filter(|kernel| kernel.is_tracked()) else {
+            return Ok(());
+        };
+        let sessions = kernel.sessions(&ids);
+        let reviewed = kernel.review(move |flows| {
+            log_failure(conntrack::delete_flows_of(&sessions));
+            flows.revoke_outbound(&ids)
+        });
+        reviewed.await
+    }
+}
