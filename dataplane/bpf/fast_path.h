@@ -152,7 +152,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	void *end = (void *)(long)ctx->data_end;
 	struct flow_packet *p = new_flow_packet();
 	struct iphdr *ip = ip_header(ctx);
-	int found = FLOW_KNOWN, verdict;
+	int found, verdict;
 	struct transport u = {};
 	struct endpoint e = {};
 
@@ -164,8 +164,9 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	set_transport(p, &u);
 	p->is_up = true;
 	p->session = block->session;
-	if (is_set(TRACKED))
-		found = flow_find(p);
+	found = flow_lookup(p);
+	if (found == FLOW_BLOCKED)
+		return drop_xdp(DROP_DISALLOWED);
 	cached->rewrite = (struct rewrite){};
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
@@ -199,7 +200,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	struct flow_packet *p = new_flow_packet();
 	struct ipv6hdr *ip = ip_header(ctx);
 	struct transport u = {};
-	int found = FLOW_KNOWN;
+	int found;
 
 	if (!p || !read6(ip, end, &u) || !eligible6(ip, end, &u) ||
 	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
@@ -213,8 +214,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	route_up6(ctx, cached);
 	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, p->tick)))
 		return XDP_PASS;
-	if (is_set(TRACKED))
-		found = flow_find(p);
+	found = flow_lookup(p);
 	if (found == FLOW_UNKNOWN)
 		return accept_flow(p, cached->session.index);
 	return found == FLOW_KNOWN ? XDP_REDIRECT : XDP_PASS;
@@ -298,7 +298,7 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 	void *end = (void *)(long)ctx->data_end;
 	struct flow_packet *p = new_flow_packet();
 	struct iphdr *ip = ip_header(ctx);
-	int found = FLOW_KNOWN, verdict;
+	int found, verdict;
 	struct down_value *session;
 	struct transport u = {};
 	struct endpoint e = {};
@@ -327,8 +327,9 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 	}
 	set_mapped(&p->tuple.source, e.remote);
 	set_mapped(&p->tuple.destination, to);
-	if (is_set(TRACKED))
-		found = flow_find(p);
+	found = flow_lookup(p);
+	if (found == FLOW_BLOCKED)
+		return drop_xdp(DROP_DISALLOWED);
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
 	if (found == FLOW_NEW_DESTINATION)
@@ -355,7 +356,7 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	struct ipv6hdr *ip = ip_header(ctx);
 	struct down_value *session;
 	struct transport u = {};
-	int found = FLOW_KNOWN;
+	int found;
 
 	if (!p || !read6(ip, (void *)(long)ctx->data_end, &u) || stays_on_link(&ip->daddr) ||
 	    stays_on_link(&ip->saddr))
@@ -368,8 +369,7 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	if (!session)
 		return XDP_PASS;
 	p->session = session->block.session;
-	if (is_set(TRACKED))
-		found = flow_find(p);
+	found = flow_lookup(p);
 	return found == FLOW_KNOWN || found == FLOW_UNKNOWN ? admit_down(ctx, cached, session, p, found) : XDP_PASS;
 }
 

@@ -17,6 +17,7 @@
 #define MARK_HAIRPIN 0x00080000u    /* for a local subscriber, but to be delivered as if it came from the core */
 #define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
 #define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
+#define MARK_OTHER_GROUP 0x04000000u /* for a subscriber of another group, so the rules take it for one to the core */
 #define MARK_INDEX_MASK 0x0001ffffu
 
 /*

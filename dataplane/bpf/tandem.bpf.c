@@ -112,15 +112,6 @@ static __always_inline int continue_access(struct xdp_md *ctx)
 XDP_PROGRAM(access_xdp, access_xdp_linear, "", receive_access)
 XDP_PROGRAM(access_steered, access_steered_linear, "/cpumap", continue_access)
 
-/* Returns the slot of the group that a marked packet comes from. */
-static __always_inline __u32 slot_of(__u32 mark)
-{
-	__u32 index = mark & MARK_INDEX_MASK;
-	__u64 *slot = bpf_map_lookup_elem(&session_slots, &index);
-
-	return slot ? *slot : GROUPS_MAX;
-}
-
 /* Makes a subscriber's packet leave the core port from the virtual MAC, through its session's HTB class. */
 static __always_inline bool address_to_core(struct __sk_buff *skb, const struct group *group, __u32 device, __u32 mark)
 {
@@ -287,6 +278,12 @@ static __always_inline int to_access(struct __sk_buff *skb)
 		return drop_tc(DROP_NO_SESSION);
 	if (!group_at(session->slot))
 		return drop_tc(DROP_NO_GROUP);
+	if ((mark & MARK_SIGN_MASK) == MARK_SIGN &&
+	    (is_for_other_group(mark, receiver) || (eth.h_proto == bpf_htons(ETH_P_IP) && needs_hairpin(skb)))) {
+		bill_sender(mark, ip_bytes(skb));
+		skb->mark = mark & ~MARK_UNBILLED;
+		return via_core(skb, session->slot);
+	}
 	now = bpf_ktime_get_boot_ns();
 	if (!fence_open_at(session->slot, now))
 		return drop_tc(DROP_FENCE_SHUT);
@@ -295,13 +292,6 @@ static __always_inline int to_access(struct __sk_buff *skb)
 		return drop_tc(DROP_DISALLOWED);
 	if ((mark & MARK_SIGN_MASK) == MARK_SIGN_FLOW && (mark & MARK_INDEX_MASK) && (mark & MARK_INDEX_MASK) != session->index)
 		return drop_tc(DROP_STALE_FLOW);
-	if ((mark & MARK_SIGN_MASK) == MARK_SIGN && eth.h_proto == bpf_htons(ETH_P_IP) && needs_hairpin(skb)) {
-		struct core *core = settings();
-
-		bill_sender(mark, ip_bytes(skb));
-		skb->mark = (mark & ~MARK_UNBILLED) | MARK_HAIRPIN;
-		return core && core->devices[0] ? bpf_redirect(core->devices[0], 0) : drop_tc(DROP_UNTRANSLATED);
-	}
 	if (!(eth.h_source[0] & MAC_GROUP_BIT) && flow_egress(skb, true) != TC_ACT_OK)
 		return TC_ACT_SHOT;
 	return deliver(skb, session, *device, eth.h_proto, now);
@@ -387,10 +377,12 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 			return verdict;
 		if (banned_skb(skb, eth))
 			return drop_tc(DROP_BANNED);
-		verdict = mark & MARK_HAIRPIN ? reinject(skb, group, 0) : hairpin(skb);
+		verdict = mark & MARK_HAIRPIN ? TC_ACT_OK : hairpin(skb);
 		if (verdict != TC_ACT_OK)
 			return verdict;
 	}
+	if ((mark & MARK_HAIRPIN) && stays_on_node(eth->h_dest))
+		return to_ingress(skb, MARK_HAIRPIN);
 	if (is_hairpin_hop(eth->h_dest))
 		return drop_tc(DROP_NO_MAPPING);
 	return address_to_core(skb, group, skb->ifindex, mark) ? TC_ACT_OK : drop_tc(DROP_NO_ROOM);

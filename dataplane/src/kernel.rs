@@ -12,6 +12,7 @@ pub(crate) mod hotplug;
 pub(crate) mod losses;
 mod maps_guard;
 mod nic_audit;
+mod open_flows;
 pub(crate) mod policy;
 mod reconcile;
 pub(crate) mod repair;

@@ -60,6 +60,10 @@ pub(crate) const MARK_FRAGMENT: u32 = MARK_SIGN_FLOW;
 pub(crate) const MARK_ACCEPTED: u32 = 0x0040_0000;
 /// Keeps a packet's flow out of the flow table.
 pub(crate) const MARK_CONNTRACK: u32 = 0x0010_0000;
+/// The packet is for a subscriber of another group.
+pub(crate) const MARK_OTHER_GROUP: u32 = 0x0400_0000;
+/// The packet returns from the core port's egress, and conntrack has seen it before.
+pub(crate) const MARK_HAIRPIN: u32 = 0x0008_0000;
 /// The packet comes from a session in the walled garden.
 pub(crate) const MARK_RESTRICTED: u32 = 0x0004_0000;
 /// The packet comes from a host that sessions in the walled garden may reach.
@@ -69,6 +73,8 @@ pub(crate) const MARK_REJECT: u32 = 0xc000_0000;
 
 /// Mapping flag: the preferred port was taken, so the mapping uses another one.
 pub(crate) const M_MOVED: u8 = 0x01;
+/// Mapping flag: several connections use it.
+pub(crate) const M_SHARED: u8 = 0x02;
 /// Mapping flag: from a node that replicates no flows.
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
@@ -211,6 +217,10 @@ layout!(
 layout!(
     /// `struct flow`.
     FlowValue, 32, { session: u64, seen: u32, state: u8, roles: u8, port: [u8; 2], address: [u8; 16] }
+);
+layout!(
+    /// `struct over_share`.
+    OverShareValue, 16, { refused: u64, period: u32, queries: u32 }
 );
 layout!(
     /// `struct flow_event`.

@@ -2,8 +2,8 @@
 
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
-    GroupNetworkValue, GroupValue, MappingValue, PortValue, PortVlanKey, RelayValue, RuleBits,
-    RuntimeValue, UpKey, UpValue, VmacKey,
+    GroupNetworkValue, GroupValue, MappingValue, OverShareValue, PortValue, PortVlanKey,
+    RelayValue, RuleBits, RuntimeValue, UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
@@ -133,6 +133,7 @@ pub(crate) struct NatMaps {
 /// The maps of `bpf/flow_table.h`.
 pub(crate) struct FlowMaps {
     pub(crate) entries: HashMap<MapData, FlowKey, FlowValue>,
+    pub(crate) over_share: HashMap<MapData, u64, OverShareValue>,
     pub(crate) events: RingBuf<MapData>,
 }
 
@@ -225,6 +226,7 @@ pub(crate) fn load(
     };
     let flows = FlowMaps {
         entries: take(&mut ebpf, "flow_table")?,
+        over_share: take(&mut ebpf, "over_share")?,
         events: take(&mut ebpf, "flow_events")?,
     };
     let route_changes = take(&mut ebpf, "route_changes")?;

@@ -18,6 +18,8 @@ pub struct Forwarding {
     pub path: &'static str,
     /// Packets dropped because the session's port block was full.
     pub refused: u64,
+    /// Packets dropped because the session had used up its share of the flow table.
+    pub flow_limit: u64,
 }
 
 impl Dataplane {
@@ -36,7 +38,9 @@ impl Dataplane {
     pub fn forwarding(&self, id: SessionId) -> Option<Forwarding> {
         match &self.inner {
             Inner::Kernel(k) => k.forwarding(id),
-            Inner::Simulated(s) => s.placed(id).map(|_| Forwarding { path: "stack", refused: 0 }),
+            Inner::Simulated(s) => {
+                s.placed(id).map(|_| Forwarding { path: "stack", refused: 0, flow_limit: 0 })
+            }
         }
     }
 }
@@ -46,7 +50,11 @@ impl Kernel {
         let index = lock(&self.table).get(id)?.index;
         let core = lock(&self.maps).core_device.get(&0, 0).unwrap_or_default();
         let path = if core.flags & (FAST | CORE_XDP) == FAST | CORE_XDP { "fast" } else { "stack" };
-        Some(Forwarding { path, refused: self.counts.refused(index) })
+        Some(Forwarding {
+            path,
+            refused: self.counts.refused(index),
+            flow_limit: self.flows.refused(id),
+        })
     }
 
     /// Writes the settings of the eBPF programs, which follow from the routing and firewall rules. Until the firewall
@@ -65,11 +73,7 @@ impl Kernel {
         let is_known = firewall.is_some() || (had(FAST) && previous.devices == devices);
         let is_tracked = firewall.map_or(had(TRACKED), |firewall| firewall.is_tracked);
         let flows_max = firewall.map_or(previous.flows_max, |firewall| {
-            self.flows.set_limit(if is_tracked {
-                conntrack_limits::flows_max(firewall.flows_max)
-            } else {
-                0
-            })
+            self.flows.set_limit(conntrack_limits::flows_max(firewall.flows_max), is_tracked)
         });
         let flags = [
             (FAST, self.cfg.fast && !found.is_empty() && is_known),
