@@ -89,12 +89,15 @@ impl<P: Plane> Programmer<P> {
     pub async fn run(self) {
         let raft = self.store.status();
         let (mut refusals, mut installed, mut last_request) = (0, None, 0);
+        // It outlives a resync, which must still find the sessions whose filters have changed.
+        let mut firewall = InstalledFirewall::default();
         while raft.has_changed().is_ok() {
             let requested = self.resync.requested();
             if std::mem::replace(&mut last_request, requested) != requested {
                 installed = None;
             }
-            let followed = self.follow(requested, &mut refusals, &mut installed).await;
+            let followed =
+                self.follow(requested, &mut refusals, &mut firewall, &mut installed).await;
             if followed.is_err() {
                 installed = None;
             }
@@ -142,10 +145,11 @@ impl<P: Plane> Programmer<P> {
         &self,
         requested: u64,
         refusals: &mut u32,
+        firewall: &mut InstalledFirewall,
         installed: &mut InstalledGroups,
     ) -> Result<(), DataplaneError> {
         let state = self.store.state();
-        let mut firewall = self.set_firewall(&state).await?;
+        self.update_firewall(&state, firewall).await?;
         self.set_groups(&state, installed).await?;
         let mut audit_by = self.audit(&state).await?;
         self.resync.complete(requested);
@@ -159,7 +163,7 @@ impl<P: Plane> Programmer<P> {
             let first = tokio::select! {
                 batch = feed.next() => batch,
                 () = clock::until(firewall.until) => {
-                    self.update_firewall(&mut firewall).await?;
+                    self.update_firewall(&self.store.state(), firewall).await?;
                     continue;
                 }
                 () = self.resync.pending() => return Ok(()),
@@ -187,7 +191,7 @@ impl<P: Plane> Programmer<P> {
                     None => break,
                 }
             }
-            self.apply_with_rules(&batches, &mut firewall, installed).await?;
+            self.apply_with_rules(&batches, firewall, installed).await?;
             let me = self.store.status().borrow().node;
             let is_takeover =
                 |c: &Change| matches!(c, Change::OwnerChanged { owner, .. } if *owner == me);
@@ -215,26 +219,29 @@ impl<P: Plane> Programmer<P> {
             after |= is_member && is_down;
         }
         if before {
-            self.update_firewall(firewall).await?;
+            self.update_firewall(&self.store.state(), firewall).await?;
         }
         self.apply(batches, installed).await?;
         if after && !before {
-            self.update_firewall(firewall).await?;
+            self.update_firewall(&self.store.state(), firewall).await?;
         }
         Ok(())
     }
 
-    /// Installs the current rules, and has them judge the open flows of sessions whose filters have changed.
+    /// Installs the rules of `state`, and has them judge the open flows of sessions whose filters have changed.
     async fn update_firewall(
         &self,
+        state: &State,
         firewall: &mut InstalledFirewall,
     ) -> Result<(), DataplaneError> {
-        let state = self.store.state();
-        let old = std::mem::replace(firewall, self.set_firewall(&state).await?).members;
-        let refiltered =
-            old.zip(firewall.members.as_ref()).map(|(old, new)| new.refiltered_since(&old, &state));
-        let refiltered = refiltered.unwrap_or_default();
-        if refiltered.is_empty() { Ok(()) } else { self.dataplane.forget_flows(refiltered).await }
+        let new = self.set_firewall(state).await?;
+        let members = firewall.members.as_ref().zip(new.members.as_ref());
+        let refiltered = members.map(|(old, new)| new.refiltered_since(old, state));
+        if let Some(refiltered) = refiltered.filter(|sessions| !sessions.is_empty()) {
+            self.dataplane.recheck_flows(refiltered).await?;
+        }
+        *firewall = new;
+        Ok(())
     }
 
     async fn set_groups(

@@ -46,8 +46,8 @@ pub trait Plane: Send + Sync + 'static {
         at: UnixMs,
     ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
 
-    /// See [`Dataplane::forget_flows`].
-    fn forget_flows(
+    /// See [`Dataplane::recheck_flows`].
+    fn recheck_flows(
         &self,
         _sessions: BTreeSet<SessionId>,
     ) -> impl Future<Output = Result<(), DataplaneError>> + Send {
@@ -56,8 +56,8 @@ pub trait Plane: Send + Sync + 'static {
 }
 
 impl Plane for Dataplane {
-    async fn forget_flows(&self, sessions: BTreeSet<SessionId>) -> Result<(), DataplaneError> {
-        Self::forget_flows(self, sessions).await
+    async fn recheck_flows(&self, sessions: BTreeSet<SessionId>) -> Result<(), DataplaneError> {
+        Self::recheck_flows(self, sessions).await
     }
 
     async fn set_groups(
