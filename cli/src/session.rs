@@ -373,6 +373,14 @@ fn shaper(s: &SubscriberDetail) -> String {
     }
 }
 
+fn forwarding(s: &SubscriberDetail) -> String {
+    let path = or_dash(s.forwarding.as_ref());
+    match s.flow_limit_packets {
+        0 => path,
+        packets => format!("{path}, {packets} packets dropped (flow limit)"),
+    }
+}
+
 fn port_blocks(s: &SubscriberDetail) -> Option<String> {
     s.nat.map(|n| {
         let full = match s.refused_packets {
@@ -407,7 +415,7 @@ fn show(s: &SubscriberDetail) -> String {
         ("node", or_dash(s.node.as_ref())),
         ("rate", format!("{} down, {} up", rate(s.rate_down_bps), rate(s.rate_up_bps))),
         ("shaper", shaper(s)),
-        ("forwarding", or_dash(s.forwarding.as_ref())),
+        ("forwarding", forwarding(s)),
         ("from subscriber", format!("{} bytes, {} packets", s.bytes_in, s.packets_in)),
         ("to subscriber", format!("{} bytes, {} packets", s.bytes_out, s.packets_out)),
         ("since", time(s.started_at)),

@@ -366,6 +366,7 @@ fn spawn_auxiliary(member: &Member) {
     tokio::spawn(sync::run(context(), member.pending_hosts.clone()));
     tokio::spawn(member.nat_sync.clone().run(context()));
     tokio::spawn(nat_sync::exhaustion::watch(context()));
+    tokio::spawn(nat_sync::flow_limit::watch(context()));
     tokio::spawn(intergroup_routes::run(context()));
     tokio::spawn(crate::kernel::routed_core::run(context()));
     tokio::spawn(geoip::watch(context().store, member.resync.clone()));

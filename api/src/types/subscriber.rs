@@ -311,6 +311,9 @@ pub struct SubscriberDetail {
     /// Packets dropped on the active node because the CGNAT port block was exhausted.
     #[serde(default)]
     pub refused_packets: u64,
+    /// Packets dropped on the active node because the session had used up its share of the flow table.
+    #[serde(default)]
+    pub flow_limit_packets: u64,
     /// Always false: translation happens on the node itself.
     pub vrf_steered: bool,
     /// Acct-Session-Id; the same on every node for the life of the session.

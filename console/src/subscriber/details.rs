@@ -66,15 +66,14 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
     let blocks = nat.into_iter().chain(&session.extra_blocks);
     let ports: Vec<_> = blocks.map(|b| format!("{} to {}", b.first_port, b.last_port)).collect();
     let ipv6 = session.ipv6.as_ref();
-    let full = Some(session.refused_packets).filter(|packets| *packets > 0);
+    let dropped =
+        |packets| (packets > 0).then(|| format!("{} dropped", text::plural(packets, "packet")));
     details([
         ("IPv4 address", Some(session.ip_address.to_string())),
         ("Public address", nat.map(|nat| nat.public.to_string())),
         ("Public ports", nat.map(|_| ports.join(", "))),
-        (
-            "Port block exhausted",
-            full.map(|packets| format!("{} dropped", text::plural(packets, "packet"))),
-        ),
+        ("Port block exhausted", dropped(session.refused_packets)),
+        ("Flow limit reached", dropped(session.flow_limit_packets)),
         ("Delegated IPv6 prefix", ipv6.and_then(|ipv6| to_text(ipv6.delegated))),
         ("IPv6 link prefix", ipv6.and_then(|ipv6| to_text(ipv6.link))),
         ("IPv6 address", ipv6.and_then(|ipv6| to_text(ipv6.address))),

@@ -6,6 +6,7 @@
 //! page.
 
 pub mod exhaustion;
+pub mod flow_limit;
 pub mod queue;
 
 use crate::clock;

@@ -157,7 +157,11 @@ fn subscriber_requests_are_frozen() {
     check(
         &request::Forwarding { session: SESSION },
         r#"{"kind":"serving","session":7}"#,
-        &["null", r#"{"shaper":"cake","overhead":"docsis","forwarding":"fast","refused":2}"#],
+        &[
+            "null",
+            r#"{"shaper":"cake","overhead":"docsis","forwarding":"fast","refused":2}"#,
+            r#"{"shaper":null,"overhead":null,"forwarding":"fast","refused":0,"flow_limit":3}"#,
+        ],
     );
     check(
         &request::Refusals,

@@ -22,6 +22,9 @@ pub struct ForwardingStatus {
     pub forwarding: Option<String>,
     /// Packets dropped because the CGNAT port block was exhausted.
     pub refused: u64,
+    /// Packets dropped because the session had used up its share of the flow table, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow_limit: Option<u64>,
 }
 
 impl PeerRequest for request::Forwarding {
@@ -41,6 +44,7 @@ impl ForwardingStatus {
             overhead: overhead.filter(|name| *name != Overhead::IP.name).map(str::to_owned),
             forwarding: Some(forwarding.path.to_owned()),
             refused: forwarding.refused,
+            flow_limit: Some(forwarding.flow_limit).filter(|packets| *packets > 0),
         })
     }
 

@@ -13,10 +13,13 @@ const POLLS_PER_LOG: u32 = 20;
 /// Maximum number of blocks requested per poll.
 const REQUESTS_MAX: usize = 32;
 /// Maximum number of subscribers logged at a time.
-const LOGGED_MAX: usize = 10;
+pub(super) const LOGGED_MAX: usize = 10;
 
 /// Returns the packets dropped per session since the last poll, highest first.
-fn new_drops(before: &BTreeMap<SessionId, u64>, now: &[(SessionId, u64)]) -> Vec<(SessionId, u64)> {
+pub(super) fn new_drops(
+    before: &BTreeMap<SessionId, u64>,
+    now: &[(SessionId, u64)],
+) -> Vec<(SessionId, u64)> {
     let of = |(id, packets): &(SessionId, u64)| {
         let more = packets.saturating_sub(before.get(id).copied().unwrap_or(0));
         (more > 0).then_some((*id, more))

@@ -1,0 +1,42 @@
+//! Logs the subscribers that have used up their share of the flow table.
+
+use super::exhaustion::{LOGGED_MAX, new_drops};
+use crate::clock;
+use crate::context::NodeContext;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tracing::{debug, warn};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Polls for dropped flows for the life of the daemon.
+pub async fn watch(context: NodeContext) {
+    let Some(plane) = context.dataplane.clone() else { return };
+    let mut logged = BTreeMap::new();
+    loop {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        let now = match plane.refused_flows() {
+            Ok(now) => now,
+            Err(error) => {
+                debug!(%error, "cannot read which subscribers are at their share of the flow table");
+                continue;
+            }
+        };
+        let (drops, state) = (new_drops(&logged, &now), context.store.state());
+        for (id, packets) in drops.iter().take(LOGGED_MAX) {
+            let Some(session) = state.session(*id) else { continue };
+            warn!(
+                event = "TANDEM-FLOW-LIMIT", session = %id, address = %session.address, packets,
+                "the subscriber has used up its share of the flow table; new connections fail"
+            );
+        }
+        if drops.len() > LOGGED_MAX {
+            warn!(
+                event = "TANDEM-FLOW-LIMIT",
+                more = drops.len() - LOGGED_MAX,
+                "more subscribers have used up their share of the flow table"
+            );
+        }
+        logged = now.into_iter().collect();
+    }
+}
