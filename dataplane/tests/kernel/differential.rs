@@ -1,6 +1,9 @@
 //! Random rules and flows give the same packets with the fast path on and off, and those that a plain model of the
 //! documented rules predicts. `SEED` and `ROUNDS` choose other and more rule sets.
 
+mod changes;
+mod reference;
+
 use crate::firewall::{filter, random_below, rule, set};
 use crate::frame::{ACK, RST, SYN, TCP, UDP};
 use crate::lab::{Lab, Setup, run};
@@ -134,10 +137,46 @@ fn matches(firewall: &Firewall, traffic: &Traffic, packet: Tuple) -> bool {
                 Ports::Set(name) => in_set(name),
             }
     };
-    traffic.protocol != if packet.protocol == TCP { Protocol::Udp } else { Protocol::Tcp }
+    let protocols: &[Protocol] = match packet.protocol {
+        TCP => &[Protocol::Any, Protocol::TcpUdp, Protocol::Tcp],
+        UDP => &[Protocol::Any, Protocol::TcpUdp, Protocol::Udp],
+        _ => &[Protocol::Any],
+    };
+    protocols.contains(&traffic.protocol)
         && traffic.family.is_none_or(|family| family == Family::of(packet.to.ip()))
         && has(&traffic.source, packet.from)
         && has(&traffic.destination, packet.to)
+}
+
+/// Returns the destination that the NAT rules give a packet which enters by an interface.
+fn translated(firewall: &Firewall, interface: &Interface, sent: Tuple) -> SocketAddr {
+    let mut nat = firewall.nat.iter().filter(|rule| rule.interface == *interface);
+    match nat.find(|rule| matches(firewall, &rule.traffic, sent)).map(|rule| rule.translation) {
+        Some(Translation::Destination(address, Some(port))) => SocketAddr::new(address, port),
+        Some(_) | None => sent.to,
+    }
+}
+
+/// Returns the first filter rule that matches a packet which enters and leaves by these interfaces.
+fn deciding_rule<'a>(
+    firewall: &'a Firewall,
+    interfaces: &[Interface; 2],
+    packet: Tuple,
+) -> Option<&'a FilterRule> {
+    firewall.rules.iter().find(|rule| {
+        let passed = match rule.direction {
+            Direction::In => &interfaces[..1],
+            Direction::Out => &interfaces[1..],
+            Direction::Any => &interfaces[..],
+        };
+        rule.interface.as_ref().is_none_or(|on| passed.contains(on))
+            && matches(firewall, &rule.traffic, packet)
+    })
+}
+
+/// Returns the number in an environment variable.
+fn number(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |n| n.parse().unwrap())
 }
 
 fn interface(end: SocketAddr) -> Interface {
@@ -158,31 +197,13 @@ impl Flow {
     /// NAT rules come first, then the first filter rule that matches, then CGNAT. `None` if the packet gets nowhere
     /// regardless of the filter rules.
     fn of(firewall: &Firewall, sent: Tuple) -> Option<Self> {
-        let mut nat = firewall.nat.iter().filter(|rule| rule.interface == interface(sent.from));
-        let to = match nat
-            .find(|rule| matches(firewall, &rule.traffic, sent))
-            .map(|rule| rule.translation)
-        {
-            Some(Translation::Destination(address, Some(port))) => SocketAddr::new(address, port),
-            Some(_) | None => sent.to,
-        };
+        let to = translated(firewall, &interface(sent.from), sent);
         let (sender, receiver) = (Host::of(sent.from.ip()), Host::of(to.ip()));
         let is_private = |host: Host| to.is_ipv4() && host.block().is_some();
         if sender == receiver || (sender == Host::Core && to == sent.to && is_private(receiver)) {
             return None;
         }
-        let applies = |rule: &&FilterRule| {
-            let ends = match rule.direction {
-                Direction::In => vec![sent.from],
-                Direction::Out => vec![to],
-                Direction::Any => vec![sent.from, to],
-            };
-            rule.interface
-                .as_ref()
-                .is_none_or(|on| ends.into_iter().any(|end| interface(end) == *on))
-                && matches(firewall, &rule.traffic, Tuple { to, ..sent })
-        };
-        let rule = firewall.rules.iter().find(applies);
+        let rule = deciding_rule(firewall, &[sent.from, to].map(interface), Tuple { to, ..sent });
         let from = match sender.block().filter(|_| to.is_ipv4() && receiver == Host::Core) {
             Some(block) => (block.public, block.first_port + sent.from.port() % BLOCK_PORTS).into(),
             None => sent.from,
@@ -326,7 +347,6 @@ impl Run {
 
 #[test]
 fn both_paths_agree_with_each_other_and_with_a_model() {
-    let number = |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
     let (seed, rounds) = (number("SEED", 1), usize::try_from(number("ROUNDS", 6)).unwrap());
     println!("SEED={seed}");
     assert!(rounds * FLOWS_PER_ROUND <= BLOCK_PORTS.into(), "more flows than ports in a block");

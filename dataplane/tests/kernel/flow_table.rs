@@ -3,7 +3,7 @@
 use crate::firewall::{filter, port, rule, rule_hits, set};
 use crate::frame::{ACK, FIN, RST, SYN, checksum, checksum6, icmpv6};
 use crate::lab::{Lab, Setup, run, run_both_paths};
-use crate::nat::{PUBLIC, replicated};
+use crate::nat::{PUBLIC, replicated_mappings};
 use crate::site::{
     self, Host, NEIGHBOUR, PRIVATE, PUBLIC_HOST, Tuple, arrived, dnat, exchange, forward,
     no_inbound, only,
@@ -13,6 +13,7 @@ use dataplane::{Mapping, SyncEntry};
 use model::firewall::{
     Endpoint, Firewall, Interface, NatRule, Protocol, Traffic, Translation, Verdict,
 };
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// Builds "port unreachable" for a packet that its destination has received.
@@ -127,7 +128,7 @@ fn a_mapping_from_an_older_node_stands_in_for_its_flow() {
         site::open(lab).await;
         let sent = [4000, 4001].map(|port| Tuple::udp(PRIVATE.at(port), Host::Core.at(443)));
         let (older, newer) = (forward(lab, sent[0], 0).await, forward(lab, sent[1], 0).await);
-        let mut entries = replicated(lab);
+        let mut entries = replicated_mappings(lab);
         let SyncEntry::Mapping(mapping) = &mut entries[0] else { panic!() };
         let mut bytes = mapping.to_octets();
         bytes[Mapping::OCTETS - 1] = 0;
@@ -164,6 +165,29 @@ fn source_nat_stays_in_conntrack() {
 }
 
 #[test]
+fn a_flood_of_queries_gets_only_a_bounded_number_beyond_the_share() {
+    const FLOOD: u16 = 2000;
+    run("flow-queries", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        set(lab, &Firewall { flows_max: Some(4000), ..filter(vec![no_inbound()]) }).await;
+        let mut passed = 0;
+        for sent in 1..=FLOOD {
+            let query = Tuple::udp(PUBLIC_HOST.at(10_000 + sent), Host::Core.at(53));
+            PUBLIC_HOST.send(lab, &query.packet(0));
+            if sent % 50 == 0 {
+                lab.wait("each query passes or is counted", || {
+                    passed += u64::try_from(arrived(lab).len()).unwrap();
+                    passed + lab.dropped("flow_limit") == u64::from(sent)
+                })
+                .await;
+            }
+        }
+        // A ninth of the table, and the allowance of one period or two.
+        assert!((444 + 256..=445 + 512).contains(&passed), "{passed}");
+    });
+}
+
+#[test]
 fn a_flood_of_flows_fills_only_its_own_share() {
     const LIMIT: u32 = 1000;
     const FLOOD: u16 = 600;
@@ -194,6 +218,17 @@ fn a_flood_of_flows_fills_only_its_own_share() {
             assert!((50..=u64::from(LIMIT / 8)).contains(&passed), "{from:?}: {passed}");
         }
         assert_eq!(forward(lab, reply, 0).await, known.reply());
+        // The sessions at their share are known, and still resolve names.
+        let refused = [PRIVATE, NEIGHBOUR, PUBLIC_HOST].map(|host| {
+            (host.entry().id, lab.dp().forwarding(host.entry().id).unwrap().flow_limit)
+        });
+        assert_eq!(BTreeMap::from_iter(lab.dp().refused_flows().unwrap()), refused.into());
+        assert_eq!(refused.iter().map(|(_, n)| n).sum::<u64>(), lab.dropped("flow_limit"));
+        for port in 30_000..30_020 {
+            let query = Tuple::udp(PRIVATE.at(port), Host::Core.at(53));
+            let reply = forward(lab, query, 0).await.reply();
+            assert_eq!(forward(lab, reply, 0).await, query.reply());
+        }
         // The scanner's target opens flows as before.
         for port in 0..50 {
             forward(lab, Tuple::udp(PUBLIC_HOST.at(20_000 + port), Host::Core.at(443)), 0).await;

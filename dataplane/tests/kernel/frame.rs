@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub(crate) const UDP: u8 = 17;
 pub(crate) const ICMP: u8 = 1;
 pub(crate) const TCP: u8 = 6;
+pub(crate) const GRE: u8 = 47;
+pub(crate) const ESP: u8 = 50;
 pub(crate) const ICMPV6: u8 = 58;
 
 /// Encapsulation of a subscriber's packets.

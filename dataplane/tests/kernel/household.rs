@@ -1,7 +1,7 @@
 //! CGNAT as a household sees it: its neighbours, a full port block, tunnels, and packet sizes.
 
 use crate::firewall::{filter, rule, set};
-use crate::frame::{ACK, FIN, RST, SYN, ipv4};
+use crate::frame::{ACK, ESP, FIN, GRE, RST, SYN, ipv4};
 use crate::lab::{Lab, Setup, run_both_paths};
 use crate::nat::PUBLIC;
 use crate::site::{
@@ -13,9 +13,6 @@ use model::Rate;
 use model::firewall::{Firewall, Interface, Traffic, Verdict};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-
-const GRE: u8 = 47;
-const ESP: u8 = 50;
 
 fn v4(host: Host) -> Ipv4Addr {
     let IpAddr::V4(address) = host.address(false) else { panic!() };

@@ -1,5 +1,7 @@
 //! Test lab of three network namespaces: subscriber, node and core router.
 
+pub(crate) mod pair;
+
 use dataplane::{
     AccessPort, Config, Dataplane, GroupConfig, Networks6, PacketSocket, PoolRoute, SessionChange,
     SessionEntry, Shaper, XdpMode, boottime_now,

@@ -4,6 +4,7 @@
 
 mod bonds;
 mod capture;
+mod cluster;
 mod cluster_ports;
 mod conntrack_cleanup;
 mod differential;
@@ -25,6 +26,7 @@ mod losses;
 mod nat;
 mod networkd;
 mod nics;
+mod open_flows;
 mod policing;
 mod policy;
 mod programming;

@@ -1,6 +1,6 @@
 //! CGNAT: port blocks, leak protection and replication of mappings.
 
-use crate::frame::{ACK, Encap, SYN, ipv4, ping, read_tcp, read_udp, tcp, udp};
+use crate::frame::{ACK, Encap, GRE, SYN, ipv4, ping, read_tcp, read_udp, tcp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain, group, receive, run,
     run_both_paths, run_nft_optional_both_paths, session,
@@ -11,7 +11,6 @@ use std::net::Ipv4Addr;
 
 pub(crate) const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 5);
 pub(crate) const ENCAP: Encap = Encap { pppoe_sid: Some(79), ..Encap::PLAIN };
-const GRE: u8 = 47;
 const IPV6: u8 = 41;
 
 pub(crate) fn block(first_port: u16) -> Option<NatBlock> {
@@ -275,6 +274,10 @@ pub(crate) fn replicated(lab: &Lab) -> Vec<SyncEntry> {
     lab.dp().take_sync_entries().into_iter().map(received).collect()
 }
 
+pub(crate) fn replicated_mappings(lab: &Lab) -> Vec<SyncEntry> {
+    replicated(lab).into_iter().filter(|entry| matches!(entry, SyncEntry::Mapping(_))).collect()
+}
+
 #[test]
 fn replicated_flows_survive_a_takeover() {
     run_nft_optional_both_paths("takeover", Setup::default(), async |lab: &mut Lab| {
@@ -285,7 +288,7 @@ fn replicated_flows_survive_a_takeover() {
         let first = public_source_to(lab, (40_000, 3478), 1).await;
         let second = public_source_to(lab, (40_064, 3478), 2).await;
         assert_ne!(first.1, second.1);
-        let mappings = replicated(lab);
+        let mappings = replicated_mappings(lab);
         assert_eq!(mappings.len(), 3, "{mappings:?}");
         assert_eq!(replicated(lab), [], "each mapping is reported once");
 
@@ -320,7 +323,7 @@ fn replicated_mappings_replace_local_ones_only_on_a_standby() {
         let ends = [40_000, 40_064];
         let first = public_source_to(lab, (ends[0], 3478), 1).await;
         let second = public_source_to(lab, (ends[1], 3478), 2).await;
-        let mappings = replicated(lab);
+        let mappings = replicated_mappings(lab);
 
         // On the other node the flows start in the opposite order.
         fail_over(lab).await;
@@ -358,10 +361,10 @@ fn a_node_that_joins_reads_all_mappings_of_a_group() {
             all
         };
         let mappings = all(lab);
-        assert_eq!(mappings.len(), 40);
+        assert_eq!(mappings.len(), 2 * 40, "a mapping and a flow for each port");
         fail_over(lab).await;
         lab.dp().learn(&mappings).unwrap();
-        assert_eq!(all(lab).len(), 40);
+        assert_eq!(all(lab).len(), 2 * 40);
         // A replicated mapping does not take the port of a local one.
         let taken = public_source(lab, 9000, 1).await;
         lab.dp().learn(&mappings).unwrap();

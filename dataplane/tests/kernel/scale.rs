@@ -55,7 +55,8 @@ fn count(lab: &Lab) -> usize {
     let (mut count, mut at) = (0, Some(SyncCursor::default()));
     while let Some(from) = at {
         let (page, next) = lab.dp().sync_entries(GROUP, from).unwrap();
-        (count, at) = (count + page.len(), next);
+        let mappings = page.iter().filter(|entry| matches!(entry, SyncEntry::Mapping(_)));
+        (count, at) = (count + mappings.count(), next);
     }
     count
 }

@@ -1,6 +1,6 @@
 //! A small dual-stack site on the lab: two subscribers behind CGNAT and one with a public address, all on PPPoE.
 
-use crate::frame::{Encap, SYN, TCP, UDP, checksum, checksum6, ipv4, ipv6};
+use crate::frame::{ESP, Encap, GRE, SYN, TCP, UDP, checksum, checksum6, ipv4, ipv6};
 use crate::ipv6::{group6, prepare};
 use crate::lab::{CLIENT_MAC, Lab, ROUTER_MAC, VMAC, drain, session};
 use crate::nat::{PUBLIC, private, replicated};
@@ -87,7 +87,7 @@ impl Host {
     }
 }
 
-/// The addresses, ports and protocol of a packet.
+/// The addresses, ports and protocol of a packet. ESP and GRE have port 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tuple {
     pub(crate) protocol: u8,
@@ -95,7 +95,17 @@ pub(crate) struct Tuple {
     pub(crate) to: SocketAddr,
 }
 
+impl std::fmt::Display for Tuple {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "protocol {} from {} to {}", self.protocol, self.from, self.to)
+    }
+}
+
 impl Tuple {
+    pub(crate) fn has_ports(self) -> bool {
+        [TCP, UDP].contains(&self.protocol)
+    }
+
     pub(crate) fn udp(from: SocketAddr, to: SocketAddr) -> Self {
         Self { protocol: UDP, from, to }
     }
@@ -115,7 +125,7 @@ impl Tuple {
 
     pub(crate) fn packet_of(self, flags: u8, payload_bytes: usize) -> Vec<u8> {
         let mut t = [self.from.port().to_be_bytes(), self.to.port().to_be_bytes()].concat();
-        if self.protocol == UDP {
+        if self.protocol != TCP {
             t.extend(u16::try_from(8 + payload_bytes).unwrap().to_be_bytes());
             t.resize(8 + payload_bytes, 0);
         } else {
@@ -123,7 +133,7 @@ impl Tuple {
             t.extend(if flags & SYN == 0 { [1; 4] } else { [2, 4, 0x05, 0xb4] });
             t.resize(24 + if flags & SYN == 0 { payload_bytes } else { 0 }, 0);
         }
-        let (at, sum) = (if self.protocol == UDP { 6 } else { 16 }, self.checksum(&t));
+        let (at, sum) = (if self.protocol == TCP { 16 } else { 6 }, self.checksum(&t));
         t[at..at + 2].copy_from_slice(&sum.to_be_bytes());
         match (self.from.ip(), self.to.ip()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => ipv4(self.protocol, from, to, &t),
@@ -140,7 +150,7 @@ impl Tuple {
         checksum6(self.protocol, padded(self.from.ip()), padded(self.to.ip()), transport)
     }
 
-    /// Reads a whole TCP or UDP packet, and checks its checksums.
+    /// Reads a whole packet as [`Self::packet`] builds it, and checks its checksums.
     pub(crate) fn of(ip: &[u8]) -> Option<Self> {
         let (from, to, protocol, t) = if ip[0] >> 4 == 4 {
             assert_eq!(checksum(&ip[..20]), 0, "{ip:x?}");
@@ -151,12 +161,12 @@ impl Tuple {
             (at(8), at(24), ip[6], &ip[40..])
         };
         let end = |ip, at: usize| SocketAddr::new(ip, u16::from_be_bytes([t[at], t[at + 1]]));
-        let this = [TCP, UDP].contains(&protocol).then(|| Self {
+        let this = [TCP, UDP, ESP, GRE].contains(&protocol).then(|| Self {
             protocol,
             from: end(from, 0),
             to: end(to, 2),
         })?;
-        assert_eq!(this.checksum(t), 0, "{this:?}");
+        assert!(!this.has_ports() || this.checksum(t) == 0, "{this:?}");
         Some(this)
     }
 }
@@ -246,12 +256,17 @@ pub(crate) async fn open(lab: &Lab) {
     program(lab).await;
 }
 
-async fn program(lab: &Lab) {
-    let mut group: GroupConfig = group6();
+/// Returns the group, which has a pool behind CGNAT and a public one.
+pub(crate) fn group() -> GroupConfig {
+    let mut group = group6();
     let public = PoolRoute { network: Ipv4Addr::new(198, 18, 0, 0), ..group.pools[0].clone() };
     group.pools[0].nat = Some(private());
     group.pools.push(public);
-    lab.dp().put_group(&group).await.unwrap();
+    group
+}
+
+async fn program(lab: &Lab) {
+    lab.dp().put_group(&group()).await.unwrap();
     for host in [PRIVATE, NEIGHBOUR, PUBLIC_HOST] {
         lab.put(host.entry()).await;
     }
