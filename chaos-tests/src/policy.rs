@@ -211,7 +211,7 @@ impl Run {
     /// Allows all known hosts and waits for their traffic before applying the policy, so that the policy hits
     /// established flows.
     async fn set_up(&mut self) -> Result<()> {
-        let known = [ALICE, BOB, CAROL, ERIN, FRANK, GINA, HENRY, IVAN, KATE];
+        let known = [ALICE, BOB, CAROL, ERIN, FRANK, GINA, HENRY, KATE];
         for i in known {
             self.allow(i, true).await?;
         }

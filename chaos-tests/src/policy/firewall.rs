@@ -14,8 +14,8 @@ use serde_json::json;
 pub(super) const OUTSIDE: &str = "203.0.113.77";
 
 impl Run {
-    /// Adds the rules. Those that target existing flows go into the first commit: it enables conntrack, and established
-    /// flows pass from then on.
+    /// Adds the rules. The one against pings goes into the first commit: it enables conntrack, and established pings pass
+    /// from then on.
     pub(super) async fn add_rules(&self) -> Result<()> {
         let (ivan, kate) = (self.host(IVAN).address, self.host(KATE).address);
         let value = json!({
@@ -37,7 +37,8 @@ impl Run {
             ..NatRequest::default()
         };
         self.cluster.request(async |c| c.create_nat_rule(&nat).await).await?;
-        // Allow Leo only after his NAT rule exists.
+        // Open flows would continue, so Ivan and Leo are allowed only now.
+        self.allow(IVAN, true).await?;
         self.allow(LEO, true).await
     }
 

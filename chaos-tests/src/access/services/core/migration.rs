@@ -11,6 +11,8 @@ use model::MacAddr;
 use serde_json::json;
 use std::net::{Ipv4Addr, UdpSocket};
 
+/// The start of the subscriber's own address.
+const OWN: &str = "100.66.0.";
 const OLD: &str = "203.0.113.100";
 const NEW: &str = "203.0.113.101";
 /// More flows than the API lists.
@@ -43,22 +45,21 @@ impl Site {
     }
 
     pub(super) async fn migrates_flows(&self) -> Result<String> {
-        let rule = json!({ "nat_type": "snat", "src_addr": "100.66.0.0/24", "redirect_addr": OLD });
-        self.set("firewall.nat.out", rule).await?;
         let uplinks = json!({
             "gateways": { "core": { "next_hop": "10.254.0.254" } }, "policies": { "all": { "target_id": "core" } },
         });
         self.set("uplinks", uplinks).await?;
         let client = self.connect_without_cgnat().await?;
         let flow = open_flow(&client.ns)?;
-        comes_from(&flow, OLD).await?;
-        self.set("firewall.nat.out.redirect_addr", json!(NEW)).await?;
-        until("a new flow has the new address", TIMEOUT, || {
-            ensure!(exchange(&open_flow(&client.ns)?)?.contains(NEW), "it has the old one");
+        comes_from(&flow, OWN).await?;
+        let rule = json!({ "nat_type": "snat", "src_addr": "100.66.0.0/24", "redirect_addr": OLD });
+        self.set("firewall.nat.out", rule).await?;
+        until("a new flow has the rule's address", TIMEOUT, || {
+            ensure!(exchange(&open_flow(&client.ns)?)?.contains(OLD), "it has its own");
             Ok(())
         })
         .await?;
-        comes_from(&flow, OLD).await?;
+        comes_from(&flow, OWN).await?;
 
         let many = within(&client.ns, || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
         let migrated = eventually("all flows are migrated", TIMEOUT, || async {
@@ -68,6 +69,9 @@ impl Site {
             Ok(count)
         });
         let count = migrated.await?;
+        comes_from(&flow, OLD).await?;
+        // A changed rule ends its flows without a migration.
+        self.set("firewall.nat.out.redirect_addr", json!(NEW)).await?;
         comes_from(&flow, NEW).await?;
         Ok(format!("{count} flows"))
     }
