@@ -4,9 +4,10 @@ use crate::error::DataplaneError;
 use crate::sys::rtnl::STATIC_ROUTE_PROTOCOL;
 use crate::sys::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
 use ipnet::IpNet;
+use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -289,6 +290,15 @@ pub fn addresses() -> Vec<(String, IpNet)> {
         Some((entry.interface_name, network))
     })
     .collect()
+}
+
+/// Returns the names of the interfaces that are up and have carrier.
+#[must_use]
+pub fn interfaces_with_carrier() -> BTreeSet<String> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    all.filter(|entry| entry.flags.contains(InterfaceFlags::IFF_RUNNING))
+        .map(|entry| entry.interface_name)
+        .collect()
 }
 
 /// Returns the prefix length of a destination as `ip` prints it.

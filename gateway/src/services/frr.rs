@@ -3,6 +3,7 @@
 //! Each daemon has its own file and socket directory.
 
 mod bgp;
+mod link_loss;
 mod neighbors;
 mod ospf;
 mod policy;
@@ -10,6 +11,7 @@ mod policy;
 mod tests;
 mod vty;
 
+pub(super) use link_loss::LinkLoss;
 pub(super) use neighbors::watch;
 pub(super) use vty::configure;
 

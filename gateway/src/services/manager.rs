@@ -3,6 +3,7 @@
 use super::backoff::Backoff;
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::files;
+use super::frr::{LinkLoss, OSPF};
 use super::has_same_settings;
 use super::log::Log;
 use super::runner::Runner;
@@ -10,6 +11,7 @@ use super::site::Site;
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::{Running, replaced, running, version};
+use dataplane::LinkEvents;
 use model::Tick;
 use raft_store::State;
 use std::sync::Arc;
@@ -50,6 +52,8 @@ pub(super) struct ServiceManager {
     /// The plan that the daemon is running with.
     plan: Option<Arc<Plan>>,
     cached: Option<CachedPlan>,
+    /// Only the manager of ospfd updates it.
+    link_loss: LinkLoss,
     backoff: Backoff,
     /// Earliest time of the next start.
     not_before: Tick,
@@ -77,6 +81,7 @@ impl ServiceManager {
             log,
             plan: None,
             cached: None,
+            link_loss: LinkLoss::default(),
             backoff: Backoff::default(),
             not_before: Tick::ZERO,
             force_restart: false,
@@ -89,13 +94,18 @@ impl ServiceManager {
     /// Runs until the store stops. Daemons under systemd outlive this process and keep serving.
     pub(super) async fn run(mut self, context: NodeContext) {
         let (store, mut lease) = (&context.store, context.lease.status());
-        let has_metrics = self.daemon.is_routing() && context.config.core().is_routed();
+        let core = context.config.core();
+        let has_metrics = self.daemon.is_routing() && core.is_routed();
+        let mut links = None;
         loop {
             let state = store.state();
             let current = version(&state);
             let desired_plan = self.desired_plan(&state, &context);
             drop(state);
             let enabled = desired_plan.is_some();
+            let follows_links = has_metrics && enabled && self.daemon.name == OSPF.name;
+            // Events would pile up in a socket that nobody reads.
+            links = follows_links.then(|| links.or_else(|| LinkEvents::open().ok())).flatten();
             let result = match desired_plan {
                 Some(plan) => self.ensure_running(plan, &context).await,
                 None => self.ensure_stopped().await,
@@ -116,6 +126,7 @@ impl ServiceManager {
                     self.not_before = Tick::ZERO;
                 }
                 Ok(()) = lease.changed(), if has_metrics && enabled => {}
+                () = self.link_loss.changed(core, &mut links), if follows_links => {}
                 () = self.runner.ended() => {}
                 () = self.restart_requested.notified() => (self.force_restart, self.not_before) = (true, Tick::ZERO),
                 () = clock::until(Some(next)) => {}
@@ -129,7 +140,9 @@ impl ServiceManager {
         let site = if !self.daemon.is_routing() {
             Site::with_data(state, context, &config.config)
         } else if config.config.has_routing() {
-            Site::for_routing(state, context)
+            let mut site = Site::for_routing(state, context);
+            self.link_loss.adjust(&mut site.announced);
+            site
         } else {
             return None;
         };

@@ -7,6 +7,12 @@ use crate::services::site::Site;
 use api::types::Configuration;
 use api::types::config::IpFamily;
 
+/// How long ospfd waits before it announces a new metric. After the loss of a link, the router at its other end must
+/// have calculated its shortest paths by then.
+const METRIC_DELAY_MS: u16 = 50;
+/// A router discards an LSA that follows another within a second, and gets it again after this time. The default is 5.
+const RETRANSMIT_S: u16 = 2;
+
 /// Returns FRR's name of the protocol.
 fn protocol(family: IpFamily) -> &'static str {
     match family {
@@ -25,6 +31,8 @@ fn interface(config: &Configuration, family: IpFamily) -> Vec<String> {
         format!("dead-interval {}", ospf.dead_s),
         if ospf.point_to_point { "network point-to-point" } else { "priority 0" }.to_owned(),
     ];
+    settings
+        .extend((family == IpFamily::Ipv4).then(|| format!("retransmit-interval {RETRANSMIT_S}")));
     if config.bfd.enabled {
         settings.extend(["bfd".to_owned(), format!("bfd profile {BFD_PROFILE}")]);
     }
@@ -51,8 +59,9 @@ pub(super) fn plan(
         ["kernel", "connected"]
             .map(|kind| format!(" redistribute {kind} route-map {}", announce(family))),
     );
-    // By default a new metric is announced after 5 s. ospf6d has no such setting.
-    lines.extend((family == IpFamily::Ipv4).then(|| " timers throttle lsa all 1500".to_owned()));
+    // ospf6d has no such setting, and takes 5 s.
+    let delay = format!(" timers throttle lsa all {METRIC_DELAY_MS}");
+    lines.extend((family == IpFamily::Ipv4).then_some(delay));
     lines.push("exit".to_owned());
     for name in &site.routed_core {
         lines.push(format!("interface {name}"));

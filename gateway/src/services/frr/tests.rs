@@ -1,8 +1,8 @@
 //! Tests of the generated configuration and of the parsers for FRR's output.
 
 use super::*;
-use crate::announced::{Announced, AnnouncedGroup};
-use model::GroupId;
+use crate::announced::{Announced, AnnouncedGroup, STANDBY_METRIC};
+use model::{GroupId, Tick};
 use serde_json::json;
 
 fn site(is_routed: bool, metric: u32) -> Site {
@@ -78,6 +78,31 @@ fn a_failover_changes_only_the_metrics_and_only_on_a_routed_core() {
         );
     }
     assert_eq!(planned(&BGP, &site(false, 9)), planned(&BGP, &site(false, 7)));
+}
+
+#[test]
+fn the_loss_of_a_core_link_lowers_an_active_nodes_metric_for_two_seconds() {
+    let rows: &[(u64, &[&str], u32)] = &[
+        // at_ms, interfaces with carrier, metric
+        (0, &["a"], 7),
+        (1_000, &["a", "b", "c"], 7),
+        (2_000, &["a", "c"], 6),
+        (3_000, &["a", "b"], 6),
+        (3_999, &["a", "b"], 6),
+        (4_000, &["a", "b"], 7),
+        // One link fails as another returns.
+        (9_000, &["a", "c"], 6),
+    ];
+    let mut loss = LinkLoss::default();
+    for &(at_ms, up, want) in rows {
+        loss.update(up.iter().map(|name| (*name).to_owned()).collect(), Tick::from_ms(at_ms));
+        let metrics = [7, STANDBY_METRIC].map(|metric| {
+            let mut announced = site(true, metric).announced;
+            loss.adjust(&mut announced);
+            announced.groups[0].metric
+        });
+        assert_eq!(metrics, [want, STANDBY_METRIC], "at {at_ms} ms");
+    }
 }
 
 #[test]
