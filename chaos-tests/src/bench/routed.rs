@@ -1,5 +1,5 @@
 //! A routed core: two routers, BIRD and FRR, with point-to-point links to each data node. Measures the outage of each
-//! fault with BGP and with OSPF, and compares it with a shared segment.
+//! fault with BGP, with OSPF, and with OSPF and two FRR routers, and compares it with a shared segment.
 
 mod bad_neighbor;
 mod faults;
@@ -62,7 +62,7 @@ pub struct RoutedArgs {
     /// Check function only: one run, slow timers, and no comparison with a shared segment.
     #[arg(long)]
     pub quick: bool,
-    /// Use only this protocol.
+    /// Use only this protocol, without a comparison with a shared segment.
     #[arg(long)]
     only: Option<Protocol>,
     /// Number of further routes that BIRD announces over BGP. With any, OSPF is left out.
@@ -77,15 +77,19 @@ pub struct RoutedArgs {
 enum Protocol {
     Bgp,
     Ospf,
+    /// OSPF with FRR on both routers.
+    OspfFrr,
 }
 
 impl Protocol {
-    /// Returns its section of the configuration.
+    /// Returns its name in the report.
     fn name(self) -> &'static str {
-        match self {
-            Self::Bgp => "bgp",
-            Self::Ospf => "ospf",
-        }
+        if self == Self::OspfFrr { "ospf_frr" } else { self.section() }
+    }
+
+    /// Returns its section of the configuration.
+    fn section(self) -> &'static str {
+        if self == Self::Bgp { "bgp" } else { "ospf" }
     }
 
     fn settings(self) -> Value {
@@ -94,7 +98,7 @@ impl Protocol {
             Self::Bgp => {
                 json!({ "enabled": true, "asn": 65001, "neighbors": routers::bgp_neighbors(), "networks": networks })
             }
-            Self::Ospf => {
+            Self::Ospf | Self::OspfFrr => {
                 json!({ "enabled": true, "families": ["ipv4", "ipv6"], "hello_s": 1, "dead_s": 4, "networks": networks })
             }
         }
@@ -206,14 +210,16 @@ async fn scenario(
     checks: &mut Checks,
     result: &mut Map<String, Value>,
 ) -> Result<()> {
-    if !args.quick {
+    if !args.quick && args.only.is_none() {
         result.insert("shared_gap_ms".into(), json!(on_shared_segment(args).await?));
     }
     let mut site = Site::start(args).await?;
     let hosts = Hosts::plug_in(&site.lab).await?;
     let mut worst = Gaps::new();
     let only = if args.routes > 0 { Some(Protocol::Bgp) } else { args.only };
-    for protocol in only.map_or(vec![Protocol::Bgp, Protocol::Ospf], |only| vec![only]) {
+    let mut all = vec![Protocol::Bgp, Protocol::Ospf];
+    all.extend((!args.quick).then_some(Protocol::OspfFrr));
+    for protocol in only.map_or(all, |only| vec![only]) {
         site.enable(protocol).await?;
         checks.note(
             protocol.name(),
@@ -225,38 +231,16 @@ async fn scenario(
             "two groups on different nodes reach each other",
             site.two_groups(&hosts).await,
         );
-        let connections = Connections::open(&hosts, CONNECTIONS).await?;
-        let mut gaps = Gaps::new();
-        for fault in RoutedFault::ALL {
-            let (mut runs, lost_before) = (Vec::new(), site.lost);
-            for _ in 0..if args.quick { 1 } else { args.runs } {
-                let mut longest = 0.0_f64;
-                // The routers converge at different speeds. A quick run uses one for each protocol.
-                let routers = (0..ROUTERS).filter(|router| {
-                    *router == protocol as usize || (fault.hits_a_router() && !args.quick)
-                });
-                for router in routers {
-                    let measured = site.measure(fault, router, &connections).await;
-                    let what = || format!("{}, fault {}", protocol.name(), fault.name());
-                    longest = longest.max(measured.with_context(what)?);
-                }
-                runs.push(longest);
-            }
-            let lost = site.lost - lost_before;
-            let found = (lost == 0)
-                .then(|| format!("{runs:?} ms"))
-                .with_context(|| format!("{lost} were lost"));
-            checks.note(
-                protocol.name(),
-                &format!("sessions and connections survive: {}", fault.name()),
-                found,
-            );
-            gaps.insert(fault.name(), median(runs));
-        }
+        let (gaps, gaps6) = site.measure_all(&hosts, checks).await?;
+        result.insert(format!("{}_ipv6_gap_ms", protocol.name()), json!(gaps6));
         for (fault, gap) in &gaps {
             worst.entry(fault).and_modify(|worst| *worst = worst.max(*gap)).or_insert(*gap);
         }
         result.insert(format!("{}_gap_ms", protocol.name()), json!(gaps));
+        if protocol != Protocol::Bgp {
+            let found = site.announces_link_loss().await;
+            checks.note(protocol.name(), "the loss of a link changes the metric briefly", found);
+        }
         if args.routes == 0 {
             site.check_bad_neighbors(checks).await;
         }
@@ -311,10 +295,15 @@ impl Site {
 
     /// Makes the nodes run only this protocol, and connects the subscribers.
     async fn enable(&mut self, protocol: Protocol) -> Result<()> {
-        self.protocol = protocol;
-        let bfd = json!({ "enabled": true, "interval_ms": bfd_interval_ms(self.args) });
-        self.commit(&[("bgp", json!({})), (protocol.name(), protocol.settings()), ("bfd", bfd)])
-            .await?;
+        let is_committed = std::mem::replace(&mut self.protocol, protocol) == Protocol::Ospf;
+        if protocol == Protocol::OspfFrr {
+            self.routers.replace_bird(bfd_interval_ms(self.args)).await?;
+        }
+        if !is_committed {
+            let bfd = json!({ "enabled": true, "interval_ms": bfd_interval_ms(self.args) });
+            let settings = (protocol.section(), protocol.settings());
+            self.commit(&[("bgp", json!({})), settings, ("bfd", bfd)]).await?;
+        }
         self.all_neighbors_up().await?;
         self.routers.send_to(&GROUP_NETWORKS, &self.lab.cluster).await?;
         self.lab.connect_subscribers(PPPOE, DHCP, self.args.json).await
@@ -346,6 +335,40 @@ impl Site {
             self.routers.are_used()
         })
         .await
+    }
+
+    /// Injects every fault. Returns the outages of IPv4 and of IPv6.
+    async fn measure_all(&mut self, hosts: &Hosts, checks: &mut Checks) -> Result<(Gaps, Gaps)> {
+        let (protocol, args) = (self.protocol, self.args);
+        let connections = Connections::open(hosts, CONNECTIONS).await?;
+        let (mut gaps, mut gaps6) = (Gaps::new(), Gaps::new());
+        for fault in RoutedFault::ALL {
+            let (mut runs, mut runs6, lost_before) = (Vec::new(), Vec::new(), self.lost);
+            for _ in 0..if args.quick { 1 } else { args.runs } {
+                let (mut longest, mut longest6) = (0.0_f64, 0.0_f64);
+                // The routers converge at different speeds. A quick run uses one for each protocol.
+                let usual = usize::from(protocol != Protocol::Bgp);
+                let routers = (0..ROUTERS)
+                    .filter(|router| *router == usual || (fault.hits_a_router() && !args.quick));
+                for router in routers {
+                    let measured = self.measure(fault, router, &connections).await;
+                    let what = || format!("{}, fault {}", protocol.name(), fault.name());
+                    let [ipv4, ipv6] = measured.with_context(what)?;
+                    (longest, longest6) = (longest.max(ipv4), longest6.max(ipv6));
+                }
+                runs.push(longest);
+                runs6.push(longest6);
+            }
+            let lost = self.lost - lost_before;
+            let found = (lost == 0)
+                .then(|| format!("{runs:?} ms, IPv6 {runs6:?} ms"))
+                .with_context(|| format!("{lost} were lost"));
+            let what = format!("sessions and connections survive: {}", fault.name());
+            checks.note(protocol.name(), &what, found);
+            gaps.insert(fault.name(), median(runs));
+            gaps6.insert(fault.name(), median(runs6));
+        }
+        Ok((gaps, gaps6))
     }
 
     /// Waits until routing has converged and all subscribers carry traffic, with IPv6 too.

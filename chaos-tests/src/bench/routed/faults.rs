@@ -1,7 +1,7 @@
 //! The faults of a routed core, and their measurement.
 
 use super::routers::{ROUTERS, link};
-use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Site, TIMEOUT};
+use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Protocol, Site, TIMEOUT};
 use crate::access::checks::until;
 use crate::bench::connections::Connections;
 use crate::lab::cluster::{DATA_NODES, NodeName, eventually};
@@ -9,8 +9,12 @@ use crate::lab::netns::{ip_batch, run};
 use crate::lab::probe::Percentiles;
 use crate::lab::topology::node_ns;
 use anyhow::{Context as _, Result, ensure};
+use dataplane::boottime_now;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+/// The OSPF metric of a standby. The active node's is lower by the epoch.
+const STANDBY_METRIC: u64 = 16_777_214;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoutedFault {
@@ -98,14 +102,17 @@ impl Site {
     }
 
     /// Injects a fault and heals it. Returns the longest outage of any session until routing had converged, in
-    /// milliseconds.
+    /// milliseconds, for IPv4 and for IPv6.
     pub(super) async fn measure(
         &mut self,
         fault: RoutedFault,
         router: usize,
         connections: &Connections,
-    ) -> Result<f64> {
+    ) -> Result<[f64; 2]> {
         self.settled().await?;
+        if self.protocol != Protocol::Bgp && !self.args.quick {
+            self.routers.quiet().await?;
+        }
         let node = self.lab.cluster.owner().await?;
         let ports = fault.ports(node, router);
         let mark = self.lab.subscribers.mark();
@@ -129,6 +136,7 @@ impl Site {
         }
         self.flowing().await?;
         let (up, down) = self.lab.subscribers.gaps(&mark);
+        let ipv6 = self.ipv6_gap_ms();
         let survival = connections.judge().await.survival().context("no connections")?;
         if fault == RoutedFault::Power {
             signal_frr(node, Signal::SIGCONT)?;
@@ -146,6 +154,31 @@ impl Site {
         }
         let kept = self.lab.subscribers.kept(&mark);
         self.lost += kept.sessions - kept.kept + survival.before - survival.after;
-        Ok(Percentiles::of_gaps(&[&up, &down]).max)
+        Ok([Percentiles::of_gaps(&[&up, &down]).max, ipv6])
+    }
+
+    /// Returns the longest time between two IPv6 probes since the mark. They are sent only every 100 ms.
+    fn ipv6_gap_ms(&self) -> f64 {
+        let (now, seen) = (boottime_now(), &self.lab.subscribers.shared().seen);
+        let tracks = seen.iter().flat_map(|seen| seen.ipv6.up.iter().chain(&seen.ipv6.down));
+        Percentiles::of(&mut Vec::from_iter(tracks.map(|track| track.silence(now)))).max
+    }
+
+    /// Checks that the active node's OSPF metric falls when it loses a link, and returns while the link stays down.
+    pub(super) async fn announces_link_loss(&self) -> Result<String> {
+        self.settled().await?;
+        let group = self.lab.cluster.status().await?.groups.remove(0);
+        let ports = RoutedFault::Link.ports(self.lab.cluster.owner().await?, 0);
+        let usual = STANDBY_METRIC - group.epoch.0;
+        let has = |want: u64| {
+            let metric = self.routers.ospf_metric(GROUP_NETWORKS[0])?;
+            ensure!(metric == Some(want), "it is {metric:?}, not {want}");
+            Ok(())
+        };
+        self.routers.quiet().await?;
+        set_ports(&ports, "down")?;
+        until("the metric falls", TIMEOUT, || has(usual - 1)).await?;
+        until("the metric returns", TIMEOUT, || has(usual)).await?;
+        set_ports(&ports, "up").map(|()| String::new())
     }
 }

@@ -1,25 +1,30 @@
 //! The core routers: `r1` runs BIRD and `r2` FRR. Both speak BGP and OSPF, with each other too, and announce a default
-//! route. The servers behind them use both.
+//! route. The servers behind them use both. A second FRR can take the place of BIRD, for OSPF only.
 //!
 //! Links have a /31 and link-local addresses only.
 
 use super::TIMEOUT;
-use crate::lab::cluster::{Cluster, DATA_NODES, eventually};
+use crate::lab::cluster::{Cluster, DATA_NODES, eventually, pause};
 use crate::lab::frr::Frr;
 use crate::lab::netns::{ip_batch, run};
 use crate::lab::topology::{TARGET, TARGET6, Topology, WORK_DIR, loopback, node_name, node_ns};
 use anyhow::{Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::time::Duration;
 
 pub(super) const ROUTERS: usize = 2;
 const SERVERS: &str = "tdm-core";
 /// The first of the further routes; they are /24s, up to 26.66.63.0.
 const FIRST_ROUTE: Ipv4Addr = Ipv4Addr::new(11, 0, 0, 0);
 const SAMPLED_ROUTES: usize = 200;
+/// Longer than the retransmit interval of 5 s, and than the longest hold time between route calculations.
+const QUIET_S: u64 = 8;
 
 /// Returns a router's namespace.
 pub(super) fn router_ns(router: usize) -> String {
@@ -182,11 +187,10 @@ fn bird_config(bfd_ms: u32, routes: u32) -> Result<String> {
 
 /// FRR also announces the blackhole routes in its kernel, which lets the lab make it misbehave.
 fn frr_config(bfd_ms: u32) -> Result<String> {
-    let mut text = format!(
-        "no zebra nexthop kernel enable\nbfd\n profile lab\n  transmit-interval {bfd_ms}\n  receive-interval {bfd_ms}\n exit\nexit\n\
-         ip prefix-list NETWORKS permit 0.0.0.0/0 le 31\nroute-map NETWORKS permit 1\n match ip address prefix-list NETWORKS\nexit\n\
-         router bgp 65000\n bgp router-id 10.254.254.2\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n"
-    );
+    let mut text = frr_ospf_config(1, bfd_ms)?
+        + "ip prefix-list NETWORKS permit 0.0.0.0/0 le 31\nroute-map NETWORKS permit 1\n match ip address prefix-list NETWORKS\nexit\n\
+           router ospf\n redistribute kernel route-map NETWORKS\nexit\n\
+           router bgp 65000\n bgp router-id 10.254.254.2\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n";
     let nodes = (0..DATA_NODES)
         .map(|node| (node_name(node), addresses(node, 1)[1].clone(), node_name(node), 65001));
     let links: Vec<_> =
@@ -206,13 +210,23 @@ fn frr_config(bfd_ms: u32) -> Result<String> {
             )?;
         }
     }
-    text += " address-family ipv4 unicast\n  redistribute kernel route-map NETWORKS\n exit-address-family\nexit\n";
+    Ok(
+        text + " address-family ipv4 unicast\n  redistribute kernel route-map NETWORKS\n exit-address-family\nexit\n"
+    )
+}
+
+/// Returns the configuration of zebra, BFD and OSPF. The timers for LSAs and route calculation are FRR's defaults.
+fn frr_ospf_config(router: usize, bfd_ms: u32) -> Result<String> {
+    let mut text = format!(
+        "no zebra nexthop kernel enable\nbfd\n profile lab\n  transmit-interval {bfd_ms}\n  receive-interval {bfd_ms}\n exit\nexit\n"
+    );
     for (ip, ospf) in [("ip", "ospf"), ("ipv6", "ospf6")] {
         writeln!(
             text,
-            "router {ospf}\n {ospf} router-id 10.254.254.2\n default-information originate always metric 1\nexit"
+            "router {ospf}\n {ospf} router-id 10.254.254.{}\n default-information originate always metric 1\nexit",
+            router + 1
         )?;
-        for (interface, ..) in &links {
+        for interface in (0..DATA_NODES).map(node_name).chain(["core".into()]) {
             writeln!(text, "interface {interface}")?;
             for setting in [
                 "area 0.0.0.0",
@@ -228,12 +242,21 @@ fn frr_config(bfd_ms: u32) -> Result<String> {
             text += "exit\n";
         }
     }
-    Ok(text + "router ospf\n redistribute kernel route-map NETWORKS\nexit\n")
+    Ok(text)
+}
+
+/// Returns the numbers under `key`, at any depth.
+fn numbers(value: &Value, key: &str) -> Vec<u64> {
+    let members = value.as_object().into_iter().flat_map(Map::values);
+    let below = members.chain(value.as_array().into_iter().flatten());
+    value[key].as_u64().into_iter().chain(below.flat_map(|inner| numbers(inner, key))).collect()
 }
 
 /// The running routers, killed on drop.
 pub(super) struct Routers {
     bird: Child,
+    /// The FRR that has replaced BIRD.
+    second_frr: Option<Frr>,
     pub(super) frr: Frr,
 }
 
@@ -285,8 +308,45 @@ impl Routers {
             .arg(socket);
         Ok(Self {
             bird: command.stderr(std::fs::File::create(dir.join("bird.out"))?).spawn()?,
+            second_frr: None,
             frr,
         })
+    }
+
+    /// Stops BIRD, and runs OSPF on its router with FRR.
+    pub(super) async fn replace_bird(&mut self, bfd_ms: u32) -> Result<()> {
+        // Only SIGTERM makes it remove its routes.
+        kill(Pid::from_raw(self.bird.id().try_into()?), Signal::SIGTERM)?;
+        self.bird.wait()?;
+        let (dir, config) = (Path::new(WORK_DIR).join("frr-second"), frr_ospf_config(0, bfd_ms)?);
+        let daemons = ["zebra", "bfdd", "ospfd", "ospf6d"];
+        self.second_frr = Some(Frr::start_with(&daemons, &router_ns(0), &dir, &config).await?);
+        Ok(())
+    }
+
+    fn ospf_numbers(&self, command: &str, daemon: &str, key: &str) -> Result<Vec<u64>> {
+        Ok(numbers(&serde_json::from_str(&self.frr.show(command, daemon)?)?, key))
+    }
+
+    /// Waits until no LSA is recent. After a change, timers that still run make the next one faster or slower.
+    pub(super) async fn quiet(&self) -> Result<()> {
+        eventually("OSPF is quiet", TIMEOUT, || async {
+            let mut ages = self.ospf_numbers("show ip ospf database json", "ospfd", "lsaAge")?;
+            ages.extend(self.ospf_numbers("show ipv6 ospf6 database json", "ospf6d", "age")?);
+            let newest_s = ages.into_iter().min().unwrap_or_default();
+            // It cannot be old enough any sooner, and vtysh is too costly to poll.
+            pause(Duration::from_secs(QUIET_S.saturating_sub(newest_s))).await;
+            ensure!(newest_s >= QUIET_S, "an LSA is {newest_s} s old");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the best metric that FRR has from OSPFv2 for a network.
+    pub(super) fn ospf_metric(&self, network: &str) -> Result<Option<u64>> {
+        let address = network.split('/').next().unwrap_or_default();
+        let command = format!("show ip ospf database external {address} json");
+        Ok(self.ospf_numbers(&command, "ospfd", "metric")?.into_iter().min())
     }
 
     /// Checks that each node's default routes lead to both routers, that both reach its loopback address directly, and that
