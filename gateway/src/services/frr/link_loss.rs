@@ -5,8 +5,8 @@
 
 use crate::announced::{Announced, STANDBY_METRIC};
 use crate::clock;
-use crate::routing::interfaces::link_changed;
 use dataplane::{Core, LinkEvents, host};
+use futures::future::OptionFuture;
 use model::Tick;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,8 +56,9 @@ impl LinkLoss {
             if self.until != before {
                 return;
             }
+            let event = OptionFuture::from(events.as_mut().map(LinkEvents::next));
             tokio::select! {
-                () = link_changed(events) => {}
+                Some(is_open) = event => if !is_open { *events = None },
                 () = clock::until(self.until) => {}
             }
         }
