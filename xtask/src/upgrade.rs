@@ -8,8 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The commit of the latest release, 0.2.0.
-const LATEST_RELEASE: &str = "6b46af5";
+/// The commit of the latest release, 0.3.0.
+const LATEST_RELEASE: &str = "820656aa";
 
 /// Flags of `upgrade`.
 #[derive(clap::Args)]

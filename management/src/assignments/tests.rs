@@ -239,3 +239,26 @@ fn a_holder_is_found_in_a_day_of_50000_subscribers() {
     );
     println!("{{\"search_ms\":{ms},\"day_bytes\":{bytes}}}");
 }
+
+#[test]
+fn the_files_of_release_0_3_give_their_holders() {
+    const CONNECTED_S: u64 = 1_798_525_447;
+    const RELEASED_S: u64 = 1_798_590_277;
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/assignments");
+    let rows = [
+        // The compressed file of the first day.
+        ("198.51.100.2", Some(25_600), CONNECTED_S + 5, Some("user0@dev")),
+        ("192.0.2.70", None, CONNECTED_S + 5, Some("user0@dev")),
+        ("100.65.0.3", None, CONNECTED_S + 5, Some("02:00:00:00:00:03")),
+        ("198.51.100.2", Some(60_000), RELEASED_S - 1, Some("user2@dev")),
+        ("2001:db8:12f:827::1", None, RELEASED_S - 1, Some("user2@dev")),
+        ("198.51.100.2", Some(60_000), RELEASED_S + 1, None),
+    ];
+    for (address, port, at, want) in rows {
+        let query = Assignments { address: address.parse().unwrap(), port, at: Some(at) };
+        let found = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
+        let holders = found.holders.iter().map(|holder| (&*holder.username, holder.from));
+        let want = Vec::from_iter(want.map(|name| (name, CONNECTED_S)));
+        assert_eq!(Vec::from_iter(holders), want, "{address} at {at}");
+    }
+}

@@ -1,8 +1,8 @@
 //! Opens stores written by earlier releases; see `tests/stored/README.md`.
 
 use crate::support::{Cluster, has, put};
-use model::{Collection, DownReason, Epoch, GroupId, NodeId, Rate, SessionKind};
-use raft_store::{DayUsage, OpenError, Reply, RequestId, State};
+use model::{ClusterId, Collection, DownReason, Epoch, GroupId, NodeId, Rate, SessionKind};
+use raft_store::{ClusterCa, DayUsage, OpenError, Reply, RequestId, State};
 use sha2::{Digest as _, Sha256};
 use std::fs::Permissions;
 use std::net::Ipv4Addr;
@@ -26,9 +26,12 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// Returns a stopped single-node cluster whose store is a copy of the named fixture.
-fn cluster_from(name: &str) -> Cluster {
-    let cluster = Cluster::planned(1);
-    let (dir, key) = (cluster.data_dir(NodeId(1)), cluster.key_file(NodeId(1)));
+fn cluster_from(name: &str, id: &str, node: NodeId) -> Cluster {
+    let mut cluster = Cluster::planned(0);
+    cluster.id = ClusterId(id.to_owned());
+    cluster.ca = ClusterCa::generate(&cluster.id).unwrap();
+    cluster.add_address(node);
+    let (dir, key) = (cluster.data_dir(node), cluster.key_file(node));
     copy(&fixture(name), &dir);
     std::fs::rename(dir.join("storage.key"), &key).unwrap();
     std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
@@ -95,20 +98,31 @@ fn assert_records(state: &State) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_of_release_0_2_opens_with_all_its_data_and_accepts_writes() {
-    let node = NodeId(1);
-    let mut cluster = cluster_from("segments");
-    let written = std::fs::read_to_string(fixture("segments.sha256")).unwrap();
+/// Checks the sessions, customers and plan of the `daemon` fixture.
+fn assert_daemon(state: &State) {
+    assert_eq!(state.level(), 9);
+    let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
+    assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
+    let first = state.session_by_nat(Ipv4Addr::new(198, 51, 100, 2), 25_600).unwrap();
+    assert_eq!(first.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
+    assert_eq!(Vec::from_iter(first.routes().map(|net| net.to_string())), ["192.0.2.64/28"]);
+    assert_eq!(state.session_by_ipv6("2001:db8:17c:aca9::1".parse().unwrap()), Some(first));
+    assert_eq!(state.past_sessions_of("user2@dev").count(), 1);
+    assert_eq!(state.subscriber("carol").unwrap().password.expose(), "pw");
+}
+
+/// Checks that a fixture opens with the state that its writer had, and keeps it across a write and a restart.
+async fn assert_opens(name: &str, id: &str, node: NodeId, assert_contents: fn(&State)) {
+    let mut cluster = cluster_from(name, id, node);
+    let written = std::fs::read_to_string(fixture(&format!("{name}.sha256"))).unwrap();
     for is_restart in [false, true] {
         cluster.start(node).await;
         cluster.leader().await;
-        let store = cluster.store(1);
+        let store = cluster.store(node.0);
         store.read_index().await.unwrap();
         let state = store.state();
         assert_eq!(state.check_invariants(), Ok(()));
-        assert_sessions(&state);
-        assert_records(&state);
+        assert_contents(&state);
         assert_eq!(has(store, "new"), is_restart);
         if !is_restart {
             assert_eq!(
@@ -123,9 +137,23 @@ async fn a_store_of_release_0_2_opens_with_all_its_data_and_accepts_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_of_release_0_2_opens_with_all_its_data_and_accepts_writes() {
+    assert_opens("segments", "lab", NodeId(1), |state| {
+        assert_sessions(state);
+        assert_records(state);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_of_release_0_3_opens_with_all_its_data_and_accepts_writes() {
+    assert_opens("daemon", "dev-22355830", NodeId(1_048_592), assert_daemon).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sled_store_is_migrated_and_accepts_writes() {
     let node = NodeId(1);
-    let mut cluster = cluster_from("sled");
+    let mut cluster = cluster_from("sled", "lab", node);
     let dir = cluster.data_dir(node);
     let mut names: Vec<_> = (0..12).map(|n| format!("before-{n}")).collect();
     names.extend((0..8).map(|n| format!("after-{n}")));
