@@ -1,6 +1,6 @@
 //! `bngctl version`, shell completions and man pages.
 
-use crate::args::Cli;
+use crate::args::{Cli, VERSION};
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
@@ -9,9 +9,8 @@ use clap_complete::Shell;
 use std::path::Path;
 
 pub(crate) async fn version(global: &Global) -> Result<(), CliError> {
-    let own = concat!("bngctl ", env!("CARGO_PKG_VERSION"));
     if !global.json {
-        output::line(own)?;
+        output::line(format!("bngctl {VERSION}"))?;
     }
     let answer = global.client()?.version().await?;
     output::answer(global.json, &answer, |v| {

@@ -7,6 +7,7 @@ pub mod audit;
 pub mod backup;
 mod bans;
 pub mod blocklists;
+pub mod build_info;
 pub mod ca;
 pub mod caller;
 pub mod config;

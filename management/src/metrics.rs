@@ -21,8 +21,9 @@ type Rows = Vec<(String, u64)>;
 pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     let mut text = Text(String::new());
     text.gauge("tandem_uptime_seconds", "Time since the daemon started.", one(seconds_up(daemon)));
-    let version = format!("{{version=\"{}\"}}", env!("CARGO_PKG_VERSION"));
-    text.gauge("tandem_build_info", "Version of the daemon.", vec![(version, 1)]);
+    let commit = crate::build_info::BuildInfo::current().commit.unwrap_or("unknown");
+    let build = format!("{{version=\"{}\",commit=\"{commit}\"}}", env!("CARGO_PKG_VERSION"));
+    text.gauge("tandem_build_info", "Version and commit of the daemon.", vec![(build, 1)]);
     access(&mut text, counts, daemon.connections.refused());
     text.gauge(
         "tandem_out_of_service",

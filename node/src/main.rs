@@ -5,6 +5,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use dataplane::DataplaneError;
 use gateway::config::{Config, ConfigError};
 use gateway::member::MemberError;
+use management::build_info::BuildInfo;
 use management::telemetry::{self, TelemetryError};
 use node::daemon::{Daemon, DaemonError};
 use node::precheck;
@@ -21,7 +22,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// One node of a Tandem cluster: a distributed active/standby broadband network gateway.
 #[derive(Parser)]
-#[command(name = "bngd", version, after_help = EXAMPLES)]
+#[command(name = "bngd", version = build_info::version!(), after_help = EXAMPLES)]
 struct Args {
     /// Configuration file of this node.
     #[arg(
@@ -87,6 +88,8 @@ const EXIT_NO_PERMISSION: u8 = 77;
 const EXIT_CONFIG: u8 = 78;
 
 fn main() -> ExitCode {
+    let source_date_s = option_env!("SOURCE_DATE_EPOCH").and_then(|date| date.parse().ok());
+    BuildInfo { commit: build_info::commit!(), source_date_s }.install();
     match run(Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if matches!(error.downcast_ref(), Some(DaemonError::Restart(_))) => restart(),

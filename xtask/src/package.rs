@@ -10,7 +10,6 @@ use crate::debian;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, Profile};
 use anyhow::{Context as _, Result, bail};
-use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -42,10 +41,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let profile = if options.debug { Profile::Debug } else { Profile::Release };
     debian::ensure(&[debian::BUILD, debian::PACKAGE], LogTarget::Stdout)?;
     if !options.no_build {
-        let (commit, epoch) =
-            (env_or_git("TANDEM_COMMIT", "%h")?, env_or_git("SOURCE_DATE_EPOCH", "%ct")?);
-        let build_env = [("TANDEM_COMMIT", commit.as_str()), ("SOURCE_DATE_EPOCH", epoch.as_str())];
-        lab::compile(profile, LogTarget::Stdout, &build_env)?;
+        lab::compile(profile, LogTarget::Stdout, &[("SOURCE_DATE_EPOCH", &source_date()?)])?;
     }
     let out = match &options.out {
         // Resolve against the user's working directory, because commands run in the root of the checkout.
@@ -67,7 +63,7 @@ pub(crate) fn default_out_dir() -> Result<PathBuf> {
 
 /// Version, architecture and source date of the package.
 struct Release {
-    /// Version of the workspace with the Debian revision.
+    /// The Debian version.
     version: String,
     architecture: String,
     /// Unix time of the last commit. File timestamps are clamped to it, which makes the package reproducible.
@@ -75,15 +71,15 @@ struct Release {
 }
 
 impl Release {
-    fn find() -> Result<Self> {
-        let metadata = host::metadata()?;
-        let node = metadata["packages"].as_array().into_iter().flatten();
-        let node = node.filter(|p| p["name"] == "node").map(|p| &p["version"]);
-        let version = node.filter_map(Value::as_str).next().context("no version of node")?;
+    /// Takes the version from the `bngd` in `bin_dir`, which may be older than the checkout.
+    fn find(bin_dir: &Path) -> Result<Self> {
+        let reported = first_line(Command::new(bin_dir.join("bngd")).arg("--version"))?;
+        let epoch = source_date()?;
+        let time = ["-u", "-d", &format!("@{epoch}"), "+%Y%m%d%H%M%S"];
         Ok(Self {
-            version: format!("{version}-{DEBIAN_REVISION}"),
+            version: debian_version(&reported, &first_line(Command::new("date").args(time))?)?,
             architecture: first_line(Command::new("dpkg").arg("--print-architecture"))?,
-            epoch: env_or_git("SOURCE_DATE_EPOCH", "%ct")?,
+            epoch,
         })
     }
 
@@ -92,14 +88,25 @@ impl Release {
     }
 }
 
+/// Returns the Debian version of a build that reports, for example, `bngd 0.4.0-dev (820656aa)`.
+///
+/// dpkg sorts `~` before the release. The `time` of the commit orders the builds between two releases, as hashes cannot.
+fn debian_version(reported: &str, time: &str) -> Result<String> {
+    let mut words = reported.split(' ').skip(1);
+    let version = words.next().with_context(|| format!("bngd reports the version {reported:?}"))?;
+    let version = version.replace("-dev", &format!("~dev.{time}"));
+    let commit = words.next().map(|word| format!("+g{}", word.trim_matches(['(', ')'])));
+    Ok(format!("{version}{}-{DEBIAN_REVISION}", commit.unwrap_or_default()))
+}
+
 /// Packs the existing binaries and returns the path of the package.
 ///
 /// # Errors
 /// When a binary is missing or packing fails.
 pub(crate) fn assemble(profile: Profile, out: &Path) -> Result<PathBuf> {
-    let release = Release::find()?;
     let bin_dir = lab::binary(profile)?;
     let bin_dir = bin_dir.parent().context("the binary path has no parent directory")?;
+    let release = Release::find(bin_dir)?;
     let stage = default_out_dir()?.join("stage");
     if stage.exists() {
         std::fs::remove_dir_all(&stage)?;
@@ -121,15 +128,12 @@ pub(crate) fn assemble(profile: Profile, out: &Path) -> Result<PathBuf> {
     Ok(deb)
 }
 
-/// Returns an environment variable, falling back to git. A source tree without a repository must set the variable.
-fn env_or_git(variable: &str, format: &str) -> Result<String> {
-    std::env::var(variable).or_else(|_| last_commit(format))
-}
-
-/// Describes the last commit in a git-log(1) format.
-fn last_commit(format: &str) -> Result<String> {
-    let format = format!("--format={format}");
-    first_line(host::command("git").args(["-c", "safe.directory=*", "log", "-1", &format]))
+/// Returns `SOURCE_DATE_EPOCH`, or else the Unix time of the last commit.
+fn source_date() -> Result<String> {
+    let log = ["-c", "safe.directory=*", "log", "-1", "--format=%ct"];
+    std::env::var("SOURCE_DATE_EPOCH")
+        .or_else(|_| first_line(host::command("git").args(log)))
+        .context("without a git repository, set SOURCE_DATE_EPOCH")
 }
 
 /// Returns the first line of a command's output.
@@ -138,5 +142,30 @@ fn first_line(command: &mut Command) -> Result<String> {
     match out.lines().next() {
         Some(line) if !line.is_empty() => Ok(line.to_owned()),
         Some(_) | None => bail!("{} printed nothing", host::command_line(command)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dpkg_sorts_packages_in_the_order_of_their_commits() {
+        let rows = [
+            ("0.4.0-dev (ffffffff)", "20261229235959", "0.4.0~dev.20261229235959+gffffffff-1"),
+            ("0.4.0-dev (00000000)", "20261230000000", "0.4.0~dev.20261230000000+g00000000-1"),
+            ("0.4.0-dev", "20261231000000", "0.4.0~dev.20261231000000-1"),
+            ("0.4.0 (820656aa)", "20270101000000", "0.4.0+g820656aa-1"),
+            ("0.4.1-dev (00000000)", "20270102000000", "0.4.1~dev.20270102000000+g00000000-1"),
+            ("0.4.1", "20270103000000", "0.4.1-1"),
+        ];
+        // The package of every release up to 0.3.0.
+        let mut older = "0.1.0-1";
+        for (reported, time, want) in rows {
+            assert_eq!(debian_version(&format!("bngd {reported}"), time).unwrap(), want);
+            let comparison = ["--compare-versions", older, "lt", want];
+            assert!(host::succeeds(Command::new("dpkg").args(comparison)), "{comparison:?}");
+            older = want;
+        }
     }
 }

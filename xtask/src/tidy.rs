@@ -7,6 +7,7 @@ mod fuzz;
 mod metrics;
 mod modules;
 mod sources;
+mod version;
 
 use crate::host;
 use anyhow::{Context as _, Result, bail};
@@ -47,6 +48,7 @@ pub(crate) fn run() -> Result<()> {
         metrics::check(&files),
         sources::check(&files),
         fuzz::check(&files, &crates),
+        version::check(&files),
     ]
     .concat();
     if findings.is_empty() {

@@ -39,7 +39,7 @@ pub struct About {
     /// Product and versions.
     #[serde(flatten)]
     pub version: Version,
-    /// Source commit; absent unless built as a package.
+    /// Source commit; absent if the build could not determine it.
     pub git_commit: Option<String>,
     /// Time of the last source change (Unix seconds). Builds are reproducible, so this stands in for the build time.
     pub built_at: Option<u64>,

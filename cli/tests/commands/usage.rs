@@ -50,6 +50,8 @@ async fn exit_codes_are_as_documented() {
         assert!(err.contains(part), "{args:?}: {err}");
     }
     let version = site.ok(&["version"]);
-    assert!(version.starts_with("bngctl 0.1.0\n"), "{version}");
-    assert!(version.contains(" 0.1.0 (API v1) on bng1, Linux "), "{version}");
+    let number = env!("CARGO_PKG_VERSION");
+    assert!(version.starts_with(&format!("bngctl {number}")), "{version}");
+    assert!(version.starts_with(&site.ok(&["--version"])), "{version}");
+    assert!(version.contains(&format!(" {number} (API v1) on bng1, Linux ")), "{version}");
 }

@@ -17,6 +17,7 @@ use gateway::peer::request;
 use gateway::resync::RESYNC_TIMEOUT;
 use gateway::settings;
 use management::audit::AuditEvent;
+use management::build_info::BuildInfo;
 use management::caller::{Caller, Meta};
 use management::errors::internal;
 use management::host;
@@ -90,10 +91,11 @@ pub async fn node_status(
 pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<About> {
     let (resident_bytes, peak_bytes) = host::process_memory();
     let Enveloped(version, _) = version(State(api.clone()), read).await?;
+    let build = BuildInfo::current();
     let about = About {
         version,
-        git_commit: option_env!("TANDEM_COMMIT").map(str::to_owned),
-        built_at: option_env!("SOURCE_DATE_EPOCH").and_then(|s| s.parse().ok()),
+        git_commit: build.commit.map(str::to_owned),
+        built_at: build.source_date_s,
         cluster_level: api.member()?.context.store.state().level(),
         memory: ProcessMemory { resident_bytes, peak_bytes },
     };

@@ -22,13 +22,14 @@ const CLI_TEST_DEPENDENCY: (&str, &str) = ("cli", "node");
 /// Crates and their allowed dependencies. Any crate may also use `model` as a dev-dependency.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
+    ("build-info", &[]),
     ("ether", &["model"]),
     ("quorum-lease", &["model"]),
     ("dataplane", &["model"]),
     ("platform", &["model"]),
     ("raft-store", &["model", "platform"]),
     ("api", &["model"]),
-    ("cli", &["api"]),
+    ("cli", &["api", "build-info"]),
     ("console", &["model", "api"]),
     ("xtask", &[]),
 ];
@@ -51,6 +52,7 @@ const UPPER_LAYERS: &[(&str, &[&str])] = &[
             "server",
             "console",
             "testbed",
+            "build-info",
         ],
     ),
     ("fuzz", &["model", "raft-store"]),
