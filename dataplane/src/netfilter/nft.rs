@@ -207,7 +207,7 @@ impl Nft {
         for router in routes6().map(|route| route.router).collect::<BTreeSet<_>>() {
             let _ = writeln!(
                 s,
-                "add rule inet {t} input ip6 daddr {router} meta l4proto != ipv6-icmp counter drop"
+                "add rule inet {t} input ip6 daddr {router} meta l4proto != icmpv6 counter drop"
             );
         }
         for route in routes6() {
@@ -380,7 +380,7 @@ fn from_tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, services: &BTre
     let ipsec = (!endpoint.protected.is_empty()).then(|| "meta ipsec exists".to_owned());
     for from in ipsec.into_iter().chain([format!("iifgroup {LINK_GROUP}")]) {
         let rule = format!("add rule inet {t} input {from}");
-        let _ = writeln!(s, "{rule} meta l4proto {{ icmp, ipv6-icmp }} accept");
+        let _ = writeln!(s, "{rule} meta l4proto {{ icmp, icmpv6 }} accept");
         let _ = writeln!(s, "{rule} ct state established,related accept");
         if !ports.is_empty() {
             let _ = writeln!(
@@ -484,7 +484,7 @@ fn protect_node(
     {
         let _ = writeln!(
             s,
-            "add rule inet {t} input iifname {core} ip6 saddr {network} meta l4proto != ipv6-icmp counter drop"
+            "add rule inet {t} input iifname {core} ip6 saddr {network} meta l4proto != icmpv6 counter drop"
         );
     }
     // Drop packets that would return to the core: traffic for unassigned addresses would loop until its TTL expires.
