@@ -26,7 +26,7 @@ const FOLDERS: &[Folder] = &[
     Folder { krate: "dataplane", name: "interfaces", uses: &["sys"] },
     Folder { krate: "dataplane", name: "routing", uses: &["sys", "interfaces"] },
     Folder { krate: "dataplane", name: "fast_path", uses: &["sys", "interfaces", "routing"] },
-    Folder { krate: "dataplane", name: "ebpf", uses: &["interfaces", "fast_path"] },
+    Folder { krate: "dataplane", name: "ebpf", uses: &["sys", "interfaces", "fast_path"] },
     Folder { krate: "dataplane", name: "qos", uses: &["sys", "interfaces", "ebpf"] },
     Folder { krate: "dataplane", name: "netfilter", uses: &["sys", "interfaces", "ebpf"] },
     Folder { krate: "dataplane", name: "flows", uses: &["sys", "ebpf", "netfilter"] },
