@@ -4,7 +4,7 @@
 //! Links have a /31 and link-local addresses only.
 
 use super::TIMEOUT;
-use crate::lab::cluster::{Cluster, DATA_NODES, eventually, pause};
+use crate::lab::cluster::{Cluster, DATA_NODES, eventually};
 use crate::lab::frr::Frr;
 use crate::lab::netns::{ip_batch, run};
 use crate::lab::topology::{TARGET, TARGET6, Topology, WORK_DIR, loopback, node_name, node_ns};
@@ -13,10 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
+use std::io::{BufRead as _, BufReader};
 use std::net::Ipv4Addr;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 pub(super) const ROUTERS: usize = 2;
 const SERVERS: &str = "tdm-core";
@@ -324,8 +325,15 @@ impl Routers {
         Ok(())
     }
 
+    /// Queries the daemon's own socket, since vtysh can take a second to start on a busy host.
     fn ospf_numbers(&self, command: &str, daemon: &str, key: &str) -> Result<Vec<u64>> {
-        Ok(numbers(&serde_json::from_str(&self.frr.show(command, daemon)?)?, key))
+        let mut socket = UnixStream::connect(format!("{}/{daemon}.vty", self.frr.socket()))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        std::io::Write::write_all(&mut socket, format!("{command}\0").as_bytes())?;
+        let mut output = Vec::new();
+        BufReader::new(socket).read_until(0, &mut output)?;
+        output.pop();
+        Ok(numbers(&serde_json::from_slice(&output)?, key))
     }
 
     /// Waits until no LSA is recent. After a change, timers that still run make the next one faster or slower.
@@ -334,8 +342,6 @@ impl Routers {
             let mut ages = self.ospf_numbers("show ip ospf database json", "ospfd", "lsaAge")?;
             ages.extend(self.ospf_numbers("show ipv6 ospf6 database json", "ospf6d", "age")?);
             let newest_s = ages.into_iter().min().unwrap_or_default();
-            // It cannot be old enough any sooner, and vtysh is too costly to poll.
-            pause(Duration::from_secs(QUIET_S.saturating_sub(newest_s))).await;
             ensure!(newest_s >= QUIET_S, "an LSA is {newest_s} s old");
             Ok(())
         })
