@@ -173,13 +173,13 @@ impl Nat {
     }
 
     /// Removes the mappings on newly forwarded ports. Their subscribers get other ports with their next packets. Blocks.
-    pub(crate) fn reserve(&self, forwards: Forwards) -> Result<(), DataplaneError> {
+    pub(crate) fn reserve(&self, forwards: &Forwards) -> Result<(), DataplaneError> {
         let old = lock(&self.reserved).replace(forwards.clone());
         if !forwards.has_more_than(&old.unwrap_or_default()) {
             return Ok(());
         }
         // After a failure, the next call must do the work again.
-        self.remove_on(&forwards).inspect_err(|_| *lock(&self.reserved) = None)
+        self.remove_on(forwards).inspect_err(|_| *lock(&self.reserved) = None)
     }
 
     fn remove_on(&self, forwards: &Forwards) -> Result<(), DataplaneError> {

@@ -37,7 +37,7 @@ impl Kernel {
         }
         forwards.put(&mut self.maps_mut())?;
         let nat = self.nat.clone();
-        let reserved = tokio::task::spawn_blocking(move || nat.reserve(forwards)).await;
+        let reserved = tokio::task::spawn_blocking(move || nat.reserve(&forwards)).await;
         drop(self.maps_mut());
         reserved.unwrap_or(Ok(()))
     }

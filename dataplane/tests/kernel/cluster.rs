@@ -171,7 +171,8 @@ pub(crate) fn run(test: &str, fast: bool, body: impl FnOnce(&mut Cluster) + Send
 
 impl Cluster {
     pub(crate) fn on_both(&mut self, work: impl AsyncFn(&mut Lab)) {
-        self.nodes.iter_mut().for_each(|node| node.run(&work));
+        self.nodes[0].run(&work);
+        self.nodes[1].run(work);
     }
 
     pub(crate) fn commit(&mut self, firewall: &Firewall) {

@@ -215,7 +215,7 @@ impl Run<'_> {
 
     /// The connection goes on from another port of its block.
     fn forward_mapped_port(&mut self) {
-        let is_first_port = |open: &Connection| open.arrives.from.port() % PORT_STEP == 0;
+        let is_first_port = |open: &Connection| open.arrives.from.port().is_multiple_of(PORT_STEP);
         let at = self.outbound(|open| open.arrives.from != open.sent.from && is_first_port(open));
         let Some(at) = at else { return };
         let Connection { sent, arrives, .. } = self.open[at];
