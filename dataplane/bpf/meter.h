@@ -6,8 +6,8 @@
 #include "common.h"
 
 #define PEAK_BURST_NS 100000000ull
-/* Marks begin when less than this is left in a bucket. */
-#define MARK_BELOW_NS 30000000
+/* Returns the part of a bucket's depth in which packets are marked. */
+#define MARK_RANGE_NS(depth_ns) ((__s64)((depth_ns) * 5 >> 4))
 /* While a bucket drains more slowly than at 1/2^n of its rate, packets go on being marked. */
 #define MARK_DECAY_SHIFT 4
 
@@ -59,13 +59,13 @@ __noinline int police_peak(__u32 at, __u64 bytes, __u64 peak_bps, __u64 now)
 }
 
 /*
- * Whether to mark a packet that leaves so little in a bucket. Only a packet that empties it further is marked, so marks
+ * Whether to mark a packet that is this far into the marking range. Only a packet that goes further is marked, so marks
  * end as soon as the sender slows down, as drops would. Otherwise it would slow down again in each round trip.
  */
-__noinline int is_mark_due(__u32 at, __u64 left_ns, __u64 now)
+__noinline int is_mark_due(__u32 at, __u64 into_ns, __u64 now)
 {
 	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
-	__u64 level = MARK_BELOW_NS - left_ns + (now >> MARK_DECAY_SHIFT);
+	__u64 level = into_ns + (now >> MARK_DECAY_SHIFT);
 
 	if (!policer || level <= policer->marked)
 		return false;
@@ -89,7 +89,7 @@ struct limits {
 /* Polices a packet, and counts it if it is dropped. */
 static __always_inline int meter(struct direction *d, struct limits limits, __u64 bytes, __u64 now)
 {
-	__s64 left_ns, peak_left_ns;
+	__s64 left_ns, peak_left_ns, into_ns;
 
 	if (!(limits.flags & F_POLICE) || !limits.rate_bps)
 		return METER_PASS;
@@ -106,7 +106,8 @@ static __always_inline int meter(struct direction *d, struct limits limits, __u6
 		__sync_fetch_and_add(&d->dropped, 1);
 		return METER_DROP;
 	}
-	return left_ns < MARK_BELOW_NS && is_mark_due(limits.policer, left_ns, now) ? METER_CONGESTED : METER_PASS;
+	into_ns = MARK_RANGE_NS(limits.peak ? PEAK_BURST_NS : limits.burst_ns) - left_ns;
+	return into_ns > 0 && is_mark_due(limits.policer, into_ns, now) ? METER_CONGESTED : METER_PASS;
 }
 
 /* Whether a session's packets are billed when they leave its queue, rather than when they are accepted. */

@@ -296,9 +296,9 @@ pub struct Counters {
     pub bytes_down: u64,
     /// Packets to the subscriber.
     pub packets_down: u64,
-    /// Packets from the subscriber dropped by the policer.
+    /// Packets from the subscriber dropped by the policer or the session's queue.
     pub dropped_up: u64,
-    /// Packets to the subscriber dropped by the policer.
+    /// Packets to the subscriber dropped by the policer or the session's queue.
     pub dropped_down: u64,
 }
 

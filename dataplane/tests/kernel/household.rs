@@ -260,7 +260,7 @@ fn the_policer_marks_packets_that_support_ecn_before_it_drops() {
             let marked = if ecn == 0 { 0 } else { 3 };
             assert_eq!(
                 marks,
-                [vec![ecn; 6], vec![marked; 5]].concat(),
+                [vec![ecn; 8], vec![marked; 3]].concat(),
                 "IPv6: {is_ipv6}, up: {is_up}"
             );
             let before = lab.dropped("policed");
