@@ -142,14 +142,7 @@ impl Kernel {
         nics.disable_offloads(&links, &devices);
         detach_from_non_ports(&devices, &present);
         let nft = Nft::new(&cfg);
-        let empty = RuleContext {
-            remote: &RemoteSubscribers::default(),
-            services: &Services::default(),
-            vpn_slot: None,
-            endpoints: &BTreeMap::new(),
-            isolate_nat: false,
-        };
-        nft.open(&cfg, &BTreeMap::new(), empty, None).await?;
+        open_empty_rules(&nft, &cfg).await?;
         let (htb, trees) = open_shaper(&cfg, &mut maps).await?;
 
         let sessions = table.len();
@@ -536,4 +529,16 @@ impl Kernel {
         );
         results.into_iter().collect()
     }
+}
+
+/// Installs the built-in rules of a node without groups.
+async fn open_empty_rules(nft: &Nft, cfg: &Config) -> Result<(), DataplaneError> {
+    let empty = RuleContext {
+        remote: &RemoteSubscribers::default(),
+        services: &Services::default(),
+        vpn_slot: None,
+        endpoints: &BTreeMap::new(),
+        isolate_nat: false,
+    };
+    nft.open(cfg, &BTreeMap::new(), empty, None).await
 }

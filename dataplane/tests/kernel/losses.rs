@@ -194,7 +194,9 @@ fn a_full_cpu_queue_shows_in_the_counters() {
                     pin_to(1);
                     assert!(dataplane::raise_thread_priority());
                     is_sent.wait();
-                    while is_busy.load(std::sync::atomic::Ordering::Relaxed) {}
+                    while is_busy.load(std::sync::atomic::Ordering::Relaxed) {
+                        std::hint::spin_loop();
+                    }
                 });
                 is_sent.wait();
                 let frame = ENCAP.data(VMAC, CLIENT_MAC, &up(40));
