@@ -19,13 +19,16 @@ struct {
 	__type(value, __u32);
 } steering SEC(".maps");
 
-/* A queue for each CPU, from which a kernel thread feeds access_steered, or core_steered. The loader sets the size. */
+/*
+ * A queue for each CPU, from which a kernel thread feeds access_steered, or core_steered. The loader sets the size.
+ * Programs that share a CPUMAP must agree on whether they take frames of several buffers, so each variant has its own.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_CPUMAP);
 	__uint(max_entries, 1);
 	__type(key, __u32);
 	__type(value, struct bpf_cpumap_val);
-} cpu_queues SEC(".maps"), relay_queues SEC(".maps");
+} access_queues SEC(".maps"), access_queues_linear SEC(".maps"), core_queues SEC(".maps"), core_queues_linear SEC(".maps");
 
 /* Queues a frame for the CPU of a 16-bit hash, unless that is this one. Frames with one hash thus stay in order. */
 static __always_inline bool steer_to(void *queues, __u32 hash)
@@ -37,7 +40,7 @@ static __always_inline bool steer_to(void *queues, __u32 hash)
 }
 
 /* Steers a frame from an access port by its session. */
-static __always_inline bool steer(struct xdp_md *ctx, const struct parsed *p)
+static __always_inline bool steer(struct xdp_md *ctx, const struct parsed *p, bool is_linear)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	struct pppoe *pppoe = data + offset_of(p);
@@ -52,11 +55,11 @@ static __always_inline bool steer(struct xdp_md *ctx, const struct parsed *p)
 		hash = p->outer ^ p->inner;
 	else
 		return false;
-	return steer_to(&cpu_queues, hash);
+	return steer_to(is_linear ? &access_queues_linear : &access_queues, hash);
 }
 
 /* Steers a relayed packet, after its decapsulation, by its addresses. */
-static __always_inline bool steer_relayed(struct xdp_md *ctx)
+static __always_inline bool steer_relayed(struct xdp_md *ctx, bool is_linear)
 {
 	void *end = (void *)(long)ctx->data_end;
 	struct ipv6hdr *ip6 = ip_header(ctx);
@@ -68,7 +71,7 @@ static __always_inline bool steer_relayed(struct xdp_md *ctx)
 	addresses = ip->saddr | (__u64)ip->daddr << 32;
 	if (ip->version == 6 && (void *)(ip6 + 1) <= end)
 		addresses = sum_words(&ip6->saddr) << 32 ^ sum_words(&ip6->daddr);
-	return steer_to(&relay_queues, mix(addresses, 0) >> 48);
+	return steer_to(is_linear ? &core_queues_linear : &core_queues, mix(addresses, 0) >> 48);
 }
 
 /*

@@ -11,7 +11,7 @@
  * The programs check a group's fence before passing its traffic, and drop banned packets. access_xdp polices
  * the control frames that go to the daemon (policing.h).
  *
- * Each XDP program exists twice. The one named *_linear takes no frames of several buffers (src/interfaces/nic.rs).
+ * Each XDP program exists twice. The one named *_linear takes no frames of several buffers (src/ebpf/xdp.rs).
  *
  * Some functions are global, so that the verifier checks them only once. None of those may take the program's context:
  * a kernel without BTF of its own does not recognise the type.
@@ -60,7 +60,7 @@ static __always_inline int discard(const struct ethhdr *eth)
 	return has_runtime(XDP_ATTACHED) ? drop_tc(DROP_UNPROCESSED) : TC_ACT_SHOT;
 }
 
-static __always_inline int from_access(struct xdp_md *ctx, bool is_steered)
+static __always_inline int from_access(struct xdp_md *ctx, bool is_steered, bool is_linear)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
@@ -75,7 +75,7 @@ static __always_inline int from_access(struct xdp_md *ctx, bool is_steered)
 		return XDP_PASS;
 	if (parse_tags(data, end, &p) || (eth->h_source[0] & MAC_GROUP_BIT))
 		return drop_xdp(DROP_MALFORMED);
-	if (!is_steered && steer(ctx, &p))
+	if (!is_steered && steer(ctx, &p, is_linear))
 		return XDP_REDIRECT;
 	packet = only_entry(&packet_scratch);
 	if (!packet)
@@ -93,20 +93,20 @@ static __always_inline int from_access(struct xdp_md *ctx, bool is_steered)
 }
 
 #define XDP_PROGRAM(name, linear_name, target, body) \
-	SEC("xdp.frags" target) int name(struct xdp_md *ctx) { return body(ctx); } \
-	SEC("xdp" target) int linear_name(struct xdp_md *ctx) { return body(ctx); }
+	SEC("xdp.frags" target) int name(struct xdp_md *ctx) { return body(ctx, false); } \
+	SEC("xdp" target) int linear_name(struct xdp_md *ctx) { return body(ctx, true); }
 
-static __always_inline int receive_access(struct xdp_md *ctx)
+static __always_inline int receive_access(struct xdp_md *ctx, bool is_linear)
 {
 	if (is_capturing())
 		capture_xdp(ctx, false);
-	return from_access(ctx, false);
+	return from_access(ctx, false, is_linear);
 }
 
 /* Continues with a frame that access_xdp has steered to this CPU. */
-static __always_inline int continue_access(struct xdp_md *ctx)
+static __always_inline int continue_access(struct xdp_md *ctx, bool is_linear)
 {
-	return steered_action(ctx, from_access(ctx, true), ACCESS_NATIVE);
+	return steered_action(ctx, from_access(ctx, true, is_linear), ACCESS_NATIVE);
 }
 
 XDP_PROGRAM(access_xdp, access_xdp_linear, "", receive_access)
@@ -447,7 +447,7 @@ static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool i
 	return verdict;
 }
 
-static __always_inline int receive_core(struct xdp_md *ctx)
+static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
 	bool is_relayed;
@@ -457,11 +457,11 @@ static __always_inline int receive_core(struct xdp_md *ctx)
 	if (eth->h_source[0] & MAC_GROUP_BIT)
 		return drop_xdp(DROP_MALFORMED);
 	is_relayed = is_set(ROUTED) && end_relay(ctx);
-	return is_relayed && steer_relayed(ctx) ? XDP_REDIRECT : from_core(ctx, is_relayed, false);
+	return is_relayed && steer_relayed(ctx, is_linear) ? XDP_REDIRECT : from_core(ctx, is_relayed, false);
 }
 
 /* Continues with a relayed packet that core_xdp has steered to this CPU. */
-static __always_inline int continue_core(struct xdp_md *ctx)
+static __always_inline int continue_core(struct xdp_md *ctx, bool is_linear __attribute__((unused)))
 {
 	return steered_action(ctx, from_core(ctx, true, true), CORE_NATIVE);
 }

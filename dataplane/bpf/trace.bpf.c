@@ -63,8 +63,7 @@ enum skb_drop_reason {
 
 /* The loader sets these by name: the node's network namespace, and the IDs of the maps in steering.h. */
 const volatile __u64 net_cookie = 0;
-const volatile __u32 cpu_queues_id = 0;
-const volatile __u32 relay_queues_id = 0;
+const volatile __u32 queue_ids[4] = {};
 
 /* Interface index -> 1 for an access or core interface, and 0 for a device below one. */
 struct {
@@ -74,7 +73,7 @@ struct {
 	__type(value, __u32);
 } traced_devices SEC(".maps");
 
-/* The cpu_queues_id of the instance that bills. That of the previous process stays attached until this one is. */
+/* The first queue ID of the instance that bills. That of the previous process stays attached until this one is. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -97,7 +96,7 @@ static __always_inline __u32 *traced(const struct net_device *dev)
 
 static __always_inline bool is_steering(__u32 map_id)
 {
-	return map_id == cpu_queues_id || map_id == relay_queues_id;
+	return map_id == queue_ids[0] || map_id == queue_ids[1] || map_id == queue_ids[2] || map_id == queue_ids[3];
 }
 
 /* Returns the counters for a mark with MARK_LEAVING. */
@@ -122,7 +121,7 @@ int net_dev_start_xmit(__u64 *args)
 	is_port = traced((void *)args[1]);
 	direction = direction_of(mark);
 	id = only_entry(&billing_id);
-	if (is_port && *is_port && direction && id && *id == cpu_queues_id)
+	if (is_port && *is_port && direction && id && *id == queue_ids[0])
 		count_packet(direction, skb->tc_index);
 	return 0;
 }

@@ -129,9 +129,8 @@ impl Kernel {
         let interfaces = Interfaces::open()?;
         let present = interfaces.list().await?;
         let devices = Devices::of(&cfg.access, cfg.core.interfaces(), &present)?;
-        let takes_frags = devices.all().all(|(name, _)| links.has_headers_in_first_buffer(name));
         let loader::Loaded { mut programs, mut maps, fences, counts, nat, flows, route_changes } =
-            loader::load(&cfg.pin_dir, FlowTable::capacity(), takes_frags)?;
+            loader::load(&cfg.pin_dir, FlowTable::capacity())?;
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));

@@ -12,7 +12,7 @@ use crate::ebpf::map::map_error;
 use crate::ebpf::policing::{ControlLimits, ControlPolicer};
 use crate::ebpf::shared_array::{Atomics, SharedArray};
 use crate::ebpf::trace::Tracer;
-use crate::ebpf::xdp::{ACCESS_XDP, CORE_XDP};
+use crate::ebpf::xdp::XdpProgram;
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
 use crate::interfaces::devices::Devices;
@@ -23,7 +23,7 @@ use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -106,9 +106,10 @@ pub(crate) type Fences = Array<MapData, u64>;
 pub(crate) struct Programs {
     pub(super) ebpf: Ebpf,
     pub(super) pins: PathBuf,
-    /// Whether the XDP programs take frames of several buffers, which large MTUs need. Programs that share a CPUMAP must
-    /// agree on this.
-    pub(super) takes_frags: bool,
+    /// The devices whose driver must not be offered frames of several buffers.
+    pub(super) single_buffer: BTreeSet<u32>,
+    /// The XDP program of each device.
+    pub(super) used: BTreeMap<u32, XdpProgram>,
     pub(crate) attached: Attached,
     /// The tracepoint programs, once they are attached.
     pub(super) tracer: Option<Tracer>,
@@ -152,14 +153,16 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
     let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
     let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
-    let mut ebpf = EbpfLoader::new()
+    let mut loader = EbpfLoader::new();
+    for program in XdpProgram::ALL {
+        loader.map_max_entries(program.names().queues, possible_cpus);
+    }
+    let mut ebpf = loader
         .default_map_pin_directory(pins)
         .map_max_entries("cache_entries", 2 * sets * flow_cache::WAYS)
         .map_max_entries("cache_directory", 2 * sets)
         .map_max_entries("routes4", present_cpus << ROUTES4_BITS)
         .map_max_entries("routes6", present_cpus << ROUTES6_BITS)
-        .map_max_entries("cpu_queues", possible_cpus)
-        .map_max_entries("relay_queues", possible_cpus)
         .map_max_entries("flow_table", flows)
         .override_global("cache_sets", &sets, true)
         .load(OBJECT)
@@ -172,11 +175,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
 }
 
 /// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`. A new flow table gets room for `flows` entries.
-pub(crate) fn load(
-    pin_dir: &Path,
-    flows: u32,
-    takes_frags: bool,
-) -> Result<Loaded, DataplaneError> {
+pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError> {
     let pins = prepare_pins(pin_dir)?;
     let mut ebpf = load_programs(&pins, flows)?;
     let maps = Maps {
@@ -230,10 +229,8 @@ pub(crate) fn load(
         events: take(&mut ebpf, "flow_events")?,
     };
     let route_changes = take(&mut ebpf, "route_changes")?;
-    let (attached, tracer) = (Attached::default(), None);
-    let mut programs = Programs { ebpf, pins, takes_frags, attached, tracer };
-    // A kernel that refuses a program must do so before any is attached.
-    [ACCESS_XDP, CORE_XDP].into_iter().try_for_each(|name| programs.xdp(name).map(drop))?;
+    let (single_buffer, used, attached, tracer) = Default::default();
+    let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
     Ok(Loaded { programs, maps, fences, counts, nat, flows, route_changes })
 }
 

@@ -2,7 +2,7 @@
 
 use super::loader::{Programs, program, take};
 use super::map::{ignore_missing, map_error};
-use super::steering::{ACCESS_QUEUES, RELAY_QUEUES};
+use super::xdp::XdpProgram;
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::devices::Devices;
 use aya::maps::{Array, HashMap, Map, MapData};
@@ -60,13 +60,15 @@ impl Programs {
         has_queues: bool,
     ) -> Result<(), DataplaneError> {
         let btf = Btf::from_sys_fs().map_err(|e| failed(&e))?;
-        let (access_id, relay_id) = (self.queues_id(ACCESS_QUEUES)?, self.queues_id(RELAY_QUEUES)?);
+        let mut queue_ids = [0; XdpProgram::ALL.len()];
+        for (id, program) in queue_ids.iter_mut().zip(XdpProgram::ALL) {
+            *id = self.queues_id(program.names().queues)?;
+        }
         let mut ebpf = EbpfLoader::new()
             .btf(Some(&btf))
             .default_map_pin_directory(&self.pins)
             .override_global("net_cookie", &cookie, true)
-            .override_global("cpu_queues_id", &access_id, true)
-            .override_global("relay_queues_id", &relay_id, true)
+            .override_global("queue_ids", &queue_ids, true)
             .load(OBJECT)
             .map_err(|e| failed(&e))?;
         let mut billing = None;
@@ -81,7 +83,7 @@ impl Programs {
         let mut billing_id: Array<MapData, u32> = take(&mut ebpf, "billing_id")?;
         let mut tracer = Tracer { devices: take(&mut ebpf, DEVICES)?, _ebpf: ebpf };
         tracer.follow(devices)?;
-        billing_id.set(0, access_id, 0).map_err(map_error("billing_id"))?;
+        billing_id.set(0, queue_ids[0], 0).map_err(map_error("billing_id"))?;
         let pin = self.pins.join(BILLING);
         // There is none at the first start.
         let _ = std::fs::remove_file(&pin);

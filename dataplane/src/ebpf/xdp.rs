@@ -19,38 +19,88 @@ use tracing::{info, warn};
 const XDP_MODES: [&str; 2] = [NATIVE, GENERIC];
 const NATIVE: &str = "native";
 const GENERIC: &str = "generic";
-pub(super) const ACCESS_XDP: &str = "access_xdp";
-pub(super) const CORE_XDP: &str = "core_xdp";
+
+/// The kind of port that a program is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Side {
+    Access,
+    Core,
+}
+
+/// A variant of an XDP program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct XdpProgram {
+    pub(super) side: Side,
+    /// Whether it takes frames of several buffers, which a large MTU needs in native mode. In generic mode it must not:
+    /// Linux 6.12 then copies a frame without the length of its MAC header, and a CPUMAP corrupts tagged frames.
+    takes_frags: bool,
+}
+
+/// The names in the object that belong to a program.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Names {
+    receiving: &'static str,
+    pub(super) steered: &'static str,
+    pub(super) queues: &'static str,
+}
+
+impl XdpProgram {
+    pub(super) const ALL: [Self; 4] = [
+        Self { side: Side::Access, takes_frags: true },
+        Self { side: Side::Access, takes_frags: false },
+        Self { side: Side::Core, takes_frags: true },
+        Self { side: Side::Core, takes_frags: false },
+    ];
+
+    pub(super) fn names(self) -> Names {
+        let [receiving, steered, queues] = match (self.side, self.takes_frags) {
+            (Side::Access, true) => ["access_xdp", "access_steered", "access_queues"],
+            (Side::Access, false) => {
+                ["access_xdp_linear", "access_steered_linear", "access_queues_linear"]
+            }
+            (Side::Core, true) => ["core_xdp", "core_steered", "core_queues"],
+            (Side::Core, false) => ["core_xdp_linear", "core_steered_linear", "core_queues_linear"],
+        };
+        Names { receiving, steered, queues }
+    }
+}
 
 impl Programs {
-    /// Returns an XDP program, in the variant that this node uses. Loads it at the first call.
+    /// Returns an XDP program, and loads it at the first call.
     pub(super) fn xdp(&mut self, name: &str) -> Result<&mut Xdp, DataplaneError> {
-        let variant = if self.takes_frags { "" } else { "_linear" };
-        let xdp: &mut Xdp = program(&mut self.ebpf, &format!("{name}{variant}"))?;
+        let xdp: &mut Xdp = program(&mut self.ebpf, name)?;
         if xdp.fd().is_err() {
             xdp.load().map_err(|e| load_error(&e))?;
         }
         Ok(xdp)
     }
 
+    /// Returns the program for a device in this mode, as the only variant that the device uses.
+    fn xdp_for(&mut self, side: Side, index: u32, mode: &str) -> Result<&mut Xdp, DataplaneError> {
+        let takes_frags = mode == NATIVE && !self.single_buffer.contains(&index);
+        let program = XdpProgram { side, takes_frags };
+        self.used.insert(index, program);
+        self.xdp(program.names().receiving)
+    }
+
     /// Attaches an XDP program, or atomically replaces the one from a previous process, and returns the mode. The link
     /// is pinned so that it outlives the process.
     fn attach_xdp(
         &mut self,
-        program: &str,
+        side: Side,
         interface: &str,
         index: u32,
         mode: XdpMode,
     ) -> Result<&'static str, DataplaneError> {
         let pins = self.pins.clone();
-        let xdp = self.xdp(program)?;
         let tries: &[(&'static str, AyaXdpMode)] = match mode {
             XdpMode::Auto => &[("native", AyaXdpMode::Driver), ("generic", AyaXdpMode::Skb)],
             XdpMode::Native => &[("native", AyaXdpMode::Driver)],
             XdpMode::Generic => &[("generic", AyaXdpMode::Skb)],
         };
         for (name, _) in tries {
-            if replace_xdp(xdp, &pin_path(&pins, name, index)) {
+            let pin = pin_path(&pins, name, index);
+            if pin.exists() && replace_xdp(self.xdp_for(side, index, name)?, &pin) {
                 return Ok(name);
             }
         }
@@ -60,6 +110,7 @@ impl Programs {
         }
         let mut failed = None;
         for &(name, mode) in tries {
+            let xdp = self.xdp_for(side, index, name)?;
             match xdp.attach_to_if_index(index, mode) {
                 Ok(id) => {
                     pin_xdp(xdp, id, &pin_path(&pins, name, index), interface, name)?;
@@ -80,12 +131,12 @@ impl Programs {
     /// Like [`Self::attach_xdp`], and returns why the device has its mode.
     fn attach(
         &mut self,
-        program: &str,
+        side: Side,
         (interface, index): (&str, u32),
         mode: XdpMode,
     ) -> Result<XdpAttachment, DataplaneError> {
         let was_generic = pin_path(&self.pins, GENERIC, index).exists();
-        let is_native = self.attach_xdp(program, interface, index, mode)? == NATIVE;
+        let is_native = self.attach_xdp(side, interface, index, mode)? == NATIVE;
         Ok(match mode {
             _ if is_native => XdpAttachment::Native,
             XdpMode::Generic => XdpAttachment::Configured,
@@ -94,13 +145,17 @@ impl Programs {
         })
     }
 
-    /// Attaches XDP to the ingress devices and to these core interfaces, and detaches it from all others.
+    /// Attaches XDP to the ingress devices and to these core interfaces, and detaches it from all others. The devices in
+    /// `single_buffer` get programs that take no frames of several buffers.
     pub(crate) fn attach_xdp_programs(
         &mut self,
         devices: &Devices,
         core: &Core,
         mode: XdpMode,
+        single_buffer: BTreeSet<u32>,
     ) -> Result<&Attached, DataplaneError> {
+        self.single_buffer = single_buffer;
+        self.used.clear();
         let cores =
             || core.interfaces().filter_map(|name| Some((name, *devices.interfaces.get(name)?)));
         let wanted =
@@ -111,14 +166,16 @@ impl Programs {
         let mut attached = Attached::default();
         let access = || devices.ingress.iter().map(|(i, IngressDevice { name, .. })| (&**name, *i));
         for device in access() {
-            attached.add(device, self.attach(ACCESS_XDP, device, mode)?);
+            attached.add(device, self.attach(Side::Access, device, mode)?);
         }
         for device @ (name, _) in cores() {
             // On a shared segment core XDP is an optimization, so it may fail.
             let mode = if mode == XdpMode::Native { XdpMode::Auto } else { mode };
-            match self.attach(CORE_XDP, device, mode) {
+            match self.attach(Side::Core, device, mode) {
                 Ok(attachment) => attached.add(device, attachment),
-                Err(error) if core.is_routed() => return Err(error),
+                Err(error) if core.is_routed() || matches!(error, DataplaneError::Load { .. }) => {
+                    return Err(error);
+                }
                 Err(error) => warn!(
                     interface = name, %error,
                     "cannot attach XDP, downstream fast path is off; check `ip link show {name}` for another program"
@@ -131,10 +188,10 @@ impl Programs {
             // A device that falls back may stop taking frames from the other side, hence the second round.
             for _ in 0..2 {
                 if !cores().all(|(_, index)| attached.takes_redirects(index, devices)) {
-                    access().try_for_each(|to| self.fall_back(ACCESS_XDP, to, &mut attached))?;
+                    access().try_for_each(|to| self.fall_back(Side::Access, to, &mut attached))?;
                 }
                 if !devices.ports.values().all(|index| attached.takes_redirects(*index, devices)) {
-                    cores().try_for_each(|to| self.fall_back(CORE_XDP, to, &mut attached))?;
+                    cores().try_for_each(|to| self.fall_back(Side::Core, to, &mut attached))?;
                 }
             }
         }
@@ -153,12 +210,12 @@ impl Programs {
     /// Moves a native program to generic mode.
     fn fall_back(
         &mut self,
-        program: &str,
+        side: Side,
         device: (&str, u32),
         attached: &mut Attached,
     ) -> Result<(), DataplaneError> {
         if attached.is_native(device.1) {
-            self.attach(program, device, XdpMode::Generic)?;
+            self.attach(side, device, XdpMode::Generic)?;
             attached.add(device, XdpAttachment::NoRedirect);
         }
         Ok(())

@@ -52,10 +52,15 @@ pub(crate) fn attach_tc_programs(
 fn attach_xdp_programs(
     cfg: &Config,
     programs: &mut Programs,
+    links: &Links,
     devices: &Devices,
 ) -> Result<FastPathPorts, DataplaneError> {
     let core = if cfg.fast || cfg.core.is_routed() { &cfg.core } else { &Core::None };
-    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp)?;
+    let hides_headers =
+        |name: &str| devices.stack(name).any(|name| !links.has_headers_in_first_buffer(name));
+    let single_buffer =
+        devices.all().filter(|(name, _)| hides_headers(name)).map(|(_, index)| *index);
+    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp, single_buffer.collect())?;
     let fast_ports = FastPathPorts::of(devices, core, attached, |index| {
         attached.takes_redirects(index, devices)
     });
@@ -89,7 +94,8 @@ fn write_trees(maps: &mut Maps, trees: &PortTrees) -> Result<(), DataplaneError>
 impl Kernel {
     /// Attaches the XDP programs, and adapts to the modes that they get.
     pub(super) fn attach_xdp(&self, devices: &Devices) -> Result<(), DataplaneError> {
-        let fast_ports = attach_xdp_programs(&self.cfg, &mut lock(&self.programs), devices)?;
+        let fast_ports =
+            attach_xdp_programs(&self.cfg, &mut lock(&self.programs), &self.links, devices)?;
         *lock(&self.fast_ports) = fast_ports;
         // Some drivers change their offloads when they get a program.
         lock(&self.nics).disable_offloads(&self.links, devices);

@@ -42,8 +42,8 @@ impl Dataplane {
     pub fn steer(&self, cpus: &[u32]) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
         let mut steered = lock(&kernel.steered_cpus);
+        lock(&kernel.programs).steer(cpus, kernel.cfg.core.is_routed())?;
         if *steered != cpus {
-            lock(&kernel.programs).steer(cpus, kernel.cfg.core.is_routed())?;
             *steered = cpus.to_vec();
             info!(?cpus, "spreading PPPoE and QinQ sessions across CPUs");
         }

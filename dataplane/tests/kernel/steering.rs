@@ -100,12 +100,14 @@ fn a_dropped_frame_does_not_take_the_rest_of_its_batch_along() {
         run_nft_optional("batch", Setup { xdp, ..Setup::default() }, async move |lab: &mut Lab| {
             pin_to(0);
             lab.open_fence();
-            lab.put(SessionEntry { address: address(1), ..session(Encap::pppoe(1)) }).await;
+            // The kernel removes the outer tag of a steered frame on the second CPU.
+            let encap = Encap { vlans: crate::lab::vlans(100, 200), ..Encap::pppoe(1) };
+            lab.put(SessionEntry { address: address(1), ..session(encap) }).await;
             lab.dp().steer(&[1]).unwrap();
             for marker in 0..PAIRS {
                 for source in [address(2), address(1)] {
                     let packet = udp((source, 4000), (SERVER, 443), marker, 100);
-                    lab.client.send(&Encap::pppoe(1).data(VMAC, CLIENT_MAC, &packet)).unwrap();
+                    lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
                 }
             }
             let mut markers = Vec::new();
@@ -116,6 +118,11 @@ fn a_dropped_frame_does_not_take_the_rest_of_its_batch_along() {
             .await;
             let drops = ["spoofed_source", "unprocessed"].map(|reason| lab.dropped(reason));
             assert_eq!(drops, [PAIRS.into(), 0], "{xdp:?}");
+            let daemon = dataplane::PacketSocket::open_all("acc0").unwrap();
+            let echo_request = [0x11, 0, 0, 1, 0, 6, 0xc0, 0x21, 9, 1, 0, 4];
+            let frame = encap.frame(VMAC, CLIENT_MAC, 0x8864, &echo_request);
+            lab.client.send(&frame).unwrap();
+            receive(&daemon, "the control frame, unchanged", |received| received == frame).await;
         });
     }
 }
