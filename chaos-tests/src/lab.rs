@@ -24,6 +24,7 @@ pub mod loss;
 pub mod machine;
 pub mod netns;
 pub mod probe;
+pub(crate) mod qemu;
 pub mod quorum_faults;
 pub mod silence;
 pub mod stalls;

@@ -1,24 +1,24 @@
 //! Interoperability test: Debian's pppd with kernel PPPoE in a virtual machine, across a failover.
 
-mod guest;
-
 use crate::access::checks::Checks;
 use crate::access::ipv6;
-use crate::lab::cluster::{Settings, eventually, user_name};
+use crate::lab::cluster::{PASSWORD, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
+use crate::lab::qemu::{Boot, ConsoleLine, Guest};
 use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::Plan;
+use crate::lab::topology::{TARGET, TARGET6};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
 use api::types::{InitRequest, SubscriberQuery};
 use dataplane::boottime_now;
-use guest::{ConsoleLine, Guest};
 use model::Tick;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+const TAP: &str = "acc-vm";
 /// Timeout for each step; the guest's CPU may be emulated.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest allowed gap between ping replies during a failover; pings are 0.2 s apart.
@@ -83,8 +83,8 @@ async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
         .enumerate()
         .map(|(i, line)| format!("{},{},{}", user_name(i), line.device, line.auth))
         .collect();
-    let network = lab.cluster.topology();
-    let guest = Guest::start(network, &args.kernel, &args.initrd, &lines.join(";")).await?;
+    lab.cluster.topology().add_tap("acc", TAP)?;
+    let guest = boot(args, &lines.join(";")).await?;
     checks.note("guest", "it boots", Ok(format!("with {}", guest.accelerator)));
     let mut site = Site { lab, guest };
     let outcome = site.run_checks(checks).await;
@@ -92,6 +92,25 @@ async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
         eprintln!("the guest's last output:\n{}", site.guest.last_output());
     }
     outcome
+}
+
+/// Boots the guest on the access switch. `lines` is the subscriber list for `guest.sh`.
+async fn boot(args: &VmArgs, lines: &str) -> Result<Guest> {
+    let tap = format!("tap,id=n0,ifname={TAP},script=no,downscript=no");
+    // Disable offloads, so that frames look as they would on a wire.
+    let nic = "virtio-net-pci,netdev=n0,csum=off,gso=off,guest_csum=off,mac=02:76:00:00:00:01";
+    let options = ["-smp", "2", "-m", "512", "-netdev", &tap, "-device", nic].map(str::to_owned);
+    Guest::start(&Boot {
+        qemu: Path::new("qemu-system-x86_64"),
+        options: &options,
+        kernel: &args.kernel,
+        initrd: &args.initrd,
+        parameters: &format!(
+            "PASSWORD={PASSWORD} TARGET={TARGET} TARGET6={TARGET6} SUBSCRIBERS={lines}"
+        ),
+        ready: "subscribers dial",
+    })
+    .await
 }
 
 /// Enables IPv6 in all pools.
@@ -214,7 +233,8 @@ impl Site {
     }
 
     async fn disconnect_all(&mut self) -> Result<String> {
-        self.guest.disconnect()?;
+        // Any line makes the guest disconnect.
+        self.guest.send_line("")?;
         // Count only PPPoE: the guest's Ethernet interfaces may now get IPoE sessions through SLAAC.
         eventually("no session is left", TIMEOUT, || async {
             let service = Some(api::types::TypeFilter::Pppoe);

@@ -91,6 +91,8 @@ pub struct Settings {
     pub own_tunnels: bool,
     /// Whether the data nodes use the links `core1` and `core2` of a routed core, and their [`loopback`] address.
     pub is_routed: bool,
+    /// Number of data nodes, from the first, that have a simulated data plane and only the management network.
+    pub simulated: usize,
     /// Hook that edits the default `cluster init` request (two plain pools and the users).
     pub adjust: fn(&mut InitRequest),
 }
@@ -116,6 +118,7 @@ impl Settings {
             more_access: "",
             own_tunnels: false,
             is_routed: false,
+            simulated: 0,
             adjust: |_| {},
         })
     }
@@ -244,6 +247,9 @@ impl Cluster {
             let core = if self.settings.is_routed {
                 text += &format!("additional_addresses = [\"{}\"]\n", loopback(node.0));
                 "routed_core = [\"core1\", \"core2\"]"
+            } else if node.0 < self.settings.simulated {
+                text += "additional_addresses = []\n";
+                "core = \"core\"\nkind = \"simulated\""
             } else {
                 "core = \"core\""
             };
@@ -302,7 +308,7 @@ impl Cluster {
     }
 
     fn is_witness(&self, node: NodeName) -> bool {
-        node.0 + 1 == self.nodes()
+        node.0 + 1 == self.nodes() && node.0 >= self.settings.simulated
     }
 
     /// Data directory of a node's daemon.

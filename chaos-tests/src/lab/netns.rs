@@ -6,6 +6,18 @@ pub use testbed::netns::{NAMES, enter, hide, ip_batch, run};
 /// Prefix of every namespace of a lab.
 pub const PREFIX: &str = "tdm-";
 
+/// Calls `open` inside a namespace, for example to create sockets there, and returns to the current one.
+///
+/// # Errors
+/// The error of `open`, or as [`enter`].
+pub fn within<T>(namespace: &str, open: impl FnOnce() -> Result<T>) -> Result<T> {
+    let home = std::fs::File::open("/proc/thread-self/ns/net")?;
+    enter(namespace)?;
+    let opened = open();
+    nix::sched::setns(home, nix::sched::CloneFlags::CLONE_NEWNET)?;
+    opened
+}
+
 /// Runs `work` on a new thread with its own runtime, inside a namespace.
 pub fn thread_in<F, Fut>(
     namespace: &str,

@@ -64,6 +64,17 @@ pub fn node_ns(i: usize) -> String {
     format!("tdm-n{}", i + 1)
 }
 
+/// Returns the `ip` commands that give node `i`, from 0, its addresses and default routes on the core network.
+#[must_use]
+pub fn core_addresses(i: usize, device: &str) -> String {
+    let n = i + 1;
+    format!(
+        "addr add 10.254.0.{}/24 dev {device}\nroute add default via 10.254.0.254\n\
+         addr add 2001:db8:fe::{n}/64 dev {device} nodad\nroute add ::/0 via {CORE_ROUTER6}\n",
+        10 + n
+    )
+}
+
 impl Topology {
     /// Builds the network for `data` data nodes and one witness. An old lab is removed first.
     ///
@@ -135,6 +146,15 @@ impl Topology {
         )
     }
 
+    /// Adds the namespace of node `i` to a private network, with only a management link.
+    ///
+    /// # Errors
+    /// Fails on a kernel error.
+    pub fn add_node(&self, i: usize) -> Result<()> {
+        run("ip", &["netns", "add", &node_ns(i)])?;
+        self.node(i, false)
+    }
+
     fn node(&self, i: usize, data: bool) -> Result<()> {
         let ns = node_ns(i);
         let n = i + 1;
@@ -144,15 +164,7 @@ impl Topology {
         if data {
             self.plug(&ns, "acc", "acc", &format!("acc-n{n}"))?;
             self.plug(&ns, "core", "core", &format!("core-n{n}"))?;
-            let own = Ipv4Addr::new(10, 254, 0, u8::try_from(10 + n)?);
-            ip_batch(
-                Some(&ns),
-                &format!(
-                    "addr add {own}/24 dev core\nroute add default via 10.254.0.254\n\
-                     addr add 2001:db8:fe::{n}/64 dev core nodad\n\
-                     route add ::/0 via {CORE_ROUTER6}\n"
-                ),
-            )?;
+            ip_batch(Some(&ns), &core_addresses(i, "core"))?;
         }
         Ok(())
     }

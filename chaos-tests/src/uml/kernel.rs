@@ -41,8 +41,21 @@ pub async fn run(args: &KernelArgs) -> Result<()> {
     std::fs::create_dir_all(&dir)?;
     let output = in_guest(&dir, args).await;
     std::fs::remove_dir_all(&dir)?;
-    let (mut checks, output) = (Checks::new(args.json), output?);
-    for (name, outcome) in outcomes(&output) {
+    let mut checks = Checks::new(args.json);
+    note_results(&mut checks, &output?);
+    let took = boottime_now().since(started);
+    if args.json {
+        println!("{}", checks.json(took))
+    } else {
+        println!("\n{checks}, {} s", took.as_secs())
+    }
+    ensure!(checks.failed() == 0, "{} tests failed", checks.failed());
+    Ok(())
+}
+
+/// Records the result of each test in the output of libtest, and whether the output is complete.
+pub(crate) fn note_results(checks: &mut Checks, output: &str) {
+    for (name, outcome) in outcomes(output) {
         match outcome {
             Outcome::Passed(measured) => checks.note("kernel", &name, Ok(measured)),
             Outcome::Skipped(why) => checks.skip("kernel", &name, &why),
@@ -54,14 +67,6 @@ pub async fn run(args: &KernelArgs) -> Result<()> {
         let last: Vec<&str> = last.into_iter().rev().collect();
         checks.note("kernel", "the tests completed", Err(anyhow!(last.join("\n"))));
     }
-    let took = boottime_now().since(started);
-    if args.json {
-        println!("{}", checks.json(took))
-    } else {
-        println!("\n{checks}, {} s", took.as_secs())
-    }
-    ensure!(checks.failed() == 0, "{} tests failed", checks.failed());
-    Ok(())
 }
 
 /// Pins this thread and the guest that it starts to one CPU. User-mode Linux switches host processes at every system
@@ -72,12 +77,15 @@ fn pin_to_current_cpu() -> Result<()> {
     Ok(sched_setaffinity(Pid::from_raw(0), &cpus)?)
 }
 
+/// Returns the shell command with which a guest runs the test binary.
+pub(crate) fn command_line(tests: &Path, filter: &str) -> Result<String> {
+    let tests = std::fs::canonicalize(tests)?;
+    Ok(format!("{HOST}{} --test-threads 1 --color never --show-output {filter}\n", tests.display()))
+}
+
 async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
     let filter = args.filter.as_deref().unwrap_or_default();
-    let script = format!(
-        "{HOST}{} --test-threads 1 --color never --show-output {filter}\n",
-        std::fs::canonicalize(&args.tests)?.display()
-    );
+    let script = command_line(&args.tests, filter)?;
     let machine = Machine {
         dir,
         memory_mib: MEMORY_MIB,

@@ -328,16 +328,37 @@ impl Host {
         }
     }
 
+    /// The IPv4 packet in a frame for this subscriber.
+    #[must_use]
+    pub fn ipv4_in<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
+        self.packet_in(frame, ethertype::IPV4, PPP_IPV4)
+    }
+
     /// The IPv6 packet in a frame for this subscriber.
     #[must_use]
     pub fn ipv6_in<'a>(&self, frame: &Frame<'a>) -> Option<&'a [u8]> {
         self.ipv6.as_ref()?;
+        self.packet_in(frame, ethertype::IPV6, PPP_IPV6)
+    }
+
+    /// Its address from the link's IPv6 prefix.
+    #[must_use]
+    pub fn slaac_address(&self) -> Option<Ipv6Addr> {
+        self.ipv6.as_ref()?.addresses[0]
+    }
+
+    fn packet_in<'a>(
+        &self,
+        frame: &Frame<'a>,
+        on_ethernet: u16,
+        on_ppp: [u8; 2],
+    ) -> Option<&'a [u8]> {
         match self.kind {
             Kind::Pppoe { .. } if frame.ethertype == ethertype::PPPOE_SESSION => {
                 let (sid, ppp) = pppoe::parse_session(frame.payload).ok()?;
-                ppp.strip_prefix(&PPP_IPV6).filter(|_| Some(sid) == self.sid)
+                ppp.strip_prefix(&on_ppp).filter(|_| Some(sid) == self.sid)
             }
-            Kind::Dhcp { .. } if frame.ethertype == ethertype::IPV6 => Some(frame.payload),
+            Kind::Dhcp { .. } if frame.ethertype == on_ethernet => Some(frame.payload),
             Kind::Pppoe { .. } | Kind::Dhcp { .. } => None,
         }
     }
@@ -367,7 +388,7 @@ impl Host {
     }
 
     /// Encapsulates an IPv6 packet; `None` until the next hop is known.
-    pub(super) fn wrap_ipv6(&self, packet: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn wrap_ipv6(&self, packet: &[u8]) -> Option<Vec<u8>> {
         if self.sid.is_some() {
             return self.ppp_frame(PPP_IPV6, packet);
         }

@@ -1,7 +1,6 @@
-//! A QEMU guest on the access switch, controlled through its serial console.
+//! A QEMU guest, controlled through its serial console.
 
-use crate::lab::cluster::{PASSWORD, eventually};
-use crate::lab::topology::{TARGET, TARGET6, Topology};
+use crate::lab::cluster::eventually;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
 use model::Tick;
@@ -11,49 +10,59 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-const TAP: &str = "acc-vm";
 /// QEMU accelerators to try, each with a timeout for the first output. KVM may be present but unable to boot a guest,
 /// and multi-threaded TCG may hang on a busy host.
 const ACCELERATORS: [(&str, Duration); 3] = [
     ("kvm", Duration::from_secs(6)),
     ("tcg,thread=multi", Duration::from_secs(90)),
-    ("tcg,thread=single", Duration::from_secs(90)),
+    ("tcg,thread=single", Duration::from_secs(300)),
 ];
-/// The line that `guest.sh` prints when setup is done, and its timeout after the first output.
-const READY: (&str, Duration) = ("subscribers dial", Duration::from_secs(60));
+/// With these two features, Linux and glibc copy memory by `rep movsb`, which is emulated byte by byte.
+const CPU: &str = "max,erms=off,fsrm=off";
+/// Timeout for the guest's setup, after its first output.
+const READY_WITHIN: Duration = Duration::from_secs(300);
+
+/// How to boot a guest.
+pub(crate) struct Boot<'a> {
+    /// The emulator.
+    pub(crate) qemu: &'a Path,
+    /// Its options for CPUs, memory and devices.
+    pub(crate) options: &'a [String],
+    pub(crate) kernel: &'a Path,
+    pub(crate) initrd: &'a Path,
+    /// Kernel parameters. The kernel passes unknown ones to PID 1 as environment variables.
+    pub(crate) parameters: &'a str,
+    /// The end of the line that PID 1 prints after `guest: ` when its setup is done.
+    pub(crate) ready: &'a str,
+}
 
 /// A line of console output from the guest.
 #[derive(Clone, Debug)]
-pub(super) struct ConsoleLine {
-    pub(super) at: Tick,
-    pub(super) by: String,
-    pub(super) what: String,
+pub(crate) struct ConsoleLine {
+    pub(crate) at: Tick,
+    pub(crate) by: String,
+    pub(crate) what: String,
 }
 
 /// A running guest, killed on drop.
-pub(super) struct Guest {
+pub(crate) struct Guest {
     machine: Child,
     output: Arc<Mutex<Vec<ConsoleLine>>>,
     /// The QEMU accelerator in use.
-    pub(super) accelerator: &'static str,
+    pub(crate) accelerator: &'static str,
 }
 
 impl Guest {
-    /// Connects the guest to the access switch and boots it. `lines` is the subscriber list for `guest.sh`.
+    /// Boots a guest in the namespace of the switches.
     ///
     /// # Errors
     /// Fails if the guest does not become ready with any accelerator.
-    pub(super) async fn start(
-        topology: &Topology,
-        kernel: &Path,
-        initrd: &Path,
-        lines: &str,
-    ) -> Result<Self> {
-        topology.add_tap("acc", TAP)?;
+    pub(crate) async fn start(boot: &Boot<'_>) -> Result<Self> {
         let mut last = None;
-        for (accelerator, timeout) in ACCELERATORS {
-            let guest = Self::boot(kernel, initrd, lines, accelerator)?;
-            match guest.ready(timeout).await {
+        let skipped = usize::from(!Path::new("/dev/kvm").exists());
+        for (accelerator, timeout) in ACCELERATORS.into_iter().skip(skipped) {
+            let guest = Self::boot(boot, accelerator)?;
+            match guest.ready(boot.ready, timeout).await {
                 Ok(()) => return Ok(guest),
                 Err(error) => last = Some(error.context(format!("with {accelerator}"))),
             }
@@ -61,28 +70,24 @@ impl Guest {
         Err(last.context("no accelerator")?)
     }
 
-    fn boot(kernel: &Path, initrd: &Path, lines: &str, accelerator: &'static str) -> Result<Self> {
-        // The kernel passes unknown parameters to PID 1 as environment variables.
-        let cmdline = format!(
-            "console=ttyS0 quiet panic=-1 nokaslr mitigations=off \
-             PASSWORD={PASSWORD} TARGET={TARGET} TARGET6={TARGET6} SUBSCRIBERS={lines}"
-        );
-        let tap = format!("tap,id=n0,ifname={TAP},script=no,downscript=no");
-        // Disable offloads, so that frames look as they would on a wire.
-        let nic = "virtio-net-pci,netdev=n0,csum=off,gso=off,guest_csum=off,mac=02:76:00:00:00:01";
+    fn boot(boot: &Boot<'_>, accelerator: &'static str) -> Result<Self> {
+        let cmdline =
+            format!("console=ttyS0 quiet panic=-1 nokaslr mitigations=off {}", boot.parameters);
         let mut machine = Command::new("nsenter")
-            .args(["--net=/run/netns/tdm-sw", "qemu-system-x86_64"])
-            .args(["-accel", accelerator, "-cpu", "max", "-smp", "2", "-m", "512"])
+            .args(["--net=/run/netns/tdm-sw", "setpriv", "--pdeathsig", "KILL"])
+            .arg(boot.qemu)
+            .args(["-accel", accelerator, "-cpu", CPU])
             .args(["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"])
-            .args(["-netdev", &tap, "-device", nic, "-append", &cmdline, "-kernel"])
-            .arg(kernel)
+            .args(boot.options)
+            .args(["-append", &cmdline, "-kernel"])
+            .arg(boot.kernel)
             .arg("-initrd")
-            .arg(initrd)
+            .arg(boot.initrd)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()
-            .context("cannot run qemu-system-x86_64; is the package qemu-system-x86 installed?")?;
+            .context("cannot run nsenter; is the package util-linux installed?")?;
         let stdout = machine.stdout.take().context("the serial line is a pipe")?;
         let output = Arc::new(Mutex::new(Vec::new()));
         let sink = output.clone();
@@ -99,14 +104,13 @@ impl Guest {
         Ok(Self { machine, output, accelerator })
     }
 
-    async fn ready(&self, timeout: Duration) -> Result<()> {
+    async fn ready(&self, marker: &str, timeout: Duration) -> Result<()> {
         eventually("the guest prints output", timeout, || async {
             ensure!(!self.all().is_empty(), "no serial console output");
             Ok(())
         })
         .await?;
-        let (marker, timeout) = READY;
-        eventually("the guest is ready", timeout, || async {
+        eventually("the guest is ready", READY_WITHIN, || async {
             let is_ready = self.output_of("guest").iter().any(|line| line.what.ends_with(marker));
             ensure!(is_ready, "its output:\n{}", self.last_output());
             Ok(())
@@ -119,22 +123,22 @@ impl Guest {
     }
 
     /// Returns the lines printed by the program `name`.
-    pub(super) fn output_of(&self, name: &str) -> Vec<ConsoleLine> {
+    pub(crate) fn output_of(&self, name: &str) -> Vec<ConsoleLine> {
         self.all().into_iter().filter(|line| line.by == name).collect()
     }
 
-    /// Disconnects all subscribers.
+    /// Writes a line to the console.
     ///
     /// # Errors
     /// Fails if the guest has exited.
-    pub(super) fn disconnect(&mut self) -> Result<()> {
+    pub(crate) fn send_line(&mut self, line: &str) -> Result<()> {
         let input = self.machine.stdin.as_mut().context("the serial line is a pipe")?;
-        input.write_all(b"\n")?;
+        writeln!(input, "{line}")?;
         Ok(input.flush()?)
     }
 
     /// Returns the last lines of output, for failure reports.
-    pub(super) fn last_output(&self) -> String {
+    pub(crate) fn last_output(&self) -> String {
         const LINES: usize = 60;
         let all = self.all();
         let last = &all[all.len().saturating_sub(LINES)..];
