@@ -7,6 +7,7 @@ pub mod chaos;
 pub mod console;
 pub mod counters;
 pub mod demo;
+pub mod hardware;
 pub mod install;
 pub mod interrupted;
 pub mod lab;

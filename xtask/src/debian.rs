@@ -9,7 +9,7 @@ use std::process::Command;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PackageSet {
     reason: &'static str,
-    packages: &'static [&'static str],
+    pub(crate) packages: &'static [&'static str],
 }
 
 /// `dataplane/build.rs` compiles the eBPF programs; `ring` and the linker need a C compiler.
@@ -54,7 +54,23 @@ pub(crate) const KEA: PackageSet =
 
 /// QEMU, to run Debian's kernel: the host kernel may lack PPPoE and VLAN support.
 pub(crate) const VM: PackageSet =
-    PackageSet { reason: "to run a virtual machine", packages: &["qemu-system-x86"] };
+    PackageSet { reason: "to run a virtual machine", packages: &["qemu-system-x86", "kmod"] };
+
+/// `depmod` on the host and `modprobe` in the guests of the hardware lab, which use the host's programs.
+pub(crate) const MODULES: PackageSet =
+    PackageSet { reason: "to load a guest's kernel modules", packages: &["kmod"] };
+
+/// Optional tools, without which tests are skipped.
+pub(crate) const LINTERS: PackageSet = PackageSet {
+    reason: "to check the Debian package and the alert rules",
+    packages: &["lintian", "prometheus"],
+};
+
+/// The compilers of Debian 12 and 13, with which the eBPF programs must load.
+pub(crate) const COMPILERS: [PackageSet; 2] = [
+    PackageSet { reason: "to compile as on Debian 12", packages: &["clang-14"] },
+    PackageSet { reason: "to compile as on Debian 13", packages: &["clang-19"] },
+];
 
 /// User-mode Linux, with the tools to load its modules and create its disks.
 pub(crate) const GUESTS: PackageSet = PackageSet {
@@ -125,7 +141,7 @@ pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 10] = [
+const SERVICES: [(&str, &str); 11] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -134,6 +150,7 @@ const SERVICES: [(&str, &str); 10] = [
     ("knot", "knot"),
     ("nfdump", "nfdump"),
     ("openssh-server", "ssh"),
+    ("prometheus", "prometheus"),
     ("redis-server", "redis-server"),
     ("unbound", "unbound"),
 ];
@@ -189,6 +206,15 @@ pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
         host::succeeds(Command::new("invoke-rc.d").args([service, "stop"]));
     }
     Ok(())
+}
+
+/// Installs the sets that this release of Debian has, and logs the others.
+pub(crate) fn ensure_available(sets: &[PackageSet], log: LogTarget) {
+    for set in sets {
+        if let Err(error) = ensure(&[*set], log) {
+            log.print(&format!("cannot install the packages {}: {error:#}", set.reason));
+        }
+    }
 }
 
 fn apt(args: &[&str], log: LogTarget) -> Result<()> {

@@ -11,8 +11,9 @@ use std::sync::OnceLock;
 
 /// Packages required to run the guests.
 const PACKAGES: &[PackageSet] = &[debian::BUILD, debian::LAB, debian::TESTS, debian::GUESTS];
-/// Package and target name of the data plane's kernel tests.
-const KERNEL_TESTS: (&str, &str) = ("dataplane", "kernel");
+/// Kind and name of two targets of the data plane.
+const KERNEL_TESTS: (&str, &str) = ("test", "kernel");
+const BUILD_SCRIPT: (&str, &str) = ("custom-build", "build-script-build");
 
 /// Flags of `powercut`.
 #[derive(clap::Args)]
@@ -84,7 +85,8 @@ impl Kernel {
     }
 }
 
-fn skip(reason: &str, json: bool) -> ExitCode {
+/// Prints why a task cannot run on this host.
+pub(crate) fn skip(reason: &str, json: bool) -> ExitCode {
     if json {
         println!("{}", json!({ "skipped": reason }));
     } else {
@@ -115,33 +117,51 @@ pub(crate) fn binary() -> Result<PathBuf> {
     Ok(lab::binary(Profile::Debug)?.with_file_name("guests"))
 }
 
-/// Builds the kernel tests and returns the path of their binary. Selects the same targets as `cargo xtask test`, so
-/// that nothing is compiled twice.
+/// Builds the kernel tests and returns the path of their binary.
 ///
 /// # Errors
 /// When the build fails.
 pub(crate) fn kernel_tests() -> Result<PathBuf> {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    if let Some(program) = PROGRAM.get() {
-        return Ok(program.clone());
-    }
-    let mut cargo = host::cargo();
-    cargo.args(["build", "--workspace", "--all-targets", "--locked", "--message-format", "json"]);
-    let built = host::output(&mut cargo)?.stdout;
-    let built = String::from_utf8_lossy(&built);
-    let program = built.lines().filter_map(kernel_test_binary).next_back();
-    let program = program.with_context(|| format!("cargo built no test {KERNEL_TESTS:?}"))?;
-    Ok(PROGRAM.get_or_init(|| program).clone())
+    built(KERNEL_TESTS)
 }
 
-/// Returns the executable named in a cargo JSON message, if it is the kernel test binary.
-fn kernel_test_binary(line: &str) -> Option<PathBuf> {
+/// Returns the path of the program that compiles the eBPF object.
+///
+/// # Errors
+/// When the build fails.
+pub(crate) fn dataplane_build_script() -> Result<PathBuf> {
+    built(BUILD_SCRIPT)
+}
+
+/// Builds the workspace once, and returns a program of the data plane. Selects the same targets as `cargo xtask test`,
+/// so that nothing is compiled twice.
+fn built(target: (&str, &str)) -> Result<PathBuf> {
+    static MESSAGES: OnceLock<String> = OnceLock::new();
+    if MESSAGES.get().is_none() {
+        let mut cargo = host::cargo();
+        cargo.args([
+            "build",
+            "--workspace",
+            "--all-targets",
+            "--locked",
+            "--message-format",
+            "json",
+        ]);
+        let messages = String::from_utf8(host::output(&mut cargo)?.stdout)?;
+        MESSAGES.get_or_init(|| messages);
+    }
+    let lines = MESSAGES.get().into_iter().flat_map(|messages| messages.lines());
+    let program = lines.filter_map(|line| program_in(line, target)).next_back();
+    program.with_context(|| format!("cargo built no {target:?}"))
+}
+
+/// Returns the file named in a cargo JSON message, if it is the data plane's target of this kind and name.
+fn program_in(line: &str, (kind, name): (&str, &str)) -> Option<PathBuf> {
     let message: Value = serde_json::from_str(line).ok()?;
-    let (package, test) = KERNEL_TESTS;
-    let is_match = message["target"]["name"] == test
-        && message["target"]["kind"][0] == "test"
-        && message["package_id"].as_str()?.contains(package);
-    message["executable"].as_str().filter(|_| is_match).map(PathBuf::from)
+    let is_match = message["target"]["name"] == name
+        && message["target"]["kind"][0] == kind
+        && message["package_id"].as_str()?.contains("/dataplane#");
+    message["filenames"][0].as_str().filter(|_| is_match).map(PathBuf::from)
 }
 
 /// Checks the JSON result of a run and returns a summary.
@@ -164,15 +184,15 @@ mod tests {
     #[test]
     fn kernel_test_binary_is_found_in_cargo_messages() {
         let line = |package: &str, kind: &str| {
-            json!({"reason": "compiler-artifact", "executable": "/target/debug/deps/kernel-1",
+            json!({"reason": "compiler-artifact", "filenames": ["/target/debug/deps/kernel-1"],
                    "package_id": format!("path+file:///x/{package}#0.1.0"),
                    "target": {"name": "kernel", "kind": [kind]}})
             .to_string()
         };
         let program = Some(PathBuf::from("/target/debug/deps/kernel-1"));
-        assert_eq!(kernel_test_binary(&line("dataplane", "test")), program);
+        assert_eq!(program_in(&line("dataplane", "test"), KERNEL_TESTS), program);
         for other in [line("dataplane", "bin"), line("node", "test"), "warning: x".to_owned()] {
-            assert_eq!(kernel_test_binary(&other), None, "{other}");
+            assert_eq!(program_in(&other, KERNEL_TESTS), None, "{other}");
         }
     }
 

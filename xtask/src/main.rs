@@ -8,6 +8,7 @@ mod debian;
 mod dev;
 mod docs;
 mod guests;
+mod hardware;
 mod host;
 mod lab;
 mod openapi;
@@ -56,6 +57,8 @@ enum Task {
     Powercut(guests::Powercut),
     /// Run the data plane tests on Debian's stock kernel. Needs root.
     Kernel(guests::Kernel),
+    /// Run the daemon on Debian's kernels with emulated NICs, and account for every frame. Needs root.
+    Hardware(hardware::Hardware),
     /// Write docs/openapi/tandem.json.
     Openapi {
         /// Fail if the file is out of date, instead of writing it.
@@ -94,6 +97,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Vm(vm) => vm.run(),
         Task::Powercut(powercut) => powercut.run(),
         Task::Kernel(kernel) => kernel.run(),
+        Task::Hardware(hardware) => hardware.run(),
         Task::Openapi { check: true } => openapi::check().map(|()| ExitCode::SUCCESS),
         Task::Openapi { check: false } => openapi::write().map(|()| ExitCode::SUCCESS),
         Task::Package(options) => package::run(&options),

@@ -1,15 +1,15 @@
 //! `cargo xtask vm`: runs subscribers in a virtual machine with Debian's kernel, independent of the host kernel's
 //! features.
 
-mod archive;
-mod image;
+pub(crate) mod archive;
+pub(crate) mod image;
 
 use crate::debian::{self, PackageSet};
+use crate::guests;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, Profile};
 use anyhow::Result;
 use image::Image;
-use serde_json::json;
 use std::process::{Command, ExitCode};
 
 /// Packages required to run the guest.
@@ -37,12 +37,7 @@ impl Vm {
     pub(crate) fn run(&self) -> Result<ExitCode> {
         lab::require_root()?;
         if let Some(reason) = unsupported_reason() {
-            if self.json {
-                println!("{}", json!({ "skipped": reason }));
-            } else {
-                println!("SKIPPED: {reason}");
-            }
-            return Ok(ExitCode::SUCCESS);
+            return Ok(guests::skip(&reason, self.json));
         }
         let log = LogTarget::for_json(self.json);
         let lab = lab::build(PACKAGES, Profile::Debug, log)?;
@@ -69,7 +64,7 @@ pub(crate) fn unsupported_reason() -> Option<String> {
 /// # Errors
 /// When a package cannot be downloaded or has unexpected contents.
 pub(crate) fn arguments(release: &str, log: LogTarget) -> Result<Vec<String>> {
-    let Image { kernel, initrd } = Image::build(release, log)?;
+    let Image { kernel, initrd } = Image::build(release, &image::PPPD, log)?;
     let text = |path: std::path::PathBuf| path.display().to_string();
     Ok(vec!["vm".into(), "--kernel".into(), text(kernel), "--initrd".into(), text(initrd)])
 }

@@ -1,12 +1,12 @@
-//! The `guests` binary: tests under Debian's stock kernel in User-Mode Linux. `cargo xtask` builds and runs it.
+//! The `guests` binary: tests under Debian's stock kernels, in User-Mode Linux or QEMU. `cargo xtask` builds and runs it.
 
 use anyhow::{Result, anyhow};
-use chaos_tests::powercut;
 use chaos_tests::uml::{self, kernel};
+use chaos_tests::{hardware, powercut};
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// Power cuts and kernel tests under Debian's stock kernel. Needs root.
+/// Power cuts, kernel tests and emulated NICs under Debian's stock kernel. Needs root.
 #[derive(Parser)]
 struct Args {
     #[command(subcommand)]
@@ -22,6 +22,14 @@ enum Task {
     Watch(powercut::WatchArgs),
     /// Run the data plane's kernel tests.
     Kernel(kernel::KernelArgs),
+    /// Run the daemon with emulated NICs, and account for every frame.
+    Hardware(hardware::HardwareArgs),
+    /// Print the flags of `hardware` that these cases need; used by `cargo xtask`.
+    #[command(hide = true)]
+    HardwareNeeds {
+        /// Words that select cases.
+        only: Vec<String>,
+    },
 }
 
 fn main() -> ExitCode {
@@ -37,6 +45,11 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<()> {
     match task {
         Task::Watch(args) => powercut::watch(&args),
+        Task::HardwareNeeds { only } => hardware::print_needs(&only),
+        Task::Hardware(args) => {
+            install_tls()?;
+            hardware::run(&args)
+        }
         Task::Powercut(args) => {
             prepare()?;
             powercut::run(&args)
@@ -53,6 +66,10 @@ fn prepare() -> Result<()> {
     if let Some(reason) = uml::missing() {
         return Err(anyhow!(reason));
     }
+    install_tls()
+}
+
+fn install_tls() -> Result<()> {
     rustls::crypto::ring::default_provider()
         .install_default()
         .map_err(|_| anyhow!("a TLS provider is already installed"))

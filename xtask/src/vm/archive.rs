@@ -1,7 +1,8 @@
-//! Access to the Debian archive of one release, separate from the host's apt sources.
+//! Access to the Debian archive, separate from the host's apt sources.
 
 use crate::host::{self, LogTarget};
 use anyhow::{Context as _, Result};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,25 +10,26 @@ use std::process::Command;
 const KERNEL: &str = "linux-image-amd64";
 
 /// A private apt configuration and package lists, kept in one directory.
-pub(super) struct Archive {
+pub(crate) struct Archive {
     home: PathBuf,
 }
 
 impl Archive {
-    /// Sets up apt in `home` for a release such as `trixie`.
+    /// Sets up apt in `home` for suites such as `trixie`.
     ///
     /// # Errors
     /// When the directory cannot be written.
-    pub(super) fn new(release: &str, home: &Path) -> Result<Self> {
+    pub(crate) fn new(suites: &[&str], home: &Path) -> Result<Self> {
         std::fs::create_dir_all(home.join("lists/partial"))?;
         let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
-        let line = format!("deb [signed-by={keys}] http://deb.debian.org/debian {release} main\n");
-        std::fs::write(home.join("sources.list"), line)?;
+        let line =
+            |suite| format!("deb [signed-by={keys}] http://deb.debian.org/debian {suite} main\n");
+        std::fs::write(home.join("sources.list"), suites.iter().map(line).collect::<String>())?;
         Ok(Self { home: home.to_owned() })
     }
 
     /// Returns an `apt-get` or `apt-cache` command that uses only this archive.
-    pub(super) fn command(&self, program: &str) -> Command {
+    pub(crate) fn command(&self, program: &str) -> Command {
         let (home, mut command) = (self.home.display(), Command::new(program));
         for option in [
             format!("Dir::Etc::sourcelist={home}/sources.list"),
@@ -61,4 +63,43 @@ impl Archive {
         host::check(self.command("apt-get").arg("update"), log)?;
         query()?.with_context(|| format!("{KERNEL} depends on no kernel package"))
     }
+}
+
+/// Fills `dir` with `make`, unless it exists.
+///
+/// # Errors
+/// The error of `make`, or when the directory cannot be written.
+pub(crate) fn cached(dir: &Path, make: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    if dir.exists() {
+        return Ok(());
+    }
+    let part = dir.with_file_name("part");
+    if part.exists() {
+        std::fs::remove_dir_all(&part)?;
+    }
+    std::fs::create_dir_all(&part)?;
+    make(&part)?;
+    // Rename last, so that a partial tree is never mistaken for a cached one.
+    Ok(std::fs::rename(&part, dir)?)
+}
+
+/// Unpacks the packages that are in `dir` into it, except for the paths that match `excluded`, and deletes them.
+///
+/// # Errors
+/// When a package is damaged.
+pub(crate) fn unpack(dir: &Path, excluded: &[String], log: LogTarget) -> Result<()> {
+    let options: Vec<String> = excluded.iter().map(|path| format!("--exclude={path}")).collect();
+    let each = "for deb in *.deb; do \
+                dpkg-deb --fsys-tarfile \"$deb\" | tar -x --keep-directory-symlink \"$@\"; rm \"$deb\"; done";
+    shell(each, &[&["sh".to_owned()], &options[..]].concat(), dir, log)
+}
+
+/// Runs a shell command in `dir`; `args` are `$0`, `$1` and so on.
+pub(super) fn shell(
+    line: &str,
+    args: &[impl AsRef<OsStr>],
+    dir: &Path,
+    log: LogTarget,
+) -> Result<()> {
+    host::check(Command::new("sh").args(["-ec", line]).args(args).current_dir(dir), log)
 }

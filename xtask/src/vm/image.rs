@@ -1,26 +1,55 @@
-//! Kernel and initramfs of the guest, built from Debian packages without installing them on the host.
+//! Kernel and initramfs of a guest, built from Debian packages without installing them on the host.
 
-use super::archive::Archive;
+use super::archive::{Archive, cached, shell, unpack};
 use crate::host::{self, LogTarget};
 use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Kernel modules that the guest loads. Their dependencies are added automatically.
-const MODULES: [&str; 5] = ["virtio_pci", "virtio_net", "af_packet", "8021q", "pppoe"];
 /// File name suffix of a compressed module.
 const XZ_SUFFIX: &str = ".xz";
-/// The guest's init script.
-const INIT: &str = "chaos-tests/src/vm/guest.sh";
 /// Directories that are symlinks into `/usr` (merged `/usr`), even if a package ships them as directories.
 const MERGED: [&str; 4] = ["bin", "sbin", "lib", "lib64"];
+/// Large directories of modules that no guest needs. Leaving them out shortens `depmod`.
+const UNUSED_MODULES: [&str; 10] = [
+    "sound",
+    "drivers/gpu",
+    "drivers/iio",
+    "drivers/infiniband",
+    "drivers/media",
+    "drivers/net/wireless",
+    "drivers/scsi",
+    "drivers/staging",
+    "drivers/usb",
+    "fs/xfs",
+];
 
-/// Boot files of the guest.
-pub(super) struct Image {
-    pub(super) kernel: PathBuf,
-    pub(super) initrd: PathBuf,
+/// The contents of an initramfs, in addition to BusyBox.
+pub(crate) struct Contents {
+    /// Name of its directory in the cache.
+    pub(crate) name: &'static str,
+    /// The init script, relative to the repository.
+    pub(crate) init: &'static str,
+    /// Kernel modules. Their dependencies are added automatically.
+    pub(crate) modules: &'static [&'static str],
+    /// Whether it has `pppd`.
+    pub(crate) has_pppd: bool,
+}
+
+/// The guest of `cargo xtask vm`.
+pub(super) const PPPD: Contents = Contents {
+    name: "pppd",
+    init: "chaos-tests/src/vm/guest.sh",
+    modules: &["virtio_pci", "virtio_net", "af_packet", "8021q", "pppoe"],
+    has_pppd: true,
+};
+
+/// Boot files of a guest.
+pub(crate) struct Image {
+    /// The kernel. Its modules are in `lib/modules` beside it.
+    pub(crate) kernel: PathBuf,
+    pub(crate) initrd: PathBuf,
 }
 
 impl Image {
@@ -29,31 +58,25 @@ impl Image {
     ///
     /// # Errors
     /// When a package cannot be downloaded or has unexpected contents.
-    pub(super) fn build(release: &str, log: LogTarget) -> Result<Self> {
+    pub(crate) fn build(release: &str, contents: &Contents, log: LogTarget) -> Result<Self> {
         let vm_dir = host::target_dir()?.join("vm");
-        std::fs::create_dir_all(&vm_dir)?;
-        let archive = Archive::new(release, &vm_dir.join(format!("apt-{release}")))?;
+        let archive = Archive::new(&[release], &vm_dir.join(format!("apt-{release}")))?;
         let package = archive.kernel(log)?;
-        let home = vm_dir.join(&package);
-        if !home.exists() {
-            log.print(&format!("building a VM image from {package}, ppp and busybox-static"));
-            let part = vm_dir.join("part");
-            if part.exists() {
-                std::fs::remove_dir_all(&part)?;
-            }
-            unpack_all(&part, &archive, &package, log)?;
-            // Rename last, so that a partial tree is never mistaken for a cached one.
-            std::fs::rename(&part, &home)?;
-        }
-        let (tree, initrd) = (home.join("tree"), home.join("initrd"));
-        std::fs::copy(host::root().join(INIT), tree.join("init"))?;
+        let [kernel, tree] = ["kernel", contents.name].map(|name| vm_dir.join(&package).join(name));
+        cached(&kernel, |dir| unpack_kernel(dir, &archive, &package, log))?;
+        cached(&tree, |dir| {
+            unpack_programs(dir, contents, log)?;
+            copy_modules(contents.modules, &kernel, dir, log)
+        })?;
+        let initrd = tree.with_extension("initrd");
+        std::fs::copy(host::root().join(contents.init), tree.join("init"))?;
         shell(
             "chmod 755 init && find . -path ./usr/share -prune -o -print | bin/busybox cpio -o -H newc > \"$0\"",
             &[&initrd],
             &tree,
             log,
         )?;
-        Ok(Self { kernel: home.join("vmlinuz"), initrd })
+        Ok(Self { kernel: kernel.join("vmlinuz"), initrd })
     }
 }
 
@@ -79,71 +102,63 @@ fn select_libraries(listed: &str) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Downloads and unpacks the packages into `home`: the kernel as `vmlinuz`, the root file system as `tree`.
-fn unpack_all(home: &Path, archive: &Archive, kernel: &str, log: LogTarget) -> Result<()> {
-    let (packages, tree, image) = (home.join("packages"), home.join("tree"), home.join("kernel"));
-    for dir in [&packages, &image] {
-        std::fs::create_dir_all(dir)?;
-    }
+/// Creates the directories of [`MERGED`] and their symlinks.
+fn merge_usr(tree: &Path) -> Result<()> {
     for name in MERGED {
         std::fs::create_dir_all(tree.join("usr").join(name))?;
         std::os::unix::fs::symlink(format!("usr/{name}"), tree.join(name))?;
     }
+    Ok(())
+}
+
+/// Downloads a kernel package and unpacks it into `dir`, as `vmlinuz` and `lib/modules`.
+fn unpack_kernel(dir: &Path, archive: &Archive, package: &str, log: LogTarget) -> Result<()> {
+    merge_usr(dir)?;
+    host::check(archive.command("apt-get").args(["download", package]).current_dir(dir), log)?;
+    unpack(dir, &UNUSED_MODULES.map(|path| format!("*/kernel/{path}")), log)?;
+    let version = kernel_version(dir)?;
+    std::fs::rename(dir.join(format!("boot/vmlinuz-{version}")), dir.join("vmlinuz"))?;
+    host::check(Command::new("depmod").arg("-b").arg(dir).arg(version), log)
+}
+
+fn kernel_version(dir: &Path) -> Result<String> {
+    let mut versions = std::fs::read_dir(dir.join("lib/modules"))?;
+    let version = versions.next().context("the kernel package has no modules")??;
+    Ok(version.file_name().to_string_lossy().into_owned())
+}
+
+/// Downloads the programs and unpacks them into the root file system `tree`.
+fn unpack_programs(tree: &Path, contents: &Contents, log: LogTarget) -> Result<()> {
+    merge_usr(tree)?;
     for name in ["dev", "proc", "sys", "tmp", "run/lock", "var"] {
         std::fs::create_dir_all(tree.join(name))?;
     }
     std::os::unix::fs::symlink("/run", tree.join("var/run"))?;
     std::os::unix::fs::symlink("/run/lock", tree.join("var/lock"))?;
-
-    let mut download = archive.command("apt-get");
-    host::check(download.args(["download", kernel]).current_dir(&packages), log)?;
     let mut command = Command::new("apt-get");
-    command.args(["-o", "APT::Sandbox::User=root", "download", "ppp", "busybox-static"]);
-    host::check(command.args(libraries()?).current_dir(&packages), log)?;
-    for file in std::fs::read_dir(&packages)? {
-        let file = file?;
-        let is_kernel = file.file_name().to_string_lossy().starts_with(kernel);
-        let to = if is_kernel { &image } else { &tree };
-        let unpack = "dpkg-deb --fsys-tarfile \"$0\" | tar -x --keep-directory-symlink -C \"$1\"";
-        shell(unpack, &[&file.path(), to], home, log)?;
+    command.args(["-o", "APT::Sandbox::User=root", "download", "busybox-static"]);
+    if contents.has_pppd {
+        command.arg("ppp").args(libraries()?);
     }
-    std::os::unix::fs::symlink("busybox", tree.join("bin/sh"))?;
-    copy_kernel(home, &image, &tree, log)?;
-    std::fs::remove_dir_all(&packages)?;
-    std::fs::remove_dir_all(&image)?;
-    Ok(())
+    host::check(command.current_dir(tree), log)?;
+    unpack(tree, &[], log)?;
+    Ok(std::os::unix::fs::symlink("busybox", tree.join("bin/sh"))?)
 }
 
-/// Copies the kernel and the required modules from the unpacked package.
-fn copy_kernel(home: &Path, image: &Path, tree: &Path, log: LogTarget) -> Result<()> {
-    // Debian 13 and later ship modules under `/usr`.
-    let modules_dir = ["lib/modules", "usr/lib/modules"].map(|path| image.join(path));
-    let modules_dir = modules_dir
-        .into_iter()
-        .find(|path| path.is_dir())
-        .context("the kernel package has no modules")?;
-    let version =
-        std::fs::read_dir(&modules_dir)?.next().context("the kernel package has no modules")??;
-    let version = version.file_name().to_string_lossy().into_owned();
-    std::fs::copy(image.join(format!("boot/vmlinuz-{version}")), home.join("vmlinuz"))?;
-
-    let (from, to) = (modules_dir.join(&version), tree.join("lib/modules").join(&version));
-    let base = modules_dir
-        .parent()
-        .and_then(Path::parent)
-        .context("the module directory is not under lib")?;
-    let depmod = "tree/bin/busybox depmod -b \"$0\" \"$1\"";
-    shell(depmod, &[base, Path::new(&version)], home, log)?;
+/// Copies modules and their dependencies from the unpacked kernel package.
+fn copy_modules(modules: &[&str], kernel: &Path, tree: &Path, log: LogTarget) -> Result<()> {
+    let version = kernel_version(kernel)?;
+    let [from, to] = [kernel, tree].map(|root| root.join("lib/modules").join(&version));
     let dependencies = std::fs::read_to_string(from.join("modules.dep"))?;
     let builtin = std::fs::read_to_string(from.join("modules.builtin"))?;
-    let files = module_files(&dependencies, &builtin)?;
+    let files = module_files(modules, &dependencies, &builtin)?;
     for file in &files {
         let target = to.join(file);
         std::fs::create_dir_all(target.parent().unwrap_or(&to))?;
         std::fs::copy(from.join(file), &target)?;
         if file.ends_with(XZ_SUFFIX) {
             // The guest's modprobe cannot read compressed modules.
-            shell("tree/bin/busybox unxz \"$0\"", &[&target], home, log)?;
+            shell("bin/busybox unxz \"$0\"", &[&target], tree, log)?;
         }
     }
     let is_copied = |line: &&str| line.split(':').next().is_some_and(|file| files.contains(file));
@@ -152,10 +167,14 @@ fn copy_kernel(home: &Path, image: &Path, tree: &Path, log: LogTarget) -> Result
     Ok(())
 }
 
-/// Returns the files of [`MODULES`] and their dependencies. Lines of `modules.dep` look like `a/b.ko: c/d.ko e/f.ko`.
-fn module_files<'a>(dependencies: &'a str, builtin: &str) -> Result<BTreeSet<&'a str>> {
+/// Returns the files of `modules` and their dependencies. Lines of `modules.dep` look like `a/b.ko: c/d.ko e/f.ko`.
+fn module_files<'a>(
+    modules: &[&str],
+    dependencies: &'a str,
+    builtin: &str,
+) -> Result<BTreeSet<&'a str>> {
     let mut files = BTreeSet::new();
-    for module in MODULES {
+    for &module in modules {
         let is_module = |path: &str| {
             let name = path.rsplit('/').next().and_then(|name| name.split('.').next());
             name.is_some_and(|name| name.replace('-', "_") == module)
@@ -169,11 +188,6 @@ fn module_files<'a>(dependencies: &'a str, builtin: &str) -> Result<BTreeSet<&'a
         files.extend(named.filter(|file| !file.is_empty()));
     }
     Ok(files)
-}
-
-/// Runs a shell command in `dir`; `args` are `$0`, `$1` and so on.
-fn shell(line: &str, args: &[impl AsRef<OsStr>], dir: &Path, log: LogTarget) -> Result<()> {
-    host::check(Command::new("sh").args(["-ec", line]).args(args).current_dir(dir), log)
 }
 
 #[cfg(test)]
@@ -193,10 +207,11 @@ mod tests {
             kernel/net/802/mrp.ko:\nkernel/drivers/net/virtio_net.ko.xz: kernel/a/virtio.ko.xz\n\
             kernel/drivers/virtio/virtio-pci.ko:\nkernel/x/pppoe.ko: kernel/x/pppox.ko kernel/x/slhc.ko\n\
             kernel/x/other.ko:\n";
-        let files = module_files(dependencies, "kernel/net/packet/af_packet.ko\n").unwrap();
+        let files =
+            module_files(PPPD.modules, dependencies, "kernel/net/packet/af_packet.ko\n").unwrap();
         assert_eq!(files.len(), 8, "{files:?}");
         assert!(files.contains("kernel/x/slhc.ko") && !files.contains("kernel/x/other.ko"));
-        let error = module_files(dependencies, "").unwrap_err().to_string();
+        let error = module_files(PPPD.modules, dependencies, "").unwrap_err().to_string();
         assert_eq!(error, "the kernel has no module af_packet");
     }
 }

@@ -1,0 +1,209 @@
+//! The guests of a case, their cluster and its configuration.
+
+use super::cases::{Machine, Ports};
+use super::machine::{Guest, LINK_MTU_BYTES};
+use super::{HardwareArgs, PATIENCE};
+use crate::access::ipv6;
+use crate::lab::cluster::{
+    Cluster, DATA_NODES, NodeName, Profile, Settings, eventually, pause, pool,
+};
+use crate::lab::netns::{self, ip_batch, run};
+use crate::lab::topology::{Topology, WORK_DIR, node_ns};
+use anyhow::{Context as _, Result, ensure};
+use api::types::config::{CommitRequest, SetRequest};
+use api::types::{InitRequest, NatInit, PoolInit, RateInit};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Numbers of subscribers; the PPPoE ones come first, and every second of them is behind CGNAT. Four have no rate, so
+/// that the fast path redirects frames of sessions on each of two CPUs.
+pub(super) const PPPOE: usize = 6;
+pub(super) const SUBSCRIBERS: usize = PPPOE + 3;
+/// A PPPoE subscriber with a rate that no burst exceeds. The DHCP subscribers have it too.
+const FAST: (usize, u64) = (4, 100_000_000);
+/// A PPPoE subscriber with a rate that even an emulated node exceeds.
+pub(super) const SLOW: (usize, u64) = (5, 1_000_000);
+const PRIVATE_POOL: &str = "private";
+/// Delay between two requests to a starting node, which take CPU time from it.
+const STATUS_POLL: Duration = Duration::from_secs(2);
+/// Warnings of a daemon that a failed case prints.
+const WARNINGS_SHOWN: usize = 8;
+
+/// Adds the switch of the nodes' core ports, the links of the wire, and the nodes' namespaces on the host.
+///
+/// # Errors
+/// Fails on a kernel error.
+pub(super) fn build_network(topology: &Topology) -> Result<()> {
+    let sysctl = |namespace, key: &str| {
+        netns::within(namespace, || Ok(std::fs::write(format!("/proc/sys/net/{key}"), "1")?))
+    };
+    // A node would count the switches' own IPv6 packets as drops.
+    sysctl("tdm-sw", "ipv6/conf/all/disable_ipv6")?;
+    sysctl("tdm-sub", "ipv6/conf/all/disable_ipv6")?;
+    // The core sends without Don't Fragment, so that a node has to fragment its jumbo frames.
+    sysctl("tdm-core", "ipv4/ip_no_pmtu_disc")?;
+    topology.add_switch("uplink")?;
+    topology.plug("tdm-sub", "uplink", "uplink", "uplink-wire")?;
+    topology.plug("tdm-sub", "router", "core", "core-wire")?;
+    let jumbo = |links: &[&str]| -> String {
+        links.iter().map(|link| format!("link set {link} mtu {LINK_MTU_BYTES}\n")).collect()
+    };
+    ip_batch(Some("tdm-sw"), &jumbo(&["uplink-wire", "core-wire", "core-r"]))?;
+    ip_batch(Some("tdm-sub"), &jumbo(&["uplink", "router"]))?;
+    (0..=DATA_NODES).try_for_each(|node| topology.add_node(node))
+}
+
+/// One guest that is a cluster by itself, or two with a witness on the host.
+pub(super) struct Site {
+    machine: Machine,
+    bngd: PathBuf,
+    pub(super) guests: Vec<Guest>,
+    cluster: Option<Cluster>,
+}
+
+impl Site {
+    /// Boots the guests. Those of an earlier site must be gone.
+    ///
+    /// # Errors
+    /// Fails if a guest does not boot.
+    pub(super) async fn boot(args: &HardwareArgs, machine: Machine, count: usize) -> Result<Self> {
+        if Path::new(WORK_DIR).exists() {
+            std::fs::remove_dir_all(WORK_DIR)?;
+        }
+        let (bngd, mut guests) = (args.bngd()?, Vec::new());
+        for node in (0..count).map(NodeName) {
+            guests.push(Guest::boot(args, machine, node).await?);
+        }
+        Ok(Self { machine, bngd, guests, cluster: None })
+    }
+
+    pub(super) fn consists_of(&self, machine: Machine, guests: usize) -> bool {
+        (self.machine, self.guests.len()) == (machine, guests)
+    }
+
+    /// Returns the cluster.
+    ///
+    /// # Errors
+    /// Fails before the first [`Site::start`].
+    pub(super) fn cluster(&self) -> Result<&Cluster> {
+        self.cluster.as_ref().context("no daemon was started")
+    }
+
+    /// Starts a new cluster on these ports, and waits until one is active.
+    ///
+    /// # Errors
+    /// Fails on timeout.
+    pub(super) async fn start(&mut self, ports: &Ports) -> Result<()> {
+        ip_batch(Some("tdm-core"), &format!("link set core mtu {}\n", ports.core_mtu_bytes))?;
+        run("ip", &["-n", "tdm-core", "-6", "route", "flush", "cache"])?;
+        self.cluster = None;
+        for guest in &mut self.guests {
+            guest.reset().await?;
+        }
+        self.cluster = Some(form(self.guests.len(), &self.bngd).await?);
+        for guest in &mut self.guests {
+            guest.start(&self.bngd, ports).await?;
+        }
+        flush_neighbours()?;
+        self.wait_ready().await
+    }
+
+    /// Waits until a node is active and all are eligible.
+    ///
+    /// # Errors
+    /// Fails on timeout.
+    pub(super) async fn wait_ready(&self) -> Result<()> {
+        let cluster = self.cluster()?;
+        eventually("the cluster is ready", PATIENCE, || async {
+            pause(STATUS_POLL).await;
+            let missing = cluster.missing(&cluster.status().await?);
+            ensure!(missing.is_empty(), "{}", missing.join(", "));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Saves the logs outside the lab's private `/run`, and prints the last warnings.
+    pub(super) fn keep_logs(&self, case: &str) {
+        let dir =
+            std::env::temp_dir().join(format!("tandem-lab-logs/{}/{case}", std::process::id()));
+        let _ = std::fs::create_dir_all(&dir);
+        for (n, guest) in self.guests.iter().enumerate() {
+            let _ = std::fs::write(dir.join(format!("console{n}")), guest.console());
+        }
+        for node in (0..=DATA_NODES).map(NodeName) {
+            let path = Path::new(WORK_DIR).join(node.to_string()).join("bngd.log");
+            let Ok(log) = std::fs::read_to_string(path) else { continue };
+            let is_warning = |line: &&str| line.contains("WARN") || line.contains("ERROR");
+            let warnings: Vec<&str> = log.lines().filter(is_warning).collect();
+            for line in &warnings[warnings.len().saturating_sub(WARNINGS_SHOWN)..] {
+                eprintln!("{node}: {line}");
+            }
+            let _ = std::fs::write(dir.join(format!("{node}.log")), &log);
+        }
+        eprintln!("the logs are in {}", dir.display());
+    }
+}
+
+/// Makes all hosts resolve the nodes' addresses again, after those have moved to other NICs.
+fn flush_neighbours() -> Result<()> {
+    let hosts = ["tdm-core", "tdm-ops", &node_ns(DATA_NODES)];
+    hosts.into_iter().try_for_each(|host| ip_batch(Some(host), "neigh flush all\n"))
+}
+
+/// Forms a new cluster with a firewall rule against new inbound flows, and stops its data nodes for the guests to take
+/// their places. This runs on the host, because a guest can need longer to load the programs than a join may take.
+async fn form(guests: usize, bngd: &Path) -> Result<Cluster> {
+    let topology = Topology { nodes: if guests == DATA_NODES { DATA_NODES + 1 } else { 1 } };
+    for node in 0..topology.nodes {
+        let data = topology.data_dir(node).join("data");
+        if data.exists() {
+            std::fs::remove_dir_all(data)?;
+        }
+        ip_batch(Some(&node_ns(node)), "link set mgmt up\n")?;
+    }
+    flush_neighbours()?;
+    let settings = Settings {
+        bngd: bngd.to_owned(),
+        profile: Profile::Wan,
+        simulated: guests,
+        adjust,
+        ..Settings::plain(PPPOE, 3600, "policer")?
+    };
+    let mut cluster = Cluster::start(topology, settings).await?;
+    let networks = ["100.64.0.0/10", "2001:db8:6000::/35"];
+    let value = json!({
+        "aliases": { "subscribers": { "alias_type": "network", "entries": networks } },
+        "rules": { "inbound": { "action": "block", "interface": "core", "direction": "in", "dst_addr": "subscribers" } },
+    });
+    let (set, commit) = (SetRequest { path: "firewall".into(), value }, CommitRequest::default());
+    eventually("the rule is committed", PATIENCE, || async {
+        cluster.request(async |c| c.config_set(&set).await).await?;
+        cluster.request(async |c| c.config_commit(&commit).await).await
+    })
+    .await?;
+    for node in 0..guests {
+        cluster.kill(NodeName(node))?;
+        ip_batch(Some(&node_ns(node)), "link set mgmt down\n")?;
+    }
+    Ok(cluster)
+}
+
+/// Adds CGNAT, IPv6 and the rates.
+fn adjust(request: &mut InitRequest) {
+    let rate = |bps| Some(RateInit { down_bps: bps, up_bps: bps });
+    let public = "203.0.113.8-203.0.113.9".into();
+    let nat = Some(NatInit { public, ports_per_block: 1024, extra_blocks: 0 });
+    request.pools.push(PoolInit { nat, ..pool(PRIVATE_POOL, "pppoe", 66) });
+    for (n, pool) in (0..).zip(&mut request.pools) {
+        pool.ipv6 = Some(ipv6::config(n));
+        pool.rate = rate(FAST.1).filter(|_| pool.service == "dhcp");
+    }
+    for user in request.subscribers.iter_mut().skip(1).step_by(2) {
+        user.pool = Some(PRIVATE_POOL.into());
+    }
+    for (subscriber, bps) in [FAST, SLOW] {
+        request.subscribers[subscriber].rate = rate(bps);
+    }
+}

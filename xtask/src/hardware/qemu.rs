@@ -1,0 +1,60 @@
+//! Finds a QEMU that emulates Intel's igb, which needs version 8.
+
+use crate::debian;
+use crate::host::{self, LogTarget};
+use crate::vm::archive::{Archive, cached, unpack};
+use anyhow::{Result, ensure};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const PROGRAM: &str = "qemu-system-x86_64";
+/// The release whose own QEMU is too old, and the suite with a newer one.
+const SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
+/// Runs the unpacked QEMU with the libraries and firmware beside it.
+const WRAPPER: &str = r#"#!/bin/sh
+usr=$(dirname "$0")/usr
+export LD_LIBRARY_PATH="$usr/lib/x86_64-linux-gnu:$usr/../lib/x86_64-linux-gnu"
+exec "$usr/bin/qemu-system-x86_64" -L "$usr/share/qemu" -L "$usr/share/seabios" -L /usr/share/seabios "$@"
+"#;
+
+/// Returns the program. On Debian 12 it is unpacked from the backports into `target/vm`, and not installed.
+///
+/// # Errors
+/// When the packages cannot be fetched, or their QEMU has no igb either.
+pub(super) fn find(log: LogTarget) -> Result<PathBuf> {
+    let mut program = PathBuf::from(PROGRAM);
+    if has_igb(&program) {
+        return Ok(program);
+    }
+    if std::fs::read_to_string("/etc/os-release")?.contains(SUITES[0]) {
+        let vm_dir = host::target_dir()?.join("vm");
+        let (archive, dir) =
+            (Archive::new(&SUITES, &vm_dir.join("apt-backports"))?, vm_dir.join("qemu"));
+        cached(&dir, |dir| unpack_backport(&archive, dir, log))?;
+        program = dir.join(PROGRAM);
+    } else {
+        debian::ensure(&[debian::VM], log)?;
+    }
+    ensure!(has_igb(&program), "{} does not emulate igb; QEMU 8 does", program.display());
+    Ok(program)
+}
+
+fn has_igb(program: &Path) -> bool {
+    let devices = Command::new(program).args(["-device", "help"]).output();
+    devices.is_ok_and(|out| String::from_utf8_lossy(&out.stdout).contains("\"igb\""))
+}
+
+/// Unpacks QEMU into `dir`, with those of its dependencies that the host lacks.
+fn unpack_backport(archive: &Archive, dir: &Path, log: LogTarget) -> Result<()> {
+    host::check(archive.command("apt-get").arg("update"), log)?;
+    let mut download = archive.command("apt-get");
+    download.args(["-o", "Dir::State::status=/var/lib/dpkg/status", "-o", "Debug::NoLocking=1"]);
+    download.arg("-o").arg(format!("Dir::Cache::archives={}", dir.display()));
+    download.args(["install", "--download-only", "--yes", "--no-install-recommends"]);
+    host::check(download.args(["--target-release", SUITES[1], "qemu-system-x86"]), log)?;
+    unpack(dir, &[], log)?;
+    let wrapper = dir.join(PROGRAM);
+    std::fs::write(&wrapper, WRAPPER)?;
+    Ok(std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755))?)
+}
