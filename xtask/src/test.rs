@@ -6,6 +6,7 @@ mod verdicts;
 
 use anyhow::{Result, ensure};
 use report::{Report, Step};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 /// Static checks that take seconds.
@@ -18,14 +19,15 @@ const CHECKS: &[Step] = &[
 /// The steps that have deadlines. Stages run one after the other, and the lists of a stage side by side.
 const STAGES: &[&[&[Step]]] = &[
     &[&[Step::new("unit tests", steps::unit)]],
-    // A user-mode Linux guest has one CPU.
-    &[&[Step::new("kernel", steps::kernel)], &[Step::new("powercut", steps::powercut)]],
+    // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
+    &[
+        &[Step::new("kernel", steps::kernel), Step::new("hardware", steps::hardware)],
+        &[Step::new("powercut", steps::powercut)],
+    ],
     // These measure rates, or fail when they are short of CPU time.
     &[&[
         Step::new("lab: demo", steps::demo),
-        Step::new("lab: interrupted", steps::interrupted),
         Step::new("lab: storm", steps::storm),
-        Step::new("lab: setup", steps::setup),
         Step::new("lab: aaa", steps::aaa),
         Step::new("lab: access", steps::access),
         Step::new("lab: chaos", steps::chaos),
@@ -49,6 +51,18 @@ const STAGES: &[&[&[Step]]] = &[
     ],
 ];
 
+/// The steps that `--all` adds, one at a time: larger sizes, whole matrices, and tests of the lab's own tools.
+const LONG: &[Step] = &[
+    Step::new("long: interrupted", steps::interrupted),
+    Step::new("long: setup", steps::setup),
+    Step::new("long: storm", steps::long_storm),
+    Step::new("long: chaos", steps::long_chaos),
+    Step::new("long: powercut", steps::long_powercut),
+    Step::new("long: fuzz corpus", steps::long_fuzz),
+    Step::new("long: hardware", steps::long_hardware),
+    Step::new("long: upgrade", steps::upgrade),
+];
+
 /// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
 /// first because it needs no cargo: the unit tests must get cargo's lock on the target directory before clippy does.
 const BACKGROUND: &[Step] = &[
@@ -59,7 +73,7 @@ const BACKGROUND: &[Step] = &[
 ];
 
 /// The steps that `--fast` leaves out.
-const SLOW: [&str; 2] = ["lab: vm", "lab: chaos"];
+const SLOW: [&str; 3] = ["hardware", "lab: vm", "lab: chaos"];
 
 /// Flags of `test`.
 #[derive(clap::Args)]
@@ -67,9 +81,12 @@ pub(crate) struct Options {
     /// Run only the steps whose name contains one of these words, after the build.
     #[arg(value_name = "STEP")]
     only: Vec<String>,
-    /// Leave out the virtual machine and the three minutes of chaos.
+    /// Leave out the virtual machines and chaos.
     #[arg(long)]
     fast: bool,
+    /// Also run the larger sizes, all cases of `hardware`, and `upgrade`, and install optional tools. Takes hours.
+    #[arg(long, conflicts_with = "fast")]
+    all: bool,
     /// Run one step at a time, for example to rule out load as the cause of a failure.
     #[arg(long)]
     serial: bool,
@@ -85,12 +102,32 @@ impl Options {
     }
 }
 
+/// Installs the tests' packages during the build, and returns whether the build succeeded.
+fn install_and_build(options: &Options, report: &Report) -> bool {
+    let install = || {
+        report.run(Step::new("packages", steps::packages));
+        if options.all {
+            report.run(Step::new("optional packages", steps::optional_packages));
+        }
+    };
+    std::thread::scope(|scope| {
+        // On a terminal, the compiler's output would hide the prompt for the installation.
+        if options.serial || std::io::stdin().is_terminal() {
+            install();
+        } else {
+            scope.spawn(install);
+        }
+        report.run(Step::new("build", steps::build))
+    })
+}
+
 /// Runs the steps and prints the summary. A failed build skips the steps after it; no other failure stops the run.
 ///
 /// # Errors
 /// When a word on the command line matches no step. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let after_build = [&STAGES.concat().concat(), BACKGROUND].concat();
+    let long = if options.all { LONG } else { &[] };
+    let after_build = [&STAGES.concat().concat(), BACKGROUND, long].concat();
     let all = [CHECKS, &after_build].concat();
     let names: Vec<&str> = all.iter().map(|step| step.name).collect();
     for word in &options.only {
@@ -98,14 +135,15 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
         ensure!(is_known, "no step matches {word:?}; the steps are: {}", names.join(", "));
     }
 
-    if options.only.is_empty() {
+    // `upgrade` runs as a command of its own, which uses the incremental build.
+    if options.only.is_empty() && !options.all {
         crate::host::build_once();
     }
     let report = Report::start();
-    report.run(Step::new("packages", steps::packages));
+    report.run(Step::new("build packages", steps::build_packages));
     report.run_all(&options.select(CHECKS));
     let in_order = options.select(&after_build);
-    if !report.run(Step::new("build", steps::build)) {
+    if !install_and_build(options, &report) {
         in_order.iter().for_each(|step| report.skip(step.name, "the build failed"));
     } else if options.serial {
         report.run_all(&in_order);
@@ -120,6 +158,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
                 });
             }
         });
+        report.run_all(&options.select(long));
     }
     println!("{report}");
     Ok(if report.failed() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -4,24 +4,29 @@ use super::report::{Done, Notes};
 use super::verdicts;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, LastObject, Profile};
-use crate::{console, debian, guests, package, sim, tidy, vm};
+use crate::{console, debian, guests, hardware, package, sim, tidy, vm};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Duration of the chaos run.
-const CHAOS_MINUTES: u32 = 3;
+/// Duration of the chaos run. Here and below, the second value is that of `--all`.
+const CHAOS_MINUTES: [&str; 2] = ["1", "10"];
 /// Time for seeds of the cluster simulation.
 const SIM_MINUTES: u64 = 1;
 /// Number of power cuts during client writes, in addition to the targeted ones.
-const POWER_CUTS: u32 = 3;
+const POWER_CUTS: [&str; 2] = ["2", "20"];
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
-const STORM_CLIENTS: u32 = 2000;
+const STORM_CLIENTS: [&str; 2] = ["1000", "2000"];
 /// Path of the JUnit report of profile `ci` in `.config/nextest.toml`.
 const JUNIT: &str = "target/nextest/ci/junit.xml";
 /// Mutations of the corpus, per fuzz target.
-const MUTATIONS: u32 = 20_000;
+const MUTATIONS: [&str; 2] = ["2000", "20000"];
+/// The case of `hardware` that always runs. igb refuses native XDP with a jumbo MTU, so it covers the fallback to generic
+/// XDP, steering across CPUs in that mode, jumbo frames and CAKE.
+const HARDWARE_CASE: &str = "6.12/igb-jumbo";
+
+const NEEDS_ROOT: &str = "needs root, for network namespaces and BPF";
 
 fn passed() -> Done {
     Done::Passed(String::new())
@@ -31,9 +36,18 @@ fn cargo(args: &[&str]) -> Result<Done> {
     host::check(host::cargo().args(args), LogTarget::Stdout).map(|()| passed())
 }
 
+pub(super) fn build_packages(_: &mut Notes) -> Result<Done> {
+    debian::ensure(&[debian::BUILD], LogTarget::Stdout).map(|()| passed())
+}
+
+/// Installs the tools without which checks are skipped, as far as Debian has them.
+pub(super) fn optional_packages(_: &mut Notes) -> Result<Done> {
+    debian::ensure_available(&[debian::LINTERS], LogTarget::Stdout);
+    Ok(passed())
+}
+
 pub(super) fn packages(_: &mut Notes) -> Result<Done> {
     let sets = [
-        debian::BUILD,
         debian::LAB,
         debian::TESTS,
         debian::CHAOS,
@@ -44,7 +58,6 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::OUTSIDE_SERVERS,
         debian::ROUTING,
         debian::BROWSER,
-        debian::KEA,
         debian::VM,
         debian::GUESTS,
         debian::PACKAGE,
@@ -134,8 +147,16 @@ pub(super) fn doc(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn fuzz(notes: &mut Notes) -> Result<Done> {
+    replay_corpus(MUTATIONS[0], notes)
+}
+
+pub(super) fn long_fuzz(notes: &mut Notes) -> Result<Done> {
+    replay_corpus(MUTATIONS[1], notes)
+}
+
+fn replay_corpus(mutations: &str, notes: &mut Notes) -> Result<Done> {
     let mut replay = host::idle_command(lab::binary(Profile::Debug)?.with_file_name("replay"));
-    run_logged(replay.args(["--mutations", &MUTATIONS.to_string()]), notes)
+    run_logged(replay.args(["--mutations", mutations]), notes)
 }
 
 /// Checks that the cluster simulation finds its planted bugs, and no violation without them.
@@ -212,21 +233,63 @@ pub(super) fn kernel(notes: &mut Notes) -> Result<Done> {
     in_guests(&["kernel", "--tests", tests], notes)
 }
 
+pub(super) fn hardware(notes: &mut Notes) -> Result<Done> {
+    hardware_cases(&[HARDWARE_CASE.to_owned()], notes)
+}
+
+pub(super) fn long_hardware(notes: &mut Notes) -> Result<Done> {
+    hardware_cases(&[], notes)
+}
+
+fn hardware_cases(only: &[String], notes: &mut Notes) -> Result<Done> {
+    if let Some(reason) = vm::unsupported_reason() {
+        return Ok(Done::Skipped(reason));
+    }
+    let arguments = hardware::arguments(only, LogTarget::Stdout)?;
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    run_with_verdict(&guests::binary()?, &arguments, notes, |value| {
+        hardware::verdict(value).map(Done::Passed)
+    })
+}
+
+pub(super) fn upgrade(notes: &mut Notes) -> Result<Done> {
+    if !host::is_root() {
+        return Ok(Done::Skipped(NEEDS_ROOT.into()));
+    }
+    run_logged(host::cargo().args(["xtask", "upgrade"]), notes)
+}
+
 pub(super) fn powercut(notes: &mut Notes) -> Result<Done> {
+    cut_power(POWER_CUTS[0], notes)
+}
+
+pub(super) fn long_powercut(notes: &mut Notes) -> Result<Done> {
+    cut_power(POWER_CUTS[1], notes)
+}
+
+fn cut_power(cuts: &str, notes: &mut Notes) -> Result<Done> {
     if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
-    in_guests(&["powercut", "--cuts", &POWER_CUTS.to_string()], notes)
+    in_guests(&["powercut", "--cuts", cuts], notes)
+}
+
+pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
+    storm_of(STORM_CLIENTS[0], notes)
+}
+
+pub(super) fn long_storm(notes: &mut Notes) -> Result<Done> {
+    storm_of(STORM_CLIENTS[1], notes)
 }
 
 /// Three debug builds and the clients saturate a small host, so the nodes need the timers of profile `wan`.
-pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
-    let clients = STORM_CLIENTS.to_string();
-    in_lab(&["storm", "--clients", &clients, "--profile", "wan"], notes, verdicts::storm)
+fn storm_of(clients: &str, notes: &mut Notes) -> Result<Done> {
+    in_lab(&["storm", "--clients", clients, "--profile", "wan"], notes, verdicts::storm)
 }
 
 /// Runs a small session setup benchmark: perfdhcp and PPPoE clients against the cluster, with Kea as the baseline.
 pub(super) fn setup(notes: &mut Notes) -> Result<Done> {
+    debian::ensure(&[debian::KEA], LogTarget::Stdout)?;
     let size =
         ["--pppoe", "300", "--dialling", "100", "--offered", "500", "--rounds", "1", "--in-memory"];
     in_lab(&[&["bench-setup"], &size[..]].concat(), notes, verdicts::setup)
@@ -249,7 +312,11 @@ pub(super) fn aaa(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn chaos(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["chaos", "--minutes", &CHAOS_MINUTES.to_string()], notes, verdicts::chaos)
+    in_lab(&["chaos", "--minutes", CHAOS_MINUTES[0]], notes, verdicts::chaos)
+}
+
+pub(super) fn long_chaos(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["chaos", "--minutes", CHAOS_MINUTES[1]], notes, verdicts::chaos)
 }
 
 /// Packages the debug build, runs lintian and promtool if available, and installs the package on lab machines.
@@ -300,7 +367,7 @@ fn run_with_verdict(
     verdict: fn(&Value) -> Result<Done>,
 ) -> Result<Done> {
     if !host::is_root() {
-        return Ok(Done::Skipped("needs root, for network namespaces and BPF".into()));
+        return Ok(Done::Skipped(NEEDS_ROOT.into()));
     }
     let mut command = host::command(program);
     command.args(args).arg("--json");
