@@ -23,7 +23,9 @@ const OVERLOAD: (usize, usize) = (2500, 200);
 /// Datagrams of each flow and direction in the flood, and their payload.
 const FLOOD: (usize, usize) = (250, 100);
 /// UDP payload of a jumbo frame.
-const JUMBO_BYTES: usize = JUMBO_MTU_BYTES - 48;
+const JUMBO_BYTES: usize = JUMBO_MTU_BYTES - HEADER_BYTES;
+/// An IPv6 and a UDP header.
+const HEADER_BYTES: usize = 48;
 /// Datagrams that the firewall must block.
 const BLOCKED: u64 = 16;
 /// Attempts of a load whose counts were disturbed.
@@ -55,6 +57,15 @@ impl Load {
             Self::Overload => ("overload", "the excess is dropped"),
             Self::Flood => ("flood", "all flows go on afterwards"),
             Self::Unsolicited => ("rule", "new inbound flows are blocked"),
+        }
+    }
+
+    /// Returns the size of the largest IP packet that leaves the node.
+    fn packet_bytes_max(self) -> usize {
+        match self {
+            Self::Overload => OVERLOAD.1 + HEADER_BYTES,
+            Self::Flood => FLOOD.1 + HEADER_BYTES,
+            Self::Bursts | Self::Tcp | Self::Jumbo | Self::Unsolicited => 1500,
         }
     }
 
@@ -97,7 +108,7 @@ impl Traffic {
         }
         let slow = Flow::open(SLOW.0, addresses[SLOW.0][0]).await?;
         // Packets may wait or be dropped until the node has programmed the sessions and resolved its gateway.
-        ledger.close(&wire).await?;
+        ledger.close(&wire, Load::Tcp.packet_bytes_max()).await?;
         checks.note(
             "login",
             "PPPoE and DHCP subscribers open flows",
@@ -165,7 +176,7 @@ impl Traffic {
         let (section, name) = load.names();
         for attempt in 1..=ATTEMPTS {
             let sent = self.send(load).await;
-            let period = self.ledger.close(&self.wire).await?;
+            let period = self.ledger.close(&self.wire, load.packet_bytes_max()).await?;
             period.add_to(totals);
             let is_stalled = sent.is_err() && period.was_stalled();
             if attempt < ATTEMPTS && (is_stalled || period.has_other_drops()) {
@@ -179,7 +190,8 @@ impl Traffic {
                 "each frame is delivered or counted as dropped",
                 period.check_frames(),
             );
-            checks.note(section, "the delivered bytes are billed", period.check_bytes());
+            let billed = period.check_bytes(load.packet_bytes_max());
+            checks.note(section, "the delivered bytes are billed", billed);
             break;
         }
         Ok(())

@@ -14,6 +14,8 @@ use std::fmt;
 use std::time::Duration;
 
 const DROPS: &str = "tandem_dataplane_dropped_total{";
+/// Drop reasons for which the kernel does not show the frame, which therefore stays billed.
+const PORT_LOSSES: [&str; 3] = ["tx_ring_full", "tx_queue_full", "redirect_failed"];
 /// Delay between two readings, which cost an emulated node much CPU time.
 const POLL: Duration = Duration::from_millis(500);
 /// Time without any change after which the counters are final, and the least number of readings in it.
@@ -109,11 +111,19 @@ impl Reading {
         Ok(self.to_string())
     }
 
-    /// Checks that each session's billed bytes equal its delivered bytes.
+    /// Checks that each session's billed bytes equal its delivered bytes. Only frames that the outgoing port has lost
+    /// may be billed in addition, each with up to `packet_bytes_max`.
     ///
     /// # Errors
     /// Returns those that differ.
-    pub(super) fn check_bytes(&self) -> Result<String> {
+    pub(super) fn check_bytes(&self, packet_bytes_max: usize) -> Result<String> {
+        let lost: u64 = PORT_LOSSES.iter().filter_map(|reason| self.drops.get(*reason)).sum();
+        let pairs = self.billed.as_flattened().iter().zip(self.wire.bytes.as_flattened());
+        let excess: Option<u64> = pairs.map(|(billed, sent)| billed.checked_sub(*sent)).sum();
+        let excess_max = lost * u64::try_from(packet_bytes_max)?;
+        if let Some(excess) = excess.filter(|excess| (1..=excess_max).contains(excess)) {
+            return Ok(format!("and {excess} bytes of {lost} frames that the outgoing port lost"));
+        }
         let sessions = self.billed.iter().zip(&self.wire.bytes).enumerate();
         let wrong: Vec<String> = sessions
             .filter(|(_, (billed, delivered))| billed != delivered)
@@ -175,9 +185,10 @@ impl Ledger {
     ///
     /// # Errors
     /// Fails if the node does not respond, or the counters keep changing.
-    pub(super) async fn close(&mut self, wire: &Wire) -> Result<Reading> {
-        let is_balanced =
-            |period: &Reading| period.uncounted() == 0 && period.check_bytes().is_ok();
+    pub(super) async fn close(&mut self, wire: &Wire, packet_bytes_max: usize) -> Result<Reading> {
+        let is_balanced = |period: &Reading| {
+            period.uncounted() == 0 && period.check_bytes(packet_bytes_max).is_ok()
+        };
         let reading = self.settle(wire, is_balanced).await?;
         let period = reading.since(&self.last);
         self.last = reading;
@@ -232,7 +243,11 @@ mod tests {
     fn a_billed_byte_that_was_not_delivered_is_reported() {
         let mut period = reading(1, 1, 0);
         period.billed[2][1] = 1;
-        let error = period.check_bytes().unwrap_err().to_string();
+        let error = period.check_bytes(100).unwrap_err().to_string();
         assert!(error.ends_with("subscriber 2: billed [0, 1], delivered [0, 0]"), "{error}");
+        period.drops.insert("tx_ring_full".to_owned(), 1);
+        assert!(period.check_bytes(100).is_ok());
+        period.billed[2][1] = 101;
+        assert!(period.check_bytes(100).is_err());
     }
 }
