@@ -20,6 +20,8 @@ pub(super) const ACCESS_NIC: &str = "acc";
 pub(super) const LINK_MTU_BYTES: usize = 9100;
 /// Frames that may wait for an emulated NIC: more than any flood, so that the host loses none.
 const TAP_QUEUE_FRAMES: u32 = 20_000;
+/// Receive ring of igb: more than any flood. When one ring is full, QEMU's igb drops frames that no counter shows.
+const IGB_RING_FRAMES: u32 = 4096;
 /// The guest's names of the three NICs of a kind, and their switches.
 const SLOTS: [(&str, &str); 3] = [(ACCESS_NIC, "acc"), ("core", "uplink"), ("acc2", "acc")];
 
@@ -189,12 +191,15 @@ impl Guest {
     pub(super) async fn start(&mut self, bngd: &Path, ports: &Ports) -> Result<()> {
         let mut nics = vec![ports.access, ports.core];
         nics.extend((ports.layout == Layout::AccessBond).then_some(ports.access));
-        let [mut script, mut names, mut cables] = [const { String::new() }; 3];
+        let [mut script, mut names, mut rings, mut cables] = [const { String::new() }; 4];
         for (slot, (nic, (name, switch))) in nics.into_iter().zip(SLOTS).enumerate() {
             // The driver names its NICs in the order of their slots, after those of a driver that was loaded earlier.
             let earlier = if nic == ports.access { 0 } else { SLOTS.len() };
             writeln!(script, "[ -e /sys/module/{0} ] || modprobe {0}", nic.driver())?;
             writeln!(names, "link set eth{} name {name}", earlier + slot)?;
+            if nic == Nic::Igb {
+                writeln!(rings, "ethtool -G {name} rx {IGB_RING_FRAMES}")?;
+            }
             let tap = tap(self.node, nic, slot);
             let size = format!("mtu {LINK_MTU_BYTES} txqueuelen {TAP_QUEUE_FRAMES}");
             writeln!(cables, "link set {tap} {size} master br-{switch} up")?;
@@ -207,6 +212,7 @@ impl Guest {
             "ip -batch - <<END\n{names}{links}{}END",
             core_addresses(self.node.0, core)
         )?;
+        script += &rings;
         if let Some(queues) = ports.queues {
             writeln!(script, "for nic in acc core; do ethtool -L $nic combined {queues}; done")?;
         }
