@@ -12,7 +12,8 @@ use server::operations::cluster::init_cluster;
 async fn the_cluster_is_created_even_if_the_client_gives_up() {
     let dir = tempfile::tempdir().unwrap();
     let machine = Machine::start(config("n1", NodeRole::Data, dir.path())).await;
-    let request = init_cluster(BootstrapAuth, State(machine.daemon.api()), Body(init_request()));
+    let auth = BootstrapAuth { request_id: "1".to_owned(), idempotency_key: None };
+    let request = init_cluster(auth, State(machine.daemon.api()), Body(init_request()));
     // The server drops a request's future when its connection closes.
     assert!(machine.run(async { request.now_or_never().is_none() }).await);
     eventually("the node is a member", || machine.daemon.member.get().map(drop)).await;
