@@ -52,8 +52,8 @@ static __always_inline bool is_member(__be32 address)
 	return bpf_map_lookup_elem(&cluster_ports, &key);
 }
 
-/* Removes the outer header from a packet that a member has relayed; false for other packets. */
-static __always_inline bool end_relay(struct xdp_md *ctx)
+/* Removes the outer header from a packet that a member has relayed; false for other packets. Not inlined, to limit stack use. */
+static __noinline int end_relay(struct xdp_md *ctx)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data, copy __attribute__((aligned(2)));
 	struct iphdr *ip = (void *)(eth + 1);
