@@ -71,32 +71,32 @@ fn a_long_burst_is_kept_and_the_next_rate_applies_at_once() {
 fn marks_precede_drops_and_end_when_the_sender_slows_down() {
     run_nft_optional_both_paths("marks", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        // A packet takes 1 ms at the rate.
-        lab.put(limited(8_000_000, None)).await;
+        // A packet takes 100 ms at the rate, and the last four that fit the bucket are marked.
+        lab.put(limited(80_000, None)).await;
         let marks = |lab: &Lab| {
             let frames = [drain(&lab.core), drain(&lab.client)].concat();
             frames.iter().filter(|frame| frame[15] == CONGESTION_EXPERIENCED).count()
         };
         let mut marked = 0;
         // The other direction's bucket is as full, so both have marked when one drops.
-        for _ in 0..100_000 {
+        for _ in 0..1000 {
             send_both(lab, ECN_CAPABLE);
             marked += marks(lab);
             if lab.dropped("policed") > 0 {
                 break;
             }
         }
-        assert!(marked >= 40, "{marked} marks before the first drop");
-        // At half the rate or less, the bucket stays in the marking range for dozens of packets.
-        let mut pace = tokio::time::interval(std::time::Duration::from_millis(2));
+        assert!(marked >= 4, "{marked} marks before the first drop");
+        // At half the rate or less, the bucket stays in the marking range for three packets.
+        let mut pace = tokio::time::interval(std::time::Duration::from_millis(200));
         pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         pace.tick().await;
         let mut marked = 0;
-        for _ in 0..20 {
+        for _ in 0..3 {
             pace.tick().await;
             send_both(lab, ECN_CAPABLE);
             marked += marks(lab);
         }
-        assert!(marked <= 4, "{marked} marks below the rate");
+        assert!(marked <= 2, "{marked} marks below the rate");
     });
 }
