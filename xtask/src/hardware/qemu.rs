@@ -11,10 +11,11 @@ use std::process::Command;
 const PROGRAM: &str = "qemu-system-x86_64";
 /// The release whose own QEMU is too old, and the suite with a newer one.
 const SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
-/// Runs the unpacked QEMU with the libraries and firmware beside it.
+/// Runs the unpacked QEMU with the libraries, modules and firmware beside it.
 const WRAPPER: &str = r#"#!/bin/sh
 usr=$(dirname "$0")/usr
 export LD_LIBRARY_PATH="$usr/lib/x86_64-linux-gnu:$usr/../lib/x86_64-linux-gnu"
+export QEMU_MODULE_DIR="$usr/lib/x86_64-linux-gnu/qemu"
 exec "$usr/bin/qemu-system-x86_64" -L "$usr/share/qemu" -L "$usr/share/seabios" -L /usr/share/seabios "$@"
 "#;
 
@@ -41,8 +42,9 @@ pub(super) fn find(log: LogTarget) -> Result<PathBuf> {
 }
 
 fn has_igb(program: &Path) -> bool {
-    let devices = Command::new(program).args(["-device", "help"]).output();
-    devices.is_ok_and(|out| String::from_utf8_lossy(&out.stdout).contains("\"igb\""))
+    // A list of all devices would load every module, also those of the host's older QEMU.
+    let options = Command::new(program).args(["-device", "igb,help"]).output();
+    options.is_ok_and(|out| String::from_utf8_lossy(&out.stdout).contains("igb options"))
 }
 
 /// Unpacks QEMU into `dir`, with those of its dependencies that the host lacks.
