@@ -21,8 +21,8 @@ const STAGES: &[&[&[Step]]] = &[
     &[&[Step::new("unit tests", steps::unit)]],
     // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
     &[
-        &[Step::new("kernel", steps::kernel), Step::new("hardware", steps::hardware)],
-        &[Step::new("powercut", steps::powercut)],
+        &[Step::new("kernel", steps::kernel)],
+        &[Step::new("powercut", steps::powercut), Step::new("hardware", steps::hardware)],
     ],
     // These measure rates, or fail when they are short of CPU time.
     &[&[
@@ -55,7 +55,6 @@ const STAGES: &[&[&[Step]]] = &[
 const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
-    Step::new("long: storm", steps::long_storm),
     Step::new("long: chaos", steps::long_chaos),
     Step::new("long: powercut", steps::long_powercut),
     Step::new("long: fuzz corpus", steps::long_fuzz),

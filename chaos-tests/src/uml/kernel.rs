@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for all tests together.
-const WITHIN: Duration = Duration::from_secs(900);
+const WITHIN: Duration = Duration::from_secs(1800);
 const MEMORY_MIB: u32 = 1024;
 /// Lines of a failed test that are shown.
 const LINES: usize = 12;

@@ -17,7 +17,7 @@ const SIM_MINUTES: u64 = 1;
 /// Number of power cuts during client writes, in addition to the targeted ones.
 const POWER_CUTS: [&str; 2] = ["2", "20"];
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
-const STORM_CLIENTS: [&str; 2] = ["1000", "2000"];
+const STORM_CLIENTS: &str = "2000";
 /// Path of the JUnit report of profile `ci` in `.config/nextest.toml`.
 const JUNIT: &str = "target/nextest/ci/junit.xml";
 /// Mutations of the corpus, per fuzz target.
@@ -274,17 +274,9 @@ fn cut_power(cuts: &str, notes: &mut Notes) -> Result<Done> {
     in_guests(&["powercut", "--cuts", cuts], notes)
 }
 
-pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
-    storm_of(STORM_CLIENTS[0], notes)
-}
-
-pub(super) fn long_storm(notes: &mut Notes) -> Result<Done> {
-    storm_of(STORM_CLIENTS[1], notes)
-}
-
 /// Three debug builds and the clients saturate a small host, so the nodes need the timers of profile `wan`.
-fn storm_of(clients: &str, notes: &mut Notes) -> Result<Done> {
-    in_lab(&["storm", "--clients", clients, "--profile", "wan"], notes, verdicts::storm)
+pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["storm", "--clients", STORM_CLIENTS, "--profile", "wan"], notes, verdicts::storm)
 }
 
 /// Runs a small session setup benchmark: perfdhcp and PPPoE clients against the cluster, with Kea as the baseline.
