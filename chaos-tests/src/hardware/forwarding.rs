@@ -29,7 +29,7 @@ const HEADER_BYTES: usize = 48;
 /// Datagrams that the firewall must block.
 const BLOCKED: u64 = 16;
 /// Attempts of a load whose counts were disturbed.
-const ATTEMPTS: u32 = 5;
+const ATTEMPTS: u32 = 16;
 
 /// Traffic whose frames are accounted for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
