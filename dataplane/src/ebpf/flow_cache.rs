@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_memory_within_limits() {
-        let mib = |memory_mib: u64| u64::from(sets(memory_mib << 20)) * SET_BYTES >> 20;
+        let mib = |memory_mib: u64| (u64::from(sets(memory_mib << 20)) * SET_BYTES) >> 20;
         assert_eq!([0, 2048, 16_384, 1 << 20].map(mib), [1, 15, 127, 132]);
     }
 }
