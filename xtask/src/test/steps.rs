@@ -200,7 +200,12 @@ pub(super) fn companions(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn addons(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["addons"], notes, verdicts::check_counts)
+    in_lab(&["addons"], notes, |value| {
+        if value["ok"] == 0 && value["failed"] == 0 && value["skipped"] != 0 {
+            return Ok(Done::Skipped("neither Suricata nor Traefik is installed".into()));
+        }
+        verdicts::check_counts(value)
+    })
 }
 
 pub(super) fn radius(notes: &mut Notes) -> Result<Done> {
