@@ -54,7 +54,7 @@ pub enum Kind {
 pub struct Variant {
     /// Name in tables.
     pub name: &'static str,
-    /// What forwards.
+    /// The forwarding implementation.
     pub kind: Kind,
     /// The kind of subscribers and traffic.
     pub access: Access,
@@ -88,7 +88,7 @@ pub struct Side {
 
 /// A running gateway. Dropping it cleans up nothing; its namespace vanishes with the process.
 pub struct Gateway {
-    /// What it was built from.
+    /// The settings that it was built from.
     pub variant: Variant,
     /// Name of its network namespace.
     pub namespace: String,

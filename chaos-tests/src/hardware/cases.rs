@@ -28,7 +28,7 @@ impl Release {
     }
 }
 
-/// What only a new boot can change.
+/// The settings of a guest that are fixed at boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Machine {
     pub(super) release: Release,
@@ -89,7 +89,7 @@ pub(super) struct Ports {
     pub(super) mode: &'static str,
 }
 
-/// What a case does.
+/// The kind of test in a case.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Test {
     /// One node forwards bursts, TCP and overload.

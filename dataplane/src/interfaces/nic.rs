@@ -1,4 +1,4 @@
-//! What the drivers of NICs allow XDP to do, where the kernel does not report it.
+//! XDP limits of NIC drivers that the kernel does not report.
 
 use super::devices::driver_of;
 use super::setup::Links;

@@ -1,4 +1,4 @@
-//! What the manual promises for a connection. Where its groups are active plays no part.
+//! Reference model of a connection, by the manual. It does not depend on where the groups are active.
 
 use super::{deciding_rule, translated};
 use crate::cluster::Subscriber;
