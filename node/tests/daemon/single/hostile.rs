@@ -110,9 +110,9 @@ impl Site {
 /// Fails if the response is a server error.
 fn check_status(reply: &Reply) -> Result<(), String> {
     let fine = match reply.status {
-        // Allow operations that are not provided, and a brief loss of the leader on a busy machine.
+        // Allow operations that are not provided, a brief loss of the leader on a busy machine, and a missing add-on.
         501 => true,
-        503 => reply.body.contains("\"no_leader\""),
+        503 => ["\"no_leader\"", "\"not_installed\""].iter().any(|code| reply.body.contains(code)),
         status => status < 500,
     };
     if fine { Ok(()) } else { Err(format!("{}: {}", reply.status, reply.body)) }
