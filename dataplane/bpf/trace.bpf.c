@@ -8,8 +8,10 @@
  */
 #include <linux/bpf.h>
 #include <linux/errno.h>
+#include <linux/if_ether.h>
 #include <linux/if_packet.h>
 #include <bpf/bpf_helpers.h>
+#include <bpf/bpf_endian.h>
 #include <bpf/bpf_core_read.h>
 
 #include "counters.h"
@@ -36,6 +38,9 @@ struct sk_buff {
 	__u16 tc_index;
 	int skb_iif;
 	__u32 mark;
+	__be16 protocol;
+	__u16 network_header;
+	unsigned char *head, *data;
 };
 #pragma clang attribute pop
 
@@ -52,6 +57,7 @@ enum skb_drop_reason {
 	SKB_DROP_REASON_IP_INADDRERRORS,
 	SKB_DROP_REASON_IP_INNOROUTES,
 	SKB_DROP_REASON_PKT_TOO_BIG,
+	SKB_DROP_REASON_FRAG_REASM_TIMEOUT,
 };
 
 #define REASON(name) bpf_core_enum_value(enum skb_drop_reason, SKB_DROP_REASON_##name)
@@ -126,10 +132,18 @@ int net_dev_start_xmit(__u64 *args)
 	return 0;
 }
 
-/* Returns our reason for one with which the IP stack drops a packet in transit. */
-static __always_inline __u32 stack_reason(__u32 reason, __u32 mark)
+/* Whether this is a unicast IP packet that has not been passed to one of the host's own transport protocols. */
+static __always_inline bool is_in_ip_layer(const struct sk_buff *skb)
 {
-	__u32 sign = mark & MARK_SIGN_MASK;
+	return (skb->protocol == bpf_htons(ETH_P_IP) || skb->protocol == bpf_htons(ETH_P_IPV6)) &&
+	       BPF_CORE_READ_BITFIELD_PROBED(skb, pkt_type) == PACKET_HOST &&
+	       (long)BPF_CORE_READ(skb, data) == (long)BPF_CORE_READ(skb, head) + skb->network_header;
+}
+
+/* Returns our reason for one with which the IP stack drops a packet in transit. */
+static __always_inline __u32 stack_reason(const struct sk_buff *skb, __u32 reason)
+{
+	__u32 sign = skb->mark & MARK_SIGN_MASK;
 
 	if (is_reason(reason, NETFILTER_DROP))
 		return DROP_FIREWALL;
@@ -143,8 +157,9 @@ static __always_inline __u32 stack_reason(__u32 reason, __u32 mark)
 		return DROP_IP_HEADER;
 	if (is_reason(reason, CPU_BACKLOG))
 		return DROP_CPU_QUEUE_FULL;
-	/* Only a mark tells a subscriber's packet from the host's own. */
-	return (sign == MARK_SIGN || sign == MARK_SIGN_FLOW) ? DROP_IP_STACK : NOT_COUNTED;
+	if (sign == MARK_SIGN || sign == MARK_SIGN_FLOW || is_reason(reason, FRAG_REASM_TIMEOUT))
+		return DROP_IP_STACK;
+	return is_in_ip_layer(skb) ? DROP_IP_STACK : NOT_COUNTED;
 }
 
 /* Counts a packet that a qdisc or driver has dropped. */
@@ -173,9 +188,10 @@ int kfree_skb(__u64 *args)
 			count_queue_drop(mark);
 		return 0;
 	}
-	reason = stack_reason(reason, mark);
-	if (reason != NOT_COUNTED && mark != MARK_REJECT && is_in_namespace(skb->dev) &&
-	    bpf_map_lookup_elem(&traced_devices, &ifindex))
+	if (mark == MARK_REJECT || !is_in_namespace(skb->dev) || !bpf_map_lookup_elem(&traced_devices, &ifindex))
+		return 0;
+	reason = stack_reason(skb, reason);
+	if (reason != NOT_COUNTED)
 		count_drop(reason);
 	return 0;
 }

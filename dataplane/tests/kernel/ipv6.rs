@@ -57,7 +57,7 @@ pub(crate) fn up(from: &str, marker: u32) -> Vec<u8> {
     udp6((ip(from), 4000), (ip(SERVER), 53), marker, 100)
 }
 
-fn down(to: &str, marker: u32) -> Vec<u8> {
+pub(crate) fn down(to: &str, marker: u32) -> Vec<u8> {
     udp6((ip(SERVER), 53), (ip(to), 4000), marker, 100)
 }
 

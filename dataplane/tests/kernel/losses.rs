@@ -2,6 +2,7 @@
 
 use crate::firewall::{filter, port, random_below, rule, set};
 use crate::frame::{Encap, checksum, ping, udp};
+use crate::ipv6;
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, can_trace, drain, pin_to,
     run, run_both_paths, run_nft_optional, session,
@@ -53,9 +54,32 @@ fn lengths(socket: &dataplane::PacketSocket, at: usize) -> Vec<u64> {
     drain(socket).iter().filter(|frame| frame.get(at) == Some(&0x45)).map(length).collect()
 }
 
+/// Floods the session in both directions. Returns the packets and bytes that were delivered, upstream and downstream.
+async fn flood(lab: &Lab, offered: u64) -> [[u64; 2]; 2] {
+    let dropped = || drops(lab).values().sum::<u64>();
+    let (mut random, dropped_before) = (random_below(1), dropped());
+    for _ in 0..offered {
+        let bytes = [4, 10, 300, 1400][random(4)];
+        let is_ping = random(8) == 0;
+        send_up(lab, &if is_ping { ping(ADDRESS, SERVER) } else { up(bytes) });
+        send_down(lab, &udp((SERVER, 443), (ADDRESS, 4000), 0, bytes));
+    }
+    let (mut to_core, mut to_client) = (Vec::new(), Vec::new());
+    lab.wait("every packet delivered or counted", || {
+        to_core.extend(lengths(&lab.core, 14));
+        to_client.extend(lengths(&lab.client, 22));
+        (to_core.len() + to_client.len()) as u64 + dropped() - dropped_before == 2 * offered
+    })
+    .await;
+    [to_core, to_client].map(|all| [all.len() as u64, all.iter().sum()])
+}
+
 #[test]
 fn a_flood_is_billed_only_as_far_as_it_is_delivered() {
     const OFFERED: u64 = 600;
+    // Some kernels leave out a tracepoint's program for about one packet in 3,000. No flood may be billed too high, and
+    // one must be exact. The hardware lab requires every flood to be exact on Debian's kernels.
+    const FLOODS_MAX: u32 = 8;
     if is_skipped() {
         return;
     }
@@ -66,30 +90,30 @@ fn a_flood_is_billed_only_as_far_as_it_is_delivered() {
             lab.put(entry).await;
             // The programs of the previous process must not bill a second time.
             lab.reopen().await;
-            lab.open_fence();
-            let mut random = random_below(1);
-            for _ in 0..OFFERED {
-                let bytes = [4, 10, 300, 1400][random(4)];
-                let is_ping = random(8) == 0;
-                send_up(lab, &if is_ping { ping(ADDRESS, SERVER) } else { up(bytes) });
-                send_down(lab, &udp((SERVER, 443), (ADDRESS, 4000), 0, bytes));
+            let counted = || {
+                let c = lab.dp().counters(entry.id).unwrap();
+                [
+                    [c.packets_up, c.bytes_up, c.dropped_up],
+                    [c.packets_down, c.bytes_down, c.dropped_down],
+                ]
+            };
+            for attempt in 1.. {
+                lab.open_fence();
+                let before = counted();
+                let delivered = flood(lab, OFFERED).await;
+                let (after, mut is_exact) = (counted(), true);
+                for ((before, after), [packets, bytes]) in before.iter().zip(after).zip(delivered) {
+                    let billed = [0, 1, 2].map(|at| after[at] - before[at]);
+                    println!("billed {billed:?} for {packets} packets and {bytes} bytes");
+                    assert!(billed[0] <= packets && billed[1] <= bytes);
+                    assert_eq!(billed[2], OFFERED - packets);
+                    is_exact &= billed[..2] == [packets, bytes];
+                }
+                if is_exact {
+                    break;
+                }
+                assert!(attempt < FLOODS_MAX, "every flood was billed too low");
             }
-            let (mut to_core, mut to_client) = (Vec::new(), Vec::new());
-            lab.wait("every packet delivered or counted", || {
-                to_core.extend(lengths(&lab.core, 14));
-                to_client.extend(lengths(&lab.client, 22));
-                let delivered = (to_core.len() + to_client.len()) as u64;
-                delivered + drops(lab).values().sum::<u64>() == 2 * OFFERED
-            })
-            .await;
-            let billed = lab.dp().counters(entry.id).unwrap();
-            let totals =
-                |all: &[u64]| (all.len() as u64, all.iter().sum(), OFFERED - all.len() as u64);
-            assert_eq!((billed.packets_up, billed.bytes_up, billed.dropped_up), totals(&to_core));
-            assert_eq!(
-                (billed.packets_down, billed.bytes_down, billed.dropped_down),
-                totals(&to_client)
-            );
             let reason = if shaper == Shaper::Policer { "policed" } else { "shaped" };
             assert!(drops(lab).keys().all(|found| *found == reason), "{:?}", drops(lab));
         });
@@ -145,6 +169,48 @@ fn what_the_ip_stack_drops_is_counted_by_reason() {
         let wanted =
             ["firewall", "ip_stack", "no_route", "ip_header", "too_big"].map(|reason| (reason, 1));
         lab.wait("one drop for each reason", || drops(lab) == wanted.into()).await;
+    });
+}
+
+/// Damages one byte of the headers at a time, in both directions and for both IP versions.
+#[test]
+fn a_packet_with_any_header_is_delivered_or_counted() {
+    if is_skipped() {
+        return;
+    }
+    run_both_paths("any-header", Setup::default(), async |lab: &mut Lab| {
+        ipv6::prepare(lab).await;
+        lab.put(ipv6::session6(ENCAP)).await;
+        let down4 = udp((SERVER, 443), (ADDRESS, 4000), 0, 100);
+        // The packet, whether it goes upstream, and the offsets of its version, length and protocol.
+        let rows = [
+            (up(100), true, [0, 2, 3, 9]),
+            (down4, false, [0, 2, 3, 9]),
+            (ipv6::up(ipv6::OWN[0], 0), true, [0, 4, 5, 6]),
+            (ipv6::down(ipv6::OWN[0], 0), false, [0, 4, 5, 6]),
+        ];
+        for (whole, is_up, offsets) in rows {
+            for (at, value) in offsets.into_iter().flat_map(|at| [0, 0x46, 0xff].map(|v| (at, v))) {
+                let mut packet = whole.clone();
+                packet[at] = value;
+                if whole[0] == 0x45 {
+                    packet[10..12].fill(0);
+                    let sum = checksum(&packet[..usize::from(packet[0] & 0xf).max(5) * 4]);
+                    packet[10..12].copy_from_slice(&sum.to_be_bytes());
+                }
+                let (dropped, receiver) = (drops(lab), if is_up { &lab.core } else { &lab.client });
+                drain(receiver);
+                lab.open_fence();
+                let frame = match is_up {
+                    true => ENCAP.data(VMAC, CLIENT_MAC, &whole),
+                    false => Encap::PLAIN.data(VMAC, ROUTER_MAC, &whole),
+                };
+                let frame = [&frame[..frame.len() - whole.len()], &packet].concat();
+                if is_up { &lab.client } else { &lab.core }.send(&frame).unwrap();
+                let what = format!("byte {at} is {value:#x} in {:02x?}", &whole[..20]);
+                lab.wait(&what, || !drain(receiver).is_empty() || drops(lab) != dropped).await;
+            }
+        }
     });
 }
 
