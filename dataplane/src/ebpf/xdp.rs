@@ -162,6 +162,7 @@ impl Programs {
             devices.ingress.keys().copied().chain(cores().map(|(_, index)| index)).collect();
         // Detach first: the kernel rejects XDP on a device whose upper device has it.
         self.keep_xdp(&wanted)
+            .and_then(|()| self.follow_setting(mode, &wanted))
             .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
         let mut attached = Attached::default();
         let access = || devices.ingress.iter().map(|(i, IngressDevice { name, .. })| (&**name, *i));
@@ -232,6 +233,21 @@ impl Programs {
             }
         }
         Ok(())
+    }
+
+    /// Records the setting as an empty directory among the pins. If an earlier process had another one, detaches its
+    /// generic programs, which would otherwise be kept.
+    fn follow_setting(&self, mode: XdpMode, devices: &BTreeSet<u32>) -> io::Result<()> {
+        let marker = |mode: XdpMode| self.pins.join(format!("setting_{mode:?}"));
+        let all = [XdpMode::Auto, XdpMode::Native, XdpMode::Generic];
+        for former in all.into_iter().filter(|former| *former != mode && marker(*former).exists()) {
+            if mode != XdpMode::Generic {
+                let pins = devices.iter().map(|index| pin_path(&self.pins, GENERIC, *index));
+                pins.filter(|pin| pin.exists()).try_for_each(|pin| detach(&pin))?;
+            }
+            fs::remove_dir(marker(former))?;
+        }
+        fs::create_dir_all(marker(mode))
     }
 
     /// Returns how many devices should have XDP but have no pinned link.

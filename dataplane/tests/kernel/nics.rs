@@ -71,6 +71,25 @@ fn a_jumbo_mtu_leaves_a_port_in_native_mode() {
     });
 }
 
+#[test]
+fn the_ports_follow_each_change_of_the_xdp_setting() {
+    use XdpMode::{Auto, Generic, Native};
+    run_nft_optional("xdp-setting", Setup::default(), async |lab| {
+        // These veth pairs take no redirects, so `Auto` falls back.
+        let rows =
+            [(Native, "native"), (Generic, "generic"), (Auto, "generic"), (Native, "native")];
+        for (xdp, mode) in rows {
+            lab.cfg.xdp = xdp;
+            lab.reopen().await;
+            for port in ["acc0", "core0"] {
+                let attachment = lab.dp().xdp_attachment(port).unwrap();
+                assert_eq!(attachment.mode(), mode, "{port} with {xdp:?}");
+                assert_ne!(attachment, dataplane::XdpAttachment::Kept, "{port} with {xdp:?}");
+            }
+        }
+    });
+}
+
 /// Returns the frames that XDP has redirected to a port.
 fn redirected(lab: &Lab, device: &str) -> u64 {
     let shown = lab.node_command("ethtool", &format!("-S {device}"));
