@@ -23,8 +23,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 const INTERFACE_MARK: u32 = 0x74_64_6d;
 /// Marks addresses (`IFA_PROTO`), as [`STATIC_ROUTE_PROTOCOL`] marks routes.
 const ADDRESS_PROTOCOL: AddressProtocol = AddressProtocol::Other(STATIC_ROUTE_PROTOCOL);
-/// The first Linux version that supports `IFA_PROTO`.
-const MARKS_ADDRESSES: (u32, u32) = (5, 18);
 
 /// A kernel network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -256,12 +254,6 @@ impl Interfaces {
             if link.addresses.contains_key(address) {
                 continue;
             }
-            if !marks_addresses() {
-                let (major, minor) = MARKS_ADDRESSES;
-                let why = format!("{address}: addresses need Linux {major}.{minor} or newer");
-                done.refused.insert((link.name.clone(), why));
-                continue;
-            }
             let mut add =
                 self.handle.address().add(link.index, address.addr(), address.prefix_len());
             add.message_mut().attributes.push(AddressAttribute::Protocol(ADDRESS_PROTOCOL));
@@ -293,18 +285,6 @@ impl Interfaces {
         }
         Ok(links.into_values().collect())
     }
-}
-
-/// Whether the kernel can tag addresses as ours.
-fn marks_addresses() -> bool {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    version_of(&release) >= MARKS_ADDRESSES
-}
-
-/// The first two numbers of a release such as `6.1.0-32-amd64`.
-fn version_of(release: &str) -> (u32, u32) {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|n| n.parse().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 fn link_of(message: &LinkMessage) -> Link {
@@ -376,15 +356,6 @@ fn address_message(index: u32, address: IpNet) -> AddressMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_release_is_compared_by_its_numbers() {
-        for (release, want) in
-            [("6.1.0-32-amd64", (6, 1)), ("5.15.0", (5, 15)), ("7-rc1", (7, 0)), ("", (0, 0))]
-        {
-            assert_eq!(version_of(release), want, "{release:?}");
-        }
-    }
 
     #[test]
     fn a_port_of_a_bridge_names_the_bridge() {
