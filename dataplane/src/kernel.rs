@@ -535,7 +535,7 @@ async fn open_empty_rules(nft: &Nft, cfg: &Config) -> Result<(), DataplaneError>
     let empty = RuleContext {
         remote: &RemoteSubscribers::default(),
         services: &Services::default(),
-        vpn_slot: None,
+        has_vpn_group: false,
         endpoints: &BTreeMap::new(),
         isolate_nat: false,
     };

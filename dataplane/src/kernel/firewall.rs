@@ -180,7 +180,7 @@ impl Kernel {
             RuleContext {
                 remote: &lock(&self.remote_subscribers),
                 services: &services,
-                vpn_slot: slot,
+                has_vpn_group: slot.is_some(),
                 endpoints: &endpoints,
                 isolate_nat: firewall.isolate_nat,
             },
@@ -285,7 +285,7 @@ impl Kernel {
         let context = RuleContext {
             remote: &remote_subscribers,
             services: &services,
-            vpn_slot: slot,
+            has_vpn_group: slot.is_some(),
             endpoints: &endpoints,
             isolate_nat: self.firewall_settings().is_some_and(|settings| settings.isolate_nat),
         };

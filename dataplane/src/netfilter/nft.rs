@@ -69,8 +69,8 @@ impl Listed {
 pub(crate) struct RuleContext<'a> {
     pub(crate) remote: &'a RemoteSubscribers,
     pub(crate) services: &'a Services,
-    /// Slot of the VPN endpoint's group.
-    pub(crate) vpn_slot: Option<u8>,
+    /// Whether the VPN endpoint's group is programmed.
+    pub(crate) has_vpn_group: bool,
     pub(crate) endpoints: &'a ClusterEndpoints,
     /// Whether subscribers are kept from private CGNAT addresses.
     pub(crate) isolate_nat: bool,
@@ -161,7 +161,7 @@ impl Nft {
         context: RuleContext<'_>,
         tracked: bool,
     ) -> String {
-        let RuleContext { remote, services, vpn_slot, endpoints, isolate_nat } = context;
+        let RuleContext { remote, services, has_vpn_group, endpoints, isolate_nat } = context;
         let (t, core) = (&self.table, interface_set(cfg.core.interfaces()));
         let core = core.as_deref();
         let mut s = format!(
@@ -184,7 +184,7 @@ impl Nft {
             untrack_replies(&mut s, t, &services.ports);
         }
         if let Some(endpoint) = &services.tunnels {
-            tunnels(&mut s, t, endpoint, core, vpn_slot);
+            tunnels(&mut s, t, endpoint, core.filter(|_| has_vpn_group));
             from_tunnels(&mut s, t, endpoint, &services.ports);
         }
         protect_node(&mut s, t, core, groups, remote);
@@ -349,13 +349,12 @@ fn port_set(ports: &BTreeSet<u16>) -> String {
 /// WireGuard packets are sent from that address, because peers roam to the source they see and would stick to a node
 /// that has lost the group. They are also fenced like subscriber packets: handshakes from a node whose daemon died
 /// would keep peers from connecting to the new active node.
-fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, slot: Option<u8>) {
-    let core = core.zip(slot);
+fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) {
     let VpnEndpoint { address, ports, .. } = endpoint;
     let (input, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
     if !endpoint.protected.is_empty() {
         let _ = writeln!(s, "{input} meta l4proto esp accept");
-        protect_ipsec(s, t, endpoint, core.map(|(core, _)| core));
+        protect_ipsec(s, t, endpoint, core);
     }
     let _ = writeln!(
         s,
@@ -364,7 +363,7 @@ fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, 
          add chain inet {t} tunnels {{ type filter hook output priority raw ; policy accept ; }}\n\
          add rule inet {t} tunnels meta mark {MARK:#x} meta l4proto udp ip saddr set {address}"
     );
-    let Some((core, _)) = core else { return };
+    let Some(core) = core else { return };
     // Runs after the operator's NAT rules, which would treat a packet with this mark as a subscriber's.
     let fenced = MARK_SIGN | VPN_INDEX;
     let _ = writeln!(

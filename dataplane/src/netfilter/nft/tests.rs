@@ -4,7 +4,7 @@ use model::{MacAddr, PortId};
 
 fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
     static NONE: ClusterEndpoints = ClusterEndpoints::new();
-    RuleContext { remote, services, vpn_slot: None, endpoints: &NONE, isolate_nat: false }
+    RuleContext { remote, services, has_vpn_group: false, endpoints: &NONE, isolate_nat: false }
 }
 
 fn nft() -> Nft {
