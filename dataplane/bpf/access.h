@@ -178,6 +178,15 @@ static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
 }
 
+/* Applies the rate of a shaped session to a packet that will not pass its queue. */
+static __noinline int police_unqueued(struct packet *packet, struct counters *counters)
+{
+	struct limits limits = limits_of(&packet->cached.up.session, false);
+
+	limits.flags |= F_POLICE;
+	return meter(&counters->up, limits, packet->bytes, packet->now);
+}
+
 /* Forwards a decapsulated packet or passes it to the stack, and bills it unless it goes to its session's queue. */
 static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, struct counters *counters, bool is_steered)
 {
@@ -193,13 +202,15 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (verdict == XDP_DROP)
 		return verdict;
 	mark = mark_of(&cached->session);
-	if (is_billed_later(cached->session.flags)) {
+	if (cached->session.flags & F_CLASS) {
 		/* Only packets for the core pass the queue. */
 		if (verdict == XDP_PASS) {
 			cached->rewrite.destination = 0;
 			route_up(ctx, cached, is_ipv6);
 		}
-		if (cached->hop.mtu)
+		if (!cached->hop.mtu && police_unqueued(packet, counters) == METER_DROP)
+			return drop_xdp(DROP_POLICED);
+		if (cached->hop.mtu && is_billed_later(cached->session.flags))
 			mark |= MARK_UNBILLED;
 	}
 	if (!(mark & MARK_UNBILLED))

@@ -140,6 +140,24 @@ fn a_shaped_session_pays_for_packets_that_pass_no_queue() {
 }
 
 #[test]
+fn the_upload_rate_of_a_shaped_session_applies_to_packets_that_pass_no_queue() {
+    const OFFERED: u64 = 100;
+    let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
+    run_both_paths("rate-local", setup, async |lab: &mut Lab| {
+        lab.open_fence();
+        // The bucket holds 15 of these packets, and refills by one a second.
+        let rate = Rate { down_bps: 8000, up_bps: 8000 };
+        let (id, address) = (model::SessionId(2), Ipv4Addr::new(100, 64, 0, 10));
+        lab.put(SessionEntry { rate, ..session(ENCAP) }).await;
+        lab.put(SessionEntry { id, address, ..session(Encap::pppoe(8)) }).await;
+        (0..OFFERED).for_each(|_| send_up(lab, &udp((ADDRESS, 4000), (address, 443), 0, 972)));
+        let delivered = || lab.dp().counters(id).unwrap().packets_down;
+        lab.wait("every packet", || delivered() + lab.dropped("policed") == OFFERED).await;
+        assert!((15..25).contains(&delivered()), "{}", delivered());
+    });
+}
+
+#[test]
 fn what_the_ip_stack_drops_is_counted_by_reason() {
     if is_skipped() {
         return;
