@@ -14,6 +14,7 @@ mod maps_guard;
 mod nic_audit;
 mod open_flows;
 pub(crate) mod policy;
+mod queues;
 mod reconcile;
 pub(crate) mod repair;
 mod route_audit;

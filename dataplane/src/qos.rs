@@ -5,7 +5,7 @@ mod leaf;
 mod shaped;
 mod trees;
 
-pub(crate) use class::{Class, classes};
+pub(crate) use class::{Class, backlogged, classes};
 pub use shaped::Shaped;
 pub(crate) use trees::Trees;
 
@@ -174,6 +174,12 @@ impl ClassKey {
         } else if old.leaf_tc_args().as_ref() != Some(&leaf) {
             write(format!("qdisc change {queue} {leaf}"));
         }
+    }
+
+    /// Writes the commands that drop the queued packets. There is no request for that, so the class is made anew.
+    pub(crate) fn empty(&self, class: &Class, script: &mut String) {
+        self.delete(script);
+        self.put(None, class, script);
     }
 
     /// Writes the command that removes the class with its queue.

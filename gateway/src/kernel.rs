@@ -1,6 +1,7 @@
 //! Kernel programming: keeps the data plane in sync with the replicated state.
 
 pub(crate) mod carrier;
+pub(crate) mod fenced_queues;
 pub mod firewall_log;
 pub mod geoip;
 pub mod intergroup_routes;

@@ -20,10 +20,10 @@ use crate::kernel::geoip;
 use crate::kernel::intergroup_routes;
 use crate::kernel::links;
 use crate::kernel::nat_sync::{self, NatSync};
-use crate::kernel::nic_monitor;
 use crate::kernel::programmer::Programmer;
 use crate::kernel::repair;
 use crate::kernel::vrid_conflicts::{self, VridConflicts};
+use crate::kernel::{fenced_queues, nic_monitor};
 use crate::lease;
 use crate::peer;
 use crate::resync::Resync;
@@ -295,6 +295,7 @@ impl Member {
             tokio::spawn(repair::run(plane.clone(), drift_tx.clone()));
             if context.has_kernel() {
                 tokio::spawn(nic_monitor::run(plane.clone(), drift_tx.clone()));
+                tokio::spawn(fenced_queues::run(plane.clone(), context.lease.status()));
             }
             let programmer = Programmer {
                 store,

@@ -9,7 +9,7 @@ use crate::interfaces::setup::Links;
 use crate::sys::netlink::find;
 use crate::sys::rtnl::failed;
 use futures::TryStreamExt as _;
-use netlink_packet_route::tc::{TcAttribute, TcMessage, TcOption};
+use netlink_packet_route::tc::{TcAttribute, TcMessage, TcOption, TcStats2};
 use rtnetlink::Handle;
 use rtnetlink::packet_core::Nla as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,15 +114,14 @@ impl Class {
     }
 }
 
-/// Reads the classes of these interfaces.
-pub(crate) async fn classes(
+/// Dumps the classes of our trees on these interfaces.
+async fn dump(
     handle: &Handle,
     interfaces: &BTreeSet<&str>,
-) -> Result<BTreeMap<ClassKey, Class>, DataplaneError> {
-    let (mut found, mut names) = (BTreeMap::new(), BTreeMap::new());
+    mut each: impl FnMut(ClassKey, &TcMessage),
+) -> Result<(), DataplaneError> {
     for interface in interfaces {
         let number = i32::try_from(Links::index(interface)?).unwrap_or(i32::MAX);
-        names.insert(number, *interface);
         let mut listed = handle.traffic_class(number).get().execute();
         while let Some(message) = listed
             .try_next()
@@ -130,28 +129,53 @@ pub(crate) async fn classes(
             .map_err(|e| failed(format!("list the classes of {interface}"), &e))?
         {
             let id = message.header.handle;
-            if let Some(class) = class(&message).filter(|_| Trees::is_handle(id.major)) {
-                found.insert(
-                    ClassKey {
-                        interface: (*interface).to_owned(),
-                        tree: id.major,
-                        index: id.minor.into(),
-                    },
-                    class,
-                );
+            if Trees::is_handle(id.major) {
+                let interface = (*interface).to_owned();
+                each(ClassKey { interface, tree: id.major, index: id.minor.into() }, &message);
             }
         }
     }
+    Ok(())
+}
+
+/// Reads the classes of these interfaces.
+pub(crate) async fn classes(
+    handle: &Handle,
+    interfaces: &BTreeSet<&str>,
+) -> Result<BTreeMap<ClassKey, Class>, DataplaneError> {
+    let (mut found, mut names) = (BTreeMap::new(), BTreeMap::new());
+    dump(handle, interfaces, |key, message| {
+        names.insert(message.header.index, key.interface.clone());
+        found.extend(class(message).map(|class| (key, class)));
+    })
+    .await?;
     if !found.is_empty() {
         add_queues(handle, &names, &mut found).await?;
     }
     Ok(found)
 }
 
+/// Returns the classes in whose queue packets wait.
+pub(crate) async fn backlogged(
+    handle: &Handle,
+    interfaces: &BTreeSet<&str>,
+) -> Result<BTreeSet<ClassKey>, DataplaneError> {
+    let has_packets = |attribute: &TcAttribute| {
+        let TcAttribute::Stats2(all) = attribute else { return false };
+        all.iter().any(|stats| matches!(stats, TcStats2::Queue(queue) if queue.qlen > 0))
+    };
+    let mut found = BTreeSet::new();
+    dump(handle, interfaces, |key, message| {
+        found.extend(message.attributes.iter().any(has_packets).then_some(key));
+    })
+    .await?;
+    Ok(found)
+}
+
 /// Dumps the qdiscs of all interfaces and records the leaf of each of these classes.
 async fn add_queues(
     handle: &Handle,
-    names: &BTreeMap<i32, &str>,
+    names: &BTreeMap<i32, String>,
     classes: &mut BTreeMap<ClassKey, Class>,
 ) -> Result<(), DataplaneError> {
     let mut listed = handle.qdisc().get().execute();
@@ -163,7 +187,7 @@ async fn add_queues(
             continue;
         };
         let key = ClassKey {
-            interface: (*interface).to_owned(),
+            interface: interface.clone(),
             tree: parent.major,
             index: parent.minor.into(),
         };

@@ -2,8 +2,8 @@
 
 use crate::frame::{Encap, checksum, read_udp, udp};
 use crate::lab::{
-    ADDRESS, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, drain, receive, run_nft_optional,
-    session, vlans,
+    ADDRESS, CLIENT_MAC, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, drain, receive,
+    run_nft_optional, session, vlans,
 };
 use dataplane::{Overhead, SessionChange, SessionEntry, Shaped, Shaper};
 use model::{MacAddr, Rate};
@@ -181,5 +181,34 @@ fn a_queue_of_another_kind_is_replaced() {
         lab.node_command("tc", "qdisc replace dev acc0 parent 1:1 pfifo");
         assert_eq!(changed(lab, entry).await, 1);
         assert_eq!(changed(lab, entry).await, 0);
+    });
+}
+
+#[test]
+fn the_queues_of_a_group_are_emptied_only_when_its_fence_is_shut() {
+    const OFFERED: u32 = 50;
+    run_nft_optional("fenced-queues", Setup { shaper: CAKE, ..Setup::default() }, async |lab| {
+        lab.open_fence();
+        // One packet takes a second.
+        lab.put(shaped(Encap::PLAIN, 8000)).await;
+        let upload = udp((ADDRESS, 4000), (SERVER, 53), 0, PACKET_BYTES);
+        for marker in 0..OFFERED {
+            lab.core.send(&down(4000, marker)).unwrap();
+            lab.client.send(&Encap::PLAIN.data(VMAC, CLIENT_MAC, &upload)).unwrap();
+        }
+        let has_backlog = || {
+            ["acc0", "core0"].map(|port| {
+                let shown = lab.node_command("tc", &format!("-s qdisc show dev {port}"));
+                shown.matches("backlog ").count() > shown.matches("backlog 0b 0p").count()
+            })
+        };
+        lab.wait("both backlogs", || has_backlog() == [true; 2]).await;
+        lab.dp().empty_fenced_queues().await.unwrap();
+        assert_eq!(has_backlog(), [true; 2]);
+        lab.dp().shut_fence(GROUP).unwrap();
+        lab.dp().empty_fenced_queues().await.unwrap();
+        assert_eq!(has_backlog(), [false; 2]);
+        let drift = lab.dp().reconcile(&[shaped(Encap::PLAIN, 8000)]).await.unwrap();
+        assert_eq!((drift.missing, drift.stale), (0, 0), "the classes are as before");
     });
 }

@@ -8,11 +8,14 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 /// Delays after which the first announcement is repeated, since frames are easily lost while links and switches
-/// reconverge.
-pub const REPEATS: [Duration; 4] = [
+/// reconverge, and the last frames in the former active node's queues draw the virtual MAC back to it.
+pub const REPEATS: [Duration; 7] = [
     Duration::from_millis(20),
+    Duration::from_millis(50),
     Duration::from_millis(100),
+    Duration::from_millis(200),
     Duration::from_millis(500),
+    Duration::from_secs(1),
     Duration::from_secs(2),
 ];
 

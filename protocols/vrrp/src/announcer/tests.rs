@@ -41,9 +41,11 @@ fn announces_immediately_then_repeats_then_advertises_periodically() {
         (1019, &[]), // woken early
         (1020, &["advert 255", "garp"]),
         (1020, &[]), // woken twice
+        (1050, &["advert 255", "garp"]),
         (1100, &["advert 255", "garp"]),
+        (1200, &["advert 255", "garp"]),
         (1500, &["advert 255", "garp"]),
-        (2000, &["advert 255"]),
+        (2000, &["advert 255", "garp"]),
         (3000, &["advert 255", "garp"]),
         (3999, &[]),
         (9000, &["advert 255"]), // no burst after a stall

@@ -1,0 +1,25 @@
+//! Empties the session queues of a group as soon as this node stops forwarding for it.
+
+use crate::lease::LeaseStatus;
+use dataplane::Dataplane;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tracing::warn;
+
+/// Runs for the life of the daemon. It begins with the queues that the previous process has left.
+pub(crate) async fn run(plane: Arc<Dataplane>, mut lease: watch::Receiver<LeaseStatus>) {
+    loop {
+        let mut open = lease.borrow_and_update().open.clone();
+        if let Err(error) = plane.empty_fenced_queues().await {
+            warn!(%error, "cannot empty the queues of a group that this node has given up");
+        }
+        let has_shut = |status: &LeaseStatus| {
+            let has_shut = open.keys().any(|group| !status.open.contains_key(group));
+            open.clone_from(&status.open);
+            has_shut
+        };
+        if lease.wait_for(has_shut).await.is_err() {
+            return;
+        }
+    }
+}
