@@ -265,7 +265,16 @@ impl Bench {
         let json = flags.iter().any(|f| f == "--json");
         let sets: Vec<PackageSet> =
             [debian::BUILD, debian::LAB].into_iter().chain(baseline).collect();
-        let lab = build(&sets, Profile::Release, LogTarget::for_json(json))?;
+        let log = LogTarget::for_json(json);
+        let lab = if matches!(self, Self::Forward { .. }) {
+            // It runs no daemon, which takes most of a release build's time.
+            debian::ensure(&sets, log)?;
+            let args = ["build", "--locked", "--release", "-p", "chaos-tests", "--bin", "lab"];
+            host::check(host::cargo().args(args), log)?;
+            binary(Profile::Release)?
+        } else {
+            build(&sets, Profile::Release, log)?
+        };
         let mut command = host::command(lab);
         command.arg(task).args(flags.iter().filter(|f| *f != "--json"));
         start(command, json)
