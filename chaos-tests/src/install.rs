@@ -228,7 +228,21 @@ impl Site {
             ensure!(mode.trim() == "bngd 700", "/var/lib/bngd is {mode}");
         }
         self.check_priority()?;
+        self.check_tracepoints()?;
         self.print("the daemons run unprivileged and confined by their unit");
+        Ok(())
+    }
+
+    /// Checks that the unit lets the daemon attach the programs that count the kernel's drops.
+    fn check_tracepoints(&self) -> Result<()> {
+        if !std::path::Path::new("/sys/kernel/btf/vmlinux").exists() {
+            println!("SKIPPED: the tracepoint programs under the unit: this kernel has no BTF");
+            return Ok(());
+        }
+        let first = &self.machines[0];
+        let script = "cat /proc/$1/fdinfo/* | grep link_type || true";
+        let links = first.run("sh", &["-c", script, "sh", &first.property("bngd", "MainPID")?])?;
+        ensure!(links.contains("trac"), "the daemon has no link to a tracepoint: {links}");
         Ok(())
     }
 
