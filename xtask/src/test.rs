@@ -58,6 +58,7 @@ const LONG: &[Step] = &[
     Step::new("long: chaos", steps::long_chaos),
     Step::new("long: powercut", steps::long_powercut),
     Step::new("long: fuzz corpus", steps::long_fuzz),
+    Step::new("long: kernel", steps::long_kernel),
     Step::new("long: hardware", steps::long_hardware),
     Step::new("long: upgrade", steps::upgrade),
 ];

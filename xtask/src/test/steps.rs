@@ -25,6 +25,10 @@ const MUTATIONS: [&str; 2] = ["2000", "20000"];
 /// The case of `hardware` that always runs. igb refuses native XDP with a jumbo MTU, so it covers the fallback to generic
 /// XDP, steering across CPUs in that mode, jumbo frames and CAKE.
 const HARDWARE_CASE: &str = "6.12/igb-jumbo";
+/// The data plane tests that always run on Debian 12's kernel too. They load every XDP and tc program, and need qdiscs and
+/// devices that the host's kernel may lack.
+const KERNEL_TESTS: &str =
+    "queues:: loaded_latency:: shaping:: interfaces:: vlan_devices:: bonds:: nics:: routed_core::";
 
 const NEEDS_ROOT: &str = "needs root, for network namespaces and BPF";
 
@@ -228,14 +232,22 @@ pub(super) fn vm(notes: &mut Notes) -> Result<Done> {
     in_lab(&arguments, notes, verdicts::check_counts)
 }
 
-/// Repeats the data plane tests on Debian's stock kernel.
 pub(super) fn kernel(notes: &mut Notes) -> Result<Done> {
+    kernel_tests(&[KERNEL_TESTS], notes)
+}
+
+pub(super) fn long_kernel(notes: &mut Notes) -> Result<Done> {
+    kernel_tests(&[], notes)
+}
+
+/// Repeats the data plane tests on Debian's stock kernel.
+fn kernel_tests(filter: &[&str], notes: &mut Notes) -> Result<Done> {
     if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
     let tests = guests::kernel_tests()?;
     let tests = tests.to_str().context("the target directory is not UTF-8")?;
-    in_guests(&["kernel", "--tests", tests], notes)
+    in_guests(&[&["kernel", "--tests", tests], filter].concat(), notes)
 }
 
 pub(super) fn hardware(notes: &mut Notes) -> Result<Done> {
