@@ -156,7 +156,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	struct transport u = {};
 	struct endpoint e = {};
 
-	if (!p || !read4(ip, end, &u) || !eligible4(ip, end, &u) ||
+	if (!p || !read4(ip, end, &u) || !eligible4(ip, end, &u) || is_special4(ip->daddr) ||
 	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
 		return XDP_PASS;
 	set_mapped(&p->tuple.source, ip->saddr);
@@ -202,7 +202,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	struct transport u = {};
 	int found;
 
-	if (!p || !read6(ip, end, &u) || !eligible6(ip, end, &u) ||
+	if (!p || !read6(ip, end, &u) || !eligible6(ip, end, &u) || is_special6(&ip->daddr) ||
 	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
 		return XDP_PASS;
 	p->tuple.source = ip->saddr;
@@ -306,7 +306,7 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 	struct mapping *m;
 	__be32 to;
 
-	if (!p || !read4(ip, end, &u))
+	if (!p || !read4(ip, end, &u) || is_special4(ip->saddr))
 		return XDP_PASS;
 	at.address = to = ip->daddr;
 	at.port = u.ports[1];
@@ -359,7 +359,7 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	int found;
 
 	if (!p || !read6(ip, (void *)(long)ctx->data_end, &u) || stays_on_link(&ip->daddr) ||
-	    stays_on_link(&ip->saddr))
+	    stays_on_link(&ip->saddr) || is_special6(&ip->saddr))
 		return XDP_PASS;
 	p->tuple.source = ip->saddr;
 	p->tuple.destination = ip->daddr;

@@ -109,12 +109,34 @@ static __always_inline bool read6(struct ipv6hdr *ip, void *end, struct transpor
 	return (void *)(ip + 1) <= end && ip->version == 6 && parse_transport(ip + 1, end, ip->nexthdr, u);
 }
 
+/* Whether an address is in 0.0.0.0/8, 127.0.0.0/8 or 224.0.0.0/3. The stack decides on those, RFC 1812 section 5.3.7. */
+static __always_inline bool is_special4(__be32 address)
+{
+	__u8 first = bpf_ntohl(address) >> 24;
+
+	return (__u8)(first - 1) >= 223 || first == 127;
+}
+
+/* Like is_special4(), for ::/32 with the unspecified, loopback and IPv4-mapped addresses. */
+static __always_inline bool is_special6(const struct in6_addr *address)
+{
+	return !address->in6_u.u6_addr32[0];
+}
+
+/* Checks the checksum of an IPv4 header without options. */
+static __always_inline bool is_intact(const struct iphdr *ip)
+{
+	const __u32 *word = (const void *)ip;
+
+	return fold((__u64)word[0] + word[1] + word[2] + word[3] + word[4]) == 0xffff;
+}
+
 /* Returns the length of a parsed packet if it is complete and eligible for the fast path, otherwise 0. */
 static __always_inline __u32 eligible4(struct iphdr *ip, void *end, struct transport *u)
 {
 	__u32 bytes = bpf_ntohs(ip->tot_len);
 
-	if (ip->ttl <= 1 || bytes < sizeof(*ip) || bytes > end - (void *)ip)
+	if (ip->ttl <= 1 || bytes < sizeof(*ip) || bytes > end - (void *)ip || !is_intact(ip))
 		return 0;
 	return is_csum_offloaded(u, (__u64)ip->saddr + ip->daddr, bytes - sizeof(*ip)) ? 0 : bytes;
 }
