@@ -187,7 +187,7 @@ static __noinline int police_unqueued(struct packet *packet, struct counters *co
 	return meter(&counters->up, limits, packet->bytes, packet->now);
 }
 
-/* Forwards a decapsulated packet or passes it to the stack, and bills it unless it goes to its session's queue. */
+/* Forwards a decapsulated packet or passes it to the stack. Bills it unless a rule or a queue may yet drop it. */
 static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, struct counters *counters, bool is_steered)
 {
 	struct cached_up *cached = &packet->cached.up;
@@ -202,16 +202,16 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (verdict == XDP_DROP)
 		return verdict;
 	mark = mark_of(&cached->session);
-	if (cached->session.flags & F_CLASS) {
-		/* Only packets for the core pass the queue. */
-		if (verdict == XDP_PASS) {
-			cached->rewrite.destination = 0;
-			route_up(ctx, cached, is_ipv6);
-		}
-		if (!cached->hop.mtu && police_unqueued(packet, counters) == METER_DROP)
+	if (verdict == XDP_PASS) {
+		cached->rewrite.destination = 0;
+		route_up(ctx, cached, is_ipv6);
+	}
+	/* Only packets for the core pass the queue and core_egress. */
+	if (!cached->hop.mtu) {
+		if ((cached->session.flags & F_CLASS) && police_unqueued(packet, counters) == METER_DROP)
 			return drop_xdp(DROP_POLICED);
-		if (cached->hop.mtu && is_billed_later(cached->session.flags))
-			mark |= MARK_UNBILLED;
+	} else if (verdict == XDP_PASS || is_billed_later(cached->session.flags)) {
+		mark |= MARK_UNBILLED;
 	}
 	if (!(mark & MARK_UNBILLED))
 		count_packet(&counters->up, packet->bytes);

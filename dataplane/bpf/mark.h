@@ -9,7 +9,7 @@
  */
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
-#define MARK_UNBILLED 0x01000000u   /* to be billed when it leaves its session's queue */
+#define MARK_UNBILLED 0x01000000u   /* to be billed when it leaves the stack, or its session's queue */
 #define MARK_CLASS 0x00800000u
 #define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
 #define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */

@@ -385,6 +385,10 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 		return to_ingress(skb, MARK_HAIRPIN);
 	if (is_hairpin_hop(eth->h_dest))
 		return drop_tc(DROP_NO_MAPPING);
+	if (!is_billed_later(mark & MARK_CLASS ? F_CLASS : 0)) {
+		bill_sender(mark, ip_bytes(skb));
+		mark &= ~MARK_UNBILLED;
+	}
 	return address_to_core(skb, group, skb->ifindex, mark) ? TC_ACT_OK : drop_tc(DROP_NO_ROOM);
 }
 

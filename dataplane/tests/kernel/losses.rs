@@ -187,6 +187,8 @@ fn what_the_ip_stack_drops_is_counted_by_reason() {
         let wanted =
             ["firewall", "ip_stack", "no_route", "ip_header", "too_big"].map(|reason| (reason, 1));
         lab.wait("one drop for each reason", || drops(lab) == wanted.into()).await;
+        // Only the two without a route to the core.
+        assert_eq!(lab.dp().counters(session(ENCAP).id).unwrap().packets_up, 2);
     });
 }
 
@@ -229,6 +231,35 @@ fn a_packet_with_any_header_is_delivered_or_counted() {
                 lab.wait(&what, || !drain(receiver).is_empty() || drops(lab) != dropped).await;
             }
         }
+    });
+}
+
+#[test]
+fn neither_path_forwards_a_wrong_checksum_or_a_martian_address() {
+    if is_skipped() {
+        return;
+    }
+    run_both_paths("martians", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        lab.put(session(ENCAP)).await;
+        let down = |from| udp((from, 443), (ADDRESS, 4000), 0, 40);
+        let damaged = |mut packet: Vec<u8>| {
+            packet[4] ^= 1;
+            packet
+        };
+        // These fill the flow cache.
+        send_up(lab, &up(40));
+        lab.wait("the upload", || !lengths(&lab.core, 14).is_empty()).await;
+        send_down(lab, &down(SERVER));
+        lab.wait("the download", || !lengths(&lab.client, 22).is_empty()).await;
+        send_up(lab, &damaged(up(40)));
+        send_down(lab, &damaged(down(SERVER)));
+        for address in [[0, 0, 0, 0], [127, 0, 0, 1], [224, 1, 2, 3]].map(Ipv4Addr::from) {
+            send_up(lab, &udp((ADDRESS, 4000), (address, 443), 0, 40));
+            send_down(lab, &down(address));
+        }
+        lab.wait("all drops", || drops(lab).values().sum::<u64>() == 8).await;
+        assert!(lengths(&lab.core, 14).is_empty() && lengths(&lab.client, 22).is_empty());
     });
 }
 
