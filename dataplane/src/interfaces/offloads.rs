@@ -11,7 +11,9 @@ pub(crate) const COALESCING: [&str; 3] = ["rx-gro", "rx-lro", "rx-gro-hw"];
 /// These would hide the outer tag from XDP. While only one is off, bnxt_en toggles both at every change of the device.
 pub(crate) const VLAN_STRIPPING: [&str; 2] = ["rx-vlan-hw-parse", "rx-vlan-stag-hw-parse"];
 /// NICs cannot apply these inside PPPoE.
-const TRANSMIT: [&str; 8] = [
+const TRANSMIT: [&str; 10] = [
+    "tx-checksum-sctp",
+    "tx-tcp-accecn-segmentation",
     "tx-checksum-ipv4",
     "tx-checksum-ip-generic",
     "tx-checksum-ipv6",

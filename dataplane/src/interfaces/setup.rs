@@ -90,6 +90,16 @@ impl Links {
         Ok(())
     }
 
+    /// Raises an access interface's MTU again if it has fallen below `before` and lacks room for encapsulation. Returns the
+    /// MTU that was found and the one that it has now.
+    pub(crate) fn restore_access_mtu(&self, name: &str, before: Option<i32>) -> Option<[i32; 2]> {
+        let found = syscall::interface_mtu(&self.control, name).ok()?;
+        let wanted = before.unwrap_or(found).min(ACCESS_LINK_MTU_BYTES);
+        let is_raised =
+            found < wanted && syscall::set_interface_mtu(&self.control, name, wanted).is_ok();
+        Some([found, if is_raised { wanted } else { found }])
+    }
+
     /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
     pub(crate) fn prepare_core(&self, name: &str, is_routed: bool) -> Result<(), DataplaneError> {
         self.prepare(name, libc::IFF_UP | if is_routed { 0 } else { libc::IFF_PROMISC })?;

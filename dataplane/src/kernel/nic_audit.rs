@@ -1,4 +1,4 @@
-//! The audit of the NICs: repairs their offloads, and follows their queues. Other programs change both without notice.
+//! The audit of the NICs: repairs their offloads and MTUs, and follows their queues. Other programs change these without notice.
 
 use super::Kernel;
 use crate::ebpf::abi::{ACCESS_NATIVE, BILLS_ON_XMIT, CORE_NATIVE, RuntimeValue, XDP_ATTACHED};
@@ -13,18 +13,38 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::{info, warn};
 
-/// The offloads that could not be turned off, by device.
+/// What the last audit found, by device.
 #[derive(Debug, Default)]
-pub(super) struct NicState(BTreeMap<String, Vec<String>>);
+pub(super) struct NicState {
+    /// The offloads that could not be turned off.
+    stuck: BTreeMap<String, Vec<String>>,
+    /// The MTUs of the access ports.
+    mtus: BTreeMap<String, i32>,
+}
 
 impl NicState {
+    /// Raises the MTU of each access port that another program has lowered too far. Returns how many there were.
+    fn restore_mtus(&mut self, cfg: &crate::Config, links: &Links) -> usize {
+        let mut restored = 0;
+        for interface in cfg.access_interfaces() {
+            let before = self.mtus.get(interface).copied();
+            let Some([found, mtu]) = links.restore_access_mtu(interface, before) else { continue };
+            if found != mtu {
+                warn!(interface, found, mtu, "raised an MTU that another program had lowered");
+                restored += 1;
+            }
+            self.mtus.insert(interface.to_owned(), mtu);
+        }
+        restored
+    }
+
     /// Turns off the offloads that disturb forwarding. Returns those that were on, by device.
     pub(super) fn disable_offloads(
         &mut self,
         links: &Links,
         devices: &Devices,
     ) -> BTreeMap<String, Vec<String>> {
-        let (known, mut repaired) = (std::mem::take(&mut self.0), BTreeMap::new());
+        let (known, mut repaired) = (std::mem::take(&mut self.stuck), BTreeMap::new());
         for (device, names) in offloads::unwanted(devices) {
             let was_stuck = known.get(&device).map_or(&[][..], Vec::as_slice);
             let wrong = match links.disable_offloads(&device, &names, was_stuck) {
@@ -47,7 +67,7 @@ impl NicState {
             if !wrong.repaired.is_empty() {
                 repaired.insert(device.clone(), wrong.repaired);
             }
-            self.0.insert(device, wrong.stuck);
+            self.stuck.insert(device, wrong.stuck);
         }
         repaired
     }
@@ -64,8 +84,8 @@ fn redirect_limit<'a>(
 }
 
 impl Dataplane {
-    /// Turns off offloads that have been turned on, adapts to the NICs' queues, and counts the frames that they have
-    /// missed. Returns the number of devices that were repaired. Call it every few seconds.
+    /// Turns off offloads that have been turned on, restores MTUs, adapts to the NICs' queues, and counts the frames that
+    /// they have missed. Returns the number of devices that were repaired. Call it every few seconds.
     ///
     /// # Errors
     /// [`DataplaneError::Map`].
@@ -80,9 +100,10 @@ impl Dataplane {
         // These calls wait while any NIC of the host is being reset.
         let audit = tokio::task::spawn_blocking(move || {
             let repaired = lock(&nics).disable_offloads(&links, &devices);
-            (repaired, redirect_limits(&cfg, &links, &devices))
+            let restored = lock(&nics).restore_mtus(&cfg, &links);
+            (repaired, restored, redirect_limits(&cfg, &links, &devices))
         });
-        let Ok((repaired, limits)) = audit.await else { return Ok(0) };
+        let Ok((repaired, restored, limits)) = audit.await else { return Ok(0) };
         for (interface, offloads) in &repaired {
             warn!(
                 event = "TANDEM-OFFLOAD-REPAIRED",
@@ -95,14 +116,14 @@ impl Dataplane {
             kernel.write_runtime()?;
             self.steer_if_needed();
         }
-        Ok(repaired.len())
+        Ok(repaired.len() + restored)
     }
 
     /// Returns the offloads of a device that disturb forwarding, and that its driver keeps on.
     #[must_use]
     pub fn stuck_offloads(&self, device: &str) -> Vec<String> {
         let Inner::Kernel(kernel) = &self.inner else { return Vec::new() };
-        lock(&kernel.nics).0.get(device).cloned().unwrap_or_default()
+        lock(&kernel.nics).stuck.get(device).cloned().unwrap_or_default()
     }
 }
 

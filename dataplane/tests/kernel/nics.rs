@@ -12,7 +12,7 @@ fn offloads_on(lab: &Lab, device: &str) -> Vec<String> {
 }
 
 #[test]
-fn offloads_that_another_program_turns_on_are_turned_off() {
+fn offloads_and_mtus_that_another_program_changes_are_repaired() {
     run_nft_optional("offloads", Setup::default(), async |lab| {
         let before = ["acc0", "core0"].map(|device| offloads_on(lab, device));
         for name in ["rx-vlan-offload", "rx-vlan-stag-hw-parse", "generic-receive-offload"] {
@@ -34,6 +34,9 @@ fn offloads_that_another_program_turns_on_are_turned_off() {
                 "{change}"
             );
         }
+        lab.node_command("ip", "link set acc0 mtu 1400");
+        assert_eq!(lab.dp().audit_nics().await.unwrap(), 1);
+        assert!(lab.node_command("ip", "link show acc0").contains(" mtu 1508 "));
         lab.node_command("ethtool", "-K acc0 rxvlan on");
         let [nic] = &dataplane::nic::describe("acc0").await.unwrap()[..] else { panic!("not one") };
         assert_eq!((nic.is_attached, nic.mode), (true, "generic"));
