@@ -12,6 +12,7 @@ use host::Host;
 use measure::Forwarding;
 use nics::NicReport;
 use serde::Serialize;
+use std::io::Write as _;
 use std::path::Path;
 use testbed::frames::Subscriber;
 
@@ -113,17 +114,19 @@ pub fn run(args: &SelftestArgs, config: &Path) -> anyhow::Result<()> {
     let capacity =
         Capacity::of(host.cores, host.memory_mb, forwarding.slower_pps(), args.assumptions);
     let report = Report { host, forwarding, assumptions: args.assumptions, capacity, nics };
+    let mut out = std::io::stdout().lock();
     if args.json {
-        println!("{}", serde_json::to_string(&report)?);
-        return Ok(());
+        return Ok(writeln!(out, "{}", serde_json::to_string(&report)?)?);
     }
     let Report { host, forwarding, assumptions, capacity, nics } = report;
-    println!("{host}\n\n{forwarding}\n\n{capacity}\n{assumptions}");
-    for nic in &nics {
-        println!("\n{nic}");
-    }
+    writeln!(out, "{host}\n\n{forwarding}\n\n{capacity}\n{assumptions}")?;
+    nics.iter().try_for_each(|nic| writeln!(out, "\n{nic}"))?;
     if interfaces.is_empty() {
-        println!("\nNo NIC was checked. Name the access and core interfaces: bngd selftest NIC...");
+        let config = config.display();
+        writeln!(
+            out,
+            "\nNo NIC was checked: {config} is missing or names none. Run bngd selftest NIC..."
+        )?;
     }
     Ok(())
 }
