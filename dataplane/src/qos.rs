@@ -323,7 +323,7 @@ mod tests {
         };
         let slow = class(Leaf::Cake, 1);
         assert_eq!(script(slow, class(Leaf::Cake, 2)), ["class change", "qdisc change"]);
-        assert_eq!(script(class(Leaf::Cake, 10), class(Leaf::Cake, 20)), ["class change"]);
+        assert_eq!(script(class(Leaf::Cake, 1000), class(Leaf::Cake, 2000)), ["class change"]);
         assert_eq!(script(slow, class(Leaf::FqCodel, 1)), ["qdisc del", "qdisc replace"]);
         let mut foreign = slow;
         foreign.leaf = None;

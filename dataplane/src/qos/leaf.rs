@@ -8,16 +8,21 @@ const CAKE_BYTES: u64 = 1 << 20;
 const DIRECTIONS: u64 = 2;
 /// Fraction of RAM (1/n) that all CAKE instances may use.
 const MEMORY_PARTS: u64 = 4;
-/// Length of a pfifo queue: 100 ms at 12 Mbit/s.
-const PFIFO_PACKETS: u32 = 100;
+/// A full queue drains in this fraction (1/n) of a second. The queues of a node whose daemon has died go on sending, and
+/// draw the virtual MAC back to it for that long.
+const QUEUE_PARTS_OF_S: u64 = 4;
+/// Range of a queue's length. The smallest holds TCP's initial window, and the largest is fq_codel's default.
+const QUEUE_PACKETS: std::ops::RangeInclusive<u64> = 16..=10_240;
+/// Longest pfifo queue, since it has no other way to limit delay: 100 ms at 12 Mbit/s.
+const PFIFO_PACKETS_MAX: u64 = 100;
+/// CAKE limits the memory of its packets instead. Most drivers use half a page or a page for each.
+const PACKET_MEMORY_BYTES: u64 = 4096;
 /// Size of a full Ethernet frame.
 const FRAME_BITS: u64 = 1514 * 8;
 /// CAKE's target delay in µs, unless the rate is so low that frames take longer.
 const TARGET_US: u64 = 5_000;
 /// CAKE derives its target as this fraction (1/n) of its `rtt` parameter.
 const TARGETS_IN_RTT: u64 = 20;
-/// Range of CAKE's `memlimit`. Its default would be 15 MB however slow the session is.
-const CAKE_QUEUE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=64 << 20;
 
 /// A leaf qdisc kind, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +53,8 @@ impl Leaf {
 
     /// Returns the `tc` arguments for this qdisc under a class with the given rate.
     pub(crate) fn tc_args(self, rate_bps: u64) -> String {
+        let packets = (rate_bps / QUEUE_PARTS_OF_S / FRAME_BITS)
+            .clamp(*QUEUE_PACKETS.start(), *QUEUE_PACKETS.end());
         match self {
             // HTB does the shaping, since two shapers at one rate would interfere. CAKE thus does not know the
             // serialization delay, so it is passed through `rtt`.
@@ -55,12 +62,11 @@ impl Leaf {
                 let rate_bps = rate_bps.max(1);
                 let target_us = (2 * FRAME_BITS * 1_000_000 / rate_bps).max(TARGET_US);
                 let rtt_ms = (target_us * TARGETS_IN_RTT / 1000).min(10_000);
-                let waiting = (rate_bps / 8).saturating_mul(2) / 5;
-                let bytes = waiting.clamp(*CAKE_QUEUE_BYTES.start(), *CAKE_QUEUE_BYTES.end());
+                let bytes = packets * PACKET_MEMORY_BYTES;
                 format!("cake unlimited diffserv4 rtt {rtt_ms}ms memlimit {bytes}b")
             }
-            Self::FqCodel => self.kind().to_owned(),
-            Self::Pfifo => format!("pfifo limit {PFIFO_PACKETS}"),
+            Self::FqCodel => format!("fq_codel limit {packets}"),
+            Self::Pfifo => format!("pfifo limit {}", packets.min(PFIFO_PACKETS_MAX)),
         }
     }
 }
@@ -125,15 +131,18 @@ mod tests {
     }
 
     #[test]
-    fn cake_rtt_and_memlimit_follow_the_rate() {
+    fn the_length_of_a_queue_and_the_rtt_of_cake_follow_the_rate() {
         let rows = [
-            (1, "rtt 10000ms memlimit 4194304b"),
-            (1_000_000, "rtt 484ms memlimit 4194304b"),
-            (100_000_000, "rtt 100ms memlimit 5000000b"),
-            (u64::MAX, "rtt 100ms memlimit 67108864b"),
+            (Leaf::Cake, 1, "rtt 10000ms memlimit 65536b"),
+            (Leaf::Cake, 1_000_000, "rtt 484ms memlimit 81920b"),
+            (Leaf::Cake, 100_000_000, "rtt 100ms memlimit 8454144b"),
+            (Leaf::Cake, u64::MAX, "rtt 100ms memlimit 41943040b"),
+            (Leaf::FqCodel, 10_000_000, "limit 206"),
+            (Leaf::Pfifo, 256_000, "limit 16"),
+            (Leaf::Pfifo, 10_000_000, "limit 100"),
         ];
-        for (rate_bps, want) in rows {
-            let tc_args = Leaf::Cake.tc_args(rate_bps);
+        for (leaf, rate_bps, want) in rows {
+            let tc_args = leaf.tc_args(rate_bps);
             assert!(tc_args.ends_with(want), "{rate_bps}: {tc_args}");
         }
     }

@@ -60,7 +60,7 @@ fn has_queue(lab: &Lab, kind: &str) -> bool {
 
 /// One packet of another flow does not wait for those of a download.
 async fn flows_do_not_wait_for_each_other(lab: &Lab, what: &str, encap: Encap) {
-    const BULK: u32 = 40;
+    const BULK: u32 = 15;
     lab.put(shaped(encap, SLOW_BPS)).await;
     for n in 0..BULK {
         lab.core.send(&down(4000, n)).unwrap();
@@ -82,12 +82,17 @@ async fn flows_do_not_wait_for_each_other(lab: &Lab, what: &str, encap: Encap) {
 /// ECN marks change the IP header and nothing else.
 async fn ecn_marks_only_the_ip_header(lab: &Lab, what: &str, encap: Encap) {
     const PACKETS: u32 = 200;
+    // Fewer than the queue holds.
+    const WAITING: u32 = 60;
     lab.put(shaped(encap, 20 * SLOW_BPS)).await;
-    for n in 0..PACKETS {
+    for n in 0..WAITING {
         lab.core.send(&down(4000, n)).unwrap();
     }
     let mut marked = 0;
     for n in 0..PACKETS {
+        if n + WAITING < PACKETS {
+            lab.core.send(&down(4000, n + WAITING)).unwrap();
+        }
         let is_ours = |f: &[u8]| f[6..12] == VMAC.0;
         let (frame, _) = receive(&lab.client, &format!("{what}: packet {n}"), is_ours).await;
         let ip = unwrap(encap, &frame);
@@ -126,7 +131,7 @@ fn fq_codel_reads_packets_behind_tags_and_pppoe() {
 
 #[test]
 fn a_rate_change_keeps_queued_packets() {
-    const PACKETS: u32 = 30;
+    const PACKETS: u32 = 12;
     let setup = Setup { shaper: CAKE, ..Setup::default() };
     run_nft_optional("coa", setup, async |lab: &mut Lab| {
         lab.open_fence();

@@ -9,15 +9,12 @@ use std::time::Duration;
 
 /// Delays after which the first announcement is repeated, since frames are easily lost while links and switches
 /// reconverge, and the last frames in the former active node's queues draw the virtual MAC back to it.
-pub const REPEATS: [Duration; 7] = [
-    Duration::from_millis(20),
-    Duration::from_millis(50),
-    Duration::from_millis(100),
-    Duration::from_millis(200),
-    Duration::from_millis(500),
-    Duration::from_secs(1),
-    Duration::from_secs(2),
-];
+pub const REPEATS: [Duration; 10] = {
+    const fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+    [ms(20), ms(50), ms(100), ms(200), ms(300), ms(500), ms(750), ms(1000), ms(1500), ms(2000)]
+};
 
 /// Settings of an announcer.
 #[derive(Clone, Debug, PartialEq, Eq)]

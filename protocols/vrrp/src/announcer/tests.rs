@@ -44,7 +44,7 @@ fn announces_immediately_then_repeats_then_advertises_periodically() {
         (1050, &["advert 255", "garp"]),
         (1100, &["advert 255", "garp"]),
         (1200, &["advert 255", "garp"]),
-        (1500, &["advert 255", "garp"]),
+        (1500, &["advert 255", "garp"]), // two at once
         (2000, &["advert 255", "garp"]),
         (3000, &["advert 255", "garp"]),
         (3999, &[]),
