@@ -162,13 +162,15 @@ static __always_inline __u32 stack_reason(const struct sk_buff *skb, __u32 reaso
 	return is_in_ip_layer(skb) ? DROP_IP_STACK : NOT_COUNTED;
 }
 
-/* Counts a packet that a qdisc or driver has dropped. */
-static __always_inline void count_queue_drop(__u32 mark)
+/* Counts a packet that a qdisc or driver has dropped. The sessions' queues are on the ports, not on the NICs below. */
+static __always_inline void count_queue_drop(const struct net_device *dev, __u32 mark)
 {
 	struct direction *direction = direction_of(mark);
+	__u32 *is_port = traced(dev);
+	bool is_shaped = (mark & MARK_CLASS) && is_port && *is_port;
 
-	count_drop(mark & MARK_CLASS ? DROP_SHAPED : DROP_TX_QUEUE_FULL);
-	if (direction && (mark & MARK_CLASS))
+	count_drop(is_shaped ? DROP_SHAPED : DROP_TX_QUEUE_FULL);
+	if (direction && is_shaped)
 		__sync_fetch_and_add(&direction->dropped, 1);
 }
 
@@ -185,7 +187,7 @@ int kfree_skb(__u64 *args)
 	if ((mark & MARK_LEAVING) == MARK_LEAVING) {
 		/* PACKET_OUTGOING is a packet socket's copy. */
 		if (is_in_namespace(skb->dev) && BPF_CORE_READ_BITFIELD_PROBED(skb, pkt_type) != PACKET_OUTGOING)
-			count_queue_drop(mark);
+			count_queue_drop(skb->dev, mark);
 		return 0;
 	}
 	if (mark == MARK_REJECT || !is_in_namespace(skb->dev) || !bpf_map_lookup_elem(&traced_devices, &ifindex))
