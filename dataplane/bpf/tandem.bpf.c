@@ -352,10 +352,11 @@ int core_ingress(struct __sk_buff *skb)
 	bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
 	if (eth.h_proto == bpf_htons(ETH_P_IP))
 		return nat_ingress(skb);
-	if (eth.h_proto == bpf_htons(ETH_P_IPV6) && !bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), &to, sizeof(to)) &&
-	    !stays_on_link(&to))
-		return flow_ingress(skb, false);
-	return TC_ACT_SHOT;
+	if (eth.h_proto != bpf_htons(ETH_P_IPV6))
+		return TC_ACT_SHOT;
+	if (bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), &to, sizeof(to)))
+		return drop_tc(DROP_MALFORMED);
+	return stays_on_link(&to) ? TC_ACT_SHOT : flow_ingress(skb, false);
 }
 
 /* Sends a packet that the stack has routed for a subscriber, translated if its pool is private. */
