@@ -204,9 +204,11 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	mark = mark_of(&cached->session);
 	if (verdict == XDP_PASS) {
 		cached->rewrite.destination = 0;
-		route_up(ctx, cached, is_ipv6);
+		cached->hop.mtu = 0;
+		if (!may_be_diverted())
+			route_up(ctx, cached, is_ipv6);
 	}
-	/* Only packets for the core pass the queue and core_egress. */
+	/* Only packets that are known to go to the core can be left to the queue and core_egress. */
 	if (!cached->hop.mtu) {
 		if ((cached->session.flags & F_CLASS) && police_unqueued(packet, counters) == METER_DROP)
 			return drop_xdp(DROP_POLICED);

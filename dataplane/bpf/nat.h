@@ -64,6 +64,13 @@ static __always_inline bool has_rules(void)
 	return n && *n;
 }
 
+static __always_inline bool may_be_diverted(void)
+{
+	__u32 *flags = only_entry(&has_nat_rules);
+
+	return flags && (*flags & RULES_DIVERT);
+}
+
 static __always_inline bool is_forwarded(const struct outside *at)
 {
 	struct outside any_address = { 0, at->port, at->protocol, 0 };

@@ -126,7 +126,10 @@ struct {
 	__type(value, __u32);
 } nat_public SEC(".maps");
 
-/* Whether the operator has NAT rules. If so, a packet without a mapping may belong to conntrack. */
+/* A flag of has_nat_rules: a rule may change the destination of an upload. */
+#define RULES_DIVERT 0x02
+
+/* Not 0 if the operator has NAT rules. A packet without a mapping may then belong to conntrack. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);

@@ -8,7 +8,7 @@ use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use ipnet::Ipv4Net;
 use model::firewall::{
-    Addresses, Endpoint, Firewall, IpNet, NamedSet, NatRule, PortRange, Ports, Protocol,
+    Addresses, Endpoint, Firewall, Interface, IpNet, NamedSet, NatRule, PortRange, Ports, Protocol,
     Translation,
 };
 use std::collections::BTreeSet;
@@ -19,6 +19,8 @@ use std::net::{IpAddr, Ipv4Addr};
 const PER_RULE_MAX: usize = 256;
 /// The size of the map.
 const ALL_MAX: usize = 65_536;
+/// As in `bpf/nat_maps.h`.
+const RULES_DIVERT: u32 = 2;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
@@ -28,12 +30,23 @@ pub(crate) struct Forwards {
     endpoints: BTreeSet<EndpointKey>,
     /// Whether any NAT rule exists. If so, packets without a mapping may belong to conntrack.
     any: bool,
+    /// Whether a rule may change the destination of a subscriber's packet, so that XDP cannot tell where it will leave.
+    diverts: bool,
 }
 
 impl Forwards {
     pub(crate) fn of(firewall: &Firewall) -> Self {
         let endpoints = firewall.nat.iter().flat_map(|rule| endpoints(firewall, rule));
-        Self { endpoints: endpoints.take(ALL_MAX).collect(), any: !firewall.nat.is_empty() }
+        let diverts = |rule: &NatRule| {
+            let is_source =
+                matches!(rule.translation, Translation::Source(..) | Translation::Masquerade);
+            !is_source && rule.interface != Interface::Core
+        };
+        Self {
+            endpoints: endpoints.take(ALL_MAX).collect(),
+            any: !firewall.nat.is_empty(),
+            diverts: firewall.nat.iter().any(diverts),
+        }
     }
 
     /// Whether the kernel has NAT rules, perhaps from a former process.
@@ -62,7 +75,8 @@ impl Forwards {
         for endpoint in self.endpoints.iter().filter(|endpoint| !existing.contains(endpoint)) {
             maps.forwards.insert(endpoint, 1, 0).map_err(failed())?;
         }
-        maps.has_nat_rules.set(0, u32::from(self.any), 0).map_err(failed())
+        let flags = u32::from(self.any) | if self.diverts { RULES_DIVERT } else { 0 };
+        maps.has_nat_rules.set(0, flags, 0).map_err(failed())
     }
 }
 

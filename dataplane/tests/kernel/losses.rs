@@ -9,7 +9,9 @@ use crate::lab::{
 };
 use dataplane::{SessionEntry, Shaper, XdpMode};
 use model::Rate;
-use model::firewall::{Endpoint, Protocol, Traffic, Verdict};
+use model::firewall::{
+    Endpoint, Firewall, Interface, NatRule, Protocol, Traffic, Translation, Verdict,
+};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -143,18 +145,38 @@ fn a_shaped_session_pays_for_packets_that_pass_no_queue() {
 fn the_upload_rate_of_a_shaped_session_applies_to_packets_that_pass_no_queue() {
     const OFFERED: u64 = 100;
     let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
-    run_both_paths("rate-local", setup, async |lab: &mut Lab| {
-        lab.open_fence();
-        // The bucket holds 15 of these packets, and refills by one a second.
-        let rate = Rate { down_bps: 8000, up_bps: 8000 };
-        let (id, address) = (model::SessionId(2), Ipv4Addr::new(100, 64, 0, 10));
-        lab.put(SessionEntry { rate, ..session(ENCAP) }).await;
-        lab.put(SessionEntry { id, address, ..session(Encap::pppoe(8)) }).await;
-        (0..OFFERED).for_each(|_| send_up(lab, &udp((ADDRESS, 4000), (address, 443), 0, 972)));
-        let delivered = || lab.dp().counters(id).unwrap().packets_down;
-        lab.wait("every packet", || delivered() + lab.dropped("policed") == OFFERED).await;
-        assert!((15..25).contains(&delivered()), "{}", delivered());
-    });
+    let neighbour = Ipv4Addr::new(100, 64, 0, 10);
+    // The second packet seems to go to the core.
+    for to in [neighbour, SERVER] {
+        run_both_paths("rate-local", setup, async move |lab: &mut Lab| {
+            lab.open_fence();
+            let translation = Translation::Destination(neighbour.into(), None);
+            let divert = NatRule {
+                id: "divert".into(),
+                interface: Interface::Access,
+                traffic: Traffic::default(),
+                translation,
+            };
+            set(
+                lab,
+                &Firewall {
+                    nat: Vec::from_iter((to == SERVER).then_some(divert)),
+                    ..Firewall::default()
+                },
+            )
+            .await;
+            // The bucket holds 15 of these packets, and refills by one a second.
+            let rate = Rate { down_bps: 8000, up_bps: 8000 };
+            let id = model::SessionId(2);
+            lab.put(SessionEntry { rate, ..session(ENCAP) }).await;
+            lab.put(SessionEntry { id, address: neighbour, ..session(Encap::pppoe(8)) }).await;
+            (0..OFFERED).for_each(|_| send_up(lab, &udp((ADDRESS, 4000), (to, 443), 0, 972)));
+            let delivered = || lab.dp().counters(id).unwrap().packets_down;
+            lab.wait("every packet", || delivered() + lab.dropped("policed") == OFFERED).await;
+            assert!((15..25).contains(&delivered()), "{}", delivered());
+            assert_eq!(lab.dp().counters(session(ENCAP).id).unwrap().packets_up, delivered());
+        });
+    }
 }
 
 #[test]
