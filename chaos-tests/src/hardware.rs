@@ -125,8 +125,8 @@ async fn run_cases(args: &HardwareArgs, cases: &[Case]) -> Result<()> {
             checks.note("run", "the case completed", Err(error));
         }
         // After a failure, the next case gets a new guest.
-        if let Some(site) = site.take_if(|_| checks.failed() > 0) {
-            site.keep_logs(&case.name());
+        if let Some(mut site) = site.take_if(|_| checks.failed() > 0) {
+            site.keep_logs(&case.name()).await;
         }
         let mut result = checks.json(boottime_now().since(begun));
         let outcome = if checks.failed() == 0 { "passed" } else { "FAILED" };

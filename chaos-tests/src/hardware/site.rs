@@ -125,12 +125,16 @@ impl Site {
     }
 
     /// Saves the logs outside the lab's private `/run`, and prints the last warnings.
-    pub(super) fn keep_logs(&self, case: &str) {
+    pub(super) async fn keep_logs(&mut self, case: &str) {
         let dir =
             std::env::temp_dir().join(format!("tandem-lab-logs/{}/{case}", std::process::id()));
         let _ = std::fs::create_dir_all(&dir);
-        for (n, guest) in self.guests.iter().enumerate() {
+        for (n, guest) in self.guests.iter_mut().enumerate() {
             let _ = std::fs::write(dir.join(format!("console{n}")), guest.console());
+            let script = "tc -s qdisc; ip -s -s link; bpftool prog";
+            if let Ok((_, counters)) = guest.run_within(script, Duration::from_secs(60)).await {
+                let _ = std::fs::write(dir.join(format!("counters{n}")), counters);
+            }
         }
         for node in (0..=DATA_NODES).map(NodeName) {
             let path = Path::new(WORK_DIR).join(node.to_string()).join("bngd.log");
