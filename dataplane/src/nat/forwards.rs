@@ -31,21 +31,17 @@ pub(crate) struct Forwards {
     /// Whether any NAT rule exists. If so, packets without a mapping may belong to conntrack.
     any: bool,
     /// Whether a rule may change the destination of a subscriber's packet, so that XDP cannot tell where it will leave.
+    /// Source NAT does so for replies.
     diverts: bool,
 }
 
 impl Forwards {
     pub(crate) fn of(firewall: &Firewall) -> Self {
         let endpoints = firewall.nat.iter().flat_map(|rule| endpoints(firewall, rule));
-        let diverts = |rule: &NatRule| {
-            let is_source =
-                matches!(rule.translation, Translation::Source(..) | Translation::Masquerade);
-            !is_source && rule.interface != Interface::Core
-        };
         Self {
             endpoints: endpoints.take(ALL_MAX).collect(),
             any: !firewall.nat.is_empty(),
-            diverts: firewall.nat.iter().any(diverts),
+            diverts: firewall.nat.iter().any(|rule| rule.interface != Interface::Core),
         }
     }
 

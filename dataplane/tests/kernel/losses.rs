@@ -180,6 +180,29 @@ fn the_upload_rate_of_a_shaped_session_applies_to_packets_that_pass_no_queue() {
 }
 
 #[test]
+fn fragments_that_are_routed_by_their_port_are_billed() {
+    run_both_paths("bill-fragments", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        lab.put(session(ENCAP)).await;
+        lab.node_command("ip", "rule add ipproto udp dport 443 lookup 77");
+        lab.dp().follow_routing_rules().await.unwrap();
+        // It has no ports. The stack may route it like the first fragment, to an interface without our programs.
+        let mut last_fragment = up(100);
+        last_fragment[7] = 100;
+        last_fragment[10..12].fill(0);
+        let sum = checksum(&last_fragment[..20]);
+        last_fragment[10..12].copy_from_slice(&sum.to_be_bytes());
+        lab.node_command(
+            "nft",
+            "add table ip t { chain c { type filter hook forward priority 0 ; policy drop ; } ; }",
+        );
+        send_up(lab, &last_fragment);
+        lab.wait("the bill", || lab.dp().counters(session(ENCAP).id).unwrap().bytes_up == 128)
+            .await;
+    });
+}
+
+#[test]
 fn what_the_ip_stack_drops_is_counted_by_reason() {
     if is_skipped() {
         return;
