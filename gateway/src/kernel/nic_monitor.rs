@@ -1,4 +1,4 @@
-//! NIC monitor: audits the NICs, and reports frames that are lost inside the node.
+//! NIC monitor: audits the NICs and the operator's routing rules, and reports frames that are lost inside the node.
 
 use crate::clock;
 use dataplane::{Dataplane, LOSS_REASONS};
@@ -57,6 +57,9 @@ pub(crate) async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
             Ok(0) => {}
             Ok(repaired) => drift.send_modify(|total| *total += repaired as u64),
             Err(error) => warn!(%error, "cannot audit the NICs"),
+        }
+        if let Err(error) = plane.follow_routing_rules().await {
+            warn!(%error, "cannot read the policy routing rules");
         }
         let lost = log.take_due(drops(), clock::now());
         if !lost.is_empty() {
