@@ -100,6 +100,12 @@ impl Links {
         Some([found, if is_raised { wanted } else { found }])
     }
 
+    /// Turns on promiscuous mode, without which a NIC ignores frames for the virtual MAC. Returns whether it was off.
+    pub(crate) fn restore_promiscuous(&self, name: &str) -> bool {
+        syscall::interface_flags(&self.control, name).is_ok_and(|has| has & libc::IFF_PROMISC == 0)
+            && syscall::add_interface_flags(&self.control, name, libc::IFF_PROMISC).is_ok()
+    }
+
     /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
     pub(crate) fn prepare_core(&self, name: &str, is_routed: bool) -> Result<(), DataplaneError> {
         self.prepare(name, libc::IFF_UP | if is_routed { 0 } else { libc::IFF_PROMISC })?;

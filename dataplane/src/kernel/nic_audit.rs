@@ -1,4 +1,4 @@
-//! The audit of the NICs: repairs their offloads and MTUs, and follows their queues. Other programs change these without notice.
+//! The audit of the NICs: repairs their offloads, MTUs and flags, and follows their queues. Other programs change these without notice.
 
 use super::Kernel;
 use crate::ebpf::abi::{ACCESS_NATIVE, BILLS_ON_XMIT, CORE_NATIVE, RuntimeValue, XDP_ATTACHED};
@@ -73,6 +73,14 @@ impl NicState {
     }
 }
 
+/// Makes the ports promiscuous that need it and no longer are. Returns how many there were.
+fn restore_promiscuous(cfg: &crate::Config, links: &Links) -> usize {
+    let shared_core = cfg.core.interfaces().filter(|_| !cfg.core.is_routed());
+    let ports = cfg.access_interfaces().chain(shared_core);
+    let restored = ports.filter(|name| links.restore_promiscuous(name));
+    restored.inspect(|interface| warn!(interface, "turned promiscuous mode back on")).count()
+}
+
 /// Returns the first CPU that cannot redirect to all of these interfaces, if there is one.
 fn redirect_limit<'a>(
     links: &Links,
@@ -84,7 +92,7 @@ fn redirect_limit<'a>(
 }
 
 impl Dataplane {
-    /// Turns off offloads that have been turned on, restores MTUs, adapts to the NICs' queues, and counts the frames that
+    /// Turns off offloads that have been turned on, restores MTUs and flags, adapts to the NICs' queues, and counts the frames that
     /// they have missed. Returns the number of devices that were repaired. Call it every few seconds.
     ///
     /// # Errors
@@ -100,7 +108,8 @@ impl Dataplane {
         // These calls wait while any NIC of the host is being reset.
         let audit = tokio::task::spawn_blocking(move || {
             let repaired = lock(&nics).disable_offloads(&links, &devices);
-            let restored = lock(&nics).restore_mtus(&cfg, &links);
+            let restored =
+                lock(&nics).restore_mtus(&cfg, &links) + restore_promiscuous(&cfg, &links);
             (repaired, restored, redirect_limits(&cfg, &links, &devices))
         });
         let Ok((repaired, restored, limits)) = audit.await else { return Ok(0) };

@@ -37,6 +37,11 @@ fn offloads_and_mtus_that_another_program_changes_are_repaired() {
         lab.node_command("ip", "link set acc0 mtu 1400");
         assert_eq!(lab.dp().audit_nics().await.unwrap(), 1);
         assert!(lab.node_command("ip", "link show acc0").contains(" mtu 1508 "));
+        for port in ["acc0", "core0"] {
+            lab.node_command("ip", &format!("link set {port} promisc off"));
+            assert_eq!(lab.dp().audit_nics().await.unwrap(), 1);
+            assert!(lab.node_command("ip", &format!("link show {port}")).contains("PROMISC"));
+        }
         lab.node_command("ethtool", "-K acc0 rxvlan on");
         let [nic] = &dataplane::nic::describe("acc0").await.unwrap()[..] else { panic!("not one") };
         assert_eq!((nic.is_attached, nic.mode), (true, "generic"));
