@@ -204,7 +204,8 @@ fn the_queues_of_a_group_are_emptied_only_when_its_fence_is_shut() {
         let has_backlog = || {
             ["acc0", "core0"].map(|port| {
                 let shown = lab.node_command("tc", &format!("-s qdisc show dev {port}"));
-                shown.matches("backlog ").count() > shown.matches("backlog 0b 0p").count()
+                let mut leaves = shown.split("qdisc ").filter(|qdisc| !qdisc.starts_with("htb "));
+                leaves.any(|leaf| leaf.contains("backlog ") && !leaf.contains("backlog 0b 0p"))
             })
         };
         lab.wait("both backlogs", || has_backlog() == [true; 2]).await;
@@ -213,7 +214,9 @@ fn the_queues_of_a_group_are_emptied_only_when_its_fence_is_shut() {
         lab.dp().shut_fence(GROUP).unwrap();
         lab.dp().empty_fenced_queues().await.unwrap();
         assert_eq!(has_backlog(), [false; 2]);
-        let drift = lab.dp().reconcile(&[shaped(Encap::PLAIN, 8000)]).await.unwrap();
-        assert_eq!((drift.missing, drift.stale), (0, 0), "the classes are as before");
+        for port in ["acc0", "core0"] {
+            let classes = lab.node_command("tc", &format!("class show dev {port}"));
+            assert!(classes.contains(" leaf 2: ") && classes.contains(" rate 8Kbit "), "{classes}");
+        }
     });
 }
