@@ -295,7 +295,6 @@ impl Member {
             tokio::spawn(repair::run(plane.clone(), drift_tx.clone()));
             if context.has_kernel() {
                 tokio::spawn(nic_monitor::run(plane.clone(), drift_tx.clone()));
-                tokio::spawn(fenced_queues::run(plane.clone(), context.lease.status()));
             }
             let programmer = Programmer {
                 store,
@@ -394,6 +393,9 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     supervisor::spawn_vital(time::run(context.clone()));
     if context.has_kernel() {
         tokio::spawn(interfaces::run(store.clone(), context.config.clone()));
+    }
+    if let Some(plane) = &context.dataplane {
+        tokio::spawn(fenced_queues::run(plane.clone(), context.lease.status()));
     }
 }
 
