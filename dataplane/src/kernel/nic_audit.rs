@@ -1,4 +1,5 @@
-//! The audit of the NICs: repairs their offloads, MTUs and flags, and follows their queues. Other programs change these without notice.
+//! The audit of the NICs: repairs their offloads, MTUs and flags, and follows their queues. Other programs change these
+//! without notice.
 
 use super::Kernel;
 use crate::ebpf::abi::{ACCESS_NATIVE, BILLS_ON_XMIT, CORE_NATIVE, RuntimeValue, XDP_ATTACHED};
