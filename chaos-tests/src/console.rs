@@ -305,6 +305,12 @@ impl Site {
 
     /// Kills the active node, which also served the overview page, and restarts it.
     async fn sees_takeover(&mut self, owner: NodeName) -> Result<String> {
+        // A stall of the host may have moved the group since the browser connected.
+        if self.lab.cluster.owner().await.is_ok_and(|active| active != owner) {
+            self.lab.wait_ready(RESTART_TIMEOUT).await?;
+            self.lab.cluster.planned().await?;
+            self.lab.wait_ready(RESTART_TIMEOUT).await?;
+        }
         self.browser.follow("Overview").await?;
         self.browser.wait_for_text(&format!("Connected to {owner}")).await?;
         self.browser.wait_for_text(&format!("{GROUP}: {owner} active, forwarding")).await?;
