@@ -193,6 +193,13 @@ pub(crate) fn ping(src: Ipv4Addr, dst: Ipv4Addr) -> Vec<u8> {
     ipv4(ICMP, src, dst, &e)
 }
 
+/// Recalculates the header checksum of an IPv4 packet after a change.
+pub(crate) fn update_checksum(ip: &mut [u8]) {
+    ip[10..12].fill(0);
+    let sum = checksum(&ip[..usize::from(ip[0] & 0xf).max(5) * 4]);
+    ip[10..12].copy_from_slice(&sum.to_be_bytes());
+}
+
 /// An ARP request for `target`.
 pub(crate) fn arp_request(src: MacAddr, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let mut payload = vec![0, 1, 8, 0, 6, 4, 0, 1];

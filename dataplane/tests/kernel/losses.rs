@@ -1,7 +1,7 @@
 //! Every frame is delivered or counted as dropped, and only delivered bytes are billed.
 
 use crate::firewall::{filter, port, random_below, rule, set};
-use crate::frame::{Encap, checksum, ping, udp};
+use crate::frame::{Encap, ping, udp, update_checksum};
 use crate::ipv6;
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, can_trace, drain, pin_to,
@@ -189,9 +189,7 @@ fn fragments_that_are_routed_by_their_port_are_billed() {
         // It has no ports. The stack may route it like the first fragment, to an interface without our programs.
         let mut last_fragment = up(100);
         last_fragment[7] = 100;
-        last_fragment[10..12].fill(0);
-        let sum = checksum(&last_fragment[..20]);
-        last_fragment[10..12].copy_from_slice(&sum.to_be_bytes());
+        update_checksum(&mut last_fragment);
         lab.node_command(
             "nft",
             "add table ip t { chain c { type filter hook forward priority 0 ; policy drop ; } ; }",
@@ -217,9 +215,7 @@ fn what_the_ip_stack_drops_is_counted_by_reason() {
         lab.node_command("ip", "route add throw 203.0.113.2");
         let with = |mut packet: Vec<u8>, at: usize, value: u8| {
             packet[at] = value;
-            packet[10..12].fill(0);
-            let sum = checksum(&packet[..20]);
-            packet[10..12].copy_from_slice(&sum.to_be_bytes());
+            update_checksum(&mut packet);
             packet
         };
         send_up(lab, &udp((ADDRESS, 4000), (SERVER, 25), 0, 40));
@@ -259,9 +255,7 @@ fn a_packet_with_any_header_is_delivered_or_counted() {
                 let mut packet = whole.clone();
                 packet[at] = value;
                 if whole[0] == 0x45 {
-                    packet[10..12].fill(0);
-                    let sum = checksum(&packet[..usize::from(packet[0] & 0xf).max(5) * 4]);
-                    packet[10..12].copy_from_slice(&sum.to_be_bytes());
+                    update_checksum(&mut packet);
                 }
                 let (dropped, receiver) = (drops(lab), if is_up { &lab.core } else { &lab.client });
                 drain(receiver);

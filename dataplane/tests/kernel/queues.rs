@@ -1,6 +1,6 @@
 //! Leaf qdiscs: flow isolation and ECN marking with every encapsulation.
 
-use crate::frame::{Encap, checksum, read_udp, udp};
+use crate::frame::{Encap, checksum, read_udp, udp, update_checksum};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, drain, receive,
     run_nft_optional, session, vlans,
@@ -29,9 +29,7 @@ fn shaped(encap: Encap, bps: u64) -> SessionEntry {
 fn down(port: u16, marker: u32) -> Vec<u8> {
     let mut ip = udp((SERVER, 53), (ADDRESS, port), marker, PACKET_BYTES - 28);
     ip[1] = 0x02;
-    ip[10..12].fill(0);
-    let sum = checksum(&ip[..20]);
-    ip[10..12].copy_from_slice(&sum.to_be_bytes());
+    update_checksum(&mut ip);
     Encap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
 }
 
