@@ -176,7 +176,7 @@ impl ClassKey {
         }
     }
 
-    /// Writes the commands that drop the queued packets. There is no request for that, so the class is made anew.
+    /// Writes the commands that drop the queued packets. `tc` has no flush, so they delete and recreate the class.
     pub(crate) fn empty(&self, class: &Class, script: &mut String) {
         self.delete(script);
         self.put(None, class, script);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::{info, warn};
 
-/// What the last audit found, by device.
+/// The results of the last audit, by device.
 #[derive(Debug, Default)]
 pub(super) struct NicState {
     /// The offloads that could not be turned off.
