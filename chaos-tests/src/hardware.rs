@@ -150,7 +150,7 @@ async fn run_cases(args: &HardwareArgs, cases: &[Case]) -> Result<()> {
     judge(&verdicts)
 }
 
-/// Runs a case on the guests of the previous one, if they are the same.
+/// Runs a case on the guest of the previous one, if the machine is the same.
 async fn run_case(
     args: &HardwareArgs,
     case: &Case,
@@ -158,12 +158,11 @@ async fn run_case(
     checks: &mut Checks,
     totals: &mut Totals,
 ) -> Result<()> {
-    let guests = if matches!(case.test, Test::Failover(_)) { 2 } else { 1 };
-    let site = match site.take().filter(|site| site.consists_of(case.machine, guests)) {
+    let site = match site.take().filter(|site| site.machine == case.machine) {
         Some(running) => site.insert(running),
-        None => site.insert(Site::boot(args, case.machine, guests).await?),
+        None => site.insert(Site::boot(args, case.machine).await?),
     };
-    checks.note("guest", "it runs", Ok(site.guests[0].describe()));
+    checks.note("guest", "it runs", Ok(site.guest.describe()));
     match &case.test {
         Test::Forwarding(ports) => forwarding::run(site, ports, checks, totals).await,
         Test::Failover(ports) => forwarding::fail_over(site, ports, checks, totals).await,
@@ -173,7 +172,7 @@ async fn run_case(
         }
         Test::KernelTests => {
             let tests = args.tests.as_deref().context("--tests is needed")?;
-            let guest = &mut site.guests[0];
+            let guest = &mut site.guest;
             guest.reset().await?;
 
             let script = kernel::command_line(tests, cases::KERNEL_TESTS_FILTER)?;
@@ -187,7 +186,7 @@ async fn run_case(
 /// Checks that the verifier accepts every program as each compiler builds it.
 async fn load_objects(site: &mut Site, objects: &Path, checks: &mut Checks) -> Result<()> {
     const LOG_LINES: usize = 12;
-    let guest = &mut site.guests[0];
+    let guest = &mut site.guest;
     guest.reset().await?;
     for compiler in COMPILERS {
         let name = format!("the programs load when built with {compiler}");

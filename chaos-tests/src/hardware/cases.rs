@@ -94,7 +94,7 @@ pub(super) struct Ports {
 pub(super) enum Test {
     /// One node forwards bursts, TCP and overload.
     Forwarding(Ports),
-    /// The active one of two nodes loses power under traffic.
+    /// The guest takes over under traffic, and then loses power.
     Failover(Ports),
     /// The objects of both compilers are loaded.
     Compilers,
@@ -143,7 +143,7 @@ const fn policed(ports: Ports) -> Ports {
     Ports { shaper: "policer", ..ports }
 }
 
-/// Returns all cases. Those of one machine are adjacent, so that it boots once.
+/// Returns all cases. Those of one machine are adjacent, so that it boots once. The failover must be last.
 fn all() -> Vec<Case> {
     use Test::{Compilers, Failover, Forwarding, KernelTests};
     let bookworm = Machine { release: Release::Bookworm, cpus: 2, possible_cpus: 2 };

@@ -5,7 +5,7 @@ use super::cases::{JUMBO_MTU_BYTES, Ports};
 use super::flow::{Direction, Flow, bind_udp, target_for};
 use super::ledger::{Ledger, Reading, Totals};
 use super::machine::ACCESS_NIC;
-use super::site::{SLOW, Site};
+use super::site::{GUEST, Nodes, PARTNER, SLOW, Site};
 use super::wire::Wire;
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{Cluster, NodeName, eventually};
@@ -91,11 +91,11 @@ struct Traffic {
 }
 
 impl Traffic {
-    async fn start(site: &mut Site, ports: &Ports, checks: &mut Checks) -> Result<Self> {
-        site.start(ports).await?;
+    async fn start(site: &Site, ports: &Ports, checks: &mut Checks) -> Result<Self> {
         let cluster = site.cluster()?;
         let node = cluster.client(active(cluster).await?);
-        checks.note("xdp", &format!("all ports are {}", ports.mode), check_mode(node, ports).await);
+        let mode = check_mode(cluster.client(GUEST), ports).await;
+        checks.note("xdp", &format!("all ports are {}", ports.mode), mode);
         let wire = Wire::start(ports.layout)?;
         let addresses = wire.addresses().await?;
         let mut ledger = Ledger::open(node.clone(), &wire).await?;
@@ -196,6 +196,36 @@ impl Traffic {
         }
         Ok(())
     }
+
+    /// Runs `fault` on the active node while all flows carry traffic. They must go on through `heir`.
+    async fn survive(
+        &mut self,
+        name: &'static str,
+        fault: impl FnOnce() -> Result<()>,
+        heir: api::Client,
+        checks: &mut Checks,
+    ) -> Result<()> {
+        for (flow, direction) in each_way(&self.flows) {
+            flow.send(direction, BURST, BURST_BYTES[1]).await?;
+        }
+        let Self { flows, wire, .. } = self;
+        let before = wire.tally()?.delivered;
+        let inject = async {
+            until("traffic flows", PATIENCE, || {
+                ensure!(wire.tally()?.delivered > before, "nothing is delivered");
+                Ok(())
+            })
+            .await?;
+            fault()
+        };
+        let (transferred, injected) = tokio::join!(transfer_each(flows), inject);
+        injected?;
+        checks.note(name, "all TCP connections go on", transferred.map(|()| String::new()));
+        checks.note(name, "all UDP flows go on", self.deliver_each().await.map(|()| String::new()));
+        checks.note(name, "all sessions are kept", self.wire.tally().map(|_| String::new()));
+        self.ledger = Ledger::open_when_idle(heir, &self.wire).await?;
+        Ok(())
+    }
 }
 
 fn each_way(flows: &[Flow]) -> impl Iterator<Item = (&Flow, Direction)> {
@@ -239,7 +269,7 @@ async fn change_offload(site: &mut Site) -> Result<String> {
          for second in $(seq 120); do ethtool -k {ACCESS_NIC} | grep -q 'rx-vlan-offload: off' && exit; sleep 1; done\n\
          echo it is still on; exit 1"
     );
-    site.guests[0].run(&script).await.map(|_| String::new())
+    site.guest.run(&script).await.map(|_| String::new())
 }
 
 /// Checks one node with every load.
@@ -252,6 +282,7 @@ pub(super) async fn run(
     checks: &mut Checks,
     totals: &mut Totals,
 ) -> Result<()> {
+    site.start(ports, Nodes::Single).await?;
     let mut traffic = Traffic::start(site, ports, checks).await?;
     if ports.changes_offload {
         checks.note("offload", "VLAN stripping is turned off again", change_offload(site).await);
@@ -272,7 +303,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Cuts the power of the active node while all flows carry traffic. They must go on through the other node.
+/// Fails over to the guest and back, under traffic. Each new active node must account for its frames.
 ///
 /// # Errors
 /// As [`run`].
@@ -282,39 +313,28 @@ pub(super) async fn fail_over(
     checks: &mut Checks,
     totals: &mut Totals,
 ) -> Result<()> {
+    site.start(ports, Nodes::Pair).await?;
     let mut traffic = Traffic::start(site, ports, checks).await?;
     traffic.send(Load::Tcp).await?;
-    site.wait_ready().await?;
-    let failed = active(site.cluster()?).await?;
-    for (flow, direction) in each_way(&traffic.flows) {
-        flow.send(direction, BURST, BURST_BYTES[1]).await?;
-    }
-    let before = traffic.wire.tally()?.delivered;
-    let Traffic { flows, wire, .. } = &mut traffic;
-    let transfers = transfer_each(flows);
-    let cut = async {
-        until("traffic flows", PATIENCE, || {
-            ensure!(wire.tally()?.delivered > before, "nothing is delivered");
-            Ok(())
-        })
-        .await?;
-        drop(site.guests.remove(failed.0));
-        anyhow::Ok(())
-    };
-    let (transferred, cut) = tokio::join!(transfers, cut);
-    cut?;
-    checks.note("failover", "all TCP connections go on", transferred.map(|()| String::new()));
-    checks.note(
-        "failover",
-        "all UDP flows go on",
-        traffic.deliver_each().await.map(|()| String::new()),
-    );
-    let kept = traffic.wire.tally().map(|_| format!("{failed} lost its power"));
-    checks.note("failover", "all sessions are kept", kept);
-    let survivor = site.cluster()?.client(NodeName(1 - failed.0)).clone();
-    traffic.ledger = Ledger::open_when_idle(survivor, &traffic.wire).await?;
-    for load in [Load::Bursts, Load::Tcp] {
-        traffic.account(load, checks, totals).await?;
+    for (name, failing, heir) in [("takeover", PARTNER, GUEST), ("power cut", GUEST, PARTNER)] {
+        site.wait_ready().await?;
+        let active = active(site.cluster()?).await?;
+        ensure!(active == failing, "{active} is active before the {name}");
+        let client = site.cluster()?.client(heir).clone();
+        let fault = || {
+            if failing == GUEST {
+                site.guest.cut_power();
+                return Ok(());
+            }
+            site.cluster_mut()?.kill(PARTNER)
+        };
+        traffic.survive(name, fault, client, checks).await?;
+        for load in [Load::Bursts, Load::Tcp] {
+            traffic.account(load, checks, totals).await?;
+        }
+        if failing == PARTNER {
+            site.cluster_mut()?.spawn(PARTNER)?;
+        }
     }
     Ok(())
 }

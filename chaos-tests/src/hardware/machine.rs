@@ -129,6 +129,10 @@ impl Guest {
         )
     }
 
+    pub(super) fn cut_power(&mut self) {
+        self.qemu.cut_power();
+    }
+
     /// Returns the last lines of the console.
     pub(super) fn console(&self) -> String {
         self.qemu.last_output()

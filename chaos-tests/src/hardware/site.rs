@@ -1,4 +1,4 @@
-//! The guests of a case, their cluster and its configuration.
+//! The guest of a case, its cluster and its configuration.
 
 use super::cases::{Machine, Ports};
 use super::machine::{Guest, LINK_MTU_BYTES};
@@ -8,7 +8,7 @@ use crate::lab::cluster::{
     Cluster, DATA_NODES, NodeName, Profile, Settings, eventually, pause, pool,
 };
 use crate::lab::netns::{self, ip_batch, run};
-use crate::lab::topology::{Topology, WORK_DIR, node_ns};
+use crate::lab::topology::{Topology, WORK_DIR, core_addresses, node_ns};
 use anyhow::{Context as _, Result, ensure};
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::{InitRequest, NatInit, PoolInit, RateInit};
@@ -16,6 +16,10 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// The node in the guest.
+pub(super) const GUEST: NodeName = NodeName(0);
+/// The other data node of a pair. It runs on the host, because two cores cannot emulate two nodes in time.
+pub(super) const PARTNER: NodeName = NodeName(1);
 /// Numbers of subscribers; the PPPoE ones come first, and every second of them is behind CGNAT. Four have no rate, so
 /// that the fast path redirects frames of sessions on each of two CPUs.
 pub(super) const PPPOE: usize = 6;
@@ -54,32 +58,33 @@ pub(super) fn build_network(topology: &Topology) -> Result<()> {
     (0..=DATA_NODES).try_for_each(|node| topology.add_node(node))
 }
 
-/// One guest that is a cluster by itself, or two with a witness on the host.
+/// A guest that is a cluster by itself, or one of a pair with a witness.
 pub(super) struct Site {
-    machine: Machine,
+    pub(super) machine: Machine,
     bngd: PathBuf,
-    pub(super) guests: Vec<Guest>,
+    pub(super) guest: Guest,
     cluster: Option<Cluster>,
 }
 
+/// The nodes of a case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Nodes {
+    Single,
+    /// The guest, its [`PARTNER`] and a witness. The partner's ports stay, so no other case can follow.
+    Pair,
+}
+
 impl Site {
-    /// Boots the guests. Those of an earlier site must be gone.
+    /// Boots the guest. That of an earlier site must be gone.
     ///
     /// # Errors
-    /// Fails if a guest does not boot.
-    pub(super) async fn boot(args: &HardwareArgs, machine: Machine, count: usize) -> Result<Self> {
+    /// Fails if it does not boot.
+    pub(super) async fn boot(args: &HardwareArgs, machine: Machine) -> Result<Self> {
         if Path::new(WORK_DIR).exists() {
             std::fs::remove_dir_all(WORK_DIR)?;
         }
-        let (bngd, mut guests) = (args.bngd()?, Vec::new());
-        for node in (0..count).map(NodeName) {
-            guests.push(Guest::boot(args, machine, node).await?);
-        }
-        Ok(Self { machine, bngd, guests, cluster: None })
-    }
-
-    pub(super) fn consists_of(&self, machine: Machine, guests: usize) -> bool {
-        (self.machine, self.guests.len()) == (machine, guests)
+        let bngd = args.bngd()?;
+        Ok(Self { machine, bngd, guest: Guest::boot(args, machine, GUEST).await?, cluster: None })
     }
 
     /// Returns the cluster.
@@ -90,21 +95,22 @@ impl Site {
         self.cluster.as_ref().context("no daemon was started")
     }
 
+    /// Like [`Site::cluster`], to stop and start the nodes on the host.
+    pub(super) fn cluster_mut(&mut self) -> Result<&mut Cluster> {
+        self.cluster.as_mut().context("no daemon was started")
+    }
+
     /// Starts a new cluster on these ports, and waits until one is active.
     ///
     /// # Errors
     /// Fails on timeout.
-    pub(super) async fn start(&mut self, ports: &Ports) -> Result<()> {
+    pub(super) async fn start(&mut self, ports: &Ports, nodes: Nodes) -> Result<()> {
         ip_batch(Some("tdm-core"), &format!("link set core mtu {}\n", ports.core_mtu_bytes))?;
         run("ip", &["-n", "tdm-core", "-6", "route", "flush", "cache"])?;
         self.cluster = None;
-        for guest in &mut self.guests {
-            guest.reset().await?;
-        }
-        self.cluster = Some(form(self.guests.len(), &self.bngd).await?);
-        for guest in &mut self.guests {
-            guest.start(&self.bngd, ports).await?;
-        }
+        self.guest.reset().await?;
+        self.cluster = Some(form(nodes, &self.bngd).await?);
+        self.guest.start(&self.bngd, ports).await?;
         flush_neighbours()?;
         self.wait_ready().await
     }
@@ -129,12 +135,10 @@ impl Site {
         let dir =
             std::env::temp_dir().join(format!("tandem-lab-logs/{}/{case}", std::process::id()));
         let _ = std::fs::create_dir_all(&dir);
-        for (n, guest) in self.guests.iter_mut().enumerate() {
-            let _ = std::fs::write(dir.join(format!("console{n}")), guest.console());
-            let script = "tc -s qdisc; ip -s -s link; bpftool prog";
-            if let Ok((_, counters)) = guest.run_within(script, Duration::from_secs(60)).await {
-                let _ = std::fs::write(dir.join(format!("counters{n}")), counters);
-            }
+        let _ = std::fs::write(dir.join("console"), self.guest.console());
+        let script = "tc -s qdisc; ip -s -s link; bpftool prog";
+        if let Ok((_, counters)) = self.guest.run_within(script, Duration::from_secs(60)).await {
+            let _ = std::fs::write(dir.join("counters"), counters);
         }
         for node in (0..=DATA_NODES).map(NodeName) {
             let path = Path::new(WORK_DIR).join(node.to_string()).join("bngd.log");
@@ -156,10 +160,16 @@ fn flush_neighbours() -> Result<()> {
     hosts.into_iter().try_for_each(|host| ip_batch(Some(host), "neigh flush all\n"))
 }
 
-/// Forms a new cluster with a firewall rule against new inbound flows, and stops its data nodes for the guests to take
-/// their places. This runs on the host, because a guest can need longer to load the programs than a join may take.
-async fn form(guests: usize, bngd: &Path) -> Result<Cluster> {
-    let topology = Topology { nodes: if guests == DATA_NODES { DATA_NODES + 1 } else { 1 } };
+/// Forms a new cluster with a firewall rule against new inbound flows, and stops its first node for the guest to take
+/// its place. This runs on the host, because a guest can need longer to load the programs than a join may take.
+async fn form(nodes: Nodes, bngd: &Path) -> Result<Cluster> {
+    let topology = Topology { nodes: if nodes == Nodes::Pair { DATA_NODES + 1 } else { 1 } };
+    if nodes == Nodes::Pair {
+        let partner = node_ns(PARTNER.0);
+        topology.plug(&partner, "acc", "acc", "acc-partner")?;
+        topology.plug(&partner, "core", "uplink", "core-partner")?;
+        ip_batch(Some(&partner), &core_addresses(PARTNER.0, "core"))?;
+    }
     for node in 0..topology.nodes {
         let data = topology.data_dir(node).join("data");
         if data.exists() {
@@ -171,7 +181,7 @@ async fn form(guests: usize, bngd: &Path) -> Result<Cluster> {
     let settings = Settings {
         bngd: bngd.to_owned(),
         profile: Profile::Wan,
-        simulated: guests,
+        simulated: 1,
         adjust,
         ..Settings::plain(PPPOE, 3600, "policer")?
     };
@@ -187,10 +197,8 @@ async fn form(guests: usize, bngd: &Path) -> Result<Cluster> {
         cluster.request(async |c| c.config_commit(&commit).await).await
     })
     .await?;
-    for node in 0..guests {
-        cluster.kill(NodeName(node))?;
-        ip_batch(Some(&node_ns(node)), "link set mgmt down\n")?;
-    }
+    cluster.kill(GUEST)?;
+    ip_batch(Some(&node_ns(GUEST.0)), "link set mgmt down\n")?;
     Ok(cluster)
 }
 

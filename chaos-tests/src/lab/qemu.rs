@@ -144,11 +144,16 @@ impl Guest {
         let last = &all[all.len().saturating_sub(LINES)..];
         last.iter().map(|line| format!("{}: {}\n", line.by, line.what)).collect()
     }
+
+    /// Ends QEMU at once.
+    pub(crate) fn cut_power(&mut self) {
+        let _ = self.machine.kill();
+        let _ = self.machine.wait();
+    }
 }
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        let _ = self.machine.kill();
-        let _ = self.machine.wait();
+        self.cut_power();
     }
 }
