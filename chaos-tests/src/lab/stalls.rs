@@ -17,9 +17,22 @@ const LEASE_LOST: Duration = Duration::from_millis(100);
 /// Stall statistics of one CPU.
 #[derive(Debug, Default)]
 struct CpuStalls {
+    cpu: usize,
+    /// Its steal time when the monitoring began.
+    stolen_before: Option<Duration>,
     total_ms: AtomicU64,
     longest_ms: AtomicU64,
     is_over: AtomicBool,
+}
+
+/// Returns the time for which the hypervisor has kept a CPU waiting since boot.
+fn stolen(cpu: usize) -> Option<Duration> {
+    steal_time(&std::fs::read_to_string("/proc/stat").ok()?, cpu)
+}
+
+fn steal_time(stat: &str, cpu: usize) -> Option<Duration> {
+    let times = stat.lines().find_map(|line| line.strip_prefix(&format!("cpu{cpu} ")))?;
+    Some(Duration::from_millis(10 * times.split_whitespace().nth(7)?.parse::<u64>().ok()?))
 }
 
 /// Samples the clock on every CPU until dropped; a single virtual CPU can stall on its own.
@@ -36,7 +49,7 @@ impl Stalls {
     }
 
     fn watch_one(cpu: usize) -> Arc<CpuStalls> {
-        let seen = Arc::new(CpuStalls::default());
+        let seen = Arc::new(CpuStalls { cpu, stolen_before: stolen(cpu), ..CpuStalls::default() });
         let mine = seen.clone();
         std::thread::spawn(move || {
             let mut only = CpuSet::new();
@@ -54,10 +67,12 @@ impl Stalls {
         seen
     }
 
-    /// Total stall time of the worst CPU.
+    /// Total stall time of the worst CPU. The steal time also shows stalls that are too short to be sampled.
     #[must_use]
     pub fn total(&self) -> Duration {
-        self.most(|seen| &seen.total_ms)
+        let steal =
+            self.0.iter().filter_map(|seen| stolen(seen.cpu)?.checked_sub(seen.stolen_before?));
+        steal.fold(self.most(|seen| &seen.total_ms), Duration::max)
     }
 
     /// The longest single stall.
@@ -103,6 +118,16 @@ impl CpuStalls {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn steal_time_is_the_eighth_column_of_its_cpu() {
+        let stat =
+            "cpu  9 9 9 9 9 9 9 9 9 9\ncpu10 1 2 3 4 5 6 7 80 9 0\ncpu1 1 2 3 4 5 6 7 8 9 0\n";
+        assert_eq!(
+            [1, 2].map(|cpu| steal_time(stat, cpu)),
+            [Some(Duration::from_millis(80)), None]
+        );
+    }
 
     #[test]
     fn only_long_delays_count_as_stalls() {
