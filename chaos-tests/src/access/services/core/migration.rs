@@ -31,15 +31,15 @@ async fn comes_from(flow: &UdpSocket, address: &str) -> Result<()> {
 impl Site {
     /// Connects a subscriber without CGNAT, which would take precedence over the rule.
     async fn connect_without_cgnat(&self) -> Result<RealClient> {
-        let gateway = Ipv4Addr::new(100, 66, 0, 1);
         let pool = json!({
-            "group": GROUP, "service": "dhcp", "range": "100.66.0.2-9", "prefix_len": 24, "gateway": gateway,
+            "group": GROUP, "service": "dhcp", "range": "100.66.0.2-9", "prefix_len": 24, "gateway": "100.66.0.1",
         });
         self.set("pools.plain", pool).await?;
         self.set("pools.dhcp.on_request", json!(true)).await?;
         let mac = MacAddr([2, 0x75, 0, 0, 1, 1]);
         let client = RealClient::start_as(self.cluster.topology(), Program::Udhcpc, "plain", mac)?;
-        eventually("the subscriber has an address", TIMEOUT, || async { client.ping_at(gateway) })
+        // The client sets its default route after its address.
+        until("the subscriber has a default route", TIMEOUT, || open_flow(&client.ns).map(drop))
             .await?;
         Ok(client)
     }
