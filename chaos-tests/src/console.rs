@@ -13,7 +13,9 @@ mod troubleshooting;
 
 use crate::access::PRIVATE_POOL;
 use crate::access::checks::{Checks, until};
-use crate::lab::cluster::{ADMIN, DATA_NODES, GROUP, NodeName, Settings, eventually, user_name};
+use crate::lab::cluster::{
+    ADMIN, DATA_NODES, GROUP, NodeName, Profile, Settings, eventually, user_name,
+};
 use crate::lab::subscribers::Plan;
 use crate::lab::topology::mgmt;
 use crate::scenario::Lab;
@@ -60,6 +62,9 @@ pub struct ConsoleArgs {
     /// Save pictures of every page in this directory, in each size and colour scheme.
     #[arg(long, value_name = "DIR")]
     pub screenshots: Option<PathBuf>,
+    /// Check the accessibility of each page in only one size and colour scheme.
+    #[arg(long)]
+    pub quick: bool,
     /// Print only one line of JSON at the end.
     #[arg(long)]
     pub json: bool,
@@ -87,7 +92,8 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let lab = start_lab(args.json).await?;
     let owner = lab.cluster.owner().await?;
     let browser = Browser::start(&hosts(&lab, owner)).await?;
-    let mut site = Site { browser, lab, axe, screenshots: args.screenshots.clone() };
+    let views = &pages::CHECKED_VIEWS[..if args.quick { 1 } else { pages::CHECKED_VIEWS.len() }];
+    let mut site = Site { browser, lab, axe, views, screenshots: args.screenshots.clone() };
     match &args.oidc_provider {
         Some(dir) => site.check_sso(checks, dir).await?,
         None => checks.skip("login", "single sign-on", "oidc-provider is not installed"),
@@ -147,7 +153,9 @@ async fn support_jobs(checks: &mut Checks, site: &Site) {
 async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan =
         Plan { suffix: MARKUP, private: DHCP_FIRST, ipv6: true, ..Plan::new(DHCP_FIRST, DHCP) };
-    let settings = Settings { adjust, ..Settings::plain(PPPOE, 3600, "policer")? };
+    // The browser takes the CPUs for seconds at a time, and no outage is measured.
+    let settings =
+        Settings { adjust, profile: Profile::Wan, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
     let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": with_markup("label")});
     let echoes = ("pppoe.lcp_echo_interval", json!(2));
@@ -208,6 +216,8 @@ struct Site {
     lab: Lab,
     /// Source code of axe-core.
     axe: Option<String>,
+    /// The widths and colour schemes that it checks.
+    views: &'static [(u32, &'static str)],
     screenshots: Option<PathBuf>,
 }
 

@@ -21,7 +21,8 @@ const FINDINGS: &str = include_str!("findings.js");
 const WIDTHS: [u32; 2] = [360, 1400];
 const SCHEMES: [&str; 2] = ["light", "dark"];
 /// The views that axe-core checks. It is slow, and the colours are the same at each width.
-const CHECKED_VIEWS: [(u32, &str); 3] = [(360, "light"), (1400, "light"), (1400, "dark")];
+pub(super) const CHECKED_VIEWS: [(u32, &str); 3] =
+    [(1400, "dark"), (360, "light"), (1400, "light")];
 
 /// Returns the untrusted strings that a page must show, besides the site name, which is on every page.
 fn untrusted_on(page: &str) -> Vec<String> {
@@ -121,12 +122,9 @@ impl Site {
         let text = text.map(|()| String::new());
         checks.note("pages", &format!("{page}: untrusted input is escaped"), text);
         if let Some(axe) = self.axe.as_ref().filter(|_| is_open) {
-            let accessible = self.browser.is_accessible(axe).await.map(|()| String::new());
-            checks.note(
-                "pages",
-                &format!("{page}: accessible in each size and scheme"),
-                accessible,
-            );
+            let accessible =
+                self.browser.is_accessible(axe, self.views).await.map(|()| String::new());
+            checks.note("pages", &format!("{page}: accessible"), accessible);
         }
         if let Some(dir) = &self.screenshots {
             let saved = self.browser.save_views(&dir.join(page.replace(' ', "-"))).await;
@@ -161,11 +159,11 @@ impl Browser {
         Ok(())
     }
 
-    /// Runs axe-core, given as source code, in each of [`CHECKED_VIEWS`].
-    async fn is_accessible(&self, axe: &str) -> Result<()> {
+    /// Runs axe-core, given as source code, at each width and colour scheme of `views`.
+    async fn is_accessible(&self, axe: &str, views: &[(u32, &str)]) -> Result<()> {
         self.run(axe, &json!([])).await?;
         let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (width, scheme) in CHECKED_VIEWS {
+        for &(width, scheme) in views {
             self.resize(width, scheme).await?;
             let found = self.run(FINDINGS, &json!([scheme])).await?;
             for one in found.as_array().into_iter().flatten().filter_map(Value::as_str) {
