@@ -211,10 +211,12 @@ fn a_subscribers_text_stays_in_its_field() {
 }
 
 /// Prints the time of the search, for a release build. It reads one file, so one day stands for any number of them.
+/// A debug build has a tenth of the subscribers.
 #[test]
 #[expect(clippy::print_stdout, reason = "the result of the benchmark")]
 fn a_holder_is_found_in_a_day_of_50000_subscribers() {
-    let (mut log, subscribers) = (Log::new(), 50_000_u16);
+    let subscribers: u16 = if cfg!(debug_assertions) { 5_000 } else { 50_000 };
+    let (mut log, reconnects) = (Log::new(), u64::from(subscribers) * 6 / 5);
     let nth = |id: u64| {
         session(
             id,
@@ -224,9 +226,9 @@ fn a_holder_is_found_in_a_day_of_50000_subscribers() {
     };
     log.write(1, (0..subscribers.into()).map(|id| Change::SessionUp(nth(id))).collect::<Vec<_>>());
     // 5 % reconnect each hour.
-    for id in 0..60_000 {
+    for id in 0..reconnects {
         log.write(
-            DAY_S + id * DAY_S / 60_000,
+            DAY_S + id * DAY_S / reconnects,
             [down(nth(id)), Change::SessionUp(nth(id + u64::from(subscribers)))],
         );
     }
