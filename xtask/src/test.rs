@@ -16,7 +16,16 @@ const CHECKS: &[Step] = &[
     Step::new("cargo-deny", steps::deny),
 ];
 
-/// The steps that have deadlines. Stages run one after the other, and the lists of a stage side by side.
+/// Labs that measure rates or recovery times with the default timers. Nothing runs beside them: a hypervisor may pause a
+/// virtual machine whose CPUs are all busy, whatever the priority of the work.
+const ALONE: &[Step] = &[
+    Step::new("lab: demo", steps::demo),
+    Step::new("lab: storm", steps::storm),
+    Step::new("lab: access", steps::access),
+    Step::new("lab: chaos", steps::chaos),
+];
+
+/// The other steps that have deadlines. Stages run one after the other, and the lists of a stage side by side.
 const STAGES: &[&[&[Step]]] = &[
     &[&[Step::new("unit tests", steps::unit)]],
     // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
@@ -24,13 +33,9 @@ const STAGES: &[&[&[Step]]] = &[
         &[Step::new("kernel", steps::kernel)],
         &[Step::new("powercut", steps::powercut), Step::new("hardware", steps::hardware)],
     ],
-    // These measure rates, or fail when they are short of CPU time.
+    // These fail when they are short of CPU time.
     &[&[
-        Step::new("lab: demo", steps::demo),
-        Step::new("lab: storm", steps::storm),
         Step::new("lab: aaa", steps::aaa),
-        Step::new("lab: access", steps::access),
-        Step::new("lab: chaos", steps::chaos),
         Step::new("lab: vm", steps::vm),
         Step::new("package", steps::package),
     ]],
@@ -40,13 +45,13 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: policy", steps::policy),
             Step::new("lab: radius", steps::radius),
             Step::new("lab: console", steps::console),
+            Step::new("lab: core", steps::core),
         ],
         &[
             Step::new("lab: billing", steps::billing),
             Step::new("lab: companions", steps::companions),
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
-            Step::new("lab: core", steps::core),
         ],
     ],
 ];
@@ -56,6 +61,7 @@ const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
     Step::new("long: chaos", steps::long_chaos),
+    Step::new("long: console", steps::long_console),
     Step::new("long: powercut", steps::long_powercut),
     Step::new("long: fuzz corpus", steps::long_fuzz),
     Step::new("long: kernel", steps::long_kernel),
@@ -127,7 +133,8 @@ fn install_and_build(options: &Options, report: &Report) -> bool {
 /// When a word on the command line matches no step. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let long = if options.all { LONG } else { &[] };
-    let after_build = [&STAGES.concat().concat(), BACKGROUND, long].concat();
+    let with_deadlines = [ALONE, &STAGES.concat().concat()].concat();
+    let after_build = [&with_deadlines, BACKGROUND, long].concat();
     let all = [CHECKS, &after_build].concat();
     let names: Vec<&str> = all.iter().map(|step| step.name).collect();
     for word in &options.only {
@@ -148,6 +155,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     } else if options.serial {
         report.run_all(&in_order);
     } else {
+        report.run_all(&options.select(ALONE));
         std::thread::scope(|scope| {
             scope.spawn(|| report.run_all(&options.select(BACKGROUND)));
             for stage in STAGES {
@@ -158,6 +166,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
                 });
             }
         });
+        report.repeat_disturbed(&with_deadlines);
         report.run_all(&options.select(long));
     }
     println!("{report}");

@@ -32,6 +32,8 @@ impl Step {
 enum Outcome {
     Passed,
     Failed,
+    /// It failed while the hypervisor withheld the CPUs. A later record has the second attempt.
+    Repeated,
     Skipped,
 }
 
@@ -39,10 +41,14 @@ struct Record {
     name: &'static str,
     outcome: Outcome,
     duration: Duration,
+    /// The machine's steal time during the step.
+    stolen: Duration,
     text: String,
     notes: Notes,
 }
 
+/// Steal time during a step that can explain a missed deadline.
+const DISTURBED: Duration = Duration::from_secs(1);
 /// Number of trailing output lines quoted for a failed step.
 const LAST_LINES: usize = 24;
 /// Maximum length of a quoted line, in characters. Some lines contain the state of a whole cluster.
@@ -52,6 +58,8 @@ const QUOTED_MAX: usize = 300;
 #[derive(Default)]
 pub(crate) struct Notes {
     step: &'static str,
+    /// Whether this is the step's second attempt.
+    pub(crate) is_repeated: bool,
     /// Reasons for skipped tests within the step, from lines that start with `SKIPPED:`.
     skipped: Vec<String>,
     last: VecDeque<String>,
@@ -87,6 +95,13 @@ fn skipped(line: &str) -> Option<&str> {
     rest.strip_prefix(MARK).map(str::trim)
 }
 
+/// Returns the time for which the hypervisor has kept the CPUs waiting since boot.
+fn steal_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    let ticks = stat.split_whitespace().nth(8).and_then(|ticks| ticks.parse::<u64>().ok());
+    Duration::from_millis(10 * ticks.unwrap_or(0))
+}
+
 /// The results of the steps that have finished, shared by the threads that run them.
 pub(crate) struct Report {
     started: Instant,
@@ -102,14 +117,16 @@ impl Report {
     /// Runs a step and returns whether it passed.
     pub(crate) fn run(&self, Step { name, work }: Step) -> bool {
         println!("\n==== {name}");
-        let started = host::now();
-        let mut notes = Notes { step: name, ..Notes::default() };
+        let (started, stolen_before) = (host::now(), steal_time());
+        let is_repeated = self.records().iter().any(|record| record.name == name);
+        let mut notes = Notes { step: name, is_repeated, ..Notes::default() };
         let (outcome, text) = match work(&mut notes) {
             Ok(Done::Passed(text)) => (Outcome::Passed, text),
             Ok(Done::Skipped(reason)) => (Outcome::Skipped, reason),
             Err(error) => (Outcome::Failed, format!("{error:#}")),
         };
-        let record = Record { name, outcome, duration: started.elapsed(), text, notes };
+        let stolen = steal_time().saturating_sub(stolen_before);
+        let record = Record { name, outcome, duration: started.elapsed(), stolen, text, notes };
         println!("---- {record}");
         self.records().push(record);
         outcome == Outcome::Passed
@@ -122,6 +139,24 @@ impl Report {
         }
     }
 
+    /// Runs those of `steps` once more that failed while the hypervisor withheld the CPUs. The summary shows both
+    /// attempts, and the second counts.
+    pub(crate) fn repeat_disturbed(&self, steps: &[Step]) {
+        for step in steps {
+            let mut records = self.records();
+            let Some(record) = records.iter_mut().find(|record| record.name == step.name) else {
+                continue;
+            };
+            if record.outcome == Outcome::Failed && record.stolen >= DISTURBED {
+                record.outcome = Outcome::Repeated;
+                record.text =
+                    format!("with {} s of steal time, {}", record.stolen.as_secs(), record.text);
+                drop(records);
+                self.run(*step);
+            }
+        }
+    }
+
     /// Records a step that cannot run.
     pub(crate) fn skip(&self, name: &'static str, reason: &str) {
         let (text, notes) = (reason.to_owned(), Notes::default());
@@ -129,6 +164,7 @@ impl Report {
             name,
             outcome: Outcome::Skipped,
             duration: Duration::ZERO,
+            stolen: Duration::ZERO,
             text,
             notes,
         });
@@ -153,6 +189,7 @@ impl fmt::Display for Record {
         let outcome = match self.outcome {
             Outcome::Passed => "passed",
             Outcome::Failed => "FAILED",
+            Outcome::Repeated => "REPEATED",
             Outcome::Skipped => "SKIPPED",
         };
         write!(f, "{outcome:<8} {:>7.1} s  {}", self.duration.as_secs_f64(), self.name)?;
@@ -196,7 +233,7 @@ impl fmt::Display for Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anyhow::bail;
+    use anyhow::{bail, ensure};
 
     #[test]
     fn skip_marker_is_found_with_and_without_libtest_prefix() {
@@ -210,6 +247,29 @@ mod tests {
         for (line, want) in rows {
             assert_eq!(skipped(line), want, "{line:?}");
         }
+    }
+
+    #[test]
+    fn only_a_step_that_failed_with_steal_time_is_repeated() {
+        let flaky = |notes: &mut Notes| {
+            ensure!(notes.is_repeated, "too late");
+            Ok(Done::Passed(String::new()))
+        };
+        let steps = [
+            Step::new("disturbed", flaky),
+            Step::new("undisturbed", flaky),
+            Step::new("broken", |_| bail!("wrong")),
+        ];
+        let report = Report::start();
+        report.run_all(&steps);
+        for (record, stolen_s) in report.records().iter_mut().zip([3, 0, 3]) {
+            record.stolen = Duration::from_secs(stolen_s);
+        }
+        report.repeat_disturbed(&steps);
+        let text = report.to_string();
+        assert!(text.contains("disturbed: with 3 s of steal time, too late"), "{text}");
+        assert!(text.contains("FAILED: undisturbed") && text.contains("FAILED: broken"), "{text}");
+        assert_eq!(text.lines().last(), Some("1 passed, 2 failed, 0 skipped"));
     }
 
     #[test]

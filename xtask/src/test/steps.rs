@@ -113,20 +113,29 @@ pub(super) fn unit(notes: &mut Notes) -> Result<Done> {
     run_logged(&mut cargo, notes)
 }
 
-/// Runs nextest, then scans its JUnit report: profile `ci` writes the output of passed tests only there.
+/// Runs nextest, then scans its JUnit report: profile `ci` writes the output of passed tests only there. A second attempt
+/// runs only the tests that failed.
 fn nextest(notes: &mut Notes) -> Result<Done> {
     let junit = host::root().join(JUNIT);
-    if junit.exists() {
+    let mut cargo = cargo_for_tests();
+    cargo.args(["nextest", "run", "--workspace", "--locked", "--profile", "ci"]);
+    if let Ok(earlier) = std::fs::read_to_string(&junit) {
+        if notes.is_repeated {
+            cargo.args(["--", "--exact"]).args(failed_tests(&earlier));
+        }
         std::fs::remove_file(&junit)?;
     }
-    let args = ["nextest", "run", "--workspace", "--locked", "--profile", "ci"];
-    let tested = host::check(cargo_for_tests().args(args), LogTarget::Stdout).map(|()| passed());
-    if let Ok(report) = std::fs::read_to_string(&junit) {
-        for line in report.lines() {
-            notes.line(&unescaped(line));
-        }
-    }
-    tested
+    let tested = host::check(&mut cargo, LogTarget::Stdout);
+    let report = std::fs::read_to_string(&junit).unwrap_or_default();
+    report.lines().for_each(|line| notes.line(&unescaped(line)));
+    tested.map(|()| passed()).with_context(|| failed_tests(&report).join(", "))
+}
+
+/// Returns the names of the failed tests in a JUnit report.
+fn failed_tests(junit: &str) -> Vec<&str> {
+    let cases = junit.split("<testcase name=\"").skip(1);
+    let failed = cases.filter(|case| case.contains("<failure") || case.contains("<error"));
+    failed.filter_map(|case| case.split('"').next()).collect()
 }
 
 /// Strips the XML tags from a line and decodes its entities.
@@ -217,9 +226,17 @@ pub(super) fn radius(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn console(notes: &mut Notes) -> Result<Done> {
+    in_browser(&["--quick"], notes)
+}
+
+pub(super) fn long_console(notes: &mut Notes) -> Result<Done> {
+    in_browser(&[], notes)
+}
+
+fn in_browser(flags: &[&str], notes: &mut Notes) -> Result<Done> {
     let arguments = console::arguments(LogTarget::Stdout)?;
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    in_lab(&arguments, notes, verdicts::check_counts)
+    in_lab(&[&arguments, flags].concat(), notes, verdicts::check_counts)
 }
 
 /// Runs the VM lab. The first run builds the guest image from about 80 MB of packages.
@@ -407,6 +424,13 @@ fn run_logged(command: &mut Command, notes: &mut Notes) -> Result<Done> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_tests_are_found_in_a_junit_report() {
+        let junit = r#"<testcase name="a::good" time="1"><system-out>&lt;failure</system-out></testcase>
+            <testcase name="a::bad" time="1"><failure type="test failure"/></testcase><testcase name="last"/>"#;
+        assert_eq!(failed_tests(junit), ["a::bad"]);
+    }
 
     #[test]
     fn markup_is_stripped_from_junit_lines() {
