@@ -4,6 +4,7 @@
 mod fake_server;
 mod server;
 
+use crate::access::checks::until;
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, radclient};
@@ -450,14 +451,24 @@ impl Run {
             Ok(())
         })
         .await?;
-        let request = format!("Framed-IP-Address = {}, Filter-Id = \"home\"\n", framed(FILTERED));
-        let answer = radclient(&to, "coa", SECRET, &request)?;
-        ensure!(answer.contains("Received CoA-ACK"), "{answer}");
-        eventually("traffic passes", TIMEOUT, || async {
-            ensure!(!silent(), "still blocked");
-            Ok(())
-        })
-        .await
+        let becomes = |what, is_blocked| {
+            until(what, TIMEOUT, move || {
+                ensure!(silent() == is_blocked, "not yet");
+                Ok(())
+            })
+        };
+        for (filter, is_blocked) in [("home", false), ("walled", true)] {
+            let request =
+                format!("Framed-IP-Address = {}, Filter-Id = \"{filter}\"\n", framed(FILTERED));
+            let answer = radclient(&to, "coa", SECRET, &request)?;
+            ensure!(answer.contains("Received CoA-ACK"), "{answer}");
+            becomes("traffic follows the new filter", is_blocked).await?;
+        }
+        let set =
+            SetRequest { path: "firewall.aliases.walled.enabled".into(), value: json!(false) };
+        self.cluster.request(async |c| c.config_set(&set).await).await?;
+        self.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
+        becomes("a disabled alias blocks nothing", false).await
     }
 
     /// Returns the purposes of the servers that any node has marked dead.

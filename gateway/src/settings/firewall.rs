@@ -19,13 +19,13 @@ const SSH_PORT: u16 = 22;
 /// [`ApiError::Internal`] if this build cannot parse all of them. Unknown settings in other sections do not matter.
 pub fn wanted_firewall(state: &State) -> Result<Firewall, ApiError> {
     let running = running(state);
-    let planned = match running.unsupported() {
-        None => running.config.firewall.plan(),
-        Some(_) => stored_section(state).map_err(unreadable)?.plan(),
+    let config = match running.unsupported() {
+        None => &running.config.firewall,
+        Some(_) => &stored_section(state).map_err(unreadable)?,
     };
-    let mut firewall = planned.map_err(|errors| unreadable(ApiError::Invalid { errors }))?;
+    let mut firewall = config.plan().map_err(|errors| unreadable(ApiError::Invalid { errors }))?;
     if !firewall.sets.is_empty() {
-        add_subscribers(&mut firewall.sets, state);
+        add_subscribers(&mut firewall.sets, config, state);
     }
     Ok(firewall)
 }
@@ -48,11 +48,13 @@ fn stored_section(state: &State) -> serde_json::Result<FirewallConfig> {
     Ok(serde_json::from_slice::<Stored>(&document.value)?.config.firewall)
 }
 
-/// Adds each subscriber to the aliases named by its filters. RFC 2865 §5.11.
-fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, state: &State) {
+/// Adds each subscriber to the enabled aliases named by its filters. RFC 2865 §5.11.
+fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, config: &FirewallConfig, state: &State) {
     for session in state.sessions() {
         for filter in session.filters() {
-            if let Some(NamedSet::Networks(members)) = sets.get_mut(filter) {
+            if let Some(NamedSet::Networks(members)) = sets.get_mut(filter)
+                && config.aliases.get(filter).is_some_and(|alias| alias.enabled)
+            {
                 members.push(IpAddr::from(session.address).into());
                 let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
                 let net = |net: Ipv6Net| IpNet::new(net.address().into(), net.prefix_len()).ok();
