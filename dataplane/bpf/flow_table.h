@@ -364,6 +364,9 @@ __noinline int flow_find(struct flow_packet *p)
 	if (!p->is_up && !p->is_mapped && result != FLOW_NEW_DESTINATION && !t->is_ipv6 &&
 	    is_private(unmapped(&t->destination)))
 		return FLOW_UNKNOWN;
+	/* Under isolation, so do subscribers. This flow began before it. */
+	if (p->is_up && result == FLOW_KNOWN && !t->is_ipv6 && is_set(ISOLATED) && is_private(unmapped(&t->destination)))
+		return FLOW_BLOCKED;
 	if (flow->state & (BLOCKED | ENDED))
 		return stopped(p, flow->state, is_reply);
 	pair = flow->roles & (PAIRED_UP | PAIRED_DOWN) ? flow_touch_pair(p, flow->roles, is_reply) : FLOW_KNOWN;

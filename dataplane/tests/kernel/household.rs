@@ -113,6 +113,29 @@ fn isolation_hides_private_addresses_from_other_subscribers() {
     });
 }
 
+#[test]
+fn isolation_ends_the_open_flows_to_private_addresses() {
+    for rule_count in [0, 1] {
+        run_both_paths("isolate-open", Setup::default(), async move |lab: &mut Lab| {
+            site::open(lab).await;
+            let rules = vec![rule("all", Verdict::Pass, Traffic::default()); rule_count];
+            set(lab, &filter(rules.clone())).await;
+            let ends = [(NEIGHBOUR, PRIVATE), (PUBLIC_HOST, PRIVATE), (PRIVATE, PUBLIC_HOST)];
+            let flows = ends.map(|(from, to)| Tuple::udp(from.at(4000), to.at(7000)));
+            for sent in flows {
+                assert_eq!(converse(lab, sent).await, sent);
+            }
+            set(lab, &Firewall { isolate_nat: true, ..filter(rules) }).await;
+            for sent in [flows[0], flows[0].reply(), flows[1], flows[2].reply()] {
+                // If it passes, it arrives in place of the next packet.
+                Host::of(sent.from.ip()).send(lab, &sent.packet(0));
+            }
+            let arrives = converse(lab, Tuple::udp(PRIVATE.at(4001), PUBLIC_HOST.at(7000))).await;
+            assert_eq!(arrives.from.ip(), PUBLIC);
+        });
+    }
+}
+
 /// RFC 6888 REQ-11.
 #[test]
 fn a_block_is_used_to_its_last_port_and_then_still_resolves_names() {
