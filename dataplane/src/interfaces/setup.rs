@@ -95,15 +95,21 @@ impl Links {
     pub(crate) fn restore_access_mtu(&self, name: &str, before: Option<i32>) -> Option<[i32; 2]> {
         let found = syscall::interface_mtu(&self.control, name).ok()?;
         let wanted = before.unwrap_or(found).min(ACCESS_LINK_MTU_BYTES);
-        let is_raised =
-            found < wanted && syscall::set_interface_mtu(&self.control, name, wanted).is_ok();
-        Some([found, if is_raised { wanted } else { found }])
+        if found >= wanted {
+            return Some([found, found]);
+        }
+        let raised = syscall::set_interface_mtu(&self.control, name, wanted).inspect_err(|error| {
+            tracing::warn!(interface = name, found, wanted, %error, "cannot raise an MTU that another program has lowered");
+        });
+        Some([found, raised.map_or(found, |()| wanted)])
     }
 
     /// Turns on promiscuous mode, without which a NIC ignores frames for the virtual MAC. Returns whether it was off.
     pub(crate) fn restore_promiscuous(&self, name: &str) -> bool {
         syscall::interface_flags(&self.control, name).is_ok_and(|has| has & libc::IFF_PROMISC == 0)
-            && syscall::add_interface_flags(&self.control, name, libc::IFF_PROMISC).is_ok()
+            && syscall::add_interface_flags(&self.control, name, libc::IFF_PROMISC)
+                .inspect_err(|error| tracing::warn!(interface = name, %error, "cannot turn promiscuous mode back on"))
+                .is_ok()
     }
 
     /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
@@ -175,6 +181,12 @@ fn is_ipv6_enabled(name: &str) -> bool {
     mode.is_ok_and(|mode| mode.trim() == NO_ADDRESS)
 }
 
+/// Whether an interface could have the settings of [`enable_ipv6`], but has others.
+pub(crate) fn has_lost_ipv6(name: &str) -> bool {
+    let disabled = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/disable_ipv6"));
+    disabled.is_ok_and(|disabled| disabled.trim() != "0" || !is_ipv6_enabled(name))
+}
+
 /// Enables IPv6 on the access interfaces and turns on IPv6 forwarding.
 pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(), DataplaneError> {
     // The gateway addresses are on the loopback interface.
@@ -182,6 +194,10 @@ pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(
     for name in access {
         let of = |setting: &str| format!("net/ipv6/conf/{name}/{setting}");
         sysctl(&of("accept_ra"), "0")?;
+        if !is_ipv6_enabled(name) {
+            // This removes a link-local address.
+            sysctl(&of("disable_ipv6"), "1")?;
+        }
         sysctl(&of("addr_gen_mode"), NO_ADDRESS)?;
         sysctl(&of("disable_ipv6"), "0")?;
     }

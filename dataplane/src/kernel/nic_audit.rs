@@ -2,6 +2,7 @@
 //! without notice.
 
 use super::Kernel;
+use crate::config::Drift;
 use crate::ebpf::abi::{ACCESS_NATIVE, BILLS_ON_XMIT, CORE_NATIVE, RuntimeValue, XDP_ATTACHED};
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
@@ -93,11 +94,11 @@ fn redirect_limit<'a>(
 }
 
 impl Dataplane {
-    /// Turns off offloads that have been turned on, restores MTUs and flags, adapts to the NICs' queues, and counts the frames that
+    /// Turns off offloads that have been turned on, restores MTUs, flags and IPv6, adapts to the NICs' queues, and counts the frames that
     /// they have missed. Returns the number of devices that were repaired. Call it every few seconds.
     ///
     /// # Errors
-    /// [`DataplaneError::Map`].
+    /// [`DataplaneError`] if the kernel refuses a change.
     pub async fn audit_nics(&self) -> Result<usize, DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(0) };
         let working = kernel.work.lock().await;
@@ -126,7 +127,13 @@ impl Dataplane {
             kernel.write_runtime()?;
             self.steer_if_needed();
         }
-        Ok(repaired.len() + restored)
+        let has_lost_ipv6 = kernel.has_lost_ipv6();
+        if has_lost_ipv6 {
+            let _working = kernel.work.lock().await;
+            kernel.repair_ipv6(&mut Drift::default()).await?;
+            warn!("restored the IPv6 settings and routes of the access ports");
+        }
+        Ok(repaired.len() + restored + usize::from(has_lost_ipv6))
     }
 
     /// Returns the offloads of a device that disturb forwarding, and that its driver keeps on.

@@ -36,12 +36,23 @@ impl Kernel {
         Ok(())
     }
 
-    /// Restores deleted IPv6 pool routes.
+    /// Whether a pool needs IPv6, and an access port has lost its settings for it. An MTU below 1280 resets them, and
+    /// deletes the routes.
+    pub(crate) fn has_lost_ipv6(&self) -> bool {
+        lock(&self.groups).values().any(|group| !group.ipv6.is_empty())
+            && self.access.values().any(|name| setup::has_lost_ipv6(name))
+    }
+
+    /// Restores the access ports' IPv6 settings and deleted pool routes.
     pub(crate) async fn repair_ipv6(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let groups = lock(&self.groups).clone();
         let routes: Vec<&Ipv6Route> = groups.values().flat_map(|group| &group.ipv6).collect();
         if routes.is_empty() {
             return Ok(());
+        }
+        if self.has_lost_ipv6() {
+            drift.changed += 1;
+            setup::enable_ipv6(self.access.values().map(String::as_str))?;
         }
         let installed = self.routes.list_ipv6().await?;
         for route in routes {
