@@ -59,6 +59,7 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 
 #define IP_FRAGMENT_OFFSET 0x1fff
 #define IP_MORE_FRAGMENTS 0x2000
+#define PADDING_MAX 32 /* after the shortest UDP packet, with room for tags and a frame checksum */
 #define TCP_LEN_MIN 20
 #define TCP_FLAGS_AT 13
 #define TCP_SUM_AT 16
@@ -78,6 +79,7 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 #define CORE_XDP 0x10  /* core_xdp is attached */
 #define ISOLATED 0x20  /* other subscribers see CGNAT subscribers only by their public addresses */
 #define ROUTED 0x40    /* the core is routed (routed_core.h) */
+#define NO_FIB6 0x80   /* bpf_fib_lookup() would ignore an IPv6 routing rule, so the stack routes IPv6 uploads */
 
 /* Settings of the node. */
 struct core {

@@ -131,12 +131,20 @@ static __always_inline bool is_intact(const struct iphdr *ip)
 	return fold((__u64)word[0] + word[1] + word[2] + word[3] + word[4]) == 0xffff;
 }
 
+/* Whether a packet fits its frame's payload, with no more than padding after it. The stack cuts off a longer trailer. */
+static __always_inline bool fills_frame(__u64 bytes, __u64 payload_bytes)
+{
+	/* Keeps the compiler from adding the length to a packet pointer, which the verifier of Linux 6.12 refuses. */
+	asm volatile("" : "+r"(payload_bytes));
+	return payload_bytes - bytes <= PADDING_MAX;
+}
+
 /* Returns the length of a parsed packet if it is complete and eligible for the fast path, otherwise 0. */
 static __always_inline __u32 eligible4(struct iphdr *ip, void *end, struct transport *u)
 {
 	__u32 bytes = bpf_ntohs(ip->tot_len);
 
-	if (ip->ttl <= 1 || bytes < sizeof(*ip) || bytes > end - (void *)ip || !is_intact(ip))
+	if (ip->ttl <= 1 || bytes < sizeof(*ip) || !fills_frame(bytes, end - (void *)ip) || !is_intact(ip))
 		return 0;
 	return is_csum_offloaded(u, (__u64)ip->saddr + ip->daddr, bytes - sizeof(*ip)) ? 0 : bytes;
 }
@@ -145,7 +153,7 @@ static __always_inline __u32 eligible6(struct ipv6hdr *ip, void *end, struct tra
 {
 	__u32 bytes = sizeof(*ip) + bpf_ntohs(ip->payload_len);
 
-	if (ip->hop_limit <= 1 || bytes > end - (void *)ip)
+	if (ip->hop_limit <= 1 || !fills_frame(bytes, end - (void *)ip))
 		return 0;
 	return is_csum_offloaded(u, sum_words(&ip->saddr) + sum_words(&ip->daddr), bytes - sizeof(*ip)) ? 0 : bytes;
 }

@@ -214,7 +214,7 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 		return;
 	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
 	route = route_entry(true, sum_words(&ip->daddr));
-	if (!route || !core)
+	if (!route || !core || (core->flags & NO_FIB6))
 		return;
 	if (!is_fresh(&route->route, ctx, core, &cached->hop) || !same_address(&route->to, &ip->daddr) ||
 	    ((core->flags & BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {

@@ -38,6 +38,7 @@ pub(crate) const FAST: u32 = 0x08;
 pub(crate) const CORE_XDP: u32 = 0x10;
 pub(crate) const ISOLATED: u32 = 0x20;
 pub(crate) const ROUTED: u32 = 0x40;
+pub(crate) const NO_FIB6: u32 = 0x80;
 
 // Flags of `struct runtime`.
 pub(crate) const XDP_ATTACHED: u32 = 0x01;

@@ -39,16 +39,34 @@ impl RuleSelector {
             Self::Nothing
         }
     }
+}
 
-    pub(crate) async fn of_all(handle: &Handle) -> Result<Self, DataplaneError> {
-        let mut selector = Self::Nothing;
-        for family in [IpVersion::V4, IpVersion::V6] {
+/// Whether a rule rejects some of the routes that its table has. The kernel reports an unset limit as -1.
+fn suppresses(rule: &RuleMessage) -> bool {
+    rule.attributes.iter().any(|attribute| {
+        matches!(attribute, RuleAttribute::SuppressPrefixLen(n) | RuleAttribute::SuppressIfGroup(n) if *n != u32::MAX)
+    })
+}
+
+/// What the policy routing rules demand of the fast path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RoutingRules {
+    pub(crate) selector: RuleSelector,
+    /// Whether an IPv6 rule suppresses routes. `bpf_fib_lookup` ignores that (`fib6_rule_suppress`).
+    pub(crate) suppresses_ipv6: bool,
+}
+
+impl RoutingRules {
+    pub(crate) async fn read(handle: &Handle) -> Result<Self, DataplaneError> {
+        let mut all = Self { selector: RuleSelector::Nothing, suppresses_ipv6: false };
+        for (family, is_ipv6) in [(IpVersion::V4, false), (IpVersion::V6, true)] {
             let mut rules = handle.rule().get(family).execute();
             let failed = |e| failed("list policy routing rules".to_owned(), &e);
             while let Some(rule) = rules.try_next().await.map_err(failed)? {
-                selector = selector.max(Self::of(&rule));
+                all.selector = all.selector.max(RuleSelector::of(&rule));
+                all.suppresses_ipv6 |= is_ipv6 && suppresses(&rule);
             }
         }
-        Ok(selector)
+        Ok(all)
     }
 }

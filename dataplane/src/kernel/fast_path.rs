@@ -1,10 +1,12 @@
 //! Enables the XDP fast path (`bpf/fast_path.h`) and reports which sessions use it.
 
 use crate::config::core::Core;
-use crate::ebpf::abi::{BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, ROUTED, TRACKED};
+use crate::ebpf::abi::{
+    BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, NO_FIB6, ROUTED, TRACKED,
+};
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::fast_path::rule_selectors::RuleSelector;
+use crate::fast_path::rule_selectors::{RoutingRules, RuleSelector};
 use crate::kernel::Kernel;
 use crate::netfilter::conntrack_limits;
 use crate::sys::mutex::lock;
@@ -60,7 +62,8 @@ impl Kernel {
     /// Writes the settings of the eBPF programs, which follow from the routing and firewall rules. Until the firewall
     /// configuration is known, the state left by the previous process is kept.
     pub(crate) async fn update_fast_path(&self) -> Result<(), DataplaneError> {
-        let selector = RuleSelector::of_all(&self.routes.handle).await?;
+        let RoutingRules { selector, suppresses_ipv6 } =
+            RoutingRules::read(&self.routes.handle).await?;
         let mut devices = [0; Core::INTERFACES_MAX];
         let index = |name: &str| lock(&self.devices).interfaces.get(name).copied();
         let found: Vec<u32> = self.cfg.core.interfaces().filter_map(index).collect();
@@ -82,6 +85,7 @@ impl Kernel {
             // ECMP hashes on the source too.
             (BY_SOURCE, selector >= RuleSelector::Source || found.len() > 1),
             (BY_PORTS, selector == RuleSelector::Ports),
+            (NO_FIB6, suppresses_ipv6),
             (TRACKED, is_tracked),
             (ISOLATED, firewall.map_or(had(ISOLATED), |firewall| firewall.isolate_nat)),
         ];

@@ -113,6 +113,49 @@ fn ipv6_flows_both_ways_in_every_encapsulation_until_the_fence_expires() {
 }
 
 #[test]
+fn an_access_port_that_has_lost_ipv6_is_repaired() {
+    run("v6repair", Setup { fast: false, ..Setup::default() }, async |lab: &mut Lab| {
+        prepare(lab).await;
+        let settings = |lab: &Lab| {
+            let names = "net.ipv6.conf.acc0.accept_ra net.ipv6.conf.acc0.addr_gen_mode";
+            lab.node_command("sysctl", names)
+                + &lab.node_command("ip", "-6 addr show acc0 scope link")
+        };
+        let before = settings(lab);
+        assert_eq!(lab.dp().audit_nics().await.unwrap(), 0);
+        let changes =
+            [("ip", "link set acc0 mtu 1279"), ("sysctl", "net.ipv6.conf.acc0.disable_ipv6=1")];
+        for (program, arguments) in changes {
+            lab.node_command(program, arguments);
+            assert_ne!(lab.dp().audit_nics().await.unwrap(), 0, "{arguments}");
+            assert_eq!(settings(lab), before, "{arguments}");
+            both_ways(lab, Encap::pppoe(7)).await;
+            assert_eq!(lab.dp().audit_nics().await.unwrap(), 0, "{arguments}");
+        }
+    });
+}
+
+#[test]
+fn a_rule_that_suppresses_the_default_route_applies_to_uploads() {
+    const OTHER_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0x77];
+    run_both_paths("v6suppress", Setup::default(), async |lab: &mut Lab| {
+        prepare(lab).await;
+        lab.put(session6(Encap::PLAIN)).await;
+        for command in [
+            "neigh add 2001:db8:fe::77 lladdr 02:00:00:00:00:77 dev core0",
+            "route add default via 2001:db8:fe::77 table 77",
+            "rule add pref 99 lookup main suppress_prefixlength 0",
+            "rule add pref 100 iif acc0 lookup 77",
+        ] {
+            lab.node_command("ip", &format!("-6 {command}"));
+        }
+        lab.dp().follow_routing_rules().await.unwrap();
+        lab.client.send(&Encap::PLAIN.data(VMAC, CLIENT_MAC, &up(OWN[0], 1))).unwrap();
+        assert_eq!(receive(&lab.core, "the upload", |f| carries(f, UDP)).await.0[..6], OTHER_MAC);
+    });
+}
+
+#[test]
 fn only_a_session_with_an_inspected_prefix_leaves_the_fast_path() {
     run("v6inspect", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;

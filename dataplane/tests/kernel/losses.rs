@@ -5,7 +5,7 @@ use crate::frame::{Encap, ping, udp, update_checksum};
 use crate::ipv6;
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, can_trace, drain, pin_to,
-    run, run_both_paths, run_nft_optional, session,
+    receive, run, run_both_paths, run_nft_optional, session,
 };
 use dataplane::{SessionEntry, Shaper, XdpMode};
 use model::Rate;
@@ -299,6 +299,23 @@ fn neither_path_forwards_a_wrong_checksum_or_a_martian_address() {
         }
         lab.wait("all drops", || drops(lab).values().sum::<u64>() == 8).await;
         assert!(lengths(&lab.core, 14).is_empty() && lengths(&lab.client, 22).is_empty());
+    });
+}
+
+#[test]
+fn bytes_after_the_end_of_a_packet_are_not_forwarded() {
+    run_both_paths("trailer", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        lab.put(session(ENCAP)).await;
+        for trailer_bytes in [0, 1000] {
+            let with_trailer = |packet: Vec<u8>| [packet, vec![0; trailer_bytes]].concat();
+            send_up(lab, &with_trailer(up(100)));
+            let (frame, _) = receive(&lab.core, "the upload", |f| f.get(14) == Some(&0x45)).await;
+            assert_eq!(frame.len(), 14 + 128);
+            send_down(lab, &with_trailer(udp((SERVER, 443), (ADDRESS, 4000), 0, 100)));
+            let (frame, _) = receive(&lab.client, "the reply", |f| f.get(22) == Some(&0x45)).await;
+            assert_eq!(frame.len(), 22 + 128);
+        }
     });
 }
 
