@@ -204,6 +204,7 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         if dataplane::tracked_flows().is_some() {
             // Flows must not expire while other variants are measured.
             sysctl("net/netfilter/nf_conntrack_udp_timeout", "3600")?;
+            sysctl("net/netfilter/nf_conntrack_udp_timeout_stream", "3600")?;
         }
         gateways.push(gateway);
     }
