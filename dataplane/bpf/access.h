@@ -431,7 +431,8 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		if (stays_on_link(&ip6->saddr))
 			return set_verdict(packet, drop_xdp(DROP_LINK_LOCAL));
 		packet->bytes = sizeof(*ip6) + bpf_ntohs(ip6->payload_len);
-		holder = session_key6(&ip6->saddr);
+		/* The prefix lookup waits for memory at each of its levels. */
+		holder = packet->cache == CACHE_EXPIRED ? &packet->cached.up.session.address : session_key6(&ip6->saddr);
 		if (holder)
 			packet->source = *holder;
 	} else {

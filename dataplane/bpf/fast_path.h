@@ -51,7 +51,7 @@ struct {
 static __always_inline void cache_packet(struct packet *packet, bool is_up)
 {
 	packet->cached.head.filled_ns = packet->now;
-	if (packet->cache == CACHE_MISS)
+	if (packet->cache != CACHE_BYPASS)
 		cache_put(&packet->cached, is_up);
 }
 

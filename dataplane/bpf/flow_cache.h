@@ -181,8 +181,11 @@ static __always_inline __u32 *way_at(struct cache_set *set, __u64 way)
 	return &set->ways[way & (CACHE_WAYS - 1)];
 }
 
-/* Results of cache_get(). Only after CACHE_MISS may the flow be added. */
-enum { CACHE_BYPASS, CACHE_MISS, CACHE_HIT };
+/*
+ * Results of cache_get(). After CACHE_BYPASS the flow must not be added. CACHE_EXPIRED is a miss of an entry that is still
+ * right, but whose flow and mapping must be refreshed.
+ */
+enum { CACHE_BYPASS, CACHE_MISS, CACHE_EXPIRED, CACHE_HIT };
 
 /*
  * Completes `copy`, which has a key, from the cache. A packet that changes its flow's state removes the entry instead,
@@ -217,13 +220,13 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
 		copy->words[i] = entry->words[i];
 	if (filled_ns <= *(volatile __u64 *)own_change || filled_ns <= *(volatile __u64 *)any_change ||
-	    now - filled_ns > CACHE_NS || copy->up.session.index != index || !is_same(&entry->head.key, &copy->head.key))
+	    copy->up.session.index != index || !is_same(&entry->head.key, &copy->head.key))
 		return CACHE_MISS;
 	read_barrier();
 	if ((filled_ns & BEING_WRITTEN) || filled_ns != *(volatile __u64 *)&entry->head.filled_ns)
 		return CACHE_MISS;
 	copy->head.filled_ns = filled_ns;
-	return CACHE_HIT;
+	return now - filled_ns > CACHE_NS ? CACHE_EXPIRED : CACHE_HIT;
 }
 
 /* Adds or replaces an entry, unless a newer one is in its way. */
