@@ -32,6 +32,8 @@ const WITNESS: NodeName = NodeName(DATA_NODES);
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The level of release 0.1.0, which reads only a sled log and does not replicate NAT mappings.
 const LEVEL_0_1_0: u32 = 7;
+/// The level of release 0.3.0, the first with traces and captures.
+const LEVEL_0_3_0: u32 = 9;
 /// The setting that keeps the log readable for that release.
 const KEEP_SLED: &str = "\n[storage]\nengine = \"sled\"\n";
 
@@ -119,7 +121,7 @@ async fn scenario(checks: &mut Checks, args: &UpgradeArgs) -> Result<()> {
         }
         if site.upgraded.contains(&node) && node != WITNESS {
             note(
-                "a trace and a capture name the older data node",
+                "a trace and a capture name a data node that lacks them",
                 site.check_troubleshooting(node),
             );
         }
@@ -256,9 +258,10 @@ impl Site {
         Ok(format!("{want}, with the {leader} build leading"))
     }
 
-    /// Runs a trace and a capture through an upgraded data node.
+    /// Runs a trace and a capture through an upgraded data node. They must name a data node that cannot take part.
     fn check_troubleshooting(&self, through: NodeName) -> Result<String> {
         let old = (0..DATA_NODES).map(NodeName).find(|node| !self.upgraded.contains(node));
+        let old = old.filter(|_| self.old_level < LEVEL_0_3_0);
         let (url, user) = (format!("https://{}:8443", mgmt(through.0)), user_name(0));
         let run = |args: &[&str]| {
             let (global, limit) =
