@@ -174,6 +174,15 @@ static __always_inline void count_queue_drop(const struct net_device *dev, __u32
 		__sync_fetch_and_add(&direction->dropped, 1);
 }
 
+/* Whether a forwarded frame has reached a NIC below a bond or VLAN device. Generic XDP sends such frames without a mark. */
+static __always_inline bool is_below_port(const struct sk_buff *skb)
+{
+	__u32 *is_port = traced(skb->dev);
+
+	return is_port && !*is_port && skb->dev->ifindex != skb->skb_iif &&
+	       BPF_CORE_READ_BITFIELD_PROBED(skb, pkt_type) != PACKET_OUTGOING;
+}
+
 /* (skb, location, reason): the kernel drops a packet. */
 SEC("tp_btf/kfree_skb")
 int kfree_skb(__u64 *args)
@@ -195,6 +204,8 @@ int kfree_skb(__u64 *args)
 	reason = stack_reason(skb, reason);
 	if (reason != NOT_COUNTED)
 		count_drop(reason);
+	else if (is_below_port(skb))
+		count_drop(DROP_TX_QUEUE_FULL);
 	return 0;
 }
 
