@@ -197,12 +197,12 @@ impl Traffic {
         Ok(())
     }
 
-    /// Runs `fault` on the active node while all flows carry traffic. They must go on through `heir`.
+    /// Runs `fault` on the active node while all flows carry traffic. They must go on through `standby`.
     async fn survive(
         &mut self,
         name: &'static str,
         fault: impl FnOnce() -> Result<()>,
-        heir: api::Client,
+        standby: api::Client,
         checks: &mut Checks,
     ) -> Result<()> {
         for (flow, direction) in each_way(&self.flows) {
@@ -223,7 +223,7 @@ impl Traffic {
         checks.note(name, "all TCP connections go on", transferred.map(|()| String::new()));
         checks.note(name, "all UDP flows go on", self.deliver_each().await.map(|()| String::new()));
         checks.note(name, "all sessions are kept", self.wire.tally().map(|_| String::new()));
-        self.ledger = Ledger::open_when_idle(heir, &self.wire).await?;
+        self.ledger = Ledger::open_when_idle(standby, &self.wire).await?;
         Ok(())
     }
 }
@@ -316,11 +316,11 @@ pub(super) async fn fail_over(
     site.start(ports, Nodes::Pair).await?;
     let mut traffic = Traffic::start(site, ports, checks).await?;
     traffic.send(Load::Tcp).await?;
-    for (name, failing, heir) in [("takeover", PARTNER, GUEST), ("power cut", GUEST, PARTNER)] {
+    for (name, failing, standby) in [("takeover", PARTNER, GUEST), ("power cut", GUEST, PARTNER)] {
         site.wait_ready().await?;
         let active = active(site.cluster()?).await?;
         ensure!(active == failing, "{active} is active before the {name}");
-        let client = site.cluster()?.client(heir).clone();
+        let client = site.cluster()?.client(standby).clone();
         let fault = || {
             if failing == GUEST {
                 site.guest.cut_power();

@@ -48,7 +48,7 @@ fn suppresses(rule: &RuleMessage) -> bool {
     })
 }
 
-/// What the policy routing rules demand of the fast path.
+/// The properties of the policy routing rules that limit the fast path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoutingRules {
     pub(crate) selector: RuleSelector,
