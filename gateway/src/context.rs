@@ -5,6 +5,7 @@ use crate::config::{AccessConfig, Config};
 use crate::eligibility::{Eligibility, Fault};
 use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
+use crate::supervisor::Tasks;
 use dataplane::Dataplane;
 use model::{GroupId, NodeId, Revision, UnixMs};
 use raft_store::Store;
@@ -47,6 +48,8 @@ pub struct NodeContext {
     pub config: Arc<Config>,
     /// The data plane; `None` on a witness or if it failed to open.
     pub dataplane: Option<Arc<Dataplane>>,
+    /// The tasks that are restarted after a panic.
+    pub tasks: Tasks,
 }
 
 /// Returns the bytes received and sent by `ports`, in the calling thread's network namespace.
@@ -66,6 +69,14 @@ fn port_bytes(ports: &[AccessConfig]) -> Option<(u64, u64)> {
 }
 
 impl NodeContext {
+    /// Starts a restartable task that needs only this context. See [`Tasks::spawn`].
+    pub fn supervise<F>(&self, name: &'static str, task: impl Fn(Self) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send,
+    {
+        self.tasks.spawn(name, self.clone(), task);
+    }
+
     /// Returns whether this node may configure the host, which a simulated node may not.
     #[must_use]
     pub fn has_kernel(&self) -> bool {

@@ -259,6 +259,7 @@ impl Member {
             served: Arc::new(ports.keys().cloned().collect()),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
+            tasks: Default::default(),
         };
         let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
@@ -292,10 +293,7 @@ impl Member {
         handlers::register(&member, handler);
         spawn_common(&context, manager);
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
-            tokio::spawn(repair::run(plane.clone(), drift_tx.clone()));
-            if context.has_kernel() {
-                tokio::spawn(nic_monitor::run(plane.clone(), drift_tx.clone()));
-            }
+            spawn_repairs(&context, (plane.clone(), drift_tx.clone()));
             let programmer = Programmer {
                 store,
                 dataplane: plane,
@@ -360,21 +358,35 @@ fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     supervisor::spawn_vital(serve_groups(member.clone(), sockets));
 }
 
+/// Starts the tasks that repair the kernel and count the repairs.
+fn spawn_repairs(context: &NodeContext, input: (Arc<Dataplane>, watch::Sender<u64>)) {
+    context.tasks.spawn("drift repair", input.clone(), |(plane, drift)| repair::run(plane, drift));
+    if context.has_kernel() {
+        context.tasks.spawn("NIC monitor", input, |(plane, drift)| nic_monitor::run(plane, drift));
+    }
+}
+
 /// Starts a data node's auxiliary tasks.
 fn spawn_auxiliary(member: &Member) {
-    let context = || member.context.clone();
-    tokio::spawn(sync::run(context(), member.pending_hosts.clone()));
-    tokio::spawn(member.nat_sync.clone().run(context()));
-    tokio::spawn(nat_sync::exhaustion::watch(context()));
-    tokio::spawn(nat_sync::flow_limit::watch(context()));
-    tokio::spawn(intergroup_routes::run(context()));
-    tokio::spawn(crate::kernel::routed_core::run(context()));
-    tokio::spawn(geoip::watch(context().store, member.resync.clone()));
-    tokio::spawn(member.firewall_log.clone().run(context()));
-    tokio::spawn(member.tunnels.clone().run(context()));
-    tokio::spawn(member.uplinks.clone().run(context()));
-    tokio::spawn(vrid_conflicts::watch(context(), member.vrid_conflicts.clone()));
-    tokio::spawn(ownership::report_gaps(context()));
+    let context = &member.context;
+    let (hosts, nat) = (member.pending_hosts.clone(), member.nat_sync.clone());
+    let (resync, log) = (member.resync.clone(), member.firewall_log.clone());
+    let (tunnels, uplinks) = (member.tunnels.clone(), member.uplinks.clone());
+    let conflicts = member.vrid_conflicts.clone();
+    context.supervise("pending hosts", move |context| sync::run(context, hosts.clone()));
+    context.supervise("CGNAT replication", move |context| nat.clone().run(context));
+    context.supervise("CGNAT port blocks", nat_sync::exhaustion::watch);
+    context.supervise("flow limits", nat_sync::flow_limit::watch);
+    context.supervise("routes between groups", intergroup_routes::run);
+    context.supervise("routed core", crate::kernel::routed_core::run);
+    context.supervise("GeoIP", move |context| geoip::watch(context.store, resync.clone()));
+    context.supervise("firewall log", move |context| log.clone().run(context));
+    context.supervise("VPN", move |context| tunnels.clone().run(context));
+    context.supervise("multi-WAN", move |context| uplinks.clone().run(context));
+    context.supervise("VRID conflicts", move |context| {
+        vrid_conflicts::watch(context, conflicts.clone())
+    });
+    context.supervise("failover history", ownership::report_gaps);
 }
 
 /// Starts the tasks common to data nodes and witnesses.
@@ -392,10 +404,11 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     supervisor::spawn_vital(disk::watch_store(store.clone(), context.eligibility.clone()));
     supervisor::spawn_vital(time::run(context.clone()));
     if context.has_kernel() {
-        tokio::spawn(interfaces::run(store.clone(), context.config.clone()));
+        context.supervise("interfaces", |context| interfaces::run(context.store, context.config));
     }
     if let Some(plane) = &context.dataplane {
-        tokio::spawn(fenced_queues::run(plane.clone(), context.lease.status()));
+        let input = (plane.clone(), context.lease.status());
+        context.tasks.spawn("queues", input, |(plane, lease)| fenced_queues::run(plane, lease));
     }
 }
 

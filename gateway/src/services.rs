@@ -184,15 +184,19 @@ impl ManagedServices {
                 status_tx,
                 restart_requested.clone(),
             );
-            tokio::spawn(manager.run(context.clone()));
+            crate::supervisor::spawn_vital(manager.run(context.clone()));
             ManagedService { daemon, log, status, restart_requested, version: Mutex::default() }
         };
         let frr_socket =
             context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         let routing = watch::Sender::default();
-        tokio::spawn(frr::watch(context.clone(), routing.clone()));
+        let status = routing.clone();
+        context.supervise("routing status", move |context| frr::watch(context, status.clone()));
         let ids = watch::Sender::default();
-        tokio::spawn(suricata::follow_events(context.clone(), ids.clone()));
+        let status = ids.clone();
+        context.supervise("intrusion alerts", move |context| {
+            suricata::follow_events(context, status.clone())
+        });
         Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket, routing, ids }
     }
 

@@ -78,8 +78,8 @@ impl Progress {
 
 /// Starts ordering and installing certificates.
 pub(crate) fn start(context: &NodeContext) {
-    tokio::spawn(run(context.clone()));
-    tokio::spawn(targets::write_files(context.clone()));
+    context.supervise("ACME", run);
+    context.supervise("certificate files", targets::write_files);
 }
 
 /// Returns the state of a certificate at `now`, in Unix seconds.

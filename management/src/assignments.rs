@@ -21,9 +21,9 @@ use std::path::PathBuf;
 
 /// Starts the writer and the exporters.
 pub(crate) fn start(context: &NodeContext) {
-    tokio::spawn(writer::run(context.clone()));
+    context.supervise("assignment log", writer::run);
     for format in [export::Format::Syslog, export::Format::Ipfix] {
-        tokio::spawn(export::run(context.clone(), format));
+        context.supervise("assignment export", move |context| export::run(context, format));
     }
 }
 

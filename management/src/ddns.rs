@@ -31,8 +31,8 @@ const STANDBY_RETENTION_MS: u64 = 600_000;
 /// Starts the tasks for lease names and static records on a data node.
 pub fn start(context: &NodeContext) {
     if context.dataplane.is_some() {
-        tokio::spawn(records::run(context.clone()));
-        tokio::spawn(run(context.clone()));
+        context.supervise("dynamic DNS records", records::run);
+        context.supervise("dynamic DNS", run);
     }
 }
 

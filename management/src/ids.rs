@@ -21,9 +21,9 @@ const DELETIONS_MAX: usize = 200;
 
 /// Starts the background tasks.
 pub(crate) fn start(context: &NodeContext) {
-    tokio::spawn(expire(context.clone()));
-    tokio::spawn(download::run(context.clone()));
-    tokio::spawn(analysis::run(context.clone()));
+    context.supervise("expiry of intrusion alerts", expire);
+    context.supervise("intrusion rules", download::run);
+    context.supervise("alert classification", analysis::run);
 }
 
 /// Reads a stored alert.

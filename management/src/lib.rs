@@ -62,19 +62,20 @@ pub fn above() -> ManagementHandler {
 
 /// Starts a member's background management tasks.
 pub fn start(member: &Arc<Member>) {
-    tokio::spawn(config::watch(member.context.clone()));
-    tokio::spawn(webhook::run(member.context.clone()));
-    tokio::spawn(mail::run(Arc::downgrade(member), member.context.clone()));
-    tokio::spawn(backup::run(member.context.clone()));
-    tokio::spawn(blocklists::run(member.context.clone()));
-    ddns::start(&member.context);
-    acme::start(&member.context);
-    ids::start(&member.context);
-    tokio::spawn(bans::run(member.context.clone()));
-    tokio::spawn(plans::run(member.context.clone()));
-    assignments::start(&member.context);
-    tokio::spawn(machine::power::watch(member.context.clone()));
-    tokio::spawn(machine::packages::watch(member.context.clone()));
+    let (context, weak) = (&member.context, Arc::downgrade(member));
+    context.supervise("configuration", config::watch);
+    context.supervise("webhooks", webhook::run);
+    context.supervise("email", move |context| mail::run(weak.clone(), context));
+    context.supervise("backups", backup::run);
+    context.supervise("DNS block lists", blocklists::run);
+    ddns::start(context);
+    acme::start(context);
+    ids::start(context);
+    context.supervise("automatic bans", bans::run);
+    context.supervise("plans", plans::run);
+    assignments::start(context);
+    context.supervise("reboots", machine::power::watch);
+    context.supervise("package updates", machine::packages::watch);
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the gateway handles all other requests")]

@@ -232,10 +232,10 @@ impl Daemon {
                 tracing::warn!(%error, "the API does not listen on the loopback address");
             }));
         }
-        let reload = tokio::spawn(self.tls.clone().follow_files());
-        let recording = tokio::spawn(member_tasks::run(api, self.tls.clone()));
+        let reload = tokio::spawn(supervisor::vital(self.tls.clone().follow_files()));
+        let recording = tokio::spawn(supervisor::vital(member_tasks::run(api, self.tls.clone())));
         let aifw = aifw::follow(self.process.clone(), self.tls.clone(), instrumented(aifw));
-        let aifw = tokio::spawn(aifw);
+        let aifw = tokio::spawn(supervisor::vital(aifw));
         info!(%addr, name = self.config.name, "API listening");
         supervisor::ready();
         let alive = self.clone();
@@ -463,7 +463,9 @@ impl Daemon {
         let _ = self.member.set(member.clone());
         self.phase.serving();
         let dir = self.config.data_dir.clone();
-        tokio::spawn(recovery::save_members(member.context.clone(), dir));
+        member
+            .context
+            .supervise("member list", move |context| recovery::save_members(context, dir.clone()));
         tokio::spawn(compare_addresses(member.clone(), self.node_record(member.context.me)));
         Ok(member)
     }

@@ -97,7 +97,8 @@ impl Slowness {
     #[must_use]
     pub fn start(context: &NodeContext, lease: Timing, raft: RaftTiming) -> Self {
         let this = Self::default();
-        tokio::spawn(this.clone().watch(context.clone(), lease, raft));
+        let monitor = this.clone();
+        context.supervise("slowness", move |context| monitor.clone().watch(context, lease, raft));
         this
     }
 

@@ -110,12 +110,12 @@ impl NatSync {
         for id in state.nodes().map(|node| node.id).filter(|id| is_other(*id)) {
             peers.entry(id).or_insert_with(|| {
                 let peer = Arc::<Peer>::default();
-                tokio::spawn(self.clone().run_sender(
-                    context.clone(),
-                    plane.clone(),
-                    id,
-                    peer.clone(),
-                ));
+                let input = (self.clone(), context.clone(), plane.clone(), peer.clone());
+                context.tasks.spawn(
+                    "CGNAT replication",
+                    input,
+                    move |(this, context, plane, peer)| this.run_sender(context, plane, id, peer),
+                );
                 peer
             });
         }

@@ -46,7 +46,7 @@ impl RedirectServer {
                 )
                 .ok()?;
             self.port.set(listener.local_addr().ok()?.port()).ok()?;
-            tokio::spawn(serve(listener, store.clone()));
+            crate::supervisor::spawn_vital(serve(listener, store.clone()));
         }
         self.port.get().copied()
     }

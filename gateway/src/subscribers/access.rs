@@ -234,7 +234,7 @@ impl Access {
         let announcing =
             context.lease.spawn(announce_on_takeover(context.clone(), group, ports.clone()));
         let policing =
-            tokio::spawn(policing::run(context.clone(), group, counters.clone())).abort_handle();
+            crate::supervisor::spawn_vital(policing::run(context.clone(), group, counters.clone()));
         Self {
             kernel_wait: KernelWait::new(&context, counters.clone()),
             context,

@@ -137,9 +137,9 @@ impl Traffic {
             last,
             line_history,
         });
-        tokio::spawn(this.clone().follow());
+        this.context.tasks.spawn("counters", this.clone(), Self::follow);
         if this.context.dataplane.is_some() {
-            tokio::spawn(this.clone().report());
+            this.context.tasks.spawn("counter replication", this.clone(), Self::report);
         }
         this
     }
@@ -222,7 +222,8 @@ impl Traffic {
         self.inherited.replace(group, (begins && is_current).then(|| state.clone()));
         ledger.on_owner_change(group, next, fresh, state.as_ref(), &self.plane);
         if ledger.has_final_report(group) && self.finishing().insert(group) {
-            tokio::spawn(self.clone().finish_group(group));
+            let finish = move |this: Arc<Self>| this.finish_group(group);
+            self.context.tasks.spawn("final counters", self.clone(), finish);
         }
     }
 

@@ -55,11 +55,12 @@ impl LineHistory {
     /// Starts with an empty history. `echoes` returns the local echoes completed since its last call.
     pub fn start(
         context: NodeContext,
-        echoes: impl Fn() -> Vec<Echo> + Send + 'static,
+        echoes: impl Fn() -> Vec<Echo> + Clone + Send + 'static,
     ) -> Arc<Self> {
         let this = Arc::new(Self { context, history: Mutex::default() });
-        tokio::spawn(this.clone().copy_from_peers());
-        tokio::spawn(this.clone().report_echoes(echoes));
+        let tasks = &this.context.tasks;
+        tasks.spawn("line history", this.clone(), Self::copy_from_peers);
+        tasks.spawn("echo reports", this.clone(), move |this| this.report_echoes(echoes.clone()));
         this
     }
 

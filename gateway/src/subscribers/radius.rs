@@ -97,10 +97,11 @@ impl Radius {
         });
         supervisor::spawn_vital(this.clone().follow_settings());
         if this.context.dataplane.is_some() {
-            tokio::spawn(accounting::run(this.clone()));
-            tokio::spawn(sessions::run(this.clone()));
-            tokio::spawn(coa::run(this.clone()));
-            tokio::spawn(fallback::remember(this.clone()));
+            let tasks = &this.context.tasks;
+            tasks.spawn("RADIUS accounting", this.clone(), accounting::run);
+            tasks.spawn("session timers", this.clone(), sessions::run);
+            tasks.spawn("CoA", this.clone(), coa::run);
+            tasks.spawn("RADIUS fallback", this.clone(), fallback::remember);
         }
         this
     }

@@ -52,7 +52,7 @@ impl Recorder {
     /// Starts the writer task, which ends when the recorder is dropped.
     pub fn start(store: Store) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(run(store, inbox));
+        gateway::supervisor::spawn_vital(run(store, inbox));
         Self { queue }
     }
 

@@ -120,7 +120,7 @@ impl Client {
             nas,
             received,
         };
-        tokio::spawn(driver.run(config, inbox, datagrams));
+        crate::supervisor::spawn_vital(driver.run(config, inbox, datagrams));
         Self { jobs, next_token: Arc::default(), health }
     }
 
