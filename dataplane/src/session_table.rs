@@ -10,8 +10,9 @@ use model::SessionId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 
-/// Sessions per node; the size of the kernel's session maps.
+/// The size of the kernel's session maps. Index 0 is unused.
 pub(crate) const SESSIONS_MAX: u32 = 131_072;
+const _: () = assert!(model::SESSIONS_MAX < SESSIONS_MAX as usize);
 /// Freed indexes are reused only when more than this many are free, so that no packet in flight still carries one in
 /// its mark.
 const INDEX_QUARANTINE: usize = 256;

@@ -41,6 +41,7 @@ pub fn refused(refusal: &Refusal) -> ApiError {
         | Refusal::InUse(_)
         | Refusal::BoundElsewhere
         | Refusal::TooManySessions
+        | Refusal::ClusterFull
         | Refusal::SessionConflict { .. }
         | Refusal::SequenceTooOld
         | Refusal::DocumentConflict { .. }

@@ -263,6 +263,9 @@ pub struct Subscriber {
     pub phone: String,
 }
 
+/// Maximum number of sessions in a cluster. Every data node programs all of them into its kernel.
+pub const SESSIONS_MAX: usize = 131_071;
+
 /// The attachment point of a subscriber, which identifies it on the access network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Attachment {

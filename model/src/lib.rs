@@ -31,7 +31,7 @@ pub use authorisation::{Authorisation, DhcpSettings, LoginResult, StationIds, Te
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
     AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,
-    Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, lease_timers,
+    Pool, PppoeSession, Rate, SESSIONS_MAX, Session, SessionKind, Subscriber, lease_timers,
 };
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};

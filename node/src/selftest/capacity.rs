@@ -11,7 +11,7 @@ const BASE_MB: u64 = 1536;
 /// Memory for a subscriber's state, flows and NAT mappings.
 const SUBSCRIBER_KB: u64 = 128;
 /// Sessions on a data node (`docs/reference/limits.md`).
-const SESSIONS_MAX: u64 = 131_071;
+const SESSIONS_MAX: u64 = model::SESSIONS_MAX as u64;
 
 /// The load for which the machine is sized.
 #[derive(Clone, Copy, Debug, Serialize, clap::Args)]
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn the_session_limit_is_the_documented_one() {
         let limits = include_str!("../../../docs/reference/limits.md");
-        let row = limits.lines().find(|line| line.starts_with("| Sessions on a data node"));
+        let row = limits.lines().find(|line| line.starts_with("| Sessions in a cluster"));
         assert!(row.unwrap().ends_with(&format!("| {} |", thousands(SESSIONS_MAX))), "{row:?}");
     }
 }

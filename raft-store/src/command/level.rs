@@ -3,7 +3,7 @@
 //! Each constant is the minimum level for one feature. The leader raises the level once all members are upgraded.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 9;
+pub const LEVEL_SUPPORTED: u32 = 10;
 
 /// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;
@@ -100,3 +100,6 @@ pub(crate) const LEVEL_RELAYED_IPV6: u32 = 9;
 
 /// Level that adds the local certificate authority.
 pub const LEVEL_LOCAL_CA: u32 = 9;
+
+/// Level at which a session beyond [`model::SESSIONS_MAX`] is refused.
+pub(crate) const LEVEL_SESSION_LIMIT: u32 = 10;

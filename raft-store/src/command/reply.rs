@@ -178,6 +178,9 @@ pub enum Refusal {
     /// The session limit of the access line or user is reached.
     #[error("the session limit of the access line or user is reached")]
     TooManySessions,
+    /// The cluster has [`model::SESSIONS_MAX`] sessions.
+    #[error("the cluster has reached its limit of {} sessions", model::SESSIONS_MAX)]
+    ClusterFull,
     /// A session is not at the expected revision.
     #[error("the session is at revision {revision}")]
     SessionConflict {
@@ -219,6 +222,7 @@ impl Refusal {
             Self::UnknownBan => "unknown_ban",
             Self::BoundElsewhere => "bound_elsewhere",
             Self::TooManySessions => "too_many_sessions",
+            Self::ClusterFull => "cluster_full",
             Self::SessionConflict { .. } => "session_conflict",
         }
     }

@@ -402,6 +402,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::UnknownBan,
         Refusal::BoundElsewhere,
         Refusal::TooManySessions,
+        Refusal::ClusterFull,
         Refusal::SessionConflict { revision: Revision(300) },
     ]
 }

@@ -1,7 +1,7 @@
-//! Enforces the PPPoE session limits per host, access line and user.
+//! Enforces the session limits: of the cluster, and for PPPoE per host, access line and user.
 
 use super::State;
-use crate::command::{PppoeUp, Refusal, SessionLimits};
+use crate::command::{LEVEL_SESSION_LIMIT, PppoeUp, Refusal, SessionLimits};
 use model::{Attachment, Authorisation, GroupId, Line, MacAddr, Session, SessionId, SessionKind};
 use std::sync::Arc;
 
@@ -10,6 +10,12 @@ fn is_pppoe(session: &Arc<Session>) -> bool {
 }
 
 impl State {
+    /// Returns whether the cluster refuses further sessions, because the kernels have no room for them.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.level >= LEVEL_SESSION_LIMIT && self.sessions.len() >= model::SESSIONS_MAX
+    }
+
     /// Returns a user's PPPoE sessions in all groups, oldest first.
     pub fn sessions_of_user(&self, username: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
         let at = |id| (username.to_owned(), SessionId(id));

@@ -291,6 +291,9 @@ impl State {
         mut draft: NewSession<'_>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
+        if self.is_full() && draft.replaced.is_empty() {
+            return Err(Refusal::ClusterFull);
+        }
         let user: Option<&Subscriber> = self.subscriber_by_login(draft.username);
         let (pool, address) = self.select_address(&self.address_request(&draft, user))?;
         let is_in_pool = super::pool::admits(&pool, address);

@@ -98,7 +98,7 @@ impl Leases for LeaseView<'_> {
     }
 
     fn free(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
-        self.state.free_address(self.pool, wanted, &|_| false)
+        self.state.free_address(self.pool, wanted, &|_| false).filter(|_| !self.state.is_full())
     }
 
     fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr> {
@@ -335,8 +335,7 @@ impl DhcpAccess {
             OpOutcome::Committed(OpReply::Session(s)) => {
                 let grant = self.host_logins.grant(&s.attachment);
                 log_ipv6_mismatch(grant.as_ref().and_then(|grant| grant.ipv6.as_ref()), s);
-                let has_free = || state.free_address(&pool.name, None, &|_| false).is_some();
-                self.exhausted.granted(&pool.name, has_free);
+                self.exhausted.on_session(&pool.name, state);
                 Outcome::Granted { session: s.id, address: s.address }
             }
             OpOutcome::Committed(OpReply::Done) => Outcome::Done,
@@ -345,9 +344,7 @@ impl DhcpAccess {
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
                 self.counters.add("session_refused", refusal.label());
-                if matches!(refusal, Refusal::PoolExhausted { .. } | Refusal::NatExhausted { .. }) {
-                    self.exhausted.refused(&pool.name);
-                }
+                self.exhausted.on_refusal(refusal);
                 reason = Some(refusal.to_string());
                 Outcome::Refused
             }
@@ -397,6 +394,10 @@ impl DhcpAccess {
                     for op in ops(request, pool, grant.as_deref(), state) {
                         wire.propose(pending.clone(), op);
                     }
+                }
+                Action::Drop(DropReason::PoolExhausted) if state.is_full() => {
+                    self.counters.add("session_refused", Refusal::ClusterFull.label());
+                    self.exhausted.on_refusal(&Refusal::ClusterFull);
                 }
                 Action::Drop(reason) => {
                     self.counters.add("dhcp_drop", reason.label());

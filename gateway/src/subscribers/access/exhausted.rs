@@ -1,16 +1,37 @@
-//! Pool exhaustion logging: once per pool, not once per client.
+//! Logging of an exhausted pool or a full cluster: once, not once per client.
 
+use raft_store::{Refusal, State};
 use std::collections::BTreeSet;
 use tracing::warn;
 
-/// The pools that are out of addresses or NAT blocks.
+/// The exhaustions that have been logged.
 #[derive(Debug, Default)]
-pub(super) struct ExhaustedPools(BTreeSet<String>);
+pub(super) struct ExhaustedPools {
+    /// The pools that are out of addresses or NAT blocks.
+    pools: BTreeSet<String>,
+    is_cluster_full: bool,
+}
 
 impl ExhaustedPools {
+    /// Logs a refusal for lack of capacity, unless it was logged before.
+    pub(super) fn on_refusal(&mut self, refusal: &Refusal) {
+        if let Refusal::PoolExhausted { pool } | Refusal::NatExhausted { pool } = refusal {
+            self.refused(pool);
+        } else if *refusal == Refusal::ClusterFull && !self.is_cluster_full {
+            self.is_cluster_full = true;
+            warn!(event = "TANDEM-SESSION-LIMIT", "{refusal}; new subscribers are refused");
+        }
+    }
+
+    /// Records a new session. Once there is capacity again, the next refusal is logged.
+    pub(super) fn on_session(&mut self, pool: &str, state: &State) {
+        self.is_cluster_full &= state.sessions().len() > model::SESSIONS_MAX / 100 * 99;
+        self.granted(pool, || state.free_address(pool, None, &|_| false).is_some());
+    }
+
     /// Records a failed allocation. Returns whether it was logged.
     pub(super) fn refused(&mut self, pool: &str) -> bool {
-        let is_new = self.0.insert(pool.to_owned());
+        let is_new = self.pools.insert(pool.to_owned());
         if is_new {
             warn!(
                 event = "TANDEM-POOL-EXHAUSTED",
@@ -21,9 +42,9 @@ impl ExhaustedPools {
     }
 
     /// Records a successful allocation. If the pool has free addresses, the next failure is logged again.
-    pub(super) fn granted(&mut self, pool: &str, has_free: impl FnOnce() -> bool) {
-        if self.0.contains(pool) && has_free() {
-            self.0.remove(pool);
+    fn granted(&mut self, pool: &str, has_free: impl FnOnce() -> bool) {
+        if self.pools.contains(pool) && has_free() {
+            self.pools.remove(pool);
         }
     }
 }

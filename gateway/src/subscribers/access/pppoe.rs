@@ -416,16 +416,13 @@ impl PppoeAccess {
                 link.session = Some(session.id);
                 log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
                 self.setups.end(sid);
-                let has_free = || state.free_address(&session.pool, None, &|_| false).is_some();
-                self.exhausted.granted(&session.pool, has_free);
+                self.exhausted.on_session(&session.pool, state);
                 let granted = Event::Session(SessionOutcome::GrantedNetworks(networks));
                 self.step(wire, sid, granted, state, now);
             }
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
                 self.count("session_refused", refusal.label());
-                if let Refusal::PoolExhausted { pool } | Refusal::NatExhausted { pool } = refusal {
-                    self.exhausted.refused(pool);
-                }
+                self.exhausted.on_refusal(refusal);
                 self.log_refusal(sid, refusal, state);
                 let message = refusal.to_string();
                 let refused = Event::Session(SessionOutcome::Refused { message });

@@ -122,6 +122,7 @@ impl From<&Refusal> for proto::Refusal {
             Refusal::UnknownBan => (K::UnknownBan, 0, ""),
             Refusal::BoundElsewhere => (K::BoundElsewhere, 0, ""),
             Refusal::TooManySessions => (K::TooManySessions, 0, ""),
+            Refusal::ClusterFull => (K::ClusterFull, 0, ""),
             Refusal::SessionConflict { revision } => {
                 modified = Some(revision.0);
                 (K::SessionConflict, 0, "")
@@ -180,6 +181,7 @@ impl TryFrom<proto::Refusal> for Refusal {
             K::UnknownBan => Self::UnknownBan,
             K::BoundElsewhere => Self::BoundElsewhere,
             K::TooManySessions => Self::TooManySessions,
+            K::ClusterFull => Self::ClusterFull,
             K::SessionConflict => {
                 Self::SessionConflict { revision: Revision(revision.unwrap_or_default()) }
             }

@@ -1,6 +1,9 @@
 use super::fixture::*;
-use crate::command::{Command, LEVEL_ACCESS, PppoeUp, Refusal, SessionLimits, SessionOp};
-use model::SessionKind;
+use crate::command::{
+    Command, Entry, LEVEL_ACCESS, LEVEL_SESSION_LIMIT, OpReply, PppoeUp, Refusal, Reply,
+    SessionBatch, SessionLimits, SessionOp,
+};
+use model::{Epoch, Revision, SessionId, SessionKind};
 
 /// Returns a PPPoE session request from host `n` for `user` with the given limits.
 fn connect(n: u8, sid: u16, user: &str, configured: SessionLimits) -> SessionOp {
@@ -62,5 +65,33 @@ fn a_deny_limit_refuses_other_hosts_but_not_a_reconnecting_one() {
         assert_eq!(cluster.op_refused(connect(2, 2, "a", configured)), Refusal::TooManySessions);
         cluster.up(connect(1, 3, "a", configured));
         assert_eq!(sids(&cluster), [3], "{configured:?}");
+    }
+}
+
+#[test]
+fn a_full_cluster_refuses_a_further_session_but_not_one_that_replaces_another() {
+    let mut cluster = cluster();
+    cluster.done(Command::RaiseLevel { level: LEVEL_SESSION_LIMIT });
+    let first = cluster.up(connect(1, 1, "alice", limits(1, 0, 0)));
+    // Placeholders, since real sessions would take a minute. The fixture's checks would reject them.
+    let mut state = cluster.state;
+    for n in 2..model::SESSIONS_MAX as u64 {
+        state.sessions.insert(SessionId(u64::MAX - n), first.clone());
+    }
+    let rows = [
+        (lease(2, &[], None), true, "the last one"),
+        (lease(3, &[], None), false, "a lease beyond the limit"),
+        (pppoe(3, 3, "carol"), false, "a login beyond the limit"),
+        (lease(2, &[], None), true, "a renewal"),
+        (connect(1, 4, "alice", limits(1, 0, 0)), true, "a reconnect"),
+    ];
+    for (revision, (op, is_granted, what)) in (100..).zip(rows) {
+        let batch = SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops: vec![op] };
+        let command = Command::Sessions(batch);
+        let entry = Entry { at: state.time(), client: None, trace: None, command };
+        let (reply, _) = state.apply(Revision(revision), &entry);
+        let full = Reply::Sessions(vec![OpReply::Refused(Refusal::ClusterFull)]);
+        assert_eq!(reply != full, is_granted, "{what}");
+        assert_eq!(state.sessions().len(), model::SESSIONS_MAX, "{what}");
     }
 }
