@@ -9,3 +9,4 @@ pub mod raft_membership;
 pub mod slowness;
 pub(crate) mod step_down;
 pub mod time;
+mod voters;

@@ -3,6 +3,7 @@
 //! Nothing here waits for Raft, the disk or the API, so a busy daemon does not miss a renewal.
 
 mod actor;
+pub(crate) mod duration_file;
 mod fence_gaps;
 mod handle;
 mod net;
@@ -19,4 +20,9 @@ pub use watchdog::watchdog;
 pub fn membership(raft: &raft_store::Membership) -> quorum_lease::Membership {
     let voters = raft.voters.iter().map(|set| set.iter().copied().collect()).collect();
     quorum_lease::Membership { log_index: raft.log_index, voters }
+}
+
+/// Returns whether voters report their timers.
+pub(crate) fn reports_terms(state: &raft_store::State) -> bool {
+    state.level() >= raft_store::LEVEL_LEASE_TERMS
 }

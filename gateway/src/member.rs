@@ -245,7 +245,7 @@ impl Member {
     ) -> Result<Arc<Self>, MemberError> {
         let (plane, sockets) = dataplane.into_parts()?.unzip();
         let timing = lease_timing(config.profile);
-        let lease = start_lease(config, &identity, timing, &store, plane.clone())?;
+        let lease = start_lease(config, &identity, timing, &store, plane.clone()).await?;
         let (programmed_tx, programmed) = watch::channel(Revision(0));
         let (drift_tx, drift) = watch::channel(0);
         let ports = ports_by_group(config);
@@ -412,7 +412,7 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     }
 }
 
-fn start_lease(
+async fn start_lease(
     config: &Config,
     identity: &Identity,
     timing: Timing,
@@ -430,6 +430,8 @@ fn start_lease(
     let settings = lease::Settings {
         me: identity.node,
         timing,
+        previous_lease: lease::duration_file::replace(&config.data_dir, timing.lease).await,
+        reports_terms: lease::reports_terms(&store.state()),
         listen: config.lease_addr,
         identity: identity.clone(),
         fence,

@@ -449,10 +449,7 @@ impl Daemon {
             reason = final_failure(&watched) => return Err(DaemonError::Store(reason)),
         };
         management::start(&member);
-        supervisor::spawn_vital(raft_membership::run(
-            member.context.clone(),
-            gateway::member::lease_timing(self.config.profile),
-        ));
+        supervisor::spawn_vital(raft_membership::run(member.context.clone()));
         if member.ca.get().is_none() {
             tokio::spawn(fetch_ca(member.clone(), self.config.data_dir.join("ca")));
         }

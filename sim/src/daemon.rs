@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use gateway::cluster::raft_membership;
 use gateway::member::{
     DataplanePolicy, DataplaneStartup, ManagementHandler, Member, MemberError, OpenedDataplane,
-    lease_timing, open_store,
+    open_store,
 };
 use gateway::subscribers::access::{FrameSocket, Ports};
 use model::{GroupId, PortId};
@@ -81,7 +81,7 @@ async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberErr
         Arc::new(|_, _, _| Box::pin(async { Err("not simulated".to_owned()) }));
     let member =
         Member::start(config, identity.clone(), None, store.clone(), dataplane, handler).await?;
-    tokio::spawn(raft_membership::run(member.context.clone(), lease_timing(config.profile)));
+    tokio::spawn(raft_membership::run(member.context.clone()));
     process.member.get_or_init(|| (member, Handle::current()));
     let mut failures = store.fatal();
     loop {

@@ -7,10 +7,10 @@ mod candidates;
 mod outage_reports;
 mod placement;
 mod preference;
-mod voters;
 
 use crate::clock;
 use crate::cluster::hold;
+use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
 use candidates::{Verdicts, collect_verdicts, last_resort, no_candidate, pick, verdict_of};
@@ -26,7 +26,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{debug, info, warn};
-use voters::VoterWatch;
 
 pub use outage_reports::report_gaps;
 
@@ -146,7 +145,8 @@ impl Manager {
             applied.borrow_and_update();
             let suspects = self.suspects(&mut seen);
             lease.borrow_and_update();
-            let may_seal = self.voters_at(&status).may_seal(clock::now(), self.timing.quarantine());
+            let may_seal =
+                self.voters_at(&status).is_older_than(clock::now(), self.timing.quarantine());
             if !status.leads_within(QUORUM_FRESH) {
                 continue;
             }
@@ -514,11 +514,20 @@ pub async fn feed_lease(context: NodeContext) {
             committed = crate::lease::membership(newest);
         }
         // This runs for every log entry, and few entries change these values.
-        let current = (groups, peers, newest.log_index, committed.clone());
+        let current = (
+            groups,
+            peers,
+            newest.log_index,
+            committed.clone(),
+            crate::lease::reports_terms(&state),
+        );
         if published.as_ref() != Some(&current) {
             context.lease.set_groups(current.0.clone());
             context.lease.set_peers(current.1.clone());
             context.lease.set_membership(current.2, current.3.clone());
+            if current.4 {
+                context.lease.report_terms();
+            }
             published = Some(current);
         }
         tokio::select! {

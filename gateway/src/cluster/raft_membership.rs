@@ -1,9 +1,11 @@
 //! Raft membership changes: the leader reconciles voters and learners with the replicated node list.
 //!
 //! A joining node becomes a learner, then a voter once it has caught up. A removed node is dropped. Changes are made
-//! one at a time, separated by the quarantine that the quorum lease requires.
+//! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile, which any
+//! member may have.
 
 use crate::clock;
+use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use model::NodeId;
 use quorum_lease::Timing;
@@ -23,20 +25,36 @@ enum Step {
     Remove(NodeId),
 }
 
+impl Step {
+    fn changes_voters(self, status: &RaftStatus) -> bool {
+        match self {
+            Self::AddLearner(_) => false,
+            Self::Promote(_) => true,
+            Self::Remove(id) => !status.membership.learners.contains(&id),
+        }
+    }
+}
+
 /// Runs until the store stops.
-pub async fn run(context: NodeContext, timing: Timing) {
+pub async fn run(context: NodeContext) {
+    let mut voters = VoterWatch::default();
     loop {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         if context.store.status().has_changed().is_err() {
             return;
         }
         let status = context.store.status().borrow().clone();
+        voters.observe(&status.membership, status.committed, clock::now());
         if status.role != Role::Leader {
             continue;
         }
         let state = context.store.state();
         let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
         let Some(step) = next_step(&desired, &status) else { continue };
+        let is_settled = voters.is_older_than(clock::now(), Timing::WAN.quarantine());
+        if !is_settled && step.changes_voters(&status) {
+            continue;
+        }
         let result = match step {
             Step::AddLearner(id) => match state.node(id) {
                 Some(node) => context.store.add_learner(id, node.raft_addr).await,
@@ -49,7 +67,6 @@ pub async fn run(context: NodeContext, timing: Timing) {
             Ok(()) => info!(?step, "membership changed"),
             Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
-        clock::until(Some(clock::now() + timing.quarantine())).await;
     }
 }
 

@@ -46,10 +46,15 @@ impl Actor {
         publish: watch::Sender<LeaseStatus>,
     ) -> Self {
         let empty = Membership::default();
+        let mut voter = Voter::new(clock::now(), settings.timing);
+        voter.extend_quarantine(settings.previous_lease);
+        if settings.reports_terms {
+            voter.report_terms();
+        }
         Self {
             me: settings.me,
             timing: settings.timing,
-            voter: Voter::new(clock::now(), settings.timing),
+            voter,
             holder: Holder::new(settings.me, settings.timing, empty.clone()),
             membership: empty,
             logged_membership: settings.logged_membership.clone(),
@@ -100,6 +105,7 @@ impl Actor {
                 self.gaps.retain(&groups);
                 self.groups = groups;
             }
+            Command::ReportTerms => self.voter.report_terms(),
             Command::Acquire { group, epoch } => {
                 if !self.holder.acquire(group, epoch, now) {
                     debug!(%group, %epoch, "this epoch was already released");

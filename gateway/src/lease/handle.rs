@@ -22,8 +22,12 @@ use tracing::warn;
 pub struct Settings {
     /// This node.
     pub me: NodeId,
-    /// Lease timing, the same on all nodes.
+    /// This node's lease timing.
     pub timing: Timing,
+    /// The longest lease for which a previous process of this node may have promised.
+    pub previous_lease: Duration,
+    /// Whether [`Handle::report_terms`] applies from the start.
+    pub reports_terms: bool,
     /// Listen address for lease datagrams.
     pub listen: SocketAddr,
     /// Certificates.
@@ -40,6 +44,7 @@ pub(super) enum Command {
     Peers(Peers),
     Membership { newest_index: u64, committed: Membership },
     Groups(BTreeSet<GroupId>),
+    ReportTerms,
     Acquire { group: GroupId, epoch: Epoch },
     Release { group: GroupId },
     Hold(HoldGrant),
@@ -126,6 +131,11 @@ impl Handle {
     /// Sets the groups whose promises are reported in the status.
     pub fn set_groups(&self, groups: BTreeSet<GroupId>) {
         self.send(Command::Groups(groups));
+    }
+
+    /// Makes the voter report its timers. Call once every member can decode them.
+    pub fn report_terms(&self) {
+        self.send(Command::ReportTerms);
     }
 
     /// Starts renewing. Call after applying the entry that makes this node the owner.

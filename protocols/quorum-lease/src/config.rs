@@ -3,7 +3,7 @@
 use crate::error::TimingError;
 use std::time::Duration;
 
-/// Timing parameters of the lease protocol. They must be equal on all nodes of a cluster.
+/// Timing parameters of the lease protocol. They may differ between nodes that report their [`Terms`].
 ///
 /// Only clock *rates* are ever compared. `d` (`drift_ppm`) bounds them: while one node's clock advances by `t`,
 /// another's advances by at most `t(1+d)`.
@@ -30,7 +30,16 @@ pub struct Timing {
     pub drift_ppm: u32,
 }
 
-const RENEW_MIN: Duration = Duration::from_millis(1);
+/// What a holder must observe to rely on a voter, whose [`Timing`] may be shorter than its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Terms {
+    /// The voter's [`Timing::open_for`]: its promise covers a fence for no longer.
+    pub open_for: Duration,
+    /// The voter's [`Timing::renew`]. With fewer renewals its promise would expire, and it would suspect the holder.
+    pub renew: Duration,
+}
+
+pub(crate) const RENEW_MIN: Duration = Duration::from_millis(1);
 /// Upper bound of a lease. The wire format relies on it.
 pub(crate) const LEASE_MAX: Duration = Duration::from_secs(60);
 const DRIFT_MAX_PPM: u32 = 100_000;
@@ -83,6 +92,12 @@ impl Timing {
     #[must_use]
     pub fn open_for(&self) -> Duration {
         self.lease.saturating_sub(self.margin)
+    }
+
+    /// Returns the terms of a voter with this timing.
+    #[must_use]
+    pub fn terms(&self) -> Terms {
+        Terms { open_for: self.open_for(), renew: self.renew }
     }
 
     /// Returns the send interval while waiting for a quorum: an eighth of `renew`, at least 3 ms.

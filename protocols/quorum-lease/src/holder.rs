@@ -2,12 +2,13 @@
 
 mod hold;
 
-use crate::config::Timing;
+use crate::config::{RENEW_MIN, Timing};
 use crate::membership::Membership;
 use crate::wire::{Answer, GRANTS_MAX, Message};
 use hold::Hold;
 use model::{Epoch, GroupId, NodeId, Revision, Tick};
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 pub use hold::HoldGrant;
 
@@ -52,12 +53,20 @@ pub enum LostReason {
     },
 }
 
+/// A renewal that a voter granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Granted {
+    sent_at: Tick,
+    /// The latest fence deadline that the promise covers. See [`Timing`] for the safety argument.
+    until: Tick,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Held {
     epoch: Epoch,
     acquired_at: Tick,
-    /// Send time of the newest renewal that each voter granted.
-    acked: BTreeMap<NodeId, Tick>,
+    /// The newest renewal that each voter granted.
+    acked: BTreeMap<NodeId, Granted>,
     /// Voters that permanently reject this epoch, with the epoch that each has seen.
     refused: BTreeMap<NodeId, Epoch>,
     lost: bool,
@@ -85,6 +94,8 @@ pub struct Holder {
     me: NodeId,
     timing: Timing,
     membership: Membership,
+    /// The renewal interval that each voter needs, if it has reported one.
+    intervals: BTreeMap<NodeId, Duration>,
     /// Earliest time at which a closed fence may open under this membership; `None` until the next `now`.
     settled_at: Option<Tick>,
     held: BTreeMap<GroupId, Held>,
@@ -105,6 +116,7 @@ impl Holder {
             me,
             timing,
             membership,
+            intervals: BTreeMap::new(),
             settled_at: None,
             held: BTreeMap::new(),
             ended: BTreeMap::new(),
@@ -141,6 +153,7 @@ impl Holder {
             held.acked.retain(|&node, _| membership.contains(node));
             held.refused.retain(|&node, _| membership.contains(node));
         }
+        self.intervals.retain(|&node, _| membership.contains(node));
         self.membership = membership;
         self.settled_at = None;
     }
@@ -207,7 +220,8 @@ impl Holder {
         if !self.held.values().any(|held| !held.lost && held.due <= now) {
             return Vec::new();
         }
-        let early = now + self.timing.renew / EARLY_DIVISOR;
+        let renew = self.intervals.values().copied().fold(self.timing.renew, Duration::min);
+        let early = now + renew / EARLY_DIVISOR;
         let mut due = Vec::new();
         for (&group, held) in &mut self.held {
             if held.lost || held.due > early {
@@ -215,8 +229,11 @@ impl Holder {
             }
             let eager_until = held.acquired_at + self.timing.quarantine() * EAGER_QUARANTINES;
             let eager = held.acked.is_empty() || !held.is_open(now);
-            let pause =
-                if eager && now < eager_until { self.timing.eager() } else { self.timing.renew };
+            let pause = if eager && now < eager_until {
+                Timing { renew, ..self.timing }.eager()
+            } else {
+                renew
+            };
             held.due = now + pause;
             due.push((group, held.epoch));
         }
@@ -239,12 +256,18 @@ impl Holder {
     /// Processes a voter's acknowledgement. Late, duplicate and unrelated ones have no effect.
     pub fn on_ack(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<Event> {
         self.start_settling(now);
-        let Message::RenewAck { seq, membership_index, results } = msg else { return Vec::new() };
+        let Message::RenewAck { seq, membership_index, results, terms } = msg else {
+            return Vec::new();
+        };
         let Ok(i) = self.sent.binary_search_by_key(seq, |&(seq, _)| seq) else { return Vec::new() };
         let (_, sent_at) = self.sent[i];
         if !self.membership.contains(from) {
             return Vec::new();
         }
+        let terms = terms.unwrap_or(self.timing.terms());
+        let granted =
+            Granted { sent_at, until: sent_at + terms.open_for.min(self.timing.open_for()) };
+        self.follow_interval(from, terms.renew.max(RENEW_MIN), sent_at);
         // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
@@ -256,16 +279,17 @@ impl Holder {
             }
             match answer {
                 Answer::Promised if counts => {
-                    let newest = held.acked.entry(from).or_insert(sent_at);
-                    *newest = sent_at.max(*newest);
-                    let until = deadline(&self.membership, &self.timing, &held.acked);
+                    let newest = held.acked.entry(from).or_insert(granted);
+                    *newest = granted.max(*newest);
+                    let until = self.membership.quorum_best(|n| Some(held.acked.get(&n)?.until));
                     if let Some(until) = until
                         && until > now
                         && held.deadline < Some(until)
                         && (settled || held.is_open(now))
                     {
                         held.deadline = Some(until);
-                        let newest = self.membership.quorum_best(|n| held.acked.get(&n).copied());
+                        let newest =
+                            self.membership.quorum_best(|n| Some(held.acked.get(&n)?.sent_at));
                         // A hold may have moved the fence further already.
                         if held.hold.as_mut().is_none_or(|hold| hold.on_quorum(newest, until)) {
                             events.push(Event::Deadline { group, epoch, until });
@@ -285,6 +309,15 @@ impl Holder {
             }
         }
         events
+    }
+
+    /// Renews at least as often as `voter` needs, starting with the renewal after the one sent at `sent_at`.
+    fn follow_interval(&mut self, voter: NodeId, interval: Duration, sent_at: Tick) {
+        if interval >= self.timing.renew {
+            self.intervals.remove(&voter);
+        } else if self.intervals.insert(voter, interval) != Some(interval) {
+            self.held.values_mut().for_each(|held| held.due = held.due.min(sent_at + interval));
+        }
     }
 
     /// Inspects a message for this node's voter before the voter handles it. Returns the held groups that another node
@@ -329,7 +362,7 @@ impl Holder {
         let last_promises = self.held.values().flat_map(move |held| {
             // A voter that has just joined has had no chance to answer.
             let start = held.acquired_at.max(self.settled_at.unwrap_or(now));
-            let last = move |node: &NodeId| held.acked.get(node).copied().unwrap_or(start);
+            let last = move |node: &NodeId| held.acked.get(node).map_or(start, |last| last.sent_at);
             self.membership.voters.iter().flatten().map(move |node| (*node, last(node)))
         });
         last_promises.filter(move |(_, at)| *at + self.timing.lease <= now)
@@ -368,17 +401,6 @@ impl Holder {
     }
 }
 
-/// Computes the fence deadline: the latest send time such that a quorum has granted that renewal or a newer one, plus
-/// [`Timing::open_for`]. See [`Timing`] for the safety argument.
-fn deadline(
-    membership: &Membership,
-    timing: &Timing,
-    acked: &BTreeMap<NodeId, Tick>,
-) -> Option<Tick> {
-    let sent_at = membership.quorum_best(|node| acked.get(&node).copied())?;
-    Some(sent_at + timing.open_for())
-}
-
 #[cfg(test)]
 impl Holder {
     /// Drops the times that have no effect from `now` on, for the model check. Renewals must not be in flight.
@@ -386,7 +408,7 @@ impl Holder {
         (self.sent, self.last_seq) = Default::default();
         self.settled_at = self.settled_at.max(Some(now));
         for held in self.held.values_mut() {
-            held.acked.retain(|_, at| now < *at + self.timing.lease);
+            held.acked.retain(|_, last| now < last.sent_at + self.timing.lease);
             held.deadline = held.deadline.filter(|until| now < *until);
             (held.acquired_at, held.due) = (now, now);
         }

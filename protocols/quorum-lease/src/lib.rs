@@ -36,6 +36,15 @@
 //! voting and renewing. When it reopens its log, the index drops only to that of the verified log. A node whose log
 //! fails verification may have lost a membership that it acknowledged, and must not vote.
 //!
+//! # Nodes with different timing
+//!
+//! Each voter promises for its own `L` and reports its [`Terms`]. A holder counts each promise for the shorter of the
+//! two timings, so the second point still holds. For the others, `L` is the longest one involved:
+//!
+//! - A restarted voter also waits out the promises of its previous process ([`Voter::extend_quarantine`]).
+//! - The leader's wait between two changes of the voters is that of [`Timing::WAN`]. Each change adds or removes one
+//!   voter, so any two memberships within that time have overlapping majorities.
+//!
 //! # Holds
 //!
 //! An owner that expects to lose its quorum commits a *hold* of duration `T` to the Raft log, and then keeps its fence
@@ -59,7 +68,7 @@ mod sealer;
 mod voter;
 mod wire;
 
-pub use config::Timing;
+pub use config::{Terms, Timing};
 pub use error::{TimingError, WireError};
 pub use holder::{Event, HoldGrant, Holder, LostReason, SENT_MAX};
 pub use membership::Membership;

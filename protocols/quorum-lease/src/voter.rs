@@ -48,6 +48,7 @@ pub struct Voter {
     started_at: Tick,
     quarantined_until: Tick,
     membership_index: u64,
+    reports_terms: bool,
     slots: BTreeMap<GroupId, Slot>,
 }
 
@@ -60,8 +61,20 @@ impl Voter {
             started_at: now,
             quarantined_until: now + timing.quarantine(),
             membership_index: 0,
+            reports_terms: false,
             slots: BTreeMap::new(),
         }
+    }
+
+    /// Makes no promise until those of a previous process have expired, whose lease lasted `lease`.
+    pub fn extend_quarantine(&mut self, lease: Duration) {
+        let until = self.started_at + self.timing.with_drift(lease);
+        self.quarantined_until = self.quarantined_until.max(until);
+    }
+
+    /// Adds this voter's terms to all further acknowledgements. Every holder must be able to decode them.
+    pub fn report_terms(&mut self) {
+        self.reports_terms = true;
     }
 
     /// Sets the index of the newest membership in this node's Raft log, committed or not.
@@ -92,7 +105,8 @@ impl Voter {
                 };
                 let results = grants.iter().filter_map(answer).collect();
                 let membership_index = self.membership_index;
-                Some(Message::RenewAck { seq: *seq, membership_index, results })
+                let terms = self.reports_terms.then(|| self.timing.terms());
+                Some(Message::RenewAck { seq: *seq, membership_index, results, terms })
             }
             Message::Seal { seq, group, epoch } => {
                 let outcome = self.seal(*group, *epoch, now)?;

@@ -9,11 +9,12 @@
 //! 3 Seal      seq:u64 group:u32 epoch:u64
 //! 4 SealAck   seq:u64 group:u32 epoch:u64 outcome:u8 ( left_us:u32 | seen:u64 )
 //! 5 Release   seq:u64 group:u32 epoch:u64
+//! 6 RenewAck  open_for_us:u32 renew_us:u32, then the body of kind 2
 //! answer   1 Promised  2 EpochTooLow(seen)  3 HeldByOther  4 Quarantined; seen is there for 2 only
 //! outcome  1 Sealed(left)  2 Refused(seen)
 //! ```
 
-use crate::config::LEASE_MAX;
+use crate::config::{LEASE_MAX, Terms};
 use crate::error::WireError;
 use model::{Epoch, GroupId};
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub enum Message {
         membership_index: u64,
         /// One answer for each grant.
         results: Vec<(GroupId, Epoch, Answer)>,
+        /// The voter's terms. Without them, its timing must equal the holder's.
+        terms: Option<Terms>,
     },
     /// Leader to all voters: reject renewals below this epoch from now on.
     Seal {
@@ -111,6 +114,7 @@ const RENEW_ACK: u8 = 2;
 const SEAL: u8 = 3;
 const SEAL_ACK: u8 = 4;
 const RELEASE: u8 = 5;
+const RENEW_ACK_WITH_TERMS: u8 = 6;
 
 const PROMISED: u8 = 1;
 const EPOCH_TOO_LOW: u8 = 2;
@@ -137,8 +141,12 @@ impl Message {
                     put_group(&mut out, group, epoch);
                 }
             }
-            Self::RenewAck { seq, membership_index, results } => {
-                out.push(RENEW_ACK);
+            Self::RenewAck { seq, membership_index, results, terms } => {
+                out.push(if terms.is_some() { RENEW_ACK_WITH_TERMS } else { RENEW_ACK });
+                // Round down: the holder must never overestimate them.
+                for time in terms.iter().flat_map(|terms| [terms.open_for, terms.renew]) {
+                    out.extend(u32::try_from(time.as_micros()).unwrap_or(u32::MAX).to_be_bytes());
+                }
                 out.extend(seq.to_be_bytes());
                 out.extend(membership_index.to_be_bytes());
                 put_count(&mut out, results.len());
@@ -183,7 +191,8 @@ impl Message {
                 let grants = (0..r.count()?).map(|_| r.group()).collect::<Result<_, _>>()?;
                 Self::Renew { seq, grants }
             }
-            RENEW_ACK => {
+            kind @ (RENEW_ACK | RENEW_ACK_WITH_TERMS) => {
+                let terms = (kind == RENEW_ACK_WITH_TERMS).then(|| r.terms()).transpose()?;
                 let (seq, membership_index) = (r.u64()?, r.u64()?);
                 let results = (0..r.count()?)
                     .map(|_| {
@@ -191,7 +200,7 @@ impl Message {
                         Ok((group, epoch, r.answer()?))
                     })
                     .collect::<Result<_, _>>()?;
-                Self::RenewAck { seq, membership_index, results }
+                Self::RenewAck { seq, membership_index, results, terms }
             }
             SEAL => {
                 let seq = r.u64()?;
@@ -302,6 +311,11 @@ impl Reader<'_> {
 
     fn group(&mut self) -> Result<(GroupId, Epoch), WireError> {
         Ok((GroupId(self.u32()?), Epoch(self.u64()?)))
+    }
+
+    fn terms(&mut self) -> Result<Terms, WireError> {
+        let mut time = || self.u32().map(|us| Duration::from_micros(us.into()));
+        Ok(Terms { open_for: time()?, renew: time()? })
     }
 
     fn answer(&mut self) -> Result<Answer, WireError> {

@@ -103,3 +103,6 @@ pub const LEVEL_LOCAL_CA: u32 = 9;
 
 /// Level at which a session beyond [`model::SESSIONS_MAX`] is refused.
 pub(crate) const LEVEL_SESSION_LIMIT: u32 = 10;
+
+/// Level at which voters of the quorum lease report their timers, so that members may have different timer profiles.
+pub const LEVEL_LEASE_TERMS: u32 = 10;

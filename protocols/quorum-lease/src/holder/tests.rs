@@ -30,7 +30,7 @@ fn send(holder: &mut Holder, ms: u64) -> u64 {
 }
 
 fn ack(seq: u64, membership_index: u64, answer: Answer) -> Message {
-    Message::RenewAck { seq, membership_index, results: vec![(G, Epoch(4), answer)] }
+    Message::RenewAck { seq, membership_index, results: vec![(G, Epoch(4), answer)], terms: None }
 }
 
 fn promised(seq: u64) -> Message {
@@ -336,4 +336,32 @@ fn a_voter_is_silent_after_a_lease_without_a_promise() {
     assert_eq!(h.silent_voters(at(1_200)).collect::<Vec<_>>(), [(NodeId(3), at(1_000))]);
     h.set_membership(Membership::uniform(6, [1, 2, 4].map(NodeId)));
     assert_eq!(h.silent_voters(at(1_200)).count(), 0, "a new voter is not silent yet");
+}
+
+#[test]
+fn a_promise_counts_for_the_shorter_timing_and_renewals_follow_the_fastest_voter() {
+    use Timing as T;
+    // timings of the voters that answer, fence deadline, next renewal
+    let rows: [(&[Timing], u64, u64); 4] = [
+        (&[T::WAN, T::WAN], 1_190, 1_025),
+        (&[T::DEFAULT, T::FAST], 1_076, 1_010),
+        (&[T::DEFAULT, T::FAST, T::DEFAULT], 1_190, 1_010),
+        (&[T::DEFAULT, T::FASTEST, T::FAST], 1_076, 1_005),
+    ];
+    for (timings, deadline_ms, due_ms) in rows {
+        let mut h = acquired();
+        let seq = send(&mut h, 1_000);
+        for (from, timing) in (1..).zip(timings) {
+            let results = vec![(G, Epoch(4), Answer::Promised)];
+            let terms = Some(timing.terms());
+            h.on_ack(
+                NodeId(from),
+                &Message::RenewAck { seq, membership_index: 5, results, terms },
+                at(1_001),
+            );
+        }
+        assert_eq!(h.deadline(G), Some(at(deadline_ms)), "{timings:?}");
+        send(&mut h, 1_030);
+        assert_eq!(h.next_wakeup(), Some(at(30 + due_ms)), "{timings:?}");
+    }
 }

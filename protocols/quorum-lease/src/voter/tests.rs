@@ -197,7 +197,10 @@ fn an_acknowledgement_names_the_newest_membership() {
         voter.set_membership_index(index);
         let ack = voter.on_message(NodeId(1), &renew(1, 1), at(1_000));
         let results = vec![(G, Epoch(1), Answer::Promised)];
-        assert_eq!(ack, Some(Message::RenewAck { seq: 1, membership_index: index, results }));
+        assert_eq!(
+            ack,
+            Some(Message::RenewAck { seq: 1, membership_index: index, results, terms: None })
+        );
     }
 }
 
@@ -217,4 +220,13 @@ fn full_table_evicts_only_expired_groups() {
     }
     assert_eq!(request(full, 1_100), 0, "all promises are live: no answer");
     assert_eq!(request(full, 1_200), 1, "one has lapsed");
+}
+
+#[test]
+fn the_quarantine_covers_the_longer_lease_of_the_previous_process() {
+    for (earlier, want_ms) in [(Timing::WAN, 2_530), (Timing::FAST, 1_204)] {
+        let mut voter = Voter::new(Tick::from_ms(1_000), Timing::DEFAULT);
+        voter.extend_quarantine(earlier.lease);
+        assert_eq!(voter.quarantined_until(), Tick::from_ms(want_ms));
+    }
 }

@@ -20,8 +20,18 @@ fn examples() -> Vec<(&'static str, Message, &'static str)> {
         ),
         (
             "renewal answered",
-            Message::RenewAck { seq: 5, membership_index: 6, results },
+            Message::RenewAck { seq: 5, membership_index: 6, results, terms: None },
             "0102 0000000000000005 0000000000000006 04 G01 G020000000000000003 G03 G04",
+        ),
+        (
+            "renewal answered with terms",
+            Message::RenewAck {
+                seq: 5,
+                membership_index: 6,
+                results: vec![],
+                terms: Some(crate::Timing::DEFAULT.terms()),
+            },
+            "0106 0002e630 000061a8 0000000000000005 0000000000000006 00",
         ),
         ("seal", Message::Seal { seq: 9, group, epoch }, "0103 0000000000000009 G"),
         ("sealed", seal_ack(SealOutcome::Sealed { left }), "0104 0000000000000009 G 01 000003e9"),
@@ -68,7 +78,7 @@ fn unknown_versions_and_out_of_range_values_are_rejected() {
     let sealed = "0104 0000000000000009 00000007 0000000000000102 01 ffffffff";
     let rows = [
         ("another version", "02010000000000000005 00", WireError::Version(2)),
-        ("an unknown kind", "0106", WireError::Kind(6)),
+        ("an unknown kind", "0107", WireError::Kind(7)),
         ("49 grants", "0101 0000000000000005 31", WireError::TooManyGrants(49)),
         (
             "a promise of over an hour",
@@ -90,7 +100,8 @@ fn unknown_versions_and_out_of_range_values_are_rejected() {
 fn the_largest_message_fits_a_datagram() {
     let seen = Epoch(u64::MAX);
     let results = vec![(GroupId(u32::MAX), seen, Answer::EpochTooLow { seen }); GRANTS_MAX];
-    let message = Message::RenewAck { seq: u64::MAX, membership_index: u64::MAX, results };
+    let terms = Some(crate::Timing::WAN.terms());
+    let message = Message::RenewAck { seq: u64::MAX, membership_index: u64::MAX, results, terms };
     assert!(message.encode().len() <= 1_200, "{} octets", message.encode().len());
 }
 
@@ -127,7 +138,12 @@ fn any_message() -> impl Strategy<Value = Message> {
         (any::<u64>(), prop::collection::vec(group(), 0..=GRANTS_MAX))
             .prop_map(|(seq, grants)| Message::Renew { seq, grants }),
         (any::<u64>(), any::<u64>(), prop::collection::vec(result, 0..=GRANTS_MAX)).prop_map(
-            |(seq, membership_index, results)| Message::RenewAck { seq, membership_index, results }
+            |(seq, membership_index, results)| Message::RenewAck {
+                seq,
+                membership_index,
+                results,
+                terms: None
+            }
         ),
         (any::<u64>(), group()).prop_map(|(seq, (group, epoch))| Message::Seal {
             seq,

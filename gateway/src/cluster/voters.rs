@@ -1,4 +1,4 @@
-//! Tracks changes of the voter set. Takeovers are suspended for a quarantine period after each change.
+//! Tracks changes of the voter set. Takeovers and further changes wait for a quarantine period after each.
 
 use model::{NodeId, Tick};
 use raft_store::Membership;
@@ -28,11 +28,10 @@ impl VoterWatch {
         self.changed_at
     }
 
-    /// Returns whether groups may be sealed, which requires all promises made under earlier memberships to have
-    /// expired.
+    /// Returns whether all promises made under earlier memberships have expired.
     ///
     /// `quarantine` is the longest time that a promise can have any effect.
-    pub(super) fn may_seal(&self, now: Tick, quarantine: Duration) -> bool {
+    pub(super) fn is_older_than(&self, now: Tick, quarantine: Duration) -> bool {
         self.changed_at.is_some_and(|at| now >= at + quarantine)
     }
 }
@@ -67,7 +66,7 @@ mod tests {
             let now = Tick::from_ms(*at_ms);
             watch.observe(&newest, *committed, now);
             // An empty voter list is not a membership.
-            assert_eq!(watch.may_seal(now, Q), *want, "{what} at {at_ms} ms");
+            assert_eq!(watch.is_older_than(now, Q), *want, "{what} at {at_ms} ms");
         }
     }
 }
