@@ -279,7 +279,7 @@ fn show(g: &GroupStatus) -> String {
             or_dash(n.programmed_revision),
             yes_no(n.eligible).to_owned(),
             fence(n.fence).to_owned(),
-            or_dash(n.reason.as_ref()),
+            or_dash(n.reason.as_ref().or(n.shortfall.as_ref())),
         ]);
     }
     format!("{head}\n\n{}{}", output::rows(&table), quorum_notice(g))

@@ -442,13 +442,20 @@ impl Dataplane {
         }
     }
 
-    /// Returns the interfaces whose lack of carrier stops forwarding: any access interface, or all core interfaces. A
-    /// missing interface has no carrier.
+    /// Returns the access interfaces that have no carrier, and the core interfaces if none of them has. A missing
+    /// interface has no carrier.
     #[must_use]
     pub fn without_carrier(&self) -> Vec<String> {
         match &self.inner {
             Inner::Kernel(k) => k.without_carrier(),
-            Inner::Simulated(_) => Vec::new(),
+            Inner::Simulated(s) => s.without_carrier(),
+        }
+    }
+
+    /// Sets the result of [`Self::without_carrier`] on a simulated data plane.
+    pub fn simulate_carrier_loss(&self, interfaces: Vec<String>) {
+        if let Inner::Simulated(s) = &self.inner {
+            s.set_without_carrier(interfaces);
         }
     }
 

@@ -22,6 +22,7 @@ struct State {
     table: Table,
     counts: BTreeMap<SessionId, Counters>,
     bans: BanTable,
+    without_carrier: Vec<String>,
 }
 
 impl Simulated {
@@ -86,6 +87,14 @@ impl Simulated {
         let drift = policy::drift(&state.bans, &wanted);
         state.bans = wanted;
         drift
+    }
+
+    pub(crate) fn without_carrier(&self) -> Vec<String> {
+        self.lock().without_carrier.clone()
+    }
+
+    pub(crate) fn set_without_carrier(&self, interfaces: Vec<String>) {
+        self.lock().without_carrier = interfaces;
     }
 
     pub(crate) fn placed(&self, id: SessionId) -> Option<IndexedSession> {

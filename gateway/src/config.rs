@@ -17,6 +17,7 @@ use access::{RawAccess, check_access};
 use dataplane::Core;
 use dataplane::{Overhead, Shaper};
 use model::NodeRole;
+use quorum_lease::Timing;
 use raft_store::Engine;
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
@@ -128,7 +129,29 @@ pub enum Profile {
     Wan,
 }
 
+impl std::fmt::Display for Profile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Fastest => "fastest",
+            Self::Fast => "fast",
+            Self::Default => "default",
+            Self::Wan => "wan",
+        })
+    }
+}
+
 impl Profile {
+    /// Returns the timing of the quorum lease.
+    #[must_use]
+    pub fn lease_timing(self) -> Timing {
+        match self {
+            Self::Fastest => Timing::FASTEST,
+            Self::Fast => Timing::FAST,
+            Self::Default => Timing::DEFAULT,
+            Self::Wan => Timing::WAN,
+        }
+    }
+
     /// Returns the default write latency threshold: well above that of a healthy disk under load, and at least the
     /// duration of a takeover.
     #[must_use]

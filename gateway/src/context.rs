@@ -5,11 +5,12 @@ use crate::config::{AccessConfig, Config};
 use crate::eligibility::{Eligibility, Fault};
 use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
+use crate::reach::Reach;
 use crate::supervisor::Tasks;
 use dataplane::Dataplane;
-use model::{GroupId, NodeId, Revision, UnixMs};
-use raft_store::Store;
-
+use model::{Group, GroupId, NodeId, Revision, UnixMs};
+use platform::Bug;
+use raft_store::{LEVEL_PORT_RANKING, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -24,6 +25,8 @@ const NO_DATAPLANE: &str =
     "its data plane did not open; its log says why (TANDEM-DATAPLANE-FAILED)";
 /// Ineligibility reason of a node that cannot open its fence yet.
 const UNSETTLED: &str = "it learned the members less than a lease ago";
+/// Ineligibility reason of a node whose kernel did not catch up in time.
+const KERNEL_BEHIND: &str = "the kernel is not programmed up to the group's revision";
 /// Ineligibility reason of a drained node, which remains a last resort.
 const DRAINED: &str = "it is drained (`bngctl node undrain` ends that)";
 
@@ -42,8 +45,6 @@ pub struct NodeContext {
     pub eligibility: Eligibility,
     /// Since when this node has been forwarding without a Raft quorum, in cluster time.
     pub no_quorum_since: watch::Sender<Option<UnixMs>>,
-    /// Names of the groups that have an access port on this node.
-    pub served: Arc<Vec<String>>,
     /// The node's `bngd.toml`.
     pub config: Arc<Config>,
     /// The data plane; `None` on a witness or if it failed to open.
@@ -102,33 +103,55 @@ impl NodeContext {
         first.is_some_and(|id| lease.open.contains_key(&id))
     }
 
+    /// Returns this node's access ports.
+    pub fn access_ports(&self) -> impl Iterator<Item = &AccessConfig> {
+        self.config.dataplane.iter().flat_map(|plane| &plane.access)
+    }
+
+    /// Returns the state of this node's access ports for a group.
+    #[must_use]
+    pub fn reach(&self, group: &Group) -> Reach {
+        let ports = self.access_ports().filter(|port| port.group == group.name);
+        Reach::of(ports, &self.eligibility.links().borrow(), clock::now())
+    }
+
+    /// Returns this node's eligibility for a group, provided that its kernel catches up.
+    pub(crate) fn local_verdict(&self, group: GroupId, programmed: Revision) -> Candidate {
+        let state = self.store.state();
+        let reach = state.group(group).map(|group| self.reach(group)).unwrap_or_default();
+        let has_no_port =
+            reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
+        // An older leader would not compare the ports, and move the group back and forth.
+        let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
+        let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
+        let refusal =
+            (self.eligibility.refusal().or_else(|| reach.refusal()).or_else(carrier_loss))
+                .or_else(|| state.is_drained(self.me).then(|| DRAINED.to_owned()));
+        Candidate {
+            programmed,
+            last_resort: refusal.is_some() && !has_no_port && self.eligibility.last_resort(),
+            eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
+            impaired: has_no_port || self.eligibility.is_impaired(),
+            refusal,
+            reach: Some(reach),
+        }
+    }
+
     /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up.
     pub async fn candidate(&self, group: GroupId, revision: Revision) -> Candidate {
-        let refuse = |programmed, why: &str| Candidate {
-            programmed,
-            refusal: Some(why.to_owned()),
-            last_resort: false,
-            eligible_ms: 0,
-        };
         let Some(mut programmed) = self.programmed.clone() else {
             let is_witness = self.config.dataplane.is_none();
             let why = if is_witness { "a witness owns no group" } else { NO_DATAPLANE };
-            return refuse(Revision(0), why);
+            return Candidate {
+                refusal: Some(why.to_owned()),
+                impaired: true,
+                ..Candidate::default()
+            };
         };
         let at = *programmed.borrow();
-        let state = self.store.state();
-        if !state.group(group).is_some_and(|g| self.served.contains(&g.name)) {
-            return refuse(at, "no access port of the group on this node");
-        }
-        let ineligible = || {
-            let why = self.eligibility.refusal()?;
-            Some(Candidate { last_resort: self.eligibility.last_resort(), ..refuse(at, &why) })
-        };
-        if let Some(refusal) = ineligible() {
-            return refusal;
-        }
-        if self.is_drained() {
-            return Candidate { last_resort: true, ..refuse(at, DRAINED) };
+        let verdict = self.local_verdict(group, at);
+        if verdict.refusal.is_some() {
+            return verdict;
         }
         let mut lease = self.lease.status();
         let ready = async {
@@ -136,25 +159,19 @@ impl NodeContext {
             programmed.wait_for(|p| *p >= revision).await.ok().map(|p| *p)
         };
         let ready = tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await;
+        let ready = ready.ok().flatten();
         // Programming the kernel may have raised a fault.
-        if let Some(refusal) = ineligible() {
-            return refusal;
+        let verdict = self.local_verdict(group, ready.unwrap_or(at));
+        if ready.is_some() || verdict.refusal.is_some() {
+            return verdict;
         }
-        match ready {
-            Ok(Some(programmed)) => Candidate {
-                programmed,
-                refusal: None,
-                last_resort: false,
-                eligible_ms: self.eligibility.fault_free_ms(),
-            },
-            Ok(None) | Err(_) if !self.lease.status().borrow().settled => refuse(at, UNSETTLED),
-            // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far
-            // behind may map addresses to the wrong subscribers.
-            Ok(None) | Err(_) => Candidate {
-                last_resort: at > Revision(0) && revision.0.saturating_sub(at.0) <= LAG_MAX,
-                ..refuse(at, "the kernel is not programmed up to the group's revision")
-            },
-        }
+        let is_settled = self.lease.status().borrow().settled;
+        let why = if is_settled { KERNEL_BEHIND } else { UNSETTLED };
+        // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far behind
+        // may map addresses to the wrong subscribers.
+        let last_resort =
+            is_settled && at > Revision(0) && revision.0.saturating_sub(at.0) <= LAG_MAX;
+        Candidate { refusal: Some(why.to_owned()), last_resort, eligible_ms: 0, ..verdict }
     }
 
     /// Returns this node's status.
@@ -162,13 +179,16 @@ impl NodeContext {
     pub fn status(&self) -> Status {
         // Borrow only once. A second borrow would deadlock with a writer that waits for the first.
         let lease = self.lease.status().borrow().clone();
-        let now = clock::now();
+        let (now, state) = (clock::now(), self.store.state());
+        let groups = state.groups().filter(|_| self.config.dataplane.is_some());
         Status {
-            applied: self.store.state().applied(),
+            reach: groups.map(|group| (group.id, self.reach(group))).collect(),
+            profile: Some(self.config.profile.to_string()),
+            applied: state.applied(),
             programmed: self.programmed.as_ref().map(|p| *p.borrow()),
             open: lease.open,
             additional_addresses: self.lease.paths().own_addresses(),
-            paths: self.lease.paths().statuses(&self.store.state()),
+            paths: self.lease.paths().statuses(&state),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),
             ineligible: (self.eligibility.refusal())

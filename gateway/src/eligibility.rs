@@ -1,15 +1,15 @@
-//! Node eligibility: the faults that prevent this node from owning groups.
+//! Node eligibility: the faults that prevent this node from owning groups, and the access interfaces that it has lost.
 
 use crate::clock;
 use model::Tick;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
 /// A fault that makes a node ineligible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// An access interface has no carrier, or no core interface has.
+    /// No access interface has carrier, or no core interface has.
     Carrier,
     /// An access or core interface is missing, unsuitable, or recreated and not yet attached.
     Interface,
@@ -68,22 +68,32 @@ impl Fault {
         }
     }
 
-    /// Returns whether the node keeps its groups until another node has taken them, rather than releasing them.
-    ///
-    /// A released group needs a Raft entry to be served again, and disks that fail together cannot commit one. A node
-    /// without neighbours may still forward, by a static route or for packets that the standby relays.
+    /// Returns whether subscribers on the node's working ports may lack service, so that any eligible node is better.
     #[must_use]
-    pub fn keeps_groups(self) -> bool {
+    pub fn impairs_forwarding(self) -> bool {
         match self {
-            Self::Disk | Self::Store | Self::Routing => true,
+            Self::Disk | Self::Store => false,
             Self::Carrier
             | Self::Interface
             | Self::Kernel
             | Self::Configuration
-            | Self::Firewall => false,
+            | Self::Firewall
+            | Self::Routing => true,
         }
     }
 }
+
+/// The state of an access interface that has been down since the daemon started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// Whether it works now.
+    pub is_up: bool,
+    /// Since when that is so.
+    pub since: Tick,
+}
+
+/// Link states by interface name. Other interfaces have been up all along.
+pub type Links = BTreeMap<String, Link>;
 
 /// Active faults, each with a human-readable description.
 pub type Faults = BTreeMap<Fault, String>;
@@ -92,13 +102,15 @@ pub type Faults = BTreeMap<Fault, String>;
 #[derive(Clone, Debug)]
 pub struct Eligibility {
     faults: watch::Sender<Faults>,
-    /// When a fault was last raised or cleared; initially the process start.
+    links: watch::Sender<Links>,
+    /// When a fault or link last changed; initially the process start.
     since: Arc<Mutex<Tick>>,
 }
 
 impl Default for Eligibility {
     fn default() -> Self {
-        Self { faults: watch::Sender::default(), since: Arc::new(Mutex::new(clock::now())) }
+        let (faults, links) = Default::default();
+        Self { faults, links, since: Arc::new(Mutex::new(clock::now())) }
     }
 }
 
@@ -142,6 +154,34 @@ impl Eligibility {
         )
     }
 
+    /// Records which access interfaces are down.
+    pub fn set_down(&self, down: &BTreeSet<&str>) {
+        let changed = self.links.send_if_modified(|links| {
+            let known = links.iter().filter(|(_, link)| !link.is_up).map(|(name, _)| name.as_str());
+            let known: BTreeSet<&str> = known.collect();
+            let changed: Vec<String> =
+                known.symmetric_difference(down).map(|name| (*name).to_owned()).collect();
+            for name in &changed {
+                let link = Link { is_up: !down.contains(name.as_str()), since: clock::now() };
+                links.insert(name.clone(), link);
+            }
+            !changed.is_empty()
+        });
+        self.record_change(changed);
+    }
+
+    /// Subscribes to the states of the access interfaces.
+    #[must_use]
+    pub fn links(&self) -> watch::Receiver<Links> {
+        self.links.subscribe()
+    }
+
+    /// Returns whether a fault [impairs forwarding](Fault::impairs_forwarding).
+    #[must_use]
+    pub fn is_impaired(&self) -> bool {
+        self.faults.borrow().keys().any(|fault| fault.impairs_forwarding())
+    }
+
     /// Returns whether the fault is active.
     #[must_use]
     pub fn has(&self, fault: Fault) -> bool {
@@ -169,7 +209,7 @@ impl Eligibility {
 }
 
 /// Joins the descriptions of all faults.
-pub(crate) fn describe(faults: &Faults) -> String {
+fn describe(faults: &Faults) -> String {
     faults.values().map(String::as_str).collect::<Vec<_>>().join("; ")
 }
 

@@ -16,6 +16,7 @@ pub mod kernel;
 pub mod lease;
 pub mod member;
 pub mod peer;
+pub mod reach;
 pub mod resync;
 pub mod routing;
 pub mod services;

@@ -133,17 +133,6 @@ pub struct Member {
     pub services: ManagedServices,
 }
 
-/// Returns the quorum lease timing of a profile.
-#[must_use]
-pub fn lease_timing(profile: Profile) -> Timing {
-    match profile {
-        Profile::Fastest => Timing::FASTEST,
-        Profile::Fast => Timing::FAST,
-        Profile::Default => Timing::DEFAULT,
-        Profile::Wan => Timing::WAN,
-    }
-}
-
 /// Returns the Raft timers of a profile.
 pub fn raft_timing(profile: Profile) -> RaftTiming {
     let ms = Duration::from_millis;
@@ -244,7 +233,7 @@ impl Member {
         handler: ManagementHandler,
     ) -> Result<Arc<Self>, MemberError> {
         let (plane, sockets) = dataplane.into_parts()?.unzip();
-        let timing = lease_timing(config.profile);
+        let timing = config.profile.lease_timing();
         let lease = start_lease(config, &identity, timing, &store, plane.clone()).await?;
         let (programmed_tx, programmed) = watch::channel(Revision(0));
         let (drift_tx, drift) = watch::channel(0);
@@ -256,7 +245,6 @@ impl Member {
             programmed: plane.as_ref().map(|_| programmed),
             eligibility: Eligibility::default(),
             no_quorum_since: watch::Sender::default(),
-            served: Arc::new(ports.keys().cloned().collect()),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
             tasks: Default::default(),
@@ -349,7 +337,7 @@ async fn open_with_sockets(
 /// Starts the tasks that a data node needs to own and serve groups.
 fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     let Member { context, manager, .. } = &**member;
-    context.lease.spawn(ownership::follow(context.clone(), lease_timing(context.config.profile)));
+    context.lease.spawn(ownership::follow(context.clone(), context.config.profile.lease_timing()));
     supervisor::spawn_vital(carrier::watch(context.clone()));
     spawn_link_tasks(context, &member.resync, &sockets);
     supervisor::spawn_vital(drain::watch(context.clone(), manager.clone()));

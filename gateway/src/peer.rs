@@ -8,6 +8,7 @@ pub mod mappings;
 pub mod pending_hosts;
 pub mod request;
 
+use crate::reach::Reach;
 use api::types::uplinks::{PreviewRequest, SlaWindow};
 use model::{Epoch, GroupId, NodeId, Revision, UnixMs};
 use raft_store::CallError;
@@ -187,7 +188,7 @@ pub enum UplinkQuery {
 }
 
 /// A node's eligibility for a group.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Candidate {
     /// The revision up to which its kernel is programmed.
     pub programmed: Revision,
@@ -199,6 +200,12 @@ pub struct Candidate {
     /// How long it has been free of faults, in ms. Older builds omit this.
     #[serde(default, rename = "fit_ms")]
     pub eligible_ms: u64,
+    /// Its access ports for the group. Older builds omit this, and are eligible only if all their ports work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reach: Option<Reach>,
+    /// Whether it has a fault that impairs forwarding. Older builds omit this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub impaired: bool,
 }
 
 /// A completed switchover.
@@ -245,6 +252,12 @@ pub struct Status {
     /// Its paths to the other members. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<api::types::cluster_path::PathStatus>,
+    /// A data node's access ports for each group. Older builds omit this.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reach: BTreeMap<GroupId, Reach>,
+    /// Its timer profile. Older builds omit this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use api::types::{
 use dataplane::Counters;
 use gateway::member::Member;
 use gateway::peer::Status;
+use gateway::reach::Reach;
 use gateway::subscribers::forwarding_status::ForwardingStatus;
 use model::{
     AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
@@ -304,9 +305,13 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         .map(|n| {
             let status = statuses.get(&n.id);
             let programmed = status.and_then(|s| s.programmed);
+            let reach = status.and_then(|s| s.reach.get(&g.id));
+            let no_port = reach.and_then(Reach::refusal);
+            let shortfall = reach.and_then(|reach| reach.shortfall(state, g));
             let reason = match status {
                 None => Some("it does not respond".to_owned()),
                 Some(status) if status.ineligible.is_some() => status.ineligible.clone(),
+                Some(_) if no_port.is_some() => no_port,
                 Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
                 Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
             };
@@ -314,6 +319,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
                 name: n.name.clone(),
                 programmed_revision: programmed,
                 eligible: reason.is_none(),
+                shortfall: shortfall.filter(|_| reason.is_none()),
                 reason,
                 fence: fence_of(n.id),
             }

@@ -13,13 +13,13 @@ pub enum MoveReason {
     NoOwner,
     /// The previous node stopped renewing its quorum lease.
     OwnerLost,
-    /// The previous node released the group, for example after an interface lost carrier.
+    /// The previous node could not forward, for example after it lost carrier.
     GivenUp,
     /// The previous node was drained for maintenance.
     Drained,
     /// The previous node's daemon shut down cleanly.
     Stopping,
-    /// The previous node was only a fallback, and a better one became available.
+    /// The previous node had a fault or had lost ports, and a better one was available.
     BetterFound,
     /// The new node is preferred for this group.
     Preferred,

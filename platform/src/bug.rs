@@ -27,6 +27,10 @@ pub enum Bug {
     SinglePath,
     /// The former owner does not send its final counters.
     FinalCountersUnsent,
+    /// One access port without carrier makes a node unable to serve.
+    PortStopsNode,
+    /// A node that loses carrier releases its groups, even without a quorum.
+    ReleaseOnCarrierLoss,
 }
 
 impl Bug {

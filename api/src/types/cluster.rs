@@ -396,6 +396,9 @@ pub struct GroupNodeStatus {
     pub eligible: bool,
     /// Reason why the node is not eligible.
     pub reason: Option<String>,
+    /// Why an eligible node can serve only part of the group, such as an access port without carrier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortfall: Option<String>,
     /// Fence state, if known.
     #[schema(value_type = Option<String>, example = "shut")]
     pub fence: Option<Fence>,

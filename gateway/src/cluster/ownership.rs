@@ -13,10 +13,12 @@ use crate::cluster::hold;
 use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
-use candidates::{Verdicts, collect_verdicts, last_resort, no_candidate, pick, verdict_of};
+use candidates::{
+    Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor, verdict_of,
+};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use model::{Epoch, Group, GroupId, MoveReason, NodeId, NodeRole, Revision, Tick};
+use model::{Epoch, Group, GroupId, MoveReason, Node, NodeId, NodeRole, Revision, Tick};
 use placement::TransferLimiter;
 use quorum_lease::Timing;
 use raft_store::{Change, Command, RaftStatus, Role, State};
@@ -242,8 +244,7 @@ impl Manager {
         if self.context.lease.status().borrow().has_promised(group, suspected) {
             return Err(SwitchError::Superseded);
         }
-        let failed = record.owner;
-        let reason = match failed {
+        let reason = match record.owner {
             None => MoveReason::NoOwner,
             Some(_) if self.has_released(group, suspected) => MoveReason::GivenUp,
             Some(_) => MoveReason::OwnerLost,
@@ -251,7 +252,7 @@ impl Manager {
         let voters_since = self.voters_changed_at();
         let (sealed, candidates) = tokio::join!(
             self.seal(group, record.epoch),
-            self.candidates(&state, group, record.revision, None)
+            self.candidates(&state, record, |node| node.role == NodeRole::Data)
         );
         let epoch = sealed?;
         // A new leader may have taken over and found the owner alive.
@@ -261,12 +262,12 @@ impl Manager {
         if self.voters_changed_at() != voters_since {
             return Err(SwitchError::Propose("the voters changed during the seal".into()));
         }
-        let target = match pick(&state, group, &candidates, failed) {
+        let target = match pick(&state, record, &candidates) {
             Some(target) => target,
             None => {
-                let target = last_resort(&state, group, &candidates, failed)
-                    .ok_or_else(|| no_candidate(&candidates))?;
-                let why = no_candidate(&candidates).to_string();
+                let target = last_resort(&state, record, &candidates)
+                    .ok_or_else(|| no_candidate(&refusals(&candidates)))?;
+                let why = no_candidate(&refusals(&candidates)).to_string();
                 warn!(event = "TANDEM-OWNER-LAST-RESORT", %group, to = %target, why, "no node is eligible; using the best last-resort candidate");
                 target
             }
@@ -324,35 +325,48 @@ impl Manager {
         to: Option<NodeId>,
         reason: MoveReason,
     ) -> Result<peer::Failover, SwitchError> {
+        self.switch_from(group, to, reason, reason != MoveReason::Stopping).await
+    }
+
+    /// Like [`Self::switch`]. With `asks_owner`, the owner's own verdict counts.
+    async fn switch_from(
+        &self,
+        group: GroupId,
+        to: Option<NodeId>,
+        reason: MoveReason,
+        asks_owner: bool,
+    ) -> Result<peer::Failover, SwitchError> {
         if self.context.store.status().borrow().role != Role::Leader {
             return Err(SwitchError::NotLeader);
         }
         let state = self.context.store.state();
         let record = state.group(group).ok_or(SwitchError::UnknownGroup)?.clone();
         let mut guard = Some(self.begin_move(group).ok_or(SwitchError::Busy)?);
-        let target = match to {
-            Some(node) => {
-                let answer = self.context.query_candidate(node, group, record.revision).await;
-                let why = match answer {
-                    Ok(peer::Candidate { refusal, .. }) => refusal,
-                    Err(error) => Some(error.to_string()),
-                };
-                match why {
-                    None => node,
-                    Some(why) => return Err(SwitchError::NotEligible { node, why }),
-                }
-            }
-            None => {
-                let others = self.candidates(&state, group, record.revision, record.owner).await;
-                let mut target = pick(&state, group, &others, record.owner);
-                let wants_better = reason == MoveReason::BetterFound;
-                if target.is_none() && wants_better && self.owner_cannot_serve(&record).await {
-                    target = last_resort(&state, group, &others, record.owner);
-                }
-                target.ok_or_else(|| no_candidate(&others))?
-            }
+        let owner = async {
+            let owner = record.owner.filter(|_| asks_owner)?;
+            // If it has just failed, its takeover must not wait for this.
+            let verdict = self.context.query_candidate(owner, group, Revision(0));
+            tokio::time::timeout(self.timing.lease / 2, verdict).await.ok()?.ok()
         };
-        if target == self.context.me && self.transfer_before_owning(&state, &record).await {
+        let is_target = |node: &Node| match to {
+            Some(to) => node.id == to,
+            None => node.role == NodeRole::Data && Some(node.id) != record.owner,
+        };
+        let (owner, others) = tokio::join!(owner, self.candidates(&state, &record, is_target));
+        let target = successor(&state, &record, owner.as_ref(), others, reason).map_err(
+            |refusals| match (to, refusals.values().next()) {
+                (Some(node), Some(why)) => SwitchError::NotEligible { node, why: why.clone() },
+                _ => no_candidate(&refusals),
+            },
+        )?;
+        let is_down = owner.is_some_and(|owner| owner.impaired && !owner.last_resort);
+        let reason =
+            if is_down && reason == MoveReason::BetterFound { MoveReason::GivenUp } else { reason };
+        // A transfer would prolong the outage of a group that is not served. It follows afterwards.
+        if target == self.context.me
+            && !is_down
+            && self.transfer_before_owning(&state, &record).await
+        {
             // Let the new leader move the group, so that owner and leader are different nodes.
             drop(guard.take());
             let request = request::Failover { group, to: Some(target), reason };
@@ -368,13 +382,6 @@ impl Manager {
         Ok(peer::Failover { from: record.owner, to: target, epoch })
     }
 
-    /// Returns whether the owner reports that it is not even a last resort, as it does with a failed store.
-    async fn owner_cannot_serve(&self, group: &Group) -> bool {
-        let Some(owner) = group.owner else { return false };
-        let answer = self.context.query_candidate(owner, group.id, group.revision).await;
-        answer.is_ok_and(|answer| answer.refusal.is_some() && !answer.last_resort)
-    }
-
     async fn commit(&self, command: Command) -> Result<(), SwitchError> {
         let client = raft_store::RequestId::new(rand::random(), 1);
         let proposed = self.context.store.propose_as(command, client, None, ACQUIRE_TIMEOUT).await;
@@ -385,19 +392,17 @@ impl Manager {
         }
     }
 
-    /// Queries all data nodes other than `except` concurrently for their eligibility.
+    /// Queries the nodes that pass `is_included` concurrently for their eligibility.
     async fn candidates(
         &self,
         state: &State,
-        group: GroupId,
-        revision: Revision,
-        except: Option<NodeId>,
+        group: &Group,
+        is_included: impl Fn(&Node) -> bool,
     ) -> Verdicts {
-        let is_included = |n: &NodeId| Some(*n) != except;
-        let data = state.nodes().filter(|n| n.role == NodeRole::Data).map(|n| n.id);
-        let nodes: Vec<NodeId> = data.filter(is_included).collect();
+        let nodes: Vec<NodeId> =
+            state.nodes().filter(|node| is_included(node)).map(|node| node.id).collect();
         let requests = nodes.into_iter().map(|node| async move {
-            (node, verdict_of(self.context.query_candidate(node, group, revision).await))
+            (node, verdict_of(self.context.query_candidate(node, group.id, group.revision).await))
         });
         collect_verdicts(requests.collect()).await
     }

@@ -1,10 +1,10 @@
 //! Raft membership changes: the leader reconciles voters and learners with the replicated node list.
 //!
 //! A joining node becomes a learner, then a voter once it has caught up. A removed node is dropped. Changes are made
-//! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile, which any
-//! member may have.
+//! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile in use.
 
 use crate::clock;
+use crate::cluster::ownership;
 use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use model::NodeId;
@@ -51,8 +51,7 @@ pub async fn run(context: NodeContext) {
         let state = context.store.state();
         let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
         let Some(step) = next_step(&desired, &status) else { continue };
-        let is_settled = voters.is_older_than(clock::now(), Timing::WAN.quarantine());
-        if !is_settled && step.changes_voters(&status) {
+        if step.changes_voters(&status) && !is_settled(&context, &voters, &status).await {
             continue;
         }
         let result = match step {
@@ -68,6 +67,19 @@ pub async fn run(context: NodeContext) {
             Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
     }
+}
+
+/// Returns whether the promises from before the last change of voters have expired.
+async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftStatus) -> bool {
+    let has_passed = |timing: Timing| voters.is_older_than(clock::now(), timing.quarantine());
+    let are_profiles_equal = async {
+        let nodes: Vec<NodeId> = status.membership.addresses.keys().copied().collect();
+        let (count, own) = (nodes.len(), Some(context.config.profile.to_string()));
+        let statuses = ownership::statuses(context, nodes, POLL_INTERVAL).await;
+        statuses.values().filter(|status| status.profile == own).count() == count
+    };
+    has_passed(Timing::WAN)
+        || (has_passed(context.config.profile.lease_timing()) && are_profiles_equal.await)
 }
 
 fn next_step(desired: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {

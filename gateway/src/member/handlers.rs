@@ -11,7 +11,7 @@ use crate::subscribers::pending_hosts::sync;
 use model::{MoveReason, NodeId, Revision};
 use raft_store::State;
 use std::sync::Arc;
-use tracing::info;
+use tracing::debug;
 
 /// The error for requests that need a data plane.
 const NO_DATAPLANE: &str = "it has no data plane";
@@ -123,7 +123,7 @@ impl Member {
         if reason == MoveReason::BetterFound && to.is_none() && owner != Some(from) {
             return Err(SwitchError::Superseded.to_string());
         }
-        info!(%from, %group, ?to, "planned switchover requested");
+        debug!(%from, %group, ?to, "planned switchover requested");
         self.manager.switch(group, to, reason).await.map_err(|e| e.to_string())
     }
 

@@ -65,6 +65,7 @@ fn ownership_requests_are_frozen() {
         &[
             r#"{"programmed":9,"refusal":null,"last_resort":false,"fit_ms":500}"#,
             r#"{"programmed":8,"refusal":"slow","last_resort":true,"fit_ms":0}"#,
+            r#"{"programmed":8,"refusal":"x","last_resort":true,"fit_ms":0,"reach":{"working":[1,2],"unstable":[2],"down":{"3":"eth3"}},"impaired":true}"#,
         ],
     );
     check(
@@ -79,6 +80,7 @@ fn ownership_requests_are_frozen() {
             r#"{"applied":9,"programmed":8,"open":{"1":3},"unfit":"slow","octets":[10,20]}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null}"#,
             r#"{"applied":9,"programmed":8,"open":{},"unfit":"full","octets":null,"store_failure":"full","disk_fault":true}"#,
+            r#"{"applied":9,"programmed":8,"open":{},"unfit":null,"octets":null,"reach":{"1":{"working":[1]}},"profile":"wan"}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null,"additional_addresses":["10.254.0.11"],"paths":[{"to":"n2","kind":"additional","local_address":"10.254.0.11","remote_address":"10.254.0.12","up":true,"carries_raft":false}]}"#,
         ],
     );

@@ -42,7 +42,7 @@
 //! two timings, so the second point still holds. For the others, `L` is the longest one involved:
 //!
 //! - A restarted voter also waits out the promises of its previous process ([`Voter::extend_quarantine`]).
-//! - The leader's wait between two changes of the voters is that of [`Timing::WAN`]. Each change adds or removes one
+//! - The leader's wait between two changes of the voters is that of the slowest timing. Each change adds or removes one
 //!   voter, so any two memberships within that time have overlapping majorities.
 //!
 //! # Holds

@@ -106,3 +106,6 @@ pub(crate) const LEVEL_SESSION_LIMIT: u32 = 10;
 
 /// Level at which voters of the quorum lease report their timers, so that members may have different timer profiles.
 pub const LEVEL_LEASE_TERMS: u32 = 10;
+
+/// Level at which the leader compares the nodes' access ports, so that a node with a failed port can be eligible.
+pub const LEVEL_PORT_RANKING: u32 = 10;

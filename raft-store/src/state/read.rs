@@ -367,6 +367,26 @@ impl State {
             .or_else(|| pool.next_free(skip))
     }
 
+    /// Returns the port of each of a group's sessions, in order, starting at `port`.
+    fn ports_from(&self, group: GroupId, port: PortId) -> impl Iterator<Item = PortId> + '_ {
+        let first = Attachment { port, vlans: Vlans::default(), mac: MacAddr([0; 6]) };
+        let all = self.by_attachment.range((group, first, SessionId(0))..);
+        let all = all.take_while(move |(id, ..)| *id == group);
+        all.filter(|(_, at, _)| at.is_known()).map(|(_, at, _)| at.port)
+    }
+
+    /// Returns the access ports on which a group has sessions.
+    pub fn ports_in_use(&self, group: GroupId) -> impl Iterator<Item = PortId> + '_ {
+        let from = move |port| self.ports_from(group, PortId(port)).next();
+        std::iter::successors(from(0), move |port| from(port.0.checked_add(1)?))
+    }
+
+    /// Counts a group's sessions on an access port, in time proportional to their number.
+    #[must_use]
+    pub fn sessions_on_port(&self, group: GroupId, port: PortId) -> usize {
+        self.ports_from(group, port).take_while(|found| *found == port).count()
+    }
+
     /// Returns whether a PPPoE SESSION_ID is free.
     #[must_use]
     pub fn sid_free(&self, group: GroupId, sid: u16) -> bool {

@@ -2,32 +2,24 @@
 
 use super::SwitchError;
 use crate::clock;
-use crate::peer;
-use model::{Group, GroupId, NodeId, Revision};
+use crate::peer::{Candidate, RequestError};
+use crate::reach::{self, Ports, serves_more};
+use model::{Group, MoveReason, NodeId};
 use raft_store::State;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The reason why a node is not eligible for a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ineligible {
-    pub why: String,
-    /// The revision programmed in its kernel, if it can serve as a last resort.
-    pub(super) last_resort: Option<Revision>,
-}
+pub(super) type Verdicts = BTreeMap<NodeId, Candidate>;
+/// Why each node cannot take a group.
+pub(super) type Refusals = BTreeMap<NodeId, String>;
 
-pub(super) type Verdict = Result<(), Ineligible>;
-pub(super) type Verdicts = BTreeMap<NodeId, Verdict>;
-
-pub(super) fn verdict_of(response: Result<peer::Candidate, peer::RequestError>) -> Verdict {
-    match response {
-        Ok(peer::Candidate { refusal: None, .. }) => Ok(()),
-        Ok(peer::Candidate { refusal: Some(why), last_resort, programmed, .. }) => {
-            Err(Ineligible { why, last_resort: last_resort.then_some(programmed) })
-        }
-        Err(error) => Err(Ineligible { why: error.to_string(), last_resort: None }),
-    }
+/// Treats a node that does not respond as ineligible.
+pub(super) fn verdict_of(response: Result<Candidate, RequestError>) -> Candidate {
+    response.unwrap_or_else(|error| Candidate {
+        refusal: Some(error.to_string()),
+        ..Candidate::default()
+    })
 }
 
 /// Collects responses. After the first eligible one, the remaining nodes get only a short grace period.
@@ -35,7 +27,7 @@ pub(super) fn verdict_of(response: Result<peer::Candidate, peer::RequestError>) 
 /// A dead owner never responds, and its timeout would dominate the failover time.
 pub(super) async fn collect_verdicts<F>(requests: Vec<F>) -> Verdicts
 where
-    F: Future<Output = (NodeId, Verdict)>,
+    F: Future<Output = (NodeId, Candidate)>,
 {
     use futures::StreamExt as _;
     const GRACE: Duration = Duration::from_millis(3);
@@ -48,66 +40,100 @@ where
             () = clock::until(stop_at) => None,
         };
         let Some((node, answer)) = next else { return answers };
-        if answer.is_ok() && stop_at.is_none() {
+        if answer.refusal.is_none() && stop_at.is_none() {
             stop_at = Some(clock::now() + GRACE);
         }
         answers.insert(node, answer);
     }
 }
 
-/// Picks the best eligible node. Avoids the failed node if possible, then orders by configured preference, fewest
-/// groups and lowest ID.
-pub(super) fn pick(
-    state: &State,
-    group: GroupId,
-    answers: &Verdicts,
-    failed: Option<NodeId>,
-) -> Option<NodeId> {
-    let record = state.group(group)?;
-    let eligible = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node);
-    eligible.min_by_key(|node| rank(state, record, failed, *node))
+/// Returns the nodes that pass `is_usable`, without those that serve less of the group than another of them.
+fn widest<'a>(
+    state: &'a State,
+    group: &'a Group,
+    answers: &'a Verdicts,
+    is_usable: fn(&Candidate) -> bool,
+) -> impl Iterator<Item = (&'a NodeId, &'a Candidate)> {
+    let usable = move || answers.iter().filter(move |(_, answer)| is_usable(answer));
+    usable().filter(move |(_, answer)| {
+        let mut pairs =
+            usable().filter_map(|(_, other)| other.reach.as_ref().zip(answer.reach.as_ref()));
+        !pairs.any(|(other, own)| serves_more(state, group.id, &other.working, &own.working))
+    })
+}
+
+/// Picks the eligible node that serves most of the group. Among equals it avoids the current owner, then orders by
+/// configured preference, fewest groups and lowest ID.
+pub(super) fn pick(state: &State, group: &Group, answers: &Verdicts) -> Option<NodeId> {
+    let eligible = widest(state, group, answers, |answer| answer.refusal.is_none());
+    eligible.map(|(node, _)| *node).min_by_key(|node| rank(state, group, *node))
 }
 
 /// Picks the last-resort candidate with the most up-to-date kernel, for when no node is eligible.
 ///
 /// Sessions already in a kernel keep working despite a slow disk or rejected updates. Without an owner they would all
 /// drop.
-pub(super) fn last_resort(
+pub(super) fn last_resort(state: &State, group: &Group, answers: &Verdicts) -> Option<NodeId> {
+    let usable = widest(state, group, answers, |answer| answer.last_resort);
+    let best = usable
+        .min_by_key(|(node, answer)| (Reverse(answer.programmed), rank(state, group, **node)));
+    best.map(|(node, _)| *node)
+}
+
+/// Picks the target of a planned move. `owner` is the owner's own verdict, or `None` if it is silent or leaves anyway.
+///
+/// A group does not move to a node that serves less of it, unless the owner's forwarding is impaired. An eligible owner
+/// that asks for a better node keeps the group unless another serves more.
+pub(super) fn successor(
     state: &State,
-    group: GroupId,
-    answers: &Verdicts,
-    failed: Option<NodeId>,
-) -> Option<NodeId> {
-    let record = state.group(group)?;
-    let fallback = |(node, answer): (&NodeId, &Verdict)| {
-        let programmed = answer.as_ref().err()?.last_resort?;
-        Some((programmed, *node))
+    group: &Group,
+    owner: Option<&Candidate>,
+    mut answers: Verdicts,
+    reason: MoveReason,
+) -> Result<NodeId, Refusals> {
+    let wants_better = reason == MoveReason::BetterFound;
+    let served: Option<Ports> = match owner {
+        Some(owner) => owner.reach.clone().filter(|_| !owner.impaired).map(|reach| reach.working),
+        // It still renews its lease, so it may be forwarding on all ports.
+        None => wants_better.then(|| state.ports_in_use(group.id).collect()),
     };
-    let key = |(programmed, node): &(Revision, NodeId)| {
-        (Reverse(*programmed), rank(state, record, failed, *node))
-    };
-    answers.iter().filter_map(fallback).min_by_key(key).map(|(_, node)| node)
+    let must_gain = wants_better && owner.is_some_and(|owner| owner.refusal.is_none());
+    for answer in
+        answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
+    {
+        let Some((served, reach)) = served.as_ref().zip(answer.reach.as_ref()) else { continue };
+        let why = if serves_more(state, group.id, served, &reach.working) {
+            format!(
+                "its access port {} is down or not configured",
+                reach::list(&(served - &reach.working))
+            )
+        } else if must_gain && !serves_more(state, group.id, &reach.stable(), served) {
+            "it serves no more ports than the active node".to_owned()
+        } else {
+            continue;
+        };
+        (answer.refusal, answer.last_resort) = (Some(why), false);
+    }
+    let needs_any =
+        wants_better && owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
+    let fallback = || last_resort(state, group, &answers).filter(|_| needs_any);
+    pick(state, group, &answers).or_else(fallback).ok_or_else(|| refusals(&answers))
 }
 
 /// Returns a node's sort key; lower is better.
-fn rank(
-    state: &State,
-    record: &Group,
-    failed: Option<NodeId>,
-    node: NodeId,
-) -> (bool, usize, usize, NodeId) {
+fn rank(state: &State, group: &Group, node: NodeId) -> (bool, usize, usize, NodeId) {
     let load = state.groups().filter(|g| g.owner == Some(node)).count();
-    let preference = record.preferred.iter().position(|p| *p == node).unwrap_or(usize::MAX);
-    (Some(node) == failed, preference, load, node)
+    let preference = group.preferred.iter().position(|p| *p == node).unwrap_or(usize::MAX);
+    (Some(node) == group.owner, preference, load, node)
 }
 
-pub(super) fn no_candidate(answers: &Verdicts) -> SwitchError {
-    let reasons: Vec<String> = answers
-        .iter()
-        .filter_map(|(node, answer)| {
-            answer.as_ref().err().map(|ineligible| format!("node {node}: {}", ineligible.why))
-        })
-        .collect();
+pub(super) fn refusals(answers: &Verdicts) -> Refusals {
+    answers.iter().filter_map(|(node, answer)| Some((*node, answer.refusal.clone()?))).collect()
+}
+
+pub(super) fn no_candidate(refusals: &Refusals) -> SwitchError {
+    let reasons: Vec<String> =
+        refusals.iter().map(|(node, why)| format!("node {node}: {why}")).collect();
     SwitchError::NoCandidate(if reasons.is_empty() {
         "no node responded".into()
     } else {
@@ -116,66 +142,4 @@ pub(super) fn no_candidate(answers: &Verdicts) -> SwitchError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixtures::{group, node};
-    use model::{ClusterId, Epoch, Secret, UnixMs};
-    use raft_store::{Bootstrap, Command, Entry};
-
-    /// Three data nodes. Group 1 prefers node 2, and node 1 owns group 2.
-    fn state() -> State {
-        let group = |id, preferred| Group { preferred, ..group(id) };
-        let bootstrap = Command::Bootstrap(Box::new(Bootstrap {
-            cluster_id: ClusterId("test".into()),
-            nodes: vec![node(1), node(2), node(3)],
-            groups: vec![group(1, vec![NodeId(2)]), group(2, vec![])],
-            pools: vec![],
-            subscribers: vec![],
-            api_users: vec![],
-            jwt_secret: Secret::new("secret"),
-            cookie_key: [0; 32],
-            level: 1,
-        }));
-        let acquire = Command::Acquire { group: GroupId(2), node: NodeId(1), epoch: Epoch(1) };
-        let mut state = State::new();
-        for (revision, command) in (1..).zip([bootstrap, acquire]) {
-            let entry = Entry { at: UnixMs(1), client: None, trace: None, command };
-            let _ = state.apply(Revision(revision), &entry);
-        }
-        assert_eq!(state.group(GroupId(2)).unwrap().owner, Some(NodeId(1)));
-        state
-    }
-
-    #[test]
-    fn ineligible_node_is_picked_only_as_last_resort() {
-        let yes: Verdict = Ok(());
-        let no = |last_resort: Option<u64>| -> Verdict {
-            Err(Ineligible { why: "slow".into(), last_resort: last_resort.map(Revision) })
-        };
-        // responses of nodes 1 to 3, failed node, expected pick, expected last resort
-        type Row = ([Verdict; 3], Option<u64>, Option<u64>, Option<u64>, &'static str);
-        let rows: &[Row] = &[
-            ([yes.clone(), yes.clone(), yes.clone()], None, Some(2), None, "preferred"),
-            ([yes.clone(), yes.clone(), yes.clone()], Some(2), Some(3), None, "fewest groups"),
-            (
-                [yes.clone(), no(Some(9)), no(None)],
-                Some(1),
-                Some(1),
-                Some(2),
-                "eligible, although it failed",
-            ),
-            ([no(Some(8)), no(Some(9)), no(None)], Some(2), None, Some(2), "the most programmed"),
-            ([no(Some(9)), no(Some(9)), no(None)], Some(2), None, Some(1), "not the failed one"),
-            ([no(None), no(None), no(None)], None, None, None, "no node can serve"),
-        ];
-        let state = state();
-        for (answers, failed, want, resort, what) in rows {
-            let answers: Verdicts = (1..).map(NodeId).zip(answers.iter().cloned()).collect();
-            let failed = failed.map(NodeId);
-            let got = pick(&state, GroupId(1), &answers, failed);
-            assert_eq!(got, want.map(NodeId), "{what}");
-            let got = last_resort(&state, GroupId(1), &answers, failed);
-            assert_eq!(got, resort.map(NodeId), "{what}");
-        }
-    }
-}
+mod tests;

@@ -39,7 +39,7 @@ pub(super) async fn run(manager: &Manager) {
                     debug!(%error, "preemption skipped")
                 }
                 Err(error) => {
-                    info!(group = group.name, %to, %error, "cannot move the group to a preferred node yet")
+                    debug!(group = group.name, %to, %error, "cannot move the group to a preferred node yet")
                 }
             }
         }

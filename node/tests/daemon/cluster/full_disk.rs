@@ -4,7 +4,7 @@ use crate::support::trio::{TIMEOUT, Trio, eventually};
 use gateway::clock;
 use gateway::config::Profile;
 use gateway::eligibility::Fault;
-use gateway::member::{Member, lease_timing};
+use gateway::member::Member;
 use model::NodeId;
 use raft_store::{Command, Remedy, RequestId};
 use std::io::ErrorKind;
@@ -87,7 +87,7 @@ async fn standby_and_witness_fail(trio: &mut Trio, active: NodeId) {
     let promised =
         |node| trio.member(node).context.lease.status().borrow().has_promised(group, epoch);
     eventually("the witness votes", || promised(witness).then_some(())).await;
-    assert!(clock::now() > crashed + lease_timing(Profile::Wan).lease, "older promises are over");
+    assert!(clock::now() > crashed + Profile::Wan.lease_timing().lease, "older promises are over");
     eventually("the standby votes", || promised(standby).then_some(())).await;
     let open = || trio.member(active).context.lease.status().borrow().open.get(&group).copied();
     assert_eq!(eventually("the active node forwards", open).await, epoch);

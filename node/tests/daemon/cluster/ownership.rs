@@ -20,22 +20,17 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     let answer = trio.member(first).context.candidate(trio.group(), revision).await;
     assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
 
-    let epoch = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
     trio.set(second, Fault::Kernel, Some("its kernel refuses a session"));
-    eventually("released and active again, as a last resort", || {
-        let now = trio.any().context.store.state().group(trio.group()).unwrap().epoch;
-        trio.serving().filter(|_| now > epoch)
-    })
-    .await;
+    let kept = trio.member(second).manager.move_away(trio.group(), MoveReason::BetterFound).await;
+    assert!(kept.is_err(), "one last resort is as good as another");
+    assert_eq!(trio.serving(), Some(second));
 
-    let last_resort = trio.serving().unwrap_or(first);
-    let eligible = if last_resort == first { second } else { first };
-    trio.set(eligible, Fault::Disk, None);
-    trio.set(eligible, Fault::Kernel, None);
-    trio.wait_for_active("the group moves to the node that is eligible again", |owner| {
-        owner == eligible
-    })
-    .await;
+    trio.set(second, Fault::Carrier, Some("no carrier"));
+    trio.wait_for_active("the last resort takes over", |owner| owner == first).await;
+
+    trio.set(second, Fault::Carrier, None);
+    trio.set(second, Fault::Kernel, None);
+    trio.wait_for_active("the group moves to the eligible node", |owner| owner == second).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,101 @@
+use super::*;
+use crate::fixtures::{group, node};
+use crate::reach::Reach;
+use model::{ClusterId, Epoch, GroupId, PortId, Revision, Secret, UnixMs};
+use raft_store::{Bootstrap, Command, Entry};
+
+/// Three data nodes. Group 1 prefers node 2, and node 1 owns group 2.
+fn state() -> State {
+    let group = |id, preferred| Group { preferred, ..group(id) };
+    let bootstrap = Command::Bootstrap(Box::new(Bootstrap {
+        cluster_id: ClusterId("test".into()),
+        nodes: vec![node(1), node(2), node(3)],
+        groups: vec![group(1, vec![NodeId(2)]), group(2, vec![])],
+        pools: vec![],
+        subscribers: vec![],
+        api_users: vec![],
+        jwt_secret: Secret::new("secret"),
+        cookie_key: [0; 32],
+        level: 1,
+    }));
+    let acquire = Command::Acquire { group: GroupId(2), node: NodeId(1), epoch: Epoch(1) };
+    let mut state = State::new();
+    for (revision, command) in (1..).zip([bootstrap, acquire]) {
+        let entry = Entry { at: UnixMs(1), client: None, trace: None, command };
+        let _ = state.apply(Revision(revision), &entry);
+    }
+    assert_eq!(state.group(GroupId(2)).unwrap().owner, Some(NodeId(1)));
+    state
+}
+
+/// Parses a verdict: the working ports as digits, then `n` if the last has just come up, `d` for a slow disk, `k` for a
+/// kernel fault, `x` if the node cannot forward, and `+` if its kernel is further ahead.
+fn verdict(text: &str) -> Candidate {
+    let digits = text.bytes().filter(u8::is_ascii_digit);
+    let working: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
+    let unstable = working.last().copied().filter(|_| text.contains('n')).into_iter().collect();
+    Candidate {
+        programmed: Revision(text.contains('+').into()),
+        refusal: text.contains(['d', 'k', 'x']).then(|| "a fault".to_owned()),
+        last_resort: text.contains(['d', 'k']),
+        impaired: text.contains(['k', 'x']),
+        reach: Some(Reach { working, unstable, ..Reach::default() }),
+        eligible_ms: 0,
+    }
+}
+
+fn owned_by(state: &State, owner: Option<u64>) -> Group {
+    Group { owner: owner.map(NodeId), ..state.group(GroupId(1)).unwrap().clone() }
+}
+
+#[test]
+fn a_takeover_picks_the_eligible_node_with_most_ports_and_otherwise_a_last_resort() {
+    // verdicts of nodes 1 to 3, failed node, expected pick, expected last resort
+    let rows = [
+        (["1", "1", "1"], None, Some(2), None, "preferred"),
+        (["1", "1", "1"], Some(2), Some(3), None, "fewest groups"),
+        (["12", "1", "2"], None, Some(1), None, "most ports"),
+        (["1", "1d", "x"], Some(1), Some(1), Some(2), "eligible, although it failed"),
+        (["1d", "1d+", "x"], Some(2), None, Some(2), "the most programmed"),
+        (["12d", "1d+", "x"], None, None, Some(1), "ports come first"),
+        (["1d", "1d", "x"], Some(2), None, Some(1), "not the failed one"),
+        (["x", "x", "x"], None, None, None, "no node can serve"),
+    ];
+    let state = state();
+    for (answers, failed, want, resort, what) in rows {
+        let answers: Verdicts = (1..).map(NodeId).zip(answers.map(verdict)).collect();
+        let group = owned_by(&state, failed);
+        assert_eq!(pick(&state, &group, &answers), want.map(NodeId), "{what}");
+        assert_eq!(last_resort(&state, &group, &answers), resort.map(NodeId), "{what}");
+    }
+}
+
+#[test]
+fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() {
+    use MoveReason::{BetterFound, Drained, Operator, Stopping};
+    // the owner's verdict, the standby's, the reason, whether the group moves
+    let rows = [
+        (Some("1"), "1", BetterFound, false, "both have lost a switch"),
+        (Some("1"), "12", BetterFound, true, "only the owner has"),
+        (Some("1"), "12n", BetterFound, false, "the port has only just come up"),
+        (Some("1"), "2", BetterFound, false, "different ports with equally many sessions"),
+        (Some("1"), "12d", BetterFound, false, "a last resort does not attract a group"),
+        (Some("x"), "1n", BetterFound, true, "anything is better than nothing"),
+        (Some("x"), "1k", BetterFound, true, "even a last resort"),
+        (Some("x"), "x", BetterFound, false, "neither can serve"),
+        (Some("12d"), "12", BetterFound, true, "a slow disk"),
+        (Some("12d"), "1", BetterFound, false, "a slow disk is better than a lost port"),
+        (Some("12k"), "1", BetterFound, true, "impaired forwarding is not"),
+        (Some("1k"), "1d", BetterFound, false, "two last resorts"),
+        (Some("1"), "1", Operator, true, "a port that is down on both does not block maintenance"),
+        (Some("12"), "1", Operator, false, "the standby lacks a port"),
+        (Some("12d"), "1", Drained, false, "also for a drain"),
+        (None, "1", Stopping, true, "the owner stops anyway"),
+    ];
+    let state = state();
+    for (owner, standby, reason, moves, what) in rows {
+        let (owner, answers) = (owner.map(verdict), [(NodeId(2), verdict(standby))].into());
+        let got = successor(&state, &owned_by(&state, Some(1)), owner.as_ref(), answers, reason);
+        assert_eq!(got.ok(), moves.then_some(NodeId(2)), "{what}");
+    }
+}
