@@ -31,6 +31,8 @@ pub enum Bug {
     PortStopsNode,
     /// A node that loses carrier releases its groups, even without a quorum.
     ReleaseOnCarrierLoss,
+    /// An owner that is cut off from Raft keeps its groups.
+    CutOffOwnerStays,
 }
 
 impl Bug {

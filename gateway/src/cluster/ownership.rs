@@ -7,6 +7,7 @@ mod candidates;
 mod outage_reports;
 mod placement;
 mod preference;
+mod replication;
 
 use crate::clock;
 use crate::cluster::hold;
@@ -127,6 +128,7 @@ impl Manager {
         tokio::select! {
             () = self.clone().watch() => {}
             () = preference::run(&self) => {}
+            () = replication::run(&self) => {}
         }
     }
 
