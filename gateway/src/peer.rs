@@ -84,6 +84,8 @@ pub enum Request {
     ReleaseHold(request::ReleaseHold),
     /// See [`request::ExtendHold`].
     ExtendHold(request::ExtendHold),
+    /// See [`request::Hears`].
+    Hears(request::Hears),
     /// See [`request::Status`].
     Status,
     /// See [`request::Resync`].

@@ -33,6 +33,8 @@ pub enum Bug {
     ReleaseOnCarrierLoss,
     /// An owner that is cut off from Raft keeps its groups.
     CutOffOwnerStays,
+    /// An owner takes a hold although the other voters hear each other.
+    HoldWhileOthersHear,
 }
 
 impl Bug {

@@ -3,6 +3,8 @@
 //! The active node proposes, renews and ends its own holds. Every node also ends a hold that was not renewed for its
 //! whole duration. `quorum_lease` explains why this is safe.
 
+pub(crate) mod unheard;
+
 use crate::clock;
 use crate::context::NodeContext;
 use crate::lease::{self, LeaseStatus};
@@ -10,8 +12,9 @@ use crate::peer::request::{ExtendHold, ReleaseHold};
 use model::{Epoch, GroupId, NodeId, Revision, Tick, UnixMs};
 use quorum_lease::{HoldGrant, Membership};
 use raft_store::{Command, Hold, HoldEnd, HoldRequest, LEVEL_HOLDS, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
 /// How often the conditions are checked when the lease status does not change.
@@ -46,24 +49,35 @@ struct Holds {
     renew_at: BTreeMap<GroupId, Tick>,
     /// When this node last had a quorum, on its own clock and in cluster time.
     quorum_at: (Tick, UnixMs),
+    /// The silent voters that the others do not hear either.
+    unheard: watch::Receiver<BTreeSet<NodeId>>,
 }
 
 /// Runs on every node until the lease thread ends.
 pub async fn run(context: NodeContext) {
-    let mut lease = context.lease.status();
+    let (publish, unheard) = watch::channel(BTreeSet::new());
     let quorum_at = (clock::now(), context.store.now());
-    let mut holds = Holds { context, seen: BTreeMap::new(), renew_at: BTreeMap::new(), quorum_at };
-    loop {
-        let status = lease.borrow_and_update().clone();
-        holds.step(&status).await;
-        tokio::select! {
-            changed = lease.changed() => if changed.is_err() { return },
-            () = clock::until(Some(clock::now() + POLL_INTERVAL)) => {}
-        }
+    let (seen, renew_at) = Default::default();
+    let holds = Holds { context: context.clone(), seen, renew_at, quorum_at, unheard };
+    tokio::select! {
+        () = holds.run() => {}
+        () = unheard::run(&context, &publish) => {}
     }
 }
 
 impl Holds {
+    async fn run(mut self) {
+        let mut lease = self.context.lease.status();
+        loop {
+            let status = lease.borrow_and_update().clone();
+            self.step(&status).await;
+            tokio::select! {
+                changed = lease.changed() => if changed.is_err() { return },
+                () = clock::until(Some(clock::now() + POLL_INTERVAL)) => {}
+            }
+        }
+    }
+
     async fn step(&mut self, lease: &LeaseStatus) {
         let state = self.context.store.state();
         // Read after the state, so that no hold counts as seen before it was applied.
@@ -112,7 +126,8 @@ impl Holds {
         let is_expected = state.holds().any(|hold| hold.request.node == self.context.me)
             || membership.nodes().into_iter().any(|node| state.is_drained(node));
         let after = if is_expected { Duration::ZERO } else { settings.after };
-        let silent = lease.silent.iter().map(|(node, since)| (*node, now.since(*since))).collect();
+        let down = lease.silent.iter().filter(|(node, _)| self.unheard.borrow().contains(node));
+        let silent = down.map(|(node, since)| (*node, now.since(*since))).collect();
         is_at_risk(&membership, &silent, after)
     }
 

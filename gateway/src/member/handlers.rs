@@ -68,6 +68,7 @@ impl Member {
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
             Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
             Request::ExtendHold(r) => respond(&r, &hold::extend(context, &r).await?),
+            Request::Hears(r) => respond(&r, &hold::unheard::hears(context, &r).await),
             Request::Status => respond(&request::Status, &context.status()),
             Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
             Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),

@@ -84,6 +84,7 @@ fn ownership_requests_are_frozen() {
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null,"additional_addresses":["10.254.0.11"],"paths":[{"to":"n2","kind":"additional","local_address":"10.254.0.11","remote_address":"10.254.0.12","up":true,"carries_raft":false}]}"#,
         ],
     );
+    check(&request::Hears { node: NodeId(2) }, r#"{"kind":"hears","node":2}"#, &["true"]);
     check(&request::Resync, r#"{"kind":"recheck"}"#, &["null"]);
 }
 

@@ -61,6 +61,13 @@ pub struct ExtendHold {
     pub by: String,
 }
 
+/// Queries whether a node can replicate with another one now.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Hears {
+    /// The other node.
+    pub node: NodeId,
+}
+
 /// Queries a node's status.
 #[derive(Clone, Copy, Debug)]
 pub struct Status;
@@ -308,6 +315,7 @@ responses! {
     Failover => super::Failover,
     ReleaseHold => Revision,
     ExtendHold => (),
+    Hears => bool,
     Status => super::Status,
     Resync => (),
     DryRun => Vec<FieldError>,
@@ -362,6 +370,7 @@ wire_forms! {
     Failover => |request| Request::Failover(request),
     ReleaseHold => |request| Request::ReleaseHold(request),
     ExtendHold => |request| Request::ExtendHold(request),
+    Hears => |request| Request::Hears(request),
     Status => |_| Request::Status,
     Resync => |_| Request::Resync,
     DryRun => |request| Request::DryRun(request),
