@@ -408,8 +408,9 @@ fn status(s: &ClusterStatus) -> String {
     };
     let failures: String = s.nodes.iter().filter_map(failure).collect();
     let paths = paths::warning(s);
+    let quorum = s.quorum_notice().map(|notice| format!("{notice}\n\n")).unwrap_or_default();
     format!(
-        "{head}\n\n{}\n\n{paths}{}{failures}",
+        "{head}\n\n{quorum}{}\n\n{paths}{}{failures}",
         output::rows(&table),
         group::group_table(&s.groups)
     )

@@ -67,10 +67,10 @@ pub(crate) enum GroupCommand {
 
 #[derive(Subcommand)]
 pub(crate) enum HoldCommand {
-    /// Let the active node forward for longer without a quorum.
+    /// Forward without a quorum, or go on doing so for longer.
     ///
-    /// Use this only if you know that all other members are down. If they are running but cut off, they take over, and
-    /// two nodes forward for the same subscribers.
+    /// If the active node does not respond, a standby forwards. Use this only if you know that the members that do not
+    /// respond are down. If they are running but cut off, two nodes forward for the same subscribers.
     ///
     /// Example: bngctl group hold extend south --minutes 120
     Extend {

@@ -241,7 +241,15 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let state = member.context.store.state();
     let mut raft = member.context.store.status().borrow().clone();
     // Raft keeps the last leader when no successor can be elected.
-    raft.leader.take_if(|id| statuses.get(id).is_some_and(|s| s.store_failure.is_some()));
+    let has_failed = |id: &NodeId| statuses.get(id).is_some_and(|s| s.store_failure.is_some());
+    // With its own store failed, this node hears no heartbeats.
+    let is_silent = !member.context.store.has_leader() && !has_failed(&raft.node);
+    // That takes ten election timeouts, so a leader that is missing together with a majority counts as lost at once.
+    let has_majority =
+        gateway::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
+    let is_lost =
+        is_silent || (!has_majority && raft.leader.is_some_and(|id| !statuses.contains_key(&id)));
+    raft.leader.take_if(|id| is_lost || has_failed(id));
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let applied = state.applied().0;
     let nodes = state
@@ -325,16 +333,20 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             }
         })
         .collect();
-    let owner_status = g.owner.and_then(|owner| statuses.get(&owner));
+    // Without a quorum, an operator may have made another node active than the Raft log names.
+    let forced =
+        statuses.iter().find(|(_, s)| s.holds.contains_key(&g.id) && s.open.contains_key(&g.id));
+    let owner = forced.map(|(id, _)| *id).or(g.owner);
+    let owner_status = owner.and_then(|owner| statuses.get(&owner));
     let [pppoe, dhcp, statics] = state.session_counts(g.id);
     GroupStatus {
         id: g.id,
         name: g.name.clone(),
         vrid: g.vrid,
         virtual_mac: g.virtual_mac(),
-        owner: g.owner.and_then(|o| state.node(o)).map(|n| n.name.clone()),
+        owner: owner.and_then(|o| state.node(o)).map(|n| n.name.clone()),
         epoch: g.epoch,
-        fence: g.owner.and_then(fence_of),
+        fence: owner.and_then(fence_of),
         revision: g.revision,
         sessions: SessionCounts { pppoe, dhcp, statics },
         strangers: member.vrid_conflicts.of(g),
@@ -346,12 +358,14 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
 
 /// Returns a group's hold. Only its node knows of an extension, so that node's figure takes precedence.
 fn hold(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Option<GroupHold> {
-    let hold = state.hold(g.id)?;
-    let id = hold.request.node;
-    let reported = statuses.get(&id).and_then(|status| status.holds.get(&g.id)).copied();
-    let end_s = hold.at.plus_secs(hold.request.duration_s.into()).as_secs();
+    let reported = statuses.iter().find_map(|(id, status)| Some((*id, *status.holds.get(&g.id)?)));
+    let logged = state.hold(g.id).map(|hold| {
+        let end_s = hold.at.plus_secs(hold.request.duration_s.into()).as_secs();
+        (hold.request.node, end_s.saturating_sub(member.context.store.now().as_secs()))
+    });
+    let (id, remaining_s) = reported.or(logged)?;
     Some(GroupHold {
         node: state.node(id).map_or_else(|| id.to_string(), |node| node.name.clone()),
-        remaining_s: reported.unwrap_or(end_s.saturating_sub(member.context.store.now().as_secs())),
+        remaining_s,
     })
 }

@@ -352,6 +352,35 @@ impl ExtendHoldRequest {
     pub const DURATION_MAX_S: u32 = 86_400;
 }
 
+impl ClusterStatus {
+    /// Describes a missing quorum, and what to do. `None` while there is a leader.
+    #[must_use]
+    pub fn quorum_notice(&self) -> Option<String> {
+        let voters = || self.nodes.iter().filter(|node| node.voter);
+        let is_down = |node: &&NodeStatus| !node.reachable || node.store_failure.is_some();
+        let down: Vec<&str> = voters().filter(is_down).map(|node| node.name.as_str()).collect();
+        if self.leader.is_some() {
+            return None;
+        } else if 2 * down.len() < voters().count() || down.is_empty() {
+            return Some(
+                "There is no leader. If that lasts, check TCP port 7400 between the members."
+                    .to_owned(),
+            );
+        }
+        let mut text = format!(
+            "No quorum: a majority of the voters must work. Bring back {}.",
+            down.join(" or ")
+        );
+        for group in self.groups.iter().filter(|group| group.fence != Some(Fence::Open)) {
+            text += &format!(
+                " If you know that they are down, `bngctl group hold extend {}` resumes forwarding.",
+                group.name
+            );
+        }
+        Some(text)
+    }
+}
+
 impl GroupStatus {
     /// Describes the group's hold or missing quorum, and what to do. `None` in normal operation.
     #[must_use]

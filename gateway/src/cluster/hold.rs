@@ -7,6 +7,7 @@ pub(crate) mod unheard;
 
 use crate::clock;
 use crate::context::NodeContext;
+use crate::eligibility::Fault;
 use crate::lease::{self, LeaseStatus};
 use crate::peer::request::{ExtendHold, ReleaseHold};
 use model::{Epoch, GroupId, NodeId, Revision, Tick, UnixMs};
@@ -88,7 +89,11 @@ impl Holds {
         };
         self.seen = state.holds().map(first_seen).collect();
         self.renew_at.retain(|group, _| lease.open.contains_key(group));
-        if !self.check_quorum(lease, now) || state.level() < LEVEL_HOLDS {
+        let has_quorum = self.check_quorum(lease, now);
+        if !lease.forced.is_empty() {
+            return end_forced(&self.context, lease).await;
+        }
+        if !has_quorum || state.level() < LEVEL_HOLDS {
             return;
         }
         let is_wanted = self.is_wanted(&state, lease, now);
@@ -209,6 +214,34 @@ async fn commit(context: &NodeContext, command: Command) -> Result<Revision, Str
     Ok(committed.accepted().map_err(|refusal| refusal.to_string())?.revision)
 }
 
+/// Hands the groups that an operator forced open back to the quorum.
+async fn end_forced(context: &NodeContext, lease: &LeaseStatus) {
+    if !context.store.has_leader() || context.store.read_index().await.is_err() {
+        return;
+    }
+    let state = context.store.state();
+    for (&group, &epoch) in &lease.forced {
+        let is_own =
+            state.group(group).is_some_and(|g| (g.owner, g.epoch) == (Some(context.me), epoch));
+        let has_other_owner = !is_own && state.group(group).is_none_or(|g| g.epoch >= epoch);
+        // Voters that have just started promise nothing yet, so the fence would close.
+        if !has_other_owner && !has_votes(context, lease) {
+            continue;
+        } else if is_own {
+            context.lease.end_hold(group, Revision(0)).await;
+            continue;
+        }
+        // The operator has declared the former active node down, so its hold must not delay the takeover.
+        if let Some(hold) = state.hold(group).filter(|hold| hold.request.epoch < epoch) {
+            let end = Command::EndHold(HoldEnd { group, up_to: hold.revision });
+            if commit(context, end).await.is_err() {
+                continue;
+            }
+        }
+        context.lease.release(group);
+    }
+}
+
 /// Ends a group's hold, if it has one, with the consent of the node that holds it.
 ///
 /// # Errors
@@ -245,11 +278,21 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
             "the cluster has a quorum, so the active node renews its hold itself".to_owned()
         );
     }
-    let until = clock::now() + Duration::from_secs((*duration_s).into());
-    if !context.lease.extend_hold(*group, until).await {
-        return Err("the active node has no hold; bring a majority of the members back".to_owned());
+    let state = context.store.state();
+    let record = state.group(*group).ok_or("no such group")?;
+    let verdict = context.candidate(*group, record.revision).await;
+    // A node that was serving is not refused for a passing fault, such as a link that is down.
+    let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);
+    let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
+    let may_serve = verdict.last_resort || (was_serving && is_safe);
+    if let Some(why) = verdict.refusal.filter(|_| !may_serve) {
+        return Err(format!("the node cannot serve the group: {why}"));
     }
-    warn!(event = "TANDEM-HOLD-EXTENDED", %group, duration_s, by, "an operator extended the hold");
+    let until = clock::now() + Duration::from_secs((*duration_s).into());
+    if !context.lease.force_hold(*group, record.epoch, until).await {
+        return Err("another node is running and renews its lease for the group".to_owned());
+    }
+    warn!(event = "TANDEM-HOLD-EXTENDED", %group, duration_s, by, "an operator lets this node forward without a quorum");
     Ok(())
 }
 

@@ -113,8 +113,8 @@ impl Actor {
             }
             Command::Release { group } => self.release(group, now),
             Command::Hold(grant) => self.holder.hold(grant, now),
-            Command::ExtendHold { group, until, done } => {
-                let _ = done.send(self.holder.extend_hold(group, until));
+            Command::ForceHold { group, epoch, until, done } => {
+                let _ = done.send(self.force_hold(group, epoch, until, now));
             }
             Command::EndHold { group, revision, done } => {
                 let _ = done.send(self.end_hold(group, revision, now));
@@ -222,6 +222,17 @@ impl Actor {
         }
     }
 
+    fn force_hold(&mut self, group: GroupId, epoch: Epoch, until: Tick, now: Tick) -> bool {
+        if self.promises(now).any(|(id, promise)| id == group && promise.holder != self.me) {
+            return false;
+        }
+        // An epoch that this process has not been assigned must not pass for the owner's once the quorum is back.
+        let seen = epoch.max(self.voter.highest_epoch(group));
+        let epoch = if self.holder.epoch(group) == Some(seen) { seen } else { seen.next() };
+        self.holder.acquire(group, epoch, now);
+        self.holder.force_hold(group, until, now)
+    }
+
     /// Gives up a hold, and moves the fence back to what the voters have promised.
     fn end_hold(&mut self, group: GroupId, revision: Revision, now: Tick) -> Revision {
         let ended = self.holder.end_hold(group, revision);
@@ -255,7 +266,7 @@ impl Actor {
         self.finish_seals(now);
         self.open.retain(|group, (epoch, until)| {
             if *until <= now {
-                info!(%group, %epoch, "fence closed: no quorum acknowledged a renewal in time");
+                warn!(event = "TANDEM-FORWARDING-STOPPED", %group, %epoch, "fence closed: no quorum acknowledged a renewal in time");
             }
             *until > now
         });
@@ -331,6 +342,7 @@ impl Actor {
             gaps: self.gaps.measured.clone(),
             silent: self.holder.silent_voters(now).collect(),
             holds: self.holder.holds().collect(),
+            forced: self.holder.forced_holds().collect(),
             hold_ended_at: self.hold_ended_at,
             quarantined: self.voter.quarantined_until() > now,
             settled: self.holder.settled_at().is_some_and(|at| at <= now),

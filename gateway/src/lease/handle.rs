@@ -48,7 +48,7 @@ pub(super) enum Command {
     Acquire { group: GroupId, epoch: Epoch },
     Release { group: GroupId },
     Hold(HoldGrant),
-    ExtendHold { group: GroupId, until: Tick, done: oneshot::Sender<bool> },
+    ForceHold { group: GroupId, epoch: Epoch, until: Tick, done: oneshot::Sender<bool> },
     EndHold { group: GroupId, revision: Revision, done: oneshot::Sender<Revision> },
     Seal { group: GroupId, epoch: Epoch, done: oneshot::Sender<Result<(), Epoch>> },
     Ping { done: oneshot::Sender<()> },
@@ -71,6 +71,8 @@ pub struct LeaseStatus {
     pub silent: BTreeMap<NodeId, Tick>,
     /// The end of each of this node's holds, which may have passed.
     pub holds: BTreeMap<GroupId, Tick>,
+    /// The groups with a hold that an operator forced, each with its epoch.
+    pub forced: BTreeMap<GroupId, Epoch>,
     /// When this node last gave up a hold.
     pub hold_ended_at: Option<Tick>,
     /// The voter has just started and does not respond yet.
@@ -162,10 +164,11 @@ impl Handle {
         self.send(Command::Hold(grant));
     }
 
-    /// Sets the end of this node's hold without the Raft log. Returns `false` if it has no hold on the group.
-    pub async fn extend_hold(&self, group: GroupId, until: Tick) -> bool {
+    /// Opens the fence until `until` without a quorum. `epoch` is that of the Raft log. Returns
+    /// `false` if another node is renewing its lease for the group.
+    pub async fn force_hold(&self, group: GroupId, epoch: Epoch, until: Tick) -> bool {
         let (done, extended) = oneshot::channel();
-        self.send(Command::ExtendHold { group, until, done });
+        self.send(Command::ForceHold { group, epoch, until, done });
         extended.await.unwrap_or(false)
     }
 

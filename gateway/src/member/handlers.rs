@@ -67,7 +67,11 @@ impl Member {
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
             Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
-            Request::ExtendHold(r) => respond(&r, &hold::extend(context, &r).await?),
+            Request::ExtendHold(r) => {
+                hold::extend(context, &r).await?;
+                self.traffic.on_forced(r.group);
+                respond(&r, &())
+            }
             Request::Hears(r) => respond(&r, &hold::unheard::hears(context, &r).await),
             Request::Status => respond(&request::Status, &context.status()),
             Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),

@@ -50,7 +50,7 @@ pub struct ReleaseHold {
     pub revision: Revision,
 }
 
-/// Extends an owner's hold at an operator's request.
+/// Lets a node forward without a quorum at an operator's request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExtendHold {
     /// The group.

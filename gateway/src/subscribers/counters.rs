@@ -144,6 +144,11 @@ impl Traffic {
         this
     }
 
+    /// See [`Ledger::on_forced`].
+    pub(crate) fn on_forced(&self, group: GroupId) {
+        self.ledger().on_forced(group);
+    }
+
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -19,7 +19,7 @@ use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::switchover::{switch, wait_open};
-use model::{MoveReason, NodeId};
+use model::{MoveReason, NodeId, NodeRole};
 use raft_store::{Command, HoldEnd};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -183,9 +183,9 @@ fn hold_of(api: &Api, name: &str) -> Result<raft_store::Hold, ApiError> {
 
 /// Extend a hold
 ///
-/// Lets the active node go on forwarding without a quorum, also after its hold has expired. Use this only if you know
-/// that the other members are down: if they have a quorum among themselves, they take over and two nodes forward. The
-/// request is recorded in the active node's log, since the audit log needs a quorum.
+/// Lets a node forward without a quorum, with or without an earlier hold: the active node, or a standby if the active node
+/// does not respond. Use this only if you know that the members that do not respond are down: if they have a quorum among
+/// themselves, two nodes forward. The request is recorded in that node's log, since the audit log needs a quorum.
 #[utoipa::path(
     put, path = "/api/v1/groups/{name}/hold", tag = "groups",
     params(("name" = String, Path, description = "Name of the group")),
@@ -193,7 +193,7 @@ fn hold_of(api: &Api, name: &str) -> Result<raft_store::Hold, ApiError> {
     responses(
         (status = 200, description = "The group", body = Envelope<GroupStatus>),
         (status = 404, description = "No such group", body = ErrorBody),
-        (status = 409, description = "The group has no hold, or the cluster has a quorum", body = ErrorBody),
+        (status = 409, description = "The cluster has a quorum, or no node can serve the group", body = ErrorBody),
         (status = 422, description = "The body is invalid", body = ErrorBody),
     ),
     security(("jwt" = ["ha:manage"])),
@@ -208,9 +208,20 @@ pub async fn extend_hold(
     if !(1..=max).contains(&duration_s) {
         return Err(ApiError::invalid("duration_s", format!("must be 1 to {max}")));
     }
-    let hold = hold_of(&api, &name)?.request;
-    let extend = request::ExtendHold { group: hold.group, duration_s, by: caller.username };
-    let extended = api.member()?.context.request(hold.node, &extend, HOLDER_TIMEOUT).await;
+    let context = &api.member()?.context;
+    let state = context.store.state();
+    let group =
+        state.group_by_name(&name).ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
+    let data_nodes = state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id);
+    let running = ownership::statuses(context, data_nodes.collect(), HOLDER_TIMEOUT).await;
+    let best = running.iter().max_by_key(|(node, status)| {
+        let has_it = status.open.contains_key(&group.id) || status.holds.contains_key(&group.id);
+        (has_it, group.owner == Some(**node), status.programmed)
+    });
+    let (node, _) =
+        best.ok_or_else(|| ApiError::conflict("no data node responds; run this on a data node"))?;
+    let extend = request::ExtendHold { group: group.id, duration_s, by: caller.username };
+    let extended = context.request(*node, &extend, HOLDER_TIMEOUT).await;
     extended.map_err(|error| ApiError::conflict(format!("the hold was not extended: {error}")))?;
     group_status(&api, &name).await
 }

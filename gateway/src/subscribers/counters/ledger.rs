@@ -71,6 +71,8 @@ struct GroupState {
     /// The newest epoch in which this node reported its own traffic, until it is settled.
     counting: Option<Epoch>,
     final_report: Option<FinalReport>,
+    /// Whether this node may have forwarded in the current epoch without owning it.
+    is_forced: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -124,7 +126,14 @@ impl Ledger {
             run: None,
             counting: None,
             final_report: None,
+            is_forced: false,
         });
+    }
+
+    /// Records that an operator lets this node forward. If it is not counting, its traffic joins the base at the next
+    /// change of owner. Otherwise a report or checkpoint that includes this traffic would add it again.
+    pub fn on_forced(&mut self, group: GroupId) {
+        self.groups.entry(group).and_modify(|g| g.is_forced = g.counting.is_none());
     }
 
     /// Records a group's next ownership. Call in log order. `fresh` means that no earlier process of this node can have
@@ -142,6 +151,9 @@ impl Ledger {
             // The group returns before its final report was sent, which must not mix with the new epoch.
             self.settle(group, index, plane);
         }
+        if self.groups.get(&group).is_some_and(|g| g.is_forced) {
+            self.rebase(group, index, plane);
+        }
         let old = self.groups.get(&group);
         if old.is_some_and(|g| next.epoch <= g.current.epoch) {
             return;
@@ -158,6 +170,7 @@ impl Ledger {
                 .and_then(|g| g.counting)
                 .map(|epoch| if is_own { next.epoch } else { epoch }),
             final_report: old.and_then(|g| g.final_report.clone()),
+            is_forced: false,
         };
         let begins = is_own && entry.counting.is_none();
         self.groups.insert(group, entry);
@@ -237,6 +250,20 @@ impl Ledger {
         index: &impl SessionIndex,
         plane: &impl Plane,
     ) {
+        let totals = self.rebase(group, index, plane);
+        if let Some(entry) = self.groups.get_mut(&group) {
+            entry.counting = None;
+            entry.final_report = Some(FinalReport { epoch, totals });
+        }
+    }
+
+    /// Makes the kernel's totals the base, and returns those that are not zero.
+    fn rebase(
+        &mut self,
+        group: GroupId,
+        index: &impl SessionIndex,
+        plane: &impl Plane,
+    ) -> Vec<(SessionId, Counters)> {
         let kernel = plane.totals();
         let mut totals = Vec::new();
         for id in index.sessions_of(group) {
@@ -251,10 +278,7 @@ impl Ledger {
                 totals.push((id, total.base));
             }
         }
-        if let Some(entry) = self.groups.get_mut(&group) {
-            entry.counting = None;
-            entry.final_report = Some(FinalReport { epoch, totals });
-        }
+        totals
     }
 
     /// Returns whether a final report is outstanding.

@@ -136,3 +136,30 @@ async fn an_operator_can_end_the_hold_of_a_dead_node() {
     tokio::time::timeout(TIMEOUT, end()).await.expect("the hold ends");
     trio.wait_for_active("the standby takes over", |node| node == standby).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_lets_the_standby_forward_after_the_other_two_have_failed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let extend = ExtendHoldRequest { duration_s: 3600 };
+    let active = trio.wait_for_active("the group is served", |_| true).await;
+    let refused = trio.client(0).extend_hold("g1", extend).await.unwrap_err().to_string();
+    assert!(refused.contains("has a quorum"), "{refused}");
+    let configs = [trio.crash(2).await, crash(&mut trio, active).await];
+    let survivor = trio.any().context.clone();
+    eventually("it has no leader", || (!survivor.store.has_leader()).then_some(())).await;
+    let status = trio.client(0).cluster().await.unwrap().data;
+    assert!(status.quorum_notice().unwrap().contains("group hold extend g1"), "{status:?}");
+
+    trio.client(0).extend_hold("g1", extend).await.unwrap();
+    eventually("it forwards", || survivor.status().open.get(&trio.group()).copied()).await;
+    let group = trio.client(0).group("g1").await.unwrap().data;
+    assert_eq!(group.owner.as_ref(), Some(&survivor.config.name));
+    assert_eq!(group.hold.map(|hold| hold.node), group.owner);
+
+    for config in configs {
+        restart(&mut trio, config).await;
+    }
+    trio.wait_for_active("the Raft log decides again", |_| survivor.status().holds.is_empty())
+        .await;
+}

@@ -62,7 +62,7 @@ const REFUSED: [(&str, u16, &str); 34] = [
     ("POST /api/v1/auth/api-keys", 403, "requires a login access token"),
     ("POST /api/v1/system/config/commit", 409, "nothing to commit"),
     ("POST /api/v1/groups/{name}/failover", 409, ""),
-    ("PUT /api/v1/groups/{name}/hold", 409, "has no hold"),
+    ("PUT /api/v1/groups/{name}/hold", 409, "has a quorum"),
     ("DELETE /api/v1/groups/{name}/hold", 409, "has no hold"),
     ("POST /api/v1/cluster/leader", 409, "no other voting member"),
     ("DELETE /api/v1/cluster/members/{id}", 409, ""),

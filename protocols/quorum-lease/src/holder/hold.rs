@@ -28,6 +28,8 @@ pub(super) struct Hold {
     since: Tick,
     /// Whether a quorum has granted a renewal that was sent after `since`. The hold has no effect before that.
     confirmed: bool,
+    /// Whether it rests on an operator's word instead of the Raft log.
+    forced: bool,
     until: Tick,
     /// The latest fence deadline that was set because of this hold.
     fence: Tick,
@@ -54,18 +56,30 @@ impl Holder {
         let until = proposed_at + duration.saturating_sub(drift + self.timing.margin);
         let fence = held.hold.map_or(Tick::ZERO, |hold| hold.fence);
         held.hold = Some(match held.hold {
-            Some(hold) if now < hold.until => Hold { revision, until, ..hold },
+            Some(hold) if now < hold.until && !hold.forced => Hold { revision, until, ..hold },
             // The log may have had no hold for a while, so this one must be confirmed again.
-            Some(_) | None => Hold { revision, since: now, confirmed: false, until, fence },
+            Some(_) | None => {
+                Hold { revision, since: now, confirmed: false, forced: false, until, fence }
+            }
         });
     }
 
-    /// Sets the end of a confirmed hold, even of an expired one, and returns whether there is such a hold.
+    /// Keeps the fence of a held group open until `until`, and returns whether the group is held.
     ///
     /// The log has not agreed to this. It is safe only if the other nodes are down, which an operator must know.
-    pub fn extend_hold(&mut self, group: GroupId, until: Tick) -> bool {
-        let hold = self.held.get_mut(&group).and_then(|held| held.hold.as_mut());
-        hold.filter(|hold| hold.confirmed).map(|hold| hold.until = until).is_some()
+    pub fn force_hold(&mut self, group: GroupId, until: Tick, now: Tick) -> bool {
+        let Some(held) = self.held.get_mut(&group) else { return false };
+        let (revision, fence) =
+            held.hold.map_or((Revision(0), Tick::ZERO), |hold| (hold.revision, hold.fence));
+        held.hold =
+            Some(Hold { revision, since: now, confirmed: true, forced: true, until, fence });
+        true
+    }
+
+    /// Returns the groups with a forced hold, each with its epoch.
+    pub fn forced_holds(&self) -> impl Iterator<Item = (GroupId, Epoch)> + '_ {
+        let forced = self.held.iter().filter(|(_, held)| held.hold.is_some_and(|hold| hold.forced));
+        forced.map(|(group, held)| (*group, held.epoch))
     }
 
     /// Gives up the group's holds up to `revision` and the one in use. Returns the highest revision that was given up.

@@ -297,15 +297,23 @@ fn grant_renewal(holder: &mut Holder, ms: u64) {
 fn a_hold_advances_the_fence_one_lease_at_a_time_and_ends_early_by_the_drift() {
     let mut h = on_hold();
     assert_eq!(h.step_holds(at(1_010)), [], "no quorum has promised since the commit");
-    assert!(!h.extend_hold(G, at(99_000)));
     grant_renewal(&mut h, 1_025);
     // 10 s, less 2 % and the margin.
     assert_eq!(h.holds().collect::<Vec<_>>(), [(G, at(10_790))]);
     for (ms, want) in [(5_000, until(5_190)), (10_700, until(10_790)), (10_790, vec![])] {
         assert_eq!(h.step_holds(at(ms)), want, "at {ms} ms");
     }
-    assert!(h.extend_hold(G, at(99_000)));
-    assert_eq!(h.step_holds(at(20_000)), until(20_190));
+}
+
+#[test]
+fn a_forced_hold_needs_no_earlier_one_and_does_not_confirm_a_later_one() {
+    let mut h = acquired();
+    assert!(!h.force_hold(GroupId(2), at(99_000), at(1_000)));
+    assert!(h.force_hold(G, at(99_000), at(1_000)));
+    assert_eq!(h.step_holds(at(2_000)), until(2_190));
+    assert_eq!(h.forced_holds().collect::<Vec<_>>(), [(G, Epoch(4))]);
+    h.hold(hold_grant(7, 2_000), at(2_005));
+    assert_eq!((h.forced_holds().count(), h.step_holds(at(2_100))), (0, vec![]));
 }
 
 #[test]
