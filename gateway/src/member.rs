@@ -245,6 +245,7 @@ impl Member {
             programmed: plane.as_ref().map(|_| programmed),
             eligibility: Eligibility::default(),
             no_quorum_since: watch::Sender::default(),
+            differs_from: watch::Sender::default(),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
             tasks: Default::default(),
@@ -391,6 +392,7 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     ));
     supervisor::spawn_vital(disk::watch_store(store.clone(), context.eligibility.clone()));
     supervisor::spawn_vital(time::run(context.clone()));
+    context.supervise("state comparison", crate::cluster::digest::run);
     if context.has_kernel() {
         context.supervise("interfaces", |context| interfaces::run(context.store, context.config));
     }

@@ -86,6 +86,8 @@ pub enum Request {
     ExtendHold(request::ExtendHold),
     /// See [`request::Hears`].
     Hears(request::Hears),
+    /// See [`request::Digest`].
+    Digest(request::Digest),
     /// See [`request::Status`].
     Status,
     /// See [`request::Resync`].
@@ -221,6 +223,15 @@ pub struct Failover {
     pub epoch: Epoch,
 }
 
+/// The digest of a node's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    /// The revision of the state.
+    pub revision: Revision,
+    /// The hash of its snapshot encoding.
+    pub sha256: [u8; 32],
+}
+
 /// A node's status.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Status {
@@ -260,6 +271,9 @@ pub struct Status {
     /// Its timer profile. Older builds omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
+    /// The leader from whose state its own differed at the last comparison. Older builds omit this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub differs_from: Option<NodeId>,
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ pub enum Bug {
     CutOffOwnerStays,
     /// An owner takes a hold although the other voters hear each other.
     HoldWhileOthersHear,
+    /// The leader does not resend the entries that a reverted disk has lost.
+    RevertedLogIgnored,
 }
 
 impl Bug {

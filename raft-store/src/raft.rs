@@ -118,6 +118,8 @@ pub(crate) fn config(
         enable_pre_vote: Some(true),
         // A restarted leader must win a new election, because its state may be older than replies it has already sent.
         enable_leader_restore: Some(false),
+        // A member whose disk was reverted gets the lost entries again. Otherwise it would never catch up.
+        allow_log_reversion: Some(!platform::Bug::RevertedLogIgnored.is_planted()),
         // Keep the backoff short so that a restored link is used at once. Connecting has its own timeout.
         backoff: "20ms 40ms 80ms ...100ms".to_owned(),
         ..openraft::Config::default()

@@ -1,8 +1,8 @@
 //! Handles requests from other nodes.
 
 use super::{ManagementHandler, Member};
-use crate::cluster::hold;
 use crate::cluster::ownership::SwitchError;
+use crate::cluster::{digest, hold};
 use crate::peer::counters::Record;
 use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
 use crate::resync::RESYNC_TIMEOUT;
@@ -73,6 +73,7 @@ impl Member {
                 respond(&r, &())
             }
             Request::Hears(r) => respond(&r, &hold::unheard::hears(context, &r).await),
+            Request::Digest(r) => respond(&r, &digest::respond(context, &r).await),
             Request::Status => respond(&request::Status, &context.status()),
             Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
             Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),

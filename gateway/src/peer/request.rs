@@ -68,6 +68,15 @@ pub struct Hears {
     pub node: NodeId,
 }
 
+/// Queries the digest of a node's state. The response is `None` unless it runs this release and has one of the revisions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Digest {
+    /// The revisions at which the sender has a state.
+    pub revisions: Vec<Revision>,
+    /// The sender's version.
+    pub release: String,
+}
+
 /// Queries a node's status.
 #[derive(Clone, Copy, Debug)]
 pub struct Status;
@@ -316,6 +325,7 @@ responses! {
     ReleaseHold => Revision,
     ExtendHold => (),
     Hears => bool,
+    Digest => Option<super::Digest>,
     Status => super::Status,
     Resync => (),
     DryRun => Vec<FieldError>,
@@ -371,6 +381,7 @@ wire_forms! {
     ReleaseHold => |request| Request::ReleaseHold(request),
     ExtendHold => |request| Request::ExtendHold(request),
     Hears => |request| Request::Hears(request),
+    Digest => |request| Request::Digest(request),
     Status => |_| Request::Status,
     Resync => |_| Request::Resync,
     DryRun => |request| Request::DryRun(request),

@@ -27,11 +27,15 @@ use tokio::time::Instant;
 
 /// Maximum entries applied before the state is published and the replies are sent.
 const PUBLISH_EVERY: usize = 256;
+/// The state is kept at every revision that is a multiple of this, so that busy members have one in common.
+const KEEP_EVERY: u64 = 1024;
 
 /// State machine outputs that are shared with the rest of the store.
 pub(crate) struct Published {
     pub(crate) node: NodeId,
     pub(crate) state: ArcSwap<State>,
+    /// The state at the last multiple of [`KEEP_EVERY`].
+    pub(crate) kept: ArcSwap<State>,
     pub(crate) applied: watch::Sender<Revision>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) clock: ReplicatedClock,
@@ -55,6 +59,7 @@ impl Published {
         Self {
             node,
             state: ArcSwap::from_pointee(State::new()),
+            kept: ArcSwap::default(),
             applied: watch::Sender::new(Revision(0)),
             feed: Arc::new(Feed::new()),
             clock: ReplicatedClock::default(),
@@ -221,6 +226,9 @@ impl Machine {
             }
         };
         self.last = Some(id);
+        if id.index.is_multiple_of(KEEP_EVERY) {
+            self.published.kept.store(Arc::new(self.state.clone()));
+        }
         Ok(Applied(reply))
     }
 

@@ -3,8 +3,8 @@
 use super::{Inner, Membership, RaftStatus, Role, Store};
 use crate::fatal::Remedy;
 use crate::raft::TypeConfig;
+use crate::state::State;
 use model::NodeId;
-
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use std::sync::{Arc, PoisonError};
@@ -65,6 +65,12 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
 const ELECTIONS_MAX: u32 = 10;
 
 impl Store {
+    /// Returns the current state and a recent one. Other members are likely to have a state at one of these revisions.
+    #[must_use]
+    pub fn comparable_states(&self) -> [Arc<State>; 2] {
+        [self.state(), self.inner.published.kept.load_full()]
+    }
+
     /// Returns whether this node knows of a leader with a quorum. The Raft status is not enough: it keeps the last
     /// leader when no successor can be elected, and a leader keeps its role after losing its quorum.
     #[must_use]
@@ -77,6 +83,17 @@ impl Store {
             || (status.role != Role::Leader
                 && status.leader.is_some()
                 && last_heartbeat.is_some_and(|at| at.elapsed() <= silence_max))
+    }
+}
+
+/// Logs the members that have lost entries which they had acknowledged to this leader.
+fn report_reverted(old: &RaftStatus, new: &RaftStatus) {
+    for (node, matched) in new.peers.iter().filter(|_| old.term == new.term) {
+        if let Some(acknowledged) =
+            old.peers.get(node).copied().flatten().filter(|old| Some(*old) > *matched)
+        {
+            tracing::error!(event = "TANDEM-LOG-REVERTED", %node, acknowledged, "a member has lost log entries that it had acknowledged; sending them again");
+        }
     }
 }
 
@@ -106,6 +123,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if !members.is_empty() || inner.status.borrow().membership.addresses.is_empty() {
             inner.peers.retain(|node| members.contains_key(&NodeId(node)));
             inner.status.send_if_modified(|old| {
+                report_reverted(old, &status);
                 let changed = *old != status;
                 *old = status;
                 changed
