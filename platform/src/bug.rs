@@ -37,6 +37,8 @@ pub enum Bug {
     HoldWhileOthersHear,
     /// The leader does not resend the entries that a reverted disk has lost.
     RevertedLogIgnored,
+    /// An owner assumes that every voter has its own timer profile.
+    ProfilesAssumedEqual,
 }
 
 impl Bug {

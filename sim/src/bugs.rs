@@ -21,11 +21,22 @@ const BUGS: [(&str, Bug, Scenario, &str); 12] = [
     ("fence-outlasts-lease", Bug::FenceOutlastsLease, Scenario::ActiveFails, "both forward"),
     ("release-with-open-fence", Bug::ReleaseWithOpenFence, Scenario::Planned, "both forward"),
     ("stale-read", Bug::StaleRead, Scenario::ManagementSwitch, "a linearizable read"),
-    ("single-path", Bug::SinglePath, Scenario::ManagementSwitch, "was not forwarded"),
+    ("single-path", Bug::SinglePath, Scenario::ManagementSwitch, "not forwarded"),
     ("final-counters-unsent", Bug::FinalCountersUnsent, Scenario::Planned, "must be billed"),
 ];
 
-/// Each bug is found by a seed below this.
+/// Bugs that random seeds must find: name, bug, the seed at which the search starts to save time, and a part of the violation.
+/// `|` separates alternatives: in a debug build, openraft itself asserts that no log is reverted.
+const RANDOM_BUGS: [(&str, Bug, u64, &str); 6] = [
+    ("port-stops-node", Bug::PortStopsNode, 31, "avoidable outage"),
+    ("release-on-carrier-loss", Bug::ReleaseOnCarrierLoss, 1773, "a single gateway"),
+    ("reverted-log-ignored", Bug::RevertedLogIgnored, 45, "all nodes catch up|log reversion"),
+    ("profiles-assumed-equal", Bug::ProfilesAssumedEqual, 3407, "both forward"),
+    ("cut-off-owner-stays", Bug::CutOffOwnerStays, 43, "admits nobody"),
+    ("hold-while-others-hear", Bug::HoldWhileOthersHear, 399, "has a hold"),
+];
+
+/// Each bug is found within this many seeds.
 const SEEDS: u64 = 200;
 
 /// A planted bug, for `cargo xtask sim --bugs`.
@@ -37,15 +48,24 @@ pub(crate) struct Planted {
     seeds: Vec<u64>,
 }
 
+/// Returns the name, bug, scenario, first seed and violation of every bug.
+fn all() -> impl Iterator<Item = (&'static str, Bug, Scenario, u64, &'static str)> {
+    let targeted = BUGS.map(|(name, bug, scenario, text)| (name, bug, scenario, 0, text));
+    let random =
+        RANDOM_BUGS.map(|(name, bug, from, text)| (name, bug, Scenario::Random, from, text));
+    targeted.into_iter().chain(random)
+}
+
 pub(crate) fn list() -> Vec<Planted> {
-    let planted = |(name, _, scenario, violation)| {
-        let seeds = (0..SEEDS).filter(|seed| Scenario::of(*seed) == scenario).collect();
+    let planted = |(name, _, scenario, from, violation)| {
+        let seeds = (from..from + SEEDS).filter(|seed| Scenario::of(*seed) == scenario).collect();
         Planted { name, violation, seeds }
     };
-    BUGS.into_iter().map(planted).collect()
+    all().map(planted).collect()
 }
 
 pub(crate) fn parse(text: &str) -> Result<Bug, String> {
-    let found = BUGS.iter().find(|(name, ..)| *name == text).map(|(_, bug, ..)| *bug);
-    found.ok_or_else(|| format!("the bugs are {}", BUGS.map(|(name, ..)| name).join(", ")))
+    let found = all().find(|(name, ..)| *name == text).map(|(_, bug, ..)| bug);
+    let names = || all().map(|(name, ..)| name).collect::<Vec<_>>().join(", ");
+    found.ok_or_else(|| format!("the bugs are {}", names()))
 }

@@ -16,6 +16,8 @@ const TERMS_MAX: u64 = 6;
 
 #[derive(Default)]
 pub(crate) struct Checks {
+    /// Added to the limits, if a node has slower timers.
+    pub(crate) slack: Duration,
     /// When each group was last forwarded.
     forwarded_at: BTreeMap<GroupId, Duration>,
     /// The longest time for which a group was not forwarded.
@@ -42,7 +44,8 @@ impl Checks {
                 (None, _) => {
                     let since = self.forwarded_at.get(&group).copied().unwrap_or(cluster.now);
                     self.longest_gap = self.longest_gap.max(cluster.now - since);
-                    let is_late = |from: Duration| cluster.now > from.max(since + ONE_LEASE);
+                    let is_late =
+                        |from: Duration| cluster.now > from.max(since + ONE_LEASE + self.slack);
                     ensure!(
                         !self.in_service_from.is_some_and(is_late),
                         "group {group} is out of service again"

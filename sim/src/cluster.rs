@@ -3,7 +3,7 @@
 use crate::daemon::{self, Exit, Process};
 use crate::machine::Machine;
 use crate::network::Network;
-use crate::site::{Node, Site};
+use crate::site::{Link, Node, Site};
 use anyhow::{Result, anyhow, bail};
 use dataplane::Dataplane;
 use gateway::member::Member;
@@ -145,9 +145,25 @@ impl Cluster {
                 self.state = state;
             }
             self.supervise(node)?;
+            self.report_carrier(node);
         }
         self.network.advance(self.now);
         Ok(())
+    }
+
+    pub(crate) fn has_carrier(&self, node: Node, link: Link) -> bool {
+        self.network.with_faults(|faults| faults.has_carrier(node, link))
+    }
+
+    /// Lets a node's kernel see which of its cables have no carrier.
+    fn report_carrier(&self, node: Node) {
+        let access =
+            self.site.ports().filter(|(_, switch)| !self.has_carrier(node, Link::Access(*switch)));
+        let core = (!self.has_carrier(node, Link::Core)).then(|| "core".to_owned());
+        let down = access.map(|(group, switch)| switch.interface(group)).chain(core).collect();
+        if let Some(kernel) = &self.machine(node).state().kernel {
+            kernel.plane.simulate_carrier_loss(down);
+        }
     }
 
     fn supervise(&mut self, node: Node) -> Result<()> {

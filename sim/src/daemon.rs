@@ -3,16 +3,17 @@
 use crate::lock;
 use crate::machine::Machine;
 use crate::network::Inbox;
-use crate::site::Site;
+use crate::site::{Site, Switch};
 use dataplane::Received;
 use futures::future::BoxFuture;
 use gateway::cluster::raft_membership;
+use gateway::config::Config;
 use gateway::member::{
     DataplanePolicy, DataplaneStartup, ManagementHandler, Member, MemberError, OpenedDataplane,
     open_store,
 };
 use gateway::subscribers::access::{FrameSocket, Ports};
-use model::{GroupId, PortId};
+use model::GroupId;
 use raft_store::{OpenError, Remedy};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -33,23 +34,23 @@ pub(crate) struct Process {
     /// Set once it has started, with the runtime that runs it.
     pub(crate) member: OnceLock<(Arc<Member>, Handle)>,
     pub(crate) exit: OnceLock<Exit>,
-    pub(crate) ports: BTreeMap<GroupId, Arc<AccessPort>>,
+    pub(crate) ports: BTreeMap<(GroupId, Switch), Arc<AccessPort>>,
 }
 
 impl Process {
     pub(crate) fn new(site: &Site, machine: &Machine) -> Self {
-        let groups = site.group_ids().filter(|_| !site.is_witness(machine.node));
-        let ports = groups.map(|group| (group, Arc::default())).collect();
+        let ports = site.ports().filter(|_| !site.is_witness(machine.node));
+        let ports = ports.map(|port| (port, Arc::default())).collect();
         Self { member: OnceLock::new(), exit: OnceLock::new(), ports }
     }
 
     fn sockets(&self) -> BTreeMap<String, Ports> {
-        let ports = |(GroupId(n), port): (&GroupId, &Arc<AccessPort>)| {
-            let id = PortId(u16::try_from(*n).unwrap_or(u16::MAX));
-            let access = [(id, Arc::clone(port) as _)].into();
-            (format!("g{n}"), Ports { access, ..Ports::default() })
-        };
-        self.ports.iter().map(ports).collect()
+        let mut groups: BTreeMap<String, Ports> = BTreeMap::new();
+        for (&(group, switch), socket) in &self.ports {
+            let ports = groups.entry(format!("g{group}")).or_default();
+            ports.access.insert(switch.port(group), Arc::clone(socket) as _);
+        }
+        groups
     }
 }
 
@@ -71,7 +72,8 @@ pub(crate) async fn run(machine: Arc<Machine>) -> turmoil::Result {
 
 /// Serves until the store fails for good, and returns the reason.
 async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberError> {
-    let Machine { config, identity, .. } = machine;
+    let (profile, identity) = (machine.state().profile, &machine.identity);
+    let config = &Config { profile, disk_slow: profile.disk_slow(), ..machine.config.clone() };
     let store = open_store(config, identity).await?;
     let plane = machine.state().kernel.as_ref().map(|kernel| Arc::clone(&kernel.plane));
     let plane = plane.filter(|_| config.dataplane.is_some());
@@ -94,7 +96,7 @@ async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberErr
     }
 }
 
-/// A daemon's socket on the access port of a group.
+/// A daemon's socket on an access port.
 #[derive(Default)]
 pub(crate) struct AccessPort {
     pub(crate) received: Mutex<Inbox<Vec<u8>>>,

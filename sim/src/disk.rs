@@ -79,6 +79,8 @@ struct State {
     /// The power fails at this many further writes and syncs.
     power_fails_in: Option<u32>,
     has_failed: bool,
+    /// The names and contents of the last snapshot by a hypervisor.
+    image: Names,
     rng: Pcg64,
 }
 
@@ -124,7 +126,15 @@ impl SimulatedDisk {
     pub(crate) fn new(dir: &Path, rng: Pcg64) -> Self {
         let names = dir.ancestors().map(|dir| (dir.to_owned(), None)).collect();
         let (journal, health) = (Vec::new(), Health::Healthy);
-        let state = State { names, journal, health, power_fails_in: None, has_failed: false, rng };
+        let state = State {
+            names,
+            journal,
+            health,
+            power_fails_in: None,
+            has_failed: false,
+            image: Names::new(),
+            rng,
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -154,6 +164,26 @@ impl SimulatedDisk {
 
     pub(crate) fn has_power(&self) -> bool {
         lock(&self.0).power_fails_in != Some(0)
+    }
+
+    /// Takes a snapshot of the whole disk, with its page cache.
+    pub(crate) fn take_image(&self) {
+        let copy = |content: &Arc<Mutex<Content>>| {
+            let cached = lock(content).cached.clone();
+            Arc::new(Mutex::new(Content { durable: cached.clone(), cached, dirty: 0..0 }))
+        };
+        let mut state = lock(&self.0);
+        state.image = state
+            .names
+            .iter()
+            .map(|(path, inode)| (path.clone(), inode.as_ref().map(copy)))
+            .collect();
+    }
+
+    /// Reverts the disk to its snapshot. The machine must be off.
+    pub(crate) fn revert(&self) {
+        let mut state = lock(&self.0);
+        state.names = std::mem::take(&mut state.image);
     }
 
     /// Drops the page cache, of which a random part has reached the disk.

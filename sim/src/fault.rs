@@ -3,11 +3,14 @@
 use crate::cluster::Cluster;
 use crate::disk::Health;
 use crate::network::{Faults, Segment};
-use crate::site::Node;
+use crate::site::{Link, Node};
+use gateway::config::Profile;
 use gateway::member::Member;
+use gateway::peer::request::ExtendHold;
 use model::{GroupId, MoveReason, UnixMs};
 use raft_store::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The nodes that an action applies to. Roles are those in the first group, at the time of the action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +42,10 @@ pub(crate) enum Action {
     },
     /// The switch of a network fails.
     CutSegment(Segment),
+    /// A cable loses carrier: for good, or for that many milliseconds.
+    Unplug(Target, Link, Option<u64>),
+    /// A filter drops TCP and lets UDP pass.
+    BlockTcp(Target),
     Loss {
         percent: u32,
     },
@@ -47,7 +54,15 @@ pub(crate) enum Action {
     },
     RepairNetwork,
     Disk(Target, Health),
+    /// The hypervisor takes a snapshot of the disk.
+    TakeImage(Target),
+    /// The hypervisor reverts the disk of a machine that is off.
+    RevertDisk(Target),
     StepWallClock(Target, i64),
+    /// Restarts the daemon with another timer profile.
+    SetProfile(Target, Profile),
+    /// `bngctl group hold extend` on every running data node.
+    ForceHold(GroupId),
     /// A planned failover.
     Switchover(GroupId),
     Drain(Target, bool),
@@ -67,7 +82,10 @@ impl Action {
 
     /// Returns the nodes whose daemons lose their memory, or may.
     pub(crate) fn victims(self, cluster: &Cluster) -> Vec<Node> {
-        let (Self::Kill(target) | Self::PowerOff(target) | Self::PowerOffAtWrite(target, _)) = self
+        let (Self::Kill(target)
+        | Self::SetProfile(target, _)
+        | Self::PowerOff(target)
+        | Self::PowerOffAtWrite(target, _)) = self
         else {
             return Vec::new();
         };
@@ -103,6 +121,20 @@ impl Cluster {
         }
     }
 
+    fn unplug(&self, node: Node, link: Link, for_ms: Option<u64>) {
+        let until = for_ms.map_or(Duration::MAX, |ms| self.now + Duration::from_millis(ms));
+        if !self.site.is_witness(node) {
+            self.network.with_faults(|faults| faults.no_carrier.insert((node, link), until));
+        }
+    }
+
+    fn force_hold(&self, node: Node, group: GroupId) {
+        let request = ExtendHold { group, duration_s: 3_600, by: "admin".to_owned() };
+        self.spawn(node, |member| async move {
+            drop(member.context.request(node.id(), &request, Duration::from_secs(2)).await);
+        });
+    }
+
     /// Runs an operator's request on the leader, if there is one. It may fail like any request.
     fn request<F>(&self, request: impl FnOnce(Arc<Member>) -> F)
     where
@@ -111,6 +143,18 @@ impl Cluster {
         if let Some(leader) = self.leader() {
             self.spawn(leader, request);
         }
+    }
+
+    fn transfer_leadership(&mut self, to: Node) {
+        self.request(
+            |member| async move { drop(member.context.store.transfer_leader(to.id()).await) },
+        );
+    }
+
+    fn compact(&mut self, node: Node) {
+        self.spawn(node, |member| async move {
+            let _ = member.context.store.snapshot_and_purge().await;
+        });
     }
 
     pub(crate) fn propose(&self, command: Command) {
@@ -133,6 +177,25 @@ impl Cluster {
                 self.cut(|a, b, on| (a, b) == (from, to) && segment.is_none_or(|only| only == on));
             }
             Action::CutSegment(segment) => self.cut(|_, _, on| on == segment),
+            Action::Unplug(target, link, for_ms) => {
+                self.each(target, |this, node| this.unplug(node, link, for_ms))
+            }
+            Action::BlockTcp(target) => self.each(target, |this, node| {
+                this.network.with_faults(|faults| faults.no_tcp.insert(node));
+            }),
+            Action::TakeImage(target) => {
+                self.each(target, |this, node| this.machine(node).disk.take_image())
+            }
+            Action::RevertDisk(target) => {
+                self.each(target, |this, node| this.machine(node).disk.revert())
+            }
+            Action::SetProfile(target, profile) => self.each(target, |this, node| {
+                this.machine(node).state().profile = profile;
+                this.kill(node);
+            }),
+            Action::ForceHold(group) => {
+                self.each(Target::All, |this, node| this.force_hold(node, group))
+            }
             Action::Loss { percent } => self.network.with_faults(|f| f.loss_percent = percent),
             Action::Jitter { ms } => self.network.with_faults(|f| f.jitter_ms = ms),
             Action::RepairNetwork => self.network.with_faults(|f| *f = Faults::default()),
@@ -149,16 +212,8 @@ impl Cluster {
             Action::Drain(target, drained) => self.each(target, |this, node| {
                 this.propose(Command::DrainNode { node: node.id(), drained });
             }),
-            Action::TransferLeadership(target) => self.each(target, |this, to| {
-                this.request(|member| async move {
-                    drop(member.context.store.transfer_leader(to.id()).await);
-                });
-            }),
-            Action::Compact(target) => self.each(target, |this, node| {
-                this.spawn(node, |member| async move {
-                    let _ = member.context.store.snapshot_and_purge().await;
-                });
-            }),
+            Action::TransferLeadership(target) => self.each(target, Self::transfer_leadership),
+            Action::Compact(target) => self.each(target, Self::compact),
         }
     }
 

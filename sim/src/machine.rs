@@ -9,7 +9,7 @@ use anyhow::Result;
 use chaos_tests::sim::clock::{DriftingClock, TrueNs};
 use dataplane::Dataplane;
 use futures::future::BoxFuture;
-use gateway::config::Config;
+use gateway::config::{Config, Profile};
 use model::{GroupId, Tick, UnixMs};
 use platform::fs::Disk;
 use platform::{Bug, Host, Listener, Stream};
@@ -44,6 +44,8 @@ pub(crate) struct MachineState {
     /// The wall clock at the start of the simulation.
     pub(crate) wall_at_start: UnixMs,
     pub(crate) is_older_release: bool,
+    /// The timer profile in `bngd.toml`.
+    pub(crate) profile: Profile,
     rng: Pcg64,
 }
 
@@ -77,6 +79,7 @@ impl Machine {
             start_at: None,
             wall_at_start,
             is_older_release: site.has_older_witness && site.is_witness(node),
+            profile: site.profiles[usize::from(node.0)],
             rng: Pcg64::from_rng(rng),
         });
         Ok(Self { node, config: site.config(node)?, identity, disk, network, bug, state })

@@ -3,6 +3,7 @@
 //! Each seed needs a process of its own, because libraries keep counters and random number generators in static
 //! variables. `cargo xtask sim` starts them. See `docs/internals/simulation.md`.
 
+mod availability;
 mod billing;
 mod bugs;
 mod checks;
@@ -21,6 +22,7 @@ mod trace;
 mod writes;
 
 use anyhow::Result;
+use availability::AvoidableOutage;
 use clap::Parser;
 use platform::Bug;
 use rand::SeedableRng as _;
@@ -50,6 +52,8 @@ struct Args {
 struct Outcome {
     faults: usize,
     violation: Option<String>,
+    /// 1 if the violation is an avoidable outage.
+    avoidable_outages: u8,
     /// The longest time for which a group was not forwarded.
     outage_ms: u128,
     recovery_ms: u128,
@@ -95,6 +99,7 @@ fn main() -> Result<()> {
     let result = run.execute(&plan);
     Outcome {
         faults: plan.steps.len(),
+        avoidable_outages: result.as_ref().is_err_and(|error| error.is::<AvoidableOutage>()).into(),
         violation: result
             .err()
             .map(|error| format!("{scenario:?}, at {:?}: {error:#}", run.cluster.now)),

@@ -6,7 +6,7 @@ mod tcp;
 mod udp;
 
 use crate::lock;
-use crate::site::Node;
+use crate::site::{Link, Node};
 use rand::Rng as _;
 use rand_pcg::Pcg64;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -64,10 +64,34 @@ impl<T> Inbox<T> {
 pub(crate) struct Faults {
     /// The directions in which nothing arrives.
     pub(crate) cuts: BTreeSet<(IpAddr, IpAddr)>,
+    /// The cables without carrier, each with the time of its repair.
+    pub(crate) no_carrier: BTreeMap<(Node, Link), Duration>,
+    /// The nodes whose TCP packets a filter drops.
+    pub(crate) no_tcp: BTreeSet<Node>,
     /// Percentage of packets that are lost. As many datagrams arrive twice.
     pub(crate) loss_percent: u32,
     /// Each packet is delayed by up to this many milliseconds, which reorders them.
     pub(crate) jitter_ms: u64,
+}
+
+impl Faults {
+    pub(crate) fn has_carrier(&self, node: Node, link: Link) -> bool {
+        !self.no_carrier.contains_key(&(node, link))
+    }
+
+    /// Returns whether no packet gets from one address to another.
+    pub(crate) fn is_cut(&self, from: IpAddr, to: IpAddr) -> bool {
+        let is_end = |&(node, link): &(Node, Link)| {
+            link == Link::Core && [from, to].contains(&Segment::Core.address(node))
+        };
+        self.cuts.contains(&(from, to)) || self.no_carrier.keys().any(is_end)
+    }
+
+    fn drops_tcp(&self, from: IpAddr, to: IpAddr) -> bool {
+        let mut addresses =
+            self.no_tcp.iter().flat_map(|node| Segment::ALL.map(|on| on.address(*node)));
+        addresses.any(|address| address == from || address == to)
+    }
 }
 
 #[derive(Debug)]
@@ -96,7 +120,11 @@ impl State {
 
     /// Decides whether a packet that is due now arrives.
     fn passes(&mut self, from: IpAddr, to: IpAddr) -> bool {
-        self.boots.contains_key(&to) && !self.faults.cuts.contains(&(from, to)) && !self.is_lossy()
+        self.boots.contains_key(&to) && !self.faults.is_cut(from, to) && !self.is_lossy()
+    }
+
+    fn passes_tcp(&mut self, from: IpAddr, to: IpAddr) -> bool {
+        !self.faults.drops_tcp(from, to) && self.passes(from, to)
     }
 
     /// Records a packet, and returns when it is due.
@@ -150,6 +178,7 @@ impl Network {
     pub(crate) fn advance(&self, now: Duration) {
         let mut state = lock(&self.0);
         state.now = now;
+        state.faults.no_carrier.retain(|_, until| now < *until);
         state.deliver_datagrams();
         state.deliver_segments();
     }

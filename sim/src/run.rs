@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers the faults of a plan, and must then recover.
 
+use crate::availability::{self, Reference};
 use crate::billing::{self, Billing};
 use crate::checks::Checks;
 use crate::cluster::Cluster;
@@ -22,6 +23,11 @@ const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limit for everything else that the run waits for. A store that failed repeatedly pauses for 8 s.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// After an action with at least this pause, a random run waits until the service is as good as it can be. Shorter pauses
+/// let the next fault hit a failover in progress.
+const SETTLING_PAUSE_MS: u64 = 300;
+/// The faults of a random run stay for this long after the last action: enough for a hold to start.
+const LAST_PAUSE_MS: u64 = 1_600;
 /// Terms and epochs must stand still for this long at the end.
 const STEADY: Duration = Duration::from_secs(1);
 
@@ -33,6 +39,7 @@ pub(crate) struct Run {
     subscribers: Subscribers,
     writes: Writes,
     billing: Billing,
+    reference: Reference,
     /// Whether writes are sent and subscribers come and go.
     is_loaded: bool,
     rng: Pcg64,
@@ -48,6 +55,7 @@ impl Run {
             subscribers: Subscribers::new(&plan.site),
             writes: Writes::default(),
             billing: Billing::default(),
+            reference: Reference::default(),
             is_loaded: false,
             rng,
         })
@@ -58,9 +66,12 @@ impl Run {
     /// # Errors
     /// The first violation.
     pub(crate) fn execute(&mut self, plan: &Plan) -> Result<()> {
+        (self.reference.slack, self.checks.slack) = (plan.slack(), plan.slack());
         self.form()?;
         if plan.needs_two_paths {
             self.wait("the data nodes have two paths", PATIENCE, Self::has_all_paths)?;
+            self.reference.on_core =
+                plan.site.founders().filter(|n| !plan.site.is_witness(*n)).collect();
         }
         self.is_loaded = true;
         let mut victims = BTreeSet::new();
@@ -73,7 +84,11 @@ impl Run {
             }
             self.checks.on_action();
             self.cluster.apply(action);
-            (0..pause_ms).try_for_each(|_| self.step())?;
+            self.reference.on_action(&self.cluster);
+            self.pause(pause_ms, plan.waits_for_service && pause_ms >= SETTLING_PAUSE_MS)?;
+        }
+        if plan.waits_for_service {
+            self.pause(LAST_PAUSE_MS, true)?;
         }
         self.recover()?;
         let gap = self.checks.longest_gap;
@@ -82,6 +97,15 @@ impl Run {
             "a group was not forwarded for {gap:?}"
         );
         self.settle()
+    }
+
+    fn pause(&mut self, ms: u64, waits_for_service: bool) -> Result<()> {
+        (0..ms).try_for_each(|_| self.step())?;
+        // The reference ends the run if this takes too long.
+        while waits_for_service && !self.reference.is_met() {
+            self.step()?;
+        }
+        Ok(())
     }
 
     /// Forms the cluster and brings the subscribers online.
@@ -106,13 +130,14 @@ impl Run {
     fn recover(&mut self) -> Result<()> {
         self.checks.on_action();
         self.cluster.heal();
-        let healed = self.cluster.now;
-        self.wait("the service is back", RECOVERY_MAX, |run| {
+        self.reference.on_action(&self.cluster);
+        let (healed, limit) = (self.cluster.now, RECOVERY_MAX + self.checks.slack);
+        self.wait("the service is back", limit, |run| {
             run.is_forwarding() && run.writes.work_since(healed)
         })?;
         self.recovery = self.cluster.now - healed;
         self.is_loaded = false;
-        self.checks.in_service_from = Some(healed + RECOVERY_MAX);
+        self.checks.in_service_from = Some(healed + limit);
         // A login that a failover interrupts waits for the client's timeout.
         for _ in 0..2 {
             self.subscribers.connect(&self.cluster, true)?;
@@ -131,7 +156,8 @@ impl Run {
         self.billing.on_recovered(&self.cluster);
         let since = self.cluster.now;
         self.wait("terms and epochs stand still", PATIENCE, |run| {
-            let is_steady = run.cluster.now >= run.checks.changed_at.max(since) + STEADY;
+            let is_steady =
+                run.cluster.now >= run.checks.changed_at.max(since) + STEADY + run.checks.slack / 4;
             is_steady && run.is_forwarding() && run.has_converged()
         })?;
         self.checks.states(&self.cluster, &self.writes)?;
@@ -186,12 +212,15 @@ impl Run {
     fn step(&mut self) -> Result<()> {
         self.cluster.step()?;
         crate::trace::set_time(self.cluster.now);
-        let Self { cluster, checks, subscribers, writes, billing, rng, .. } = self;
+        let Self { cluster, checks, subscribers, writes, billing, reference, rng, .. } = self;
         let every = |ms| cluster.now.as_millis().is_multiple_of(ms);
         checks.fences(cluster)?;
         subscribers.step(cluster)?;
         if self.is_loaded && every(writes::INTERVAL_MS) {
             writes.send(cluster, rng);
+        }
+        if self.is_loaded && every(availability::INTERVAL_MS) {
+            reference.check(cluster, subscribers, writes)?;
         }
         // Below that level, the cluster keeps no usage of ended sessions.
         if self.is_loaded && every(100) && cluster.state.level() >= LEVEL_CUSTOMERS {

@@ -3,7 +3,8 @@
 use crate::disk::Health;
 use crate::fault::{Action, Target};
 use crate::network::Segment;
-use crate::site::{Node, Site};
+use crate::site::{Link, Node, Site, Switch};
+use gateway::config::Profile;
 use model::GroupId;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -14,6 +15,8 @@ use std::time::Duration;
 pub(crate) const ONE_LEASE: Duration = Duration::from_millis(200);
 /// Limit for the failover after a single fault, which may include an election.
 const FAILOVER_MAX: Duration = Duration::from_secs(1);
+
+const PROFILES: [Profile; 3] = [Profile::Fast, Profile::Default, Profile::Wan];
 
 /// A family of schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +38,14 @@ pub(crate) enum Scenario {
     Blackout,
     /// The leader runs an older release.
     Upgrade,
+    /// The witness and a data node lose power together, and the operator resumes forwarding.
+    TwoFailTogether,
 }
 
 impl Scenario {
     /// Every other seed is random, and the rest take turns.
     pub(crate) fn of(seed: u64) -> Self {
-        const TARGETED: [Scenario; 9] = [
+        const TARGETED: [Scenario; 10] = [
             Scenario::Planned,
             Scenario::ActiveFails,
             Scenario::ManagementSwitch,
@@ -50,8 +55,9 @@ impl Scenario {
             Scenario::HoldThenPartition,
             Scenario::Blackout,
             Scenario::Upgrade,
+            Scenario::TwoFailTogether,
         ];
-        if seed % 2 == 1 { Self::Random } else { TARGETED[(seed / 2 % 9) as usize] }
+        if seed % 2 == 1 { Self::Random } else { TARGETED[(seed / 2 % 10) as usize] }
     }
 }
 
@@ -63,6 +69,8 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<(Action, u64)>,
     /// The longest gap in forwarding that is correct, if the faults allow a limit.
     pub(crate) gap_max: Option<Duration>,
+    /// Whether the run waits after each action until the service is as good as it can be.
+    pub(crate) waits_for_service: bool,
     /// Whether the faults wait until the data nodes have found each other's core addresses, which takes a second.
     pub(crate) needs_two_paths: bool,
     /// Milliseconds from the start of the simulation to midnight.
@@ -74,6 +82,14 @@ fn one_of<T: Copy>(rng: &mut Pcg64, all: &[T]) -> T {
 }
 
 impl Plan {
+    /// Returns the time that is added to each limit, because a node has the profile `wan` at some point.
+    pub(crate) fn slack(&self) -> Duration {
+        let sets_wan =
+            |(action, _): &(Action, u64)| matches!(action, Action::SetProfile(_, Profile::Wan));
+        let has_wan = self.site.profiles.contains(&Profile::Wan) || self.steps.iter().any(sets_wan);
+        Duration::from_secs(if has_wan { 10 } else { 0 })
+    }
+
     pub(crate) fn new(scenario: Scenario, rng: &mut Pcg64) -> Self {
         let shapes: &[(u8, u8)] = match scenario {
             Scenario::Random | Scenario::Planned => {
@@ -86,7 +102,8 @@ impl Plan {
             | Scenario::WitnessThenStandby
             | Scenario::HoldThenPartition
             | Scenario::Blackout
-            | Scenario::Upgrade => &[(1, 2)],
+            | Scenario::Upgrade
+            | Scenario::TwoFailTogether => &[(1, 2)],
         };
         let (witnesses, data_nodes) = one_of(rng, shapes);
         let is_random = scenario == Scenario::Random;
@@ -101,6 +118,11 @@ impl Plan {
             } else {
                 1
             },
+            hold_s: if is_random && rng.random_ratio(3, 4) { 600 } else { 5 },
+            profiles: match is_random && rng.random_ratio(1, 8) {
+                true => [(); 5].map(|()| one_of(rng, &PROFILES)),
+                false => [Profile::Default; 5],
+            },
         };
         let (steps, gap_max) = schedule(scenario, &site, rng);
         let latest_ms = if scenario == Scenario::Blackout { 1_500 } else { 8_000 };
@@ -109,6 +131,7 @@ impl Plan {
             site,
             steps,
             gap_max,
+            waits_for_service: is_random,
             needs_two_paths,
             midnight_ms: rng.random_range(1_000..latest_ms),
         }
@@ -125,11 +148,7 @@ fn schedule(
     let (short, long) = (rng.random_range(0..300), rng.random_range(1_000..3_000));
     let stop: fn(Target) -> Action = one_of(rng, &[PowerOff, Isolate]);
     match scenario {
-        Scenario::Random => {
-            let count = rng.random_range(2..=8);
-            let step = |_| (random_action(site, rng), pause_ms(rng));
-            ((0..count).map(step).collect(), None)
-        }
+        Scenario::Random => (random_steps(site, rng), None),
         Scenario::Planned => {
             let step = |_| (planned_action(site, rng), rng.random_range(100..600));
             ((0..5).map(step).collect(), Some(ONE_LEASE))
@@ -179,7 +198,25 @@ fn schedule(
             (vec![(slow, 2_000 + short), (Compact(All), short), (cut, 200)], None)
         }
         Scenario::Upgrade => (vec![(Action::TransferLeadership(Witness), long)], Some(ONE_LEASE)),
+        Scenario::TwoFailTogether => {
+            let second = (PowerOff(one_of(rng, &[Active, Standby])), 2_200);
+            let steps = vec![(PowerOff(Witness), 0), second, (Action::ForceHold(GroupId(1)), long)];
+            (steps, Some(Duration::from_millis(2_500)))
+        }
     }
+}
+
+fn random_steps(site: &Site, rng: &mut Pcg64) -> Vec<(Action, u64)> {
+    let mut steps = Vec::new();
+    // No protocol keeps acknowledged writes if a disk is reverted while others fail, so that comes first.
+    if !site.has_spare && site.profiles == [Profile::Default; 5] && rng.random_ratio(1, 8) {
+        let node = Target::Node(random_node(site, rng));
+        steps.extend([(Action::TakeImage(node), 300), (Action::PowerOff(node), 700)]);
+        steps.extend([(Action::RevertDisk(node), 0), (Action::PowerOn(node), 1_000)]);
+    }
+    let count = rng.random_range(2..=8);
+    steps.extend((0..count).map(|_| (random_action(site, rng), pause_ms(rng))));
+    steps
 }
 
 fn pause_ms(rng: &mut Pcg64) -> u64 {
@@ -212,7 +249,20 @@ fn random_action(site: &Site, rng: &mut Pcg64) -> Action {
         (Health::Slow(rng.random_range(10..900)), Health::LowSpace(rng.random_range(1..32)));
     let health =
         one_of(rng, &[slow, low, Health::Full, Health::ReadOnly, Health::Failing, Health::Healthy]);
+    let link = one_of(rng, &[Link::Core, Link::Access(Switch::Large), Link::Access(Switch::Small)]);
     let actions = [
+        Action::Unplug(target, link, None),
+        Action::Unplug(one_of(rng, &[Target::Active, Target::All]), link, None),
+        Action::Unplug(
+            one_of(rng, &[Target::Active, target]),
+            link,
+            Some(rng.random_range(20..600)),
+        ),
+        Action::BlockTcp(one_of(rng, &[Target::Active, target])),
+        Action::SetProfile(
+            node,
+            one_of(rng, &[Profile::Fast, Profile::Default, Profile::Fast, Profile::Wan]),
+        ),
         Action::Kill(target),
         Action::PowerOff(target),
         Action::PowerOffAtWrite(target, rng.random_range(1..20)),

@@ -3,10 +3,10 @@
 use crate::network::Segment;
 use anyhow::Result;
 use chaos_tests::lab::cluster::{PASSWORD, user_name};
-use gateway::config::Config;
+use gateway::config::{Config, Profile};
 use model::{
     ApiRole, ApiUser, ClusterId, Epoch, Group, GroupId, GroupService, NatPool, NodeId, NodeRole,
-    Placement, Pool, PoolIpv6, Rate, Revision, Secret, Subscriber,
+    Placement, Pool, PoolIpv6, PortId, Rate, Revision, Secret, Subscriber,
 };
 use raft_store::{Bootstrap, Identity, LEVEL_CUSTOMERS, LEVEL_SUPPORTED};
 use rcgen::{
@@ -39,6 +39,33 @@ impl fmt::Display for Node {
     }
 }
 
+/// An access switch. Every group has subscribers behind each, and every data node a port to each for each group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Switch {
+    /// Two thirds of the subscribers are behind it.
+    Large = 1,
+    Small = 2,
+}
+
+impl Switch {
+    pub(crate) const ALL: [Self; 2] = [Self::Large, Self::Small];
+
+    pub(crate) fn port(self, GroupId(group): GroupId) -> PortId {
+        PortId(u16::try_from(10 * group + self as u32).unwrap_or(u16::MAX))
+    }
+
+    pub(crate) fn interface(self, group: GroupId) -> String {
+        format!("access{}", self.port(group).0)
+    }
+}
+
+/// A cable of a data node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Link {
+    Access(Switch),
+    Core,
+}
+
 /// The shape of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Site {
@@ -51,6 +78,10 @@ pub(crate) struct Site {
     pub(crate) has_older_witness: bool,
     /// `cluster.hold_after_s`.
     pub(crate) hold_after_s: u32,
+    /// `cluster.hold_s`.
+    pub(crate) hold_s: u32,
+    /// The timer profile with which each node starts.
+    pub(crate) profiles: [Profile; 5],
 }
 
 impl Site {
@@ -71,21 +102,27 @@ impl Site {
         (1..=u32::from(self.groups)).map(GroupId)
     }
 
-    /// Returns a node's `bngd.toml`. Group N has port N, and witnesses have no core address.
+    /// Returns the access ports of a data node.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (GroupId, Switch)> + use<> {
+        self.group_ids().flat_map(|group| Switch::ALL.map(|switch| (group, switch)))
+    }
+
+    /// Returns a node's `bngd.toml`, without the timer profile. Witnesses have no core address.
     pub(crate) fn config(&self, node: Node) -> Result<Config> {
         let role = if self.is_witness(node) { "witness" } else { "data" };
         let [management, core] = Segment::ALL.map(|segment| segment.address(node));
         let mut text = format!(
             "[node]\nname = '{node}'\nrole = '{role}'\ndata_dir = '{DATA_DIR}'\n\
-             [cluster]\naddress = '{management}'\nhold_s = 5\nhold_after_s = {}\n",
-            self.hold_after_s
+             [cluster]\naddress = '{management}'\nhold_s = {}\nhold_after_s = {}\n",
+            self.hold_s, self.hold_after_s
         );
         if !self.is_witness(node) {
             text +=
                 &format!("additional_addresses = ['{core}']\n[dataplane]\nkind = 'simulated'\n");
-            for GroupId(n) in self.group_ids() {
+            for (group, switch) in self.ports() {
+                let (interface, port) = (switch.interface(group), switch.port(group).0);
                 text += &format!(
-                    "[[dataplane.access]]\ninterface = 'access{n}'\ngroup = 'g{n}'\nport = {n}\n"
+                    "[[dataplane.access]]\ninterface = '{interface}'\ngroup = 'g{group}'\nport = {port}\n"
                 );
             }
         }

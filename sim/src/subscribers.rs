@@ -1,8 +1,8 @@
-//! The subscribers: the lab's PPPoE and DHCP clients, on one access network for each group.
+//! The subscribers: the lab's PPPoE and DHCP clients, behind two access switches.
 
 use crate::cluster::Cluster;
 use crate::lock;
-use crate::site::{SUBSCRIBERS, Site};
+use crate::site::{Link, SUBSCRIBERS, Site, Switch};
 use anyhow::{Context as _, Result, bail, ensure};
 use chaos_tests::lab::subscribers::{Host, HostEvent, index_of};
 use ether::Frame;
@@ -19,6 +19,7 @@ const LATE: usize = 6;
 struct Subscriber {
     host: Host,
     group: GroupId,
+    switch: Switch,
     deadline: Option<Tick>,
 }
 
@@ -49,6 +50,11 @@ impl Subscribers {
             Subscriber {
                 host: if i % 5 == 0 { host.with_ipv6() } else { host },
                 group,
+                switch: if i / (2 * usize::from(site.groups)) % 3 == 1 {
+                    Switch::Small
+                } else {
+                    Switch::Large
+                },
                 deadline: None,
             }
         };
@@ -91,10 +97,15 @@ impl Subscribers {
     pub(crate) fn step(&mut self, cluster: &Cluster) -> Result<()> {
         let now = tick(cluster.now);
         for machine in &cluster.machines {
-            for (group, port) in machine.process().iter().flat_map(|process| &process.ports) {
+            for (&(group, switch), port) in
+                machine.process().iter().flat_map(|process| &process.ports)
+            {
                 let frames = std::mem::take(&mut *lock(&port.sent));
                 // The kernel drops what a daemon sends while the fence is closed.
-                if !frames.is_empty() && machine.forwarding(*group, cluster.now).is_some() {
+                if !frames.is_empty()
+                    && machine.forwarding(group, cluster.now).is_some()
+                    && cluster.has_carrier(machine.node, Link::Access(switch))
+                {
                     frames.iter().try_for_each(|frame| self.receive(frame, cluster))?;
                 }
             }
@@ -126,8 +137,10 @@ impl Subscribers {
         subscriber.deadline = subscriber.host.deadline();
         for frame in subscriber.host.out.drain(..) {
             trace_frame(i, "sends", &frame);
-            for process in cluster.machines.iter().filter_map(|machine| machine.process()) {
-                if let Some(port) = process.ports.get(&subscriber.group) {
+            let link = Link::Access(subscriber.switch);
+            let reached = cluster.machines.iter().filter(|m| cluster.has_carrier(m.node, link));
+            for process in reached.filter_map(|machine| machine.process()) {
+                if let Some(port) = process.ports.get(&(subscriber.group, subscriber.switch)) {
                     lock(&port.received).push(frame.clone());
                 }
             }
@@ -142,6 +155,12 @@ impl Subscribers {
             );
         }
         Ok(())
+    }
+
+    /// Returns how many subscribers of a group are online behind a switch.
+    pub(crate) fn online_behind(&self, group: GroupId, switch: Switch) -> usize {
+        let is_behind = |s: &&Subscriber| (s.group, s.switch) == (group, switch);
+        self.0.iter().filter(is_behind).filter(|s| s.host.address.is_some()).count()
     }
 
     /// Returns the sessions of the subscribers that are online.

@@ -8,6 +8,7 @@ use model::{Revision, Secret, Subscriber};
 use raft_store::{Command, RequestId, State, Store};
 use rand::Rng as _;
 use rand_pcg::Pcg64;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ struct Ledger {
     acknowledged: Vec<(Revision, Subscriber)>,
     /// When the newest of the acknowledged writes was sent.
     newest_sent: Duration,
+    /// The number of acknowledged writes that were sent to each node.
+    by_node: BTreeMap<Node, u64>,
     violation: Option<String>,
 }
 
@@ -62,6 +65,7 @@ impl Writes {
             if let Some(committed) = result.ok().and_then(|committed| committed.accepted().ok()) {
                 let mut ledger = lock(&ledger);
                 ledger.acknowledged.push((committed.revision, user));
+                *ledger.by_node.entry(node).or_default() += 1;
                 ledger.newest_sent = ledger.newest_sent.max(sent);
             }
         });
@@ -76,6 +80,11 @@ impl Writes {
     /// Returns whether a write that was sent at `time` or later has been acknowledged.
     pub(crate) fn work_since(&self, time: Duration) -> bool {
         lock(&self.ledger).newest_sent >= time
+    }
+
+    /// Returns how many writes each node has acknowledged.
+    pub(crate) fn by_node(&self) -> BTreeMap<Node, u64> {
+        lock(&self.ledger).by_node.clone()
     }
 
     /// Checks that a state has every acknowledged write up to `revision`, with its value.

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Seeds per run if no limit is given.
 const SEEDS_DEFAULT: u64 = 100;
 /// This many consecutive seeds include every scenario. A time limit does not cut them off.
-const SEEDS_MIN: u64 = 18;
+const SEEDS_MIN: u64 = 20;
 /// One seed in this many runs twice, and must send the same packets both times.
 const REPEAT_EVERY: u64 = 101;
 /// CPU time after which a seed counts as a livelock.
@@ -79,6 +79,8 @@ impl Outcome {
 pub(crate) struct Summary {
     faults: u64,
     pub(crate) violations: u64,
+    /// Those of the violations that concern availability.
+    avoidable_outages: u64,
     outages_ms: Vec<u64>,
     recoveries_ms: Vec<u64>,
 }
@@ -87,6 +89,7 @@ impl Summary {
     fn add(&mut self, outcome: &Outcome) {
         self.faults += outcome.number("faults");
         self.violations += u64::from(outcome.violation().is_some());
+        self.avoidable_outages += outcome.number("avoidable_outages");
         self.outages_ms.push(outcome.number("outage_ms"));
         self.recoveries_ms.push(outcome.number("recovery_ms"));
     }
@@ -108,8 +111,9 @@ impl Summary {
         };
         let (seeds, faults, violations) = (self.outages_ms.len(), self.faults, self.violations);
         let (outage, recovery) = (spread(&self.outages_ms), spread(&self.recoveries_ms));
+        let avoidable = self.avoidable_outages;
         format!(
-            r#"{{"seeds":{seeds},"faults":{faults},"violations":{violations},"outage_ms":{outage},"recovery_ms":{recovery}}}"#
+            r#"{{"seeds":{seeds},"faults":{faults},"violations":{violations},"avoidable_outages":{avoidable},"outage_ms":{outage},"recovery_ms":{recovery}}}"#
         )
     }
 }
@@ -204,7 +208,10 @@ impl Simulator {
         let expected = bug["violation"].as_str().context("a bug without a violation")?;
         for seed in bug["seeds"].as_array().into_iter().flatten().filter_map(Value::as_u64) {
             let outcome = self.run(seed, bug["name"].as_str(), false)?;
-            if outcome.violation().is_some_and(|violation| violation.contains(expected)) {
+            if outcome
+                .violation()
+                .is_some_and(|found| expected.split('|').any(|part| found.contains(part)))
+            {
                 return Ok(Some(seed));
             }
         }

@@ -138,7 +138,14 @@ impl Actor {
 
     fn on_datagram(&mut self, from: NodeId, bytes: &[u8]) {
         match Message::decode(bytes) {
-            Ok(message) => self.on_message(from, &message),
+            Ok(mut message) => {
+                if let Message::RenewAck { terms: Some(terms), .. } = &mut message
+                    && Bug::ProfilesAssumedEqual.is_planted()
+                {
+                    terms.open_for = self.timing.open_for();
+                }
+                self.on_message(from, &message);
+            }
             Err(error) => warn!(%from, label = error.label(), %error, "lease datagram refused"),
         }
     }

@@ -74,7 +74,7 @@ impl State {
             }
             while sent.segments.front().is_some_and(|(due, _)| sent.retry_at.max(*due) <= self.now)
             {
-                if !self.passes(from.ip(), to.ip()) {
+                if !self.passes_tcp(from.ip(), to.ip()) {
                     (sent.retry_at, sent.rto) = (self.now + sent.rto, sent.rto * 2);
                 } else if let Some((_, segment)) = sent.segments.pop_front() {
                     sent.rto = RTO;
@@ -97,7 +97,7 @@ impl State {
 
     /// Returns `None` if the SYN or its answer is lost.
     fn handshake(&mut self, local: IpAddr, to: SocketAddr) -> Option<io::Result<(EndId, Route)>> {
-        if !(self.passes(local, to.ip()) && self.passes(to.ip(), local)) {
+        if !(self.passes_tcp(local, to.ip()) && self.passes_tcp(to.ip(), local)) {
             return None;
         }
         let (end, from) = (2 * self.new_id(), SocketAddr::new(local, 0));
