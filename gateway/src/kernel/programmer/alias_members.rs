@@ -1,5 +1,6 @@
 //! Tracks which subscribers are members of the installed firewall aliases.
 
+use crate::settings::session_networks;
 use model::{Revision, Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +64,5 @@ fn hash(items: impl Iterator<Item = impl Hash>) -> u64 {
 /// Returns `None` for a subscriber without filters.
 fn digest(session: &Session) -> Option<Digest> {
     session.filters().next()?;
-    let networks = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-    let address = model::Ipv6Net::host(session.address.to_ipv6_mapped());
-    Some(Digest { filters: hash(session.filters()), addresses: hash(networks.chain([address])) })
+    Some(Digest { filters: hash(session.filters()), addresses: hash(session_networks(session)) })
 }
