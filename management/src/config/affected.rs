@@ -4,9 +4,10 @@ use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
 use api::types::config::path;
+use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
-use model::{GroupService, Pool, Session};
+use model::{GroupService, Ipv4Net, Ipv4Range, Pool, Session};
 use raft_store::{Command, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,11 +31,33 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about short RADIUS secrets and reduced bursts that the running configuration does not have.
+/// Returns the warnings about RADIUS secrets, bursts and source NAT that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
-    let all = |config: &Configuration| [config.radius.warnings(), burst_warnings(config)].concat();
+    let all = |config: &Configuration| {
+        [config.radius.warnings(), burst_warnings(config), source_nat_warnings(config)].concat()
+    };
     let known = all(&gateway::settings::running(state).config);
     all(config).into_iter().filter(|warning| !known.contains(warning)).collect()
+}
+
+/// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.
+pub(super) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
+    let warning = |(id, rule): (&String, &NatRuleConfig)| {
+        let is_source = rule.enabled && matches!(rule.nat_type, NatType::Snat | NatType::Binat);
+        let outside = rule.redirect_addr.as_deref().filter(|_| is_source)?;
+        let outside =
+            outside.parse().map(Ipv4Net::host).or_else(|_| outside.parse::<Ipv4Net>()).ok()?;
+        let overlaps =
+            |range: Ipv4Range| range.contains(outside.address()) || outside.contains(range.first);
+        let (pool, _) = config.pools.iter().find(|(_, pool)| {
+            pool.nat.as_ref().is_some_and(|nat| nat.public.parse().is_ok_and(overlaps))
+        })?;
+        let why = format!(
+            "is a CGNAT address of pool {pool}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"
+        );
+        Some(FieldError::new(path(&["firewall", "nat", id, "redirect_addr"]), why))
+    };
+    config.firewall.nat.iter().filter_map(warning).collect()
 }
 
 /// Names the bursts that are lower or shorter than configured.

@@ -78,3 +78,26 @@ fn a_burst_that_cannot_be_kept_gets_a_warning() {
     assert!(warnings("1M", "20M", 60).contains("lasts 14 s instead of 60"));
     assert!(warnings("128k", "100M", 1).contains("32640000 bit/s"));
 }
+
+#[test]
+fn source_nat_to_a_cgnat_address_gets_a_warning() {
+    let warnings = |nat_type: &str, outside: &str| {
+        let config = serde_json::json!({
+            "pools": { "homes": {
+                "group": "g", "service": "dhcp", "range": "100.64.0.2-100.64.0.99", "prefix_len": 24,
+                "gateway": "100.64.0.1", "nat": { "public": "203.0.113.4-203.0.113.7", "ports_per_block": 1024 },
+            } },
+            "firewall": { "nat": { "x": { "nat_type": nat_type, "redirect_addr": outside } } },
+        });
+        crate::config::affected::source_nat_warnings(&serde_json::from_value(config).unwrap()).len()
+    };
+    let rows = [
+        ("snat", "203.0.113.5", 1),
+        ("binat", "203.0.113.0/24", 1),
+        ("snat", "203.0.113.8", 0),
+        ("dnat", "203.0.113.5", 0),
+    ];
+    for (nat_type, outside, want) in rows {
+        assert_eq!(warnings(nat_type, outside), want, "{nat_type} to {outside}");
+    }
+}
