@@ -104,11 +104,15 @@ impl Links {
         Some([found, raised.map_or(found, |()| wanted)])
     }
 
-    /// Turns on promiscuous mode, without which a NIC ignores frames for the virtual MAC. Returns whether it was off.
-    pub(crate) fn restore_promiscuous(&self, name: &str) -> bool {
-        syscall::interface_flags(&self.control, name).is_ok_and(|has| has & libc::IFF_PROMISC == 0)
-            && syscall::add_interface_flags(&self.control, name, libc::IFF_PROMISC)
-                .inspect_err(|error| tracing::warn!(interface = name, %error, "cannot turn promiscuous mode back on"))
+    /// Restores the flags and sysctls of an interface that forwarding needs. Returns whether any had changed.
+    pub(crate) fn restore_settings(&self, name: &str, flags: i32) -> bool {
+        let Ok(has) = syscall::interface_flags(&self.control, name) else { return false };
+        let is_changed = |(setting, value): &(&str, &str)| {
+            differs(&format!("net/ipv4/conf/{name}/{setting}"), value)
+        };
+        (has & flags != flags || PORT_SYSCTLS.iter().any(is_changed))
+            && self.prepare(name, flags)
+                .inspect_err(|error| tracing::warn!(interface = name, %error, "cannot restore an interface's settings"))
                 .is_ok()
     }
 
@@ -134,10 +138,9 @@ impl Links {
     fn prepare(&self, name: &str, flags: i32) -> Result<(), DataplaneError> {
         syscall::add_interface_flags(&self.control, name, flags)
             .map_err(|source| interface_error(name, "set flags", source))?;
-        for setting in ["rp_filter", "send_redirects", "accept_redirects"] {
-            sysctl(&format!("net/ipv4/conf/{name}/{setting}"), "0")?;
-        }
-        sysctl(&format!("net/ipv4/conf/{name}/forwarding"), "1")
+        PORT_SYSCTLS.iter().try_for_each(|(setting, value)| {
+            sysctl(&format!("net/ipv4/conf/{name}/{setting}"), value)
+        })
     }
 
     /// Clears the flags that were set on an access or core interface.
@@ -158,6 +161,11 @@ impl Links {
         Some(u16::try_from(bytes.max(0)).unwrap_or(u16::MAX))
     }
 
+    /// Whether the interface exists and is administratively up.
+    pub(crate) fn is_enabled(&self, name: &str) -> bool {
+        syscall::interface_flags(&self.control, name).is_ok_and(|flags| flags & libc::IFF_UP != 0)
+    }
+
     /// Whether the interface is up with carrier.
     pub(crate) fn carrier(&self, name: &str) -> bool {
         let wanted = libc::IFF_UP | libc::IFF_RUNNING;
@@ -165,12 +173,33 @@ impl Links {
     }
 }
 
+/// The IPv4 sysctls of every access and core interface.
+const PORT_SYSCTLS: [(&str, &str); 4] =
+    [("rp_filter", "0"), ("send_redirects", "0"), ("accept_redirects", "0"), ("forwarding", "1")];
+/// The kernel uses the stricter of the `all` and the per-interface value.
+const HOST_SYSCTLS: [(&str, &str); 3] = [
+    ("net/ipv4/ip_forward", "1"),
+    ("net/ipv4/conf/all/rp_filter", "0"),
+    ("net/ipv4/conf/all/send_redirects", "0"),
+];
+const IPV6_FORWARDING: &str = "net/ipv6/conf/all/forwarding";
+
+fn differs(path: &str, value: &str) -> bool {
+    read_sysctl(path).is_some_and(|now| now != value)
+}
+
 /// Sets the host-wide sysctls.
 pub(crate) fn prepare_host() -> Result<(), DataplaneError> {
-    sysctl("net/ipv4/ip_forward", "1")?;
-    // The kernel uses the stricter of the `all` and the per-interface value.
-    sysctl("net/ipv4/conf/all/rp_filter", "0")?;
-    sysctl("net/ipv4/conf/all/send_redirects", "0")
+    HOST_SYSCTLS.iter().try_for_each(|(path, value)| sysctl(path, value))
+}
+
+/// Returns the host-wide sysctls that another program has changed.
+pub(crate) fn changed_host_sysctls() -> Vec<&'static str> {
+    HOST_SYSCTLS
+        .iter()
+        .filter(|(path, value)| differs(path, value))
+        .map(|(path, _)| *path)
+        .collect()
 }
 
 /// `addr_gen_mode` without a link-local address, which keeps the kernel from sending on the interface.
@@ -184,7 +213,9 @@ fn is_ipv6_enabled(name: &str) -> bool {
 /// Whether an interface could have the settings of [`enable_ipv6`], but has others.
 pub(crate) fn has_lost_ipv6(name: &str) -> bool {
     let disabled = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/disable_ipv6"));
-    disabled.is_ok_and(|disabled| disabled.trim() != "0" || !is_ipv6_enabled(name))
+    disabled.is_ok_and(|disabled| {
+        disabled.trim() != "0" || !is_ipv6_enabled(name) || differs(IPV6_FORWARDING, "1")
+    })
 }
 
 /// Enables IPv6 on the access interfaces and turns on IPv6 forwarding.
@@ -201,8 +232,7 @@ pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(
         sysctl(&of("addr_gen_mode"), NO_ADDRESS)?;
         sysctl(&of("disable_ipv6"), "0")?;
     }
-    let forwarding = "net/ipv6/conf/all/forwarding";
-    if fs::read_to_string(format!("{SYSCTLS}/{forwarding}")).is_ok_and(|now| now.trim() == "1") {
+    if read_sysctl(IPV6_FORWARDING).is_some_and(|now| now == "1") {
         return Ok(());
     }
     // With forwarding on, `accept_ra = 1` ignores router advertisements. Switch to 2 so that the host keeps routes
@@ -215,7 +245,7 @@ pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(
             sysctl(&setting, "2")?;
         }
     }
-    sysctl(forwarding, "1")
+    sysctl(IPV6_FORWARDING, "1")
 }
 
 fn interface_error(name: &str, action: &'static str, source: io::Error) -> DataplaneError {

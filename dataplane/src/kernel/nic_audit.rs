@@ -8,7 +8,7 @@ use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::interfaces::devices::Devices;
 use crate::interfaces::offloads::{self, WrongOffloads};
-use crate::interfaces::setup::Links;
+use crate::interfaces::setup::{self, Links};
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use std::collections::BTreeMap;
@@ -75,12 +75,29 @@ impl NicState {
     }
 }
 
-/// Makes the ports promiscuous that need it and no longer are. Returns how many there were.
-fn restore_promiscuous(cfg: &crate::Config, links: &Links) -> usize {
-    let shared_core = cfg.core.interfaces().filter(|_| !cfg.core.is_routed());
-    let ports = cfg.access_interfaces().chain(shared_core);
-    let restored = ports.filter(|name| links.restore_promiscuous(name));
-    restored.inspect(|interface| warn!(interface, "turned promiscuous mode back on")).count()
+/// Restores the sysctls and interface flags that forwarding needs. Returns the number of repairs.
+fn restore_settings(cfg: &crate::Config, links: &Links) -> usize {
+    let mut restored: Vec<&str> = setup::changed_host_sysctls();
+    if !restored.is_empty()
+        && let Err(error) = setup::prepare_host()
+    {
+        warn!(%error, "cannot restore a sysctl");
+        restored.clear();
+    }
+    let core_flags = if cfg.core.is_routed() { 0 } else { libc::IFF_PROMISC };
+    let access = cfg.access_interfaces().map(|name| (name, libc::IFF_NOARP | libc::IFF_PROMISC));
+    let ports = access.chain(cfg.core.interfaces().map(|name| (name, core_flags)));
+    restored.extend(
+        ports.filter(|(name, flags)| links.restore_settings(name, *flags)).map(|(name, _)| name),
+    );
+    if !restored.is_empty() {
+        warn!(
+            event = "TANDEM-SETTINGS-REPAIRED",
+            of = restored.join(", "),
+            "restored sysctls or interface flags that another program had changed"
+        );
+    }
+    restored.len()
 }
 
 /// Returns the first CPU that cannot redirect to all of these interfaces, if there is one.
@@ -94,7 +111,7 @@ fn redirect_limit<'a>(
 }
 
 impl Dataplane {
-    /// Turns off offloads that have been turned on, restores MTUs, flags and IPv6, adapts to the NICs' queues, and counts the frames that
+    /// Turns off offloads that have been turned on, restores MTUs, flags, sysctls and IPv6, adapts to the NICs' queues, and counts the frames that
     /// they have missed. Returns the number of devices that were repaired. Call it every few seconds.
     ///
     /// # Errors
@@ -110,8 +127,7 @@ impl Dataplane {
         // These calls wait while any NIC of the host is being reset.
         let audit = tokio::task::spawn_blocking(move || {
             let repaired = lock(&nics).disable_offloads(&links, &devices);
-            let restored =
-                lock(&nics).restore_mtus(&cfg, &links) + restore_promiscuous(&cfg, &links);
+            let restored = lock(&nics).restore_mtus(&cfg, &links) + restore_settings(&cfg, &links);
             (repaired, restored, redirect_limits(&cfg, &links, &devices))
         });
         let Ok((repaired, restored, limits)) = audit.await else { return Ok(0) };
@@ -127,11 +143,16 @@ impl Dataplane {
             kernel.write_runtime()?;
             self.steer_if_needed();
         }
-        let has_lost_ipv6 = kernel.has_lost_ipv6();
+        // Turning IPv6 off and on again deletes a port's routes, and the kernel names no program for that.
+        let (_working, mut ipv6) = (kernel.work.lock().await, Drift::default());
+        kernel.repair_ipv6(&mut ipv6).await?;
+        let has_lost_ipv6 = ipv6 != Drift::default();
         if has_lost_ipv6 {
-            let _working = kernel.work.lock().await;
-            kernel.repair_ipv6(&mut Drift::default()).await?;
-            warn!("restored the IPv6 settings and routes of the access ports");
+            warn!(
+                event = "TANDEM-SETTINGS-REPAIRED",
+                of = "IPv6",
+                "restored the IPv6 settings and routes of the access ports"
+            );
         }
         Ok(repaired.len() + restored + usize::from(has_lost_ipv6))
     }

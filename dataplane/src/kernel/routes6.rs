@@ -36,13 +36,6 @@ impl Kernel {
         Ok(())
     }
 
-    /// Whether a pool needs IPv6, and an access port has lost its settings for it. An MTU below 1280 resets them, and
-    /// deletes the routes.
-    pub(crate) fn has_lost_ipv6(&self) -> bool {
-        lock(&self.groups).values().any(|group| !group.ipv6.is_empty())
-            && self.access.values().any(|name| setup::has_lost_ipv6(name))
-    }
-
     /// Restores the access ports' IPv6 settings and deleted pool routes.
     pub(crate) async fn repair_ipv6(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let groups = lock(&self.groups).clone();
@@ -50,12 +43,17 @@ impl Kernel {
         if routes.is_empty() {
             return Ok(());
         }
-        if self.has_lost_ipv6() {
+        // An MTU below 1280 resets the settings.
+        if self.access.values().any(|name| setup::has_lost_ipv6(name)) {
             drift.changed += 1;
             setup::enable_ipv6(self.access.values().map(String::as_str))?;
         }
         let installed = self.routes.list_ipv6().await?;
-        for route in routes {
+        // The kernel takes no route for a port that is down.
+        let is_enabled = |route: &&Ipv6Route| {
+            self.access.get(&route.port.0).is_none_or(|name| self.links.is_enabled(name))
+        };
+        for route in routes.into_iter().filter(is_enabled) {
             let interface = self.interface_of(route)?;
             if !installed.contains(&(route.network, interface)) {
                 drift.missing += 1;

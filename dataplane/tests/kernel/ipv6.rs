@@ -123,8 +123,13 @@ fn an_access_port_that_has_lost_ipv6_is_repaired() {
         };
         let before = settings(lab);
         assert_eq!(lab.dp().audit_nics().await.unwrap(), 0);
-        let changes =
-            [("ip", "link set acc0 mtu 1279"), ("sysctl", "net.ipv6.conf.acc0.disable_ipv6=1")];
+        let changes = [
+            ("ip", "link set acc0 mtu 1279"),
+            ("sysctl", "net.ipv6.conf.acc0.disable_ipv6=1"),
+            ("sysctl", "net.ipv6.conf.acc0.disable_ipv6=1 net.ipv6.conf.acc0.disable_ipv6=0"),
+            ("sysctl", "net.ipv6.conf.all.forwarding=0"),
+            ("ip", "link set acc0 arp on"),
+        ];
         for (program, arguments) in changes {
             lab.node_command(program, arguments);
             assert_ne!(lab.dp().audit_nics().await.unwrap(), 0, "{arguments}");

@@ -42,6 +42,20 @@ fn offloads_and_mtus_that_another_program_changes_are_repaired() {
             assert_eq!(lab.dp().audit_nics().await.unwrap(), 1);
             assert!(lab.node_command("ip", &format!("link show {port}")).contains("PROMISC"));
         }
+        for (name, wrong, right) in [
+            ("ip_forward", 0, 1),
+            ("conf.acc0.forwarding", 0, 1),
+            ("conf.all.rp_filter", 1, 0),
+            ("conf.core0.rp_filter", 2, 0),
+        ] {
+            lab.node_command("sysctl", &format!("net.ipv4.{name}={wrong}"));
+            assert_ne!(lab.dp().audit_nics().await.unwrap(), 0, "{name}");
+            assert_eq!(
+                lab.node_command("sysctl", &format!("-n net.ipv4.{name}")).trim(),
+                right.to_string()
+            );
+            assert_eq!(lab.dp().audit_nics().await.unwrap(), 0, "{name}");
+        }
         lab.node_command("ethtool", "-K acc0 rxvlan on");
         let [nic] = &dataplane::nic::describe("acc0").await.unwrap()[..] else { panic!("not one") };
         assert_eq!((nic.is_attached, nic.mode), (true, "generic"));
