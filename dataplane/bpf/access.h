@@ -204,13 +204,13 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	mark = mark_of(&cached->session);
 	if (verdict == XDP_PASS) {
 		cached->rewrite.destination = 0;
-		cached->hop.mtu = 0;
+		cached->hop.port = CORE_PORTS_MAX;
 		/* A NAT rule may change the destination, and a fragment may lack the ports that its route depends on. */
 		if (core && !(core->flags & BY_PORTS) && !may_be_diverted())
 			route_up(ctx, cached, is_ipv6);
 	}
 	/* Only packets that are known to go to the core can be left to the queue and core_egress. */
-	if (!cached->hop.mtu) {
+	if (cached->hop.port >= CORE_PORTS_MAX) {
 		if ((cached->session.flags & F_CLASS) && police_unqueued(packet, counters) == METER_DROP)
 			return drop_xdp(DROP_POLICED);
 	} else if (verdict == XDP_PASS || is_billed_later(cached->session.flags)) {

@@ -106,7 +106,11 @@ static __always_inline void *route_entry(bool is_ipv6, __u64 hash)
 /* Returns a next hop that leads nowhere, with the generation and period of a lookup that begins now. */
 static __always_inline struct next_hop no_hop(void)
 {
-	return (struct next_hop){ .generation = route_generation(), .period = now_tick() >> ROUTE_PERIOD_SHIFT };
+	return (struct next_hop){
+		.generation = route_generation(),
+		.period = now_tick() >> ROUTE_PERIOD_SHIFT,
+		.port = CORE_PORTS_MAX,
+	};
 }
 
 /* Whether the stack should send this SYN. The kernel verifies a neighbour's MAC address only when it uses it itself. */
@@ -147,6 +151,7 @@ static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached
 	/* Use the port's interface: a bond member has no routes. */
 	__u32 port = cached->session.port;
 	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+	long result;
 
 	route->hop = cached->hop;
 	route->device = ctx->ingress_ifindex;
@@ -154,11 +159,13 @@ static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached
 	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
 		return;
 	fib->ifindex = *device;
-	if (bpf_fib_lookup(ctx, fib, sizeof(*fib), 0) != BPF_FIB_LKUP_RET_SUCCESS)
+	result = bpf_fib_lookup(ctx, fib, sizeof(*fib), 0);
+	if (result != BPF_FIB_LKUP_RET_SUCCESS && result != BPF_FIB_LKUP_RET_NO_NEIGH)
 		return;
 	route->hop.port = core_port(fib->ifindex);
 	copy_mac(route->hop.mac, fib->dmac);
-	if (route->hop.port < CORE_PORTS_MAX)
+	/* Without a neighbour the stack must send the packet, but its port is known. */
+	if (route->hop.port < CORE_PORTS_MAX && result == BPF_FIB_LKUP_RET_SUCCESS)
 		route->hop.mtu = fib->mtu_result;
 }
 

@@ -201,6 +201,21 @@ fn fragments_that_are_routed_by_their_port_are_billed() {
 }
 
 #[test]
+fn an_upload_that_waits_for_a_neighbour_is_billed_when_it_leaves() {
+    run_both_paths("bill-neighbour", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        lab.put(session(ENCAP)).await;
+        lab.node_command("ip", "route add 203.0.113.7 via 192.0.2.77");
+        send_up(lab, &udp((ADDRESS, 4000), (Ipv4Addr::new(203, 0, 113, 7), 443), 0, 100));
+        receive(&lab.core, "an ARP request", |frame| frame[12..14] == [8, 6]).await;
+        let billed = |lab: &Lab| lab.dp().counters(session(ENCAP).id).unwrap().bytes_up;
+        assert_eq!(billed(lab), 0);
+        lab.node_command("ip", "neigh replace 192.0.2.77 lladdr 02:00:00:00:00:77 dev core0");
+        lab.wait("the bill", || billed(lab) == 128).await;
+    });
+}
+
+#[test]
 fn what_the_ip_stack_drops_is_counted_by_reason() {
     if is_skipped() {
         return;
