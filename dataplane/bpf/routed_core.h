@@ -79,12 +79,15 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 	struct relay *tunnel = bpf_map_lookup_elem(&relays, &slot);
 	struct ethhdr *eth, *old;
 	struct iphdr *ip;
-	__u32 sum = 0;
+	__u32 sum = 0, bytes = bpf_xdp_get_buff_len(ctx) - sizeof(*eth) + sizeof(*ip);
 	__u8 protocol;
 	void *end;
 
 	if (!tunnel || !tunnel->peer)
 		return drop_xdp(DROP_FENCE_SHUT);
+	/* The driver or the router would drop it uncounted. */
+	if (bpf_check_mtu(ctx, 0, &bytes, 0, 0) == BPF_MTU_CHK_RET_FRAG_NEEDED)
+		return drop_xdp(DROP_TOO_BIG);
 	if (bpf_xdp_adjust_head(ctx, -(int)sizeof(*ip)))
 		return drop_xdp(DROP_NO_ROOM);
 	eth = (void *)(long)ctx->data;

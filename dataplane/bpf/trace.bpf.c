@@ -246,6 +246,15 @@ int xdp_devmap_xmit(__u64 *args)
 	return 0;
 }
 
+/* (dev, sent, drops, error): veth passes on the frames of XDP_TX. Other drivers report a failure as an exception. */
+SEC("tp_btf/xdp_bulk_tx")
+int xdp_bulk_tx(__u64 *args)
+{
+	if ((__u32)args[2] && traced((void *)args[0]))
+		count_drops((int)args[3] ? DROP_REDIRECT_FAILED : DROP_TX_RING_FULL, (__u32)args[2]);
+	return 0;
+}
+
 /* (dev, xdp, action): an action failed. Generic XDP also reports a redirect to a full ring as XDP_TX. */
 SEC("tp_btf/xdp_exception")
 int xdp_exception(__u64 *args)

@@ -13,12 +13,13 @@ use aya::{Btf, Ebpf, EbpfLoader, include_bytes_aligned};
 pub(super) static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/trace.bpf.o"));
 
 /// The tracepoints at which frames are lost. Each program has the name of its tracepoint.
-const LOSSES: [&str; 6] = [
+const LOSSES: [&str; 7] = [
     "kfree_skb",
     "xdp_cpumap_enqueue",
     "xdp_cpumap_kthread",
     "xdp_redirect_err",
     "xdp_devmap_xmit",
+    "xdp_bulk_tx",
     "xdp_exception",
 ];
 /// The tracepoint at which shaped packets are billed. Its link is pinned under this name, since a node may forward while

@@ -2,8 +2,8 @@
 
 use crate::frame::{Encap, checksum, ipv4, read_udp, udp};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, GROUP, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp,
-    pin_to, receive, run_nft_optional, session,
+    ADDRESS, CLIENT_MAC, GROUP, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, can_trace,
+    drain_udp, pin_to, receive, run_nft_optional, session,
 };
 use crate::steering::{has_one_cpu, packets_by_cpu};
 use dataplane::{ClusterPorts, Relay, RoutedGroups, Shaper, XdpMode};
@@ -65,6 +65,31 @@ fn a_standby_relays_a_packet_once_and_the_active_node_takes_it_only_from_a_membe
         }
         assert_eq!(lab.fast()[1], 2);
     });
+}
+
+#[test]
+fn a_packet_that_cannot_be_relayed_is_counted() {
+    run_nft_optional(
+        "relay-loss",
+        Setup { xdp: XdpMode::Native, ..Setup::default() },
+        async |lab| {
+            prepare_relay(lab).await;
+            lab.node_command("ip", "link set core0 mtu 1500");
+            let send = |bytes: usize| {
+                let packet = udp((SERVER, 53), (ADDRESS, 4000), 0, bytes - 28);
+                lab.core.send(&ENCAP.data(PORT_MAC, ROUTER_MAC, &packet)).unwrap();
+            };
+            send(1481);
+            lab.wait_dropped("too_big", 0, 1).await;
+            // The other end of the veth pair takes no XDP frames.
+            send(1480);
+            if can_trace() {
+                lab.wait_dropped("redirect_failed", 0, 1).await;
+            } else {
+                println!("SKIPPED: this kernel has no BTF");
+            }
+        },
+    );
 }
 
 #[test]
