@@ -5,7 +5,6 @@
 
 pub mod acme;
 pub mod address;
-pub mod alerts;
 mod auth;
 pub mod ca;
 pub mod clock;
@@ -38,6 +37,7 @@ pub mod past;
 pub mod plan;
 pub mod plugin;
 pub mod policy;
+pub mod problem;
 pub mod purenas;
 pub mod radius;
 mod rate;

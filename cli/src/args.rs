@@ -178,6 +178,12 @@ pub(crate) enum Command {
     /// Scheduled encrypted backups to an S3 bucket.
     #[command(subcommand)]
     S3(S3Command),
+    /// Show what the health checks have found, with the next step for each problem.
+    ///
+    /// Exits with 1 if a problem is critical: subscribers are offline or cannot log in.
+    ///
+    /// Example: bngctl status
+    Status,
     Top(TopArgs),
     SupportBundle(BundleArgs),
     /// Print a shell completion script.

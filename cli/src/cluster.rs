@@ -408,9 +408,11 @@ fn status(s: &ClusterStatus) -> String {
     };
     let failures: String = s.nodes.iter().filter_map(failure).collect();
     let paths = paths::warning(s);
+    let more =
+        if s.problems.is_empty() { "" } else { "\n\nThere are problems; see `bngctl status`." };
     let quorum = s.quorum_notice().map(|notice| format!("{notice}\n\n")).unwrap_or_default();
     format!(
-        "{head}\n\n{quorum}{}\n\n{paths}{}{failures}",
+        "{head}\n\n{quorum}{}\n\n{paths}{}{failures}{more}",
         output::rows(&table),
         group::group_table(&s.groups)
     )

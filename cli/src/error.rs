@@ -26,6 +26,8 @@ pub(crate) enum CliError {
     /// The request was accepted but did not take effect in time.
     #[error("{0}")]
     NotYet(String),
+    #[error("the cluster has a critical problem")]
+    Unhealthy,
     #[error("cannot write the output: {0}")]
     Output(std::io::Error),
     /// The reader of standard output closed the pipe.
@@ -100,6 +102,7 @@ impl CliError {
             | Self::NotFound(_)
             | Self::Refused(_)
             | Self::NotYet(_)
+            | Self::Unhealthy
             | Self::Output(_)
             | Self::OutputClosed) => other,
         }
@@ -126,7 +129,9 @@ impl CliError {
             Self::Usage(_) => code::USAGE,
             Self::NotFound(_) => code::NOT_FOUND,
             Self::NotYet(_) => code::UNKNOWN_OUTCOME,
-            Self::File { .. } | Self::Output(_) | Self::OutputClosed => code::FAILURE,
+            Self::File { .. } | Self::Unhealthy | Self::Output(_) | Self::OutputClosed => {
+                code::FAILURE
+            }
         }
     }
 }

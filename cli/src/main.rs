@@ -38,6 +38,7 @@ mod routing;
 mod s3;
 mod service;
 mod session;
+mod status;
 mod subscriber;
 mod system;
 mod top;
@@ -112,6 +113,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Ids(command) => ids::run(&cli.global, command).await,
         Command::Plugin(command) => plugin::run(&cli.global, command).await,
         Command::S3(command) => s3::run(&cli.global, command).await,
+        Command::Status => status::run(&cli.global).await,
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,
         Command::Version => system::version(&cli.global).await,

@@ -15,12 +15,12 @@ use crate::live::{Fragment, LiveView};
 use crate::topology::{Diagram, draw};
 use crate::verdict::{Severity, verdict};
 use activity::{Activity, activity};
-use alerts::{Alert, commit_alert, outage_alerts};
+use alerts::{Alert, commit_alert, outage_alerts, problem_alert};
 use api::Permission;
 use api::types::address::PoolList;
-use api::types::alerts::cluster_alerts;
 use api::types::history::Pending;
 use api::types::past::DisturbanceList;
+use api::types::problem::HealthCheck;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
 use axum::Router;
@@ -95,8 +95,10 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
     let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
     let mut alerts = outage_alerts(&disturbances, &clock);
     alerts.extend(commit_alert(pending.ok().as_ref(), now));
-    alerts.extend(cluster_alerts(&status).into_iter().map(|text| Alert { text, link: "/cluster" }));
-    alerts.extend(full.map(|text| Alert { text, link: "/capacity" }));
+    alerts.extend(status.problems.iter().map(problem_alert));
+    // The forecast can warn earlier than the health check.
+    let is_reported = status.problems.iter().any(|problem| problem.check == HealthCheck::Pools);
+    alerts.extend(full.filter(|_| !is_reported).map(|text| Alert { text, link: "/capacity" }));
     let activity = activity(audit, disturbances, &takeovers);
     let mut parts = vec![
         Fragment::of("verdict", &verdict)?,

@@ -287,6 +287,21 @@ tests:
       - eval_time: 10m
         alertname: TandemPacketLoss
 
+  - name: every node reports that the only RADIUS server is dead
+    interval: 5s
+    input_series:
+      - { series: 'tandem_health_problems{site="s", instance="bng1", check="radius", severity="critical"}', values: '1x30' }
+      - { series: 'tandem_health_problems{site="s", instance="bng2", check="radius", severity="critical"}', values: '1x30' }
+      - { series: 'tandem_health_problems{site="s", instance="bng2", check="redundancy", severity="warning"}', values: '1x30' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TandemHealthCheck
+        exp_alerts:
+          - exp_labels: { severity: critical, site: s, check: radius }
+            exp_annotations:
+              summary: "the health check radius has found a problem"
+              description: "`bngctl status` names the cause and the next step."
+
   - name: one line floods, one had a short burst, and one has emptied the pool
     interval: 5s
     input_series:

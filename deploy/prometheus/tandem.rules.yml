@@ -221,6 +221,14 @@ groups:
           summary: "{{ $labels.instance }} loses frames: {{ $labels.reason }}"
           description: "No limit or rule dropped them. See the runbook: `TandemPacketLoss`."
 
+      # The other checks have rules of their own.
+      - alert: TandemHealthCheck
+        expr: max by (site, check, severity) (tandem_health_problems{check!~"forwarding|quorum|disk|redundancy"}) > 0
+        for: 1m
+        annotations:
+          summary: "the health check {{ $labels.check }} has found a problem"
+          description: "`bngctl status` names the cause and the next step."
+
       - alert: TandemLineFlooding
         expr: sum by (site, instance, line) (rate(tandem_line_dropped_total{reason=~"control_.+"}[1m])) > 10
         for: 2m

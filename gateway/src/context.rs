@@ -3,6 +3,7 @@
 use crate::clock;
 use crate::config::{AccessConfig, Config};
 use crate::eligibility::{Eligibility, Fault};
+use crate::health::Health;
 use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use crate::reach::Reach;
@@ -45,8 +46,8 @@ pub struct NodeContext {
     pub eligibility: Eligibility,
     /// Since when this node has been forwarding without a Raft quorum, in cluster time.
     pub no_quorum_since: watch::Sender<Option<UnixMs>>,
-    /// The leader from whose state this node's differed at the last comparison.
-    pub differs_from: watch::Sender<Option<NodeId>>,
+    /// The results of the health checks.
+    pub health: Health,
     /// The node's `bngd.toml`.
     pub config: Arc<Config>,
     /// The data plane; `None` on a witness or if it failed to open.
@@ -186,7 +187,7 @@ impl NodeContext {
         Status {
             reach: groups.map(|group| (group.id, self.reach(group))).collect(),
             profile: Some(self.config.profile.to_string()),
-            differs_from: *self.differs_from.borrow(),
+            problems: self.health.problems(),
             applied: state.applied(),
             programmed: self.programmed.as_ref().map(|p| *p.borrow()),
             open: lease.open,

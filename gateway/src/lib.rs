@@ -12,6 +12,7 @@ pub mod context;
 pub mod eligibility;
 #[cfg(test)]
 mod fixtures;
+pub mod health;
 pub mod kernel;
 pub mod lease;
 pub mod member;

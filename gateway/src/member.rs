@@ -245,7 +245,7 @@ impl Member {
             programmed: plane.as_ref().map(|_| programmed),
             eligibility: Eligibility::default(),
             no_quorum_since: watch::Sender::default(),
-            differs_from: watch::Sender::default(),
+            health: Default::default(),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
             tasks: Default::default(),

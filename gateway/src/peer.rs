@@ -271,9 +271,9 @@ pub struct Status {
     /// Its timer profile. Older builds omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
-    /// The leader from whose state its own differed at the last comparison. Older builds omit this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub differs_from: Option<NodeId>,
+    /// What its own health checks have found. Older builds omit this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<api::types::problem::Problem>,
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use crate::job::{leader_turn, leads};
 use api::ApiError;
 use api::types::acme::{AcmeState, AcmeStatus};
 use api::types::config::{AcmeCertificateConfig, AcmeChallenge, AcmeConfig, DnsProviderKind};
+use api::types::problem::{HealthCheck, Problem};
 use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::settings::certificate::Issued;
@@ -103,20 +104,20 @@ pub fn status(state: &State, name: &str, now: u64) -> AcmeStatus {
     }
 }
 
-/// Returns an alert for each certificate that cannot be renewed, or that is due and is not renewed automatically.
-pub(crate) fn alerts(state: &State, now: u64) -> Vec<String> {
+/// Returns a problem for each certificate that cannot be renewed, or that is due and is not renewed automatically.
+pub(crate) fn problems(state: &State, now: u64) -> Vec<Problem> {
     let settings = running(state);
     let config = &settings.config.acme;
     let alert = |(name, certificate): (&String, &AcmeCertificateConfig)| {
         if Progress::of(state, name).failures > 0 {
-            return Some(format!(
-                "The certificate {name} cannot be ordered; see `bngctl acme list`"
-            ));
+            let cause = format!("The certificate {name} cannot be ordered");
+            return Some(HealthCheck::Certificates.warning(cause, "See `bngctl acme list`."));
         }
         let is_due =
             Issued::of(state, name).is_some_and(|issued| renewal_time(&issued, certificate) <= now);
         (is_due && !is_automatic(config, certificate)).then(|| {
-            format!("The certificate {name} is due for renewal; run `bngctl acme renew {name}`")
+            let cause = format!("The certificate {name} is due for renewal");
+            HealthCheck::Certificates.warning(cause, format!("Run `bngctl acme renew {name}`."))
         })
     };
     config.certificates.iter().filter_map(alert).collect()

@@ -18,6 +18,7 @@ pub mod ddns;
 pub mod dns_provider;
 pub mod errors;
 pub mod events;
+mod health;
 pub mod host;
 pub mod ids;
 pub mod interfaces;
@@ -65,6 +66,8 @@ pub fn start(member: &Arc<Member>) {
     let (context, weak) = (&member.context, Arc::downgrade(member));
     context.supervise("configuration", config::watch);
     context.supervise("webhooks", webhook::run);
+    let checked = weak.clone();
+    context.supervise("health checks", move |context| health::run(checked.clone(), context));
     context.supervise("email", move |context| mail::run(weak.clone(), context));
     context.supervise("backups", backup::run);
     context.supervise("DNS block lists", blocklists::run);

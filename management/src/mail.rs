@@ -5,18 +5,18 @@ mod smtp;
 
 pub use smtp::send;
 
+use crate::backup;
 use crate::job::Job;
-use crate::switchover::STATUS_TIMEOUT;
-use crate::{backup, view};
-use api::types::alerts::cluster_alerts;
 use api::types::config::MailEvent;
+use api::types::problem::{HealthCheck, Problem};
 use gateway::clock;
-use gateway::cluster::ownership;
 use gateway::context::NodeContext;
 use gateway::member::Member;
 use gateway::settings::{RUNNING, running};
 use model::Collection;
 use notices::{Debounce, Facts, Reported};
+use raft_store::State;
+use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 use tracing::warn;
@@ -25,11 +25,14 @@ const JOB: Job<Reported> = Job::new("mail-progress", |config| config.mail.enable
 /// Minimum time between two messages. Notices in between are collected.
 const PAUSE: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+const UNSENT: &str = "Email notices cannot be sent";
 
-async fn alerts(member: &Weak<Member>, context: &NodeContext) -> Option<Vec<String>> {
-    let nodes = context.store.state().nodes().map(|node| node.id).collect();
-    let statuses = ownership::statuses(context, nodes, STATUS_TIMEOUT).await;
-    Some(cluster_alerts(&view::cluster(&*member.upgrade()?, &statuses)))
+/// Returns a problem while notices cannot be sent.
+pub(crate) fn problem(state: &State) -> Option<Problem> {
+    let error = running(state).config.mail.enabled.then(|| JOB.progress(state).error)??;
+    let next_step =
+        format!("{error}. The Raft leader sends them, so every member must reach the server.");
+    Some(HealthCheck::Services.warning(UNSENT, next_step))
 }
 
 /// Sends the cluster's email while this node is the leader. Runs on every node until the store stops.
@@ -43,16 +46,20 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
             before.since_ms =
                 state.document(Collection::Config, RUNNING).map_or(1, |config| config.at.0);
         }
-        let mut current = Vec::new();
+        let (mut current, mut next_steps) = (Vec::new(), BTreeMap::new());
         if config.events.contains(&MailEvent::Alert) {
-            let Some(all) = alerts(&member, &context).await else { return };
-            let all = [all, crate::acme::alerts(&state, context.store.now().as_secs())].concat();
-            current = debounce.lasting(all, &before, clock::now());
+            let Some(all) = crate::health::check_cluster(&member, &context).await else { return };
+            // A failed backup has its own notice, and one about email would come too late.
+            let all =
+                all.into_iter().filter(|p| p.check != HealthCheck::Backups && p.cause != UNSENT);
+            next_steps = all.map(|problem| (problem.cause, problem.next_step)).collect();
+            current = debounce.lasting(next_steps.keys().cloned().collect(), &before, clock::now());
         }
         let facts = Facts {
             now: context.store.now(),
             takeovers: state.takeovers().collect(),
             alerts: current,
+            next_steps,
             backup: Some(backup::status(&state)).filter(|_| settings.config.s3_backup.enabled),
         };
         let (notices, after) = before.update(&facts, &config.events);
@@ -60,12 +67,18 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
             continue;
         }
         let (progress, pause) = match notices::message(&notices) {
-            None => (after, Duration::ZERO),
+            None => (Reported { error: None, ..after }, Duration::ZERO),
             Some((subject, body)) => match send(&context, config, &subject, &body).await {
-                Ok(()) => (after, PAUSE),
+                Ok(()) => (Reported { error: None, ..after }, PAUSE),
                 Err(error) => {
                     warn!(event = "TANDEM-MAIL-FAILED", %error, "cannot send email; retrying");
-                    (before, RETRY_DELAY)
+                    (
+                        Reported {
+                            error: Some(format!("{}: {error}", context.config.name)),
+                            ..before
+                        },
+                        RETRY_DELAY,
+                    )
                 }
             },
         };

@@ -11,6 +11,7 @@ use gateway::cluster::time::Plan;
 use gateway::eligibility::Fault;
 use gateway::member::Member;
 use raft_store::Role;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Samples of a metric family: the labels in braces, or an empty string, and the value.
@@ -35,6 +36,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         audit(&mut text, member);
         paths(&mut text, member);
         health(&mut text, member);
+        problems(&mut text, member);
         groups(&mut text, member);
         holds(&mut text, member);
         radius(&mut text, member);
@@ -195,6 +197,16 @@ fn health(text: &mut Text, member: &Member) {
         "Age of the oldest unfinished Raft log write; 0 if there is none.",
         us(disk.unfinished),
     );
+}
+
+fn problems(text: &mut Text, member: &Member) {
+    let mut counts = BTreeMap::new();
+    for problem in member.context.health.cluster_problems() {
+        let (check, severity) = (problem.check.label(), problem.severity.label());
+        *counts.entry(format!("{{check=\"{check}\",severity=\"{severity}\"}}")).or_default() += 1;
+    }
+    let help = "Problems of the whole cluster that the health checks have found.";
+    text.gauge("tandem_health_problems", help, counts.into_iter().collect());
 }
 
 fn holds(text: &mut Text, member: &Member) {

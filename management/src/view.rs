@@ -277,13 +277,18 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
             }
         })
         .collect();
-    ClusterStatus {
+    let status = ClusterStatus {
         cluster_id: member.identity.cluster_id.clone(),
         leader: raft.leader.map(name),
         term: raft.term,
         revision: state.applied(),
         nodes,
         groups: state.groups().map(|g| group(member, &state, g, statuses)).collect(),
+        problems: Vec::new(),
+    };
+    ClusterStatus {
+        problems: crate::health::problems(&member.context, &status, statuses),
+        ..status
     }
 }
 
@@ -327,7 +332,11 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
                 name: n.name.clone(),
                 programmed_revision: programmed,
                 eligible: reason.is_none(),
-                shortfall: shortfall.filter(|_| reason.is_none()),
+                shortfall: shortfall
+                    .filter(|_| reach.is_some_and(|reach| !reach.working.is_empty())),
+                unserved_sessions: reach.is_some_and(|reach| {
+                    state.ports_in_use(g.id).any(|port| !reach.working.contains(&port))
+                }),
                 reason,
                 fence: fence_of(n.id),
             }

@@ -232,6 +232,9 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// All redundancy groups.
     pub groups: Vec<GroupStatus>,
+    /// What the health checks have found, the most urgent first.
+    #[serde(default)]
+    pub problems: Vec<super::problem::Problem>,
 }
 
 /// Status of one member.
@@ -425,9 +428,12 @@ pub struct GroupNodeStatus {
     pub eligible: bool,
     /// Reason why the node is not eligible.
     pub reason: Option<String>,
-    /// Why an eligible node can serve only part of the group, such as an access port without carrier.
+    /// Why the node can serve only part of the group, such as an access port without carrier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortfall: Option<String>,
+    /// Whether the group has sessions on a port that does not work on this node.
+    #[serde(default)]
+    pub unserved_sessions: bool,
     /// Fence state, if known.
     #[schema(value_type = Option<String>, example = "shut")]
     pub fence: Option<Fence>,

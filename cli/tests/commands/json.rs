@@ -41,7 +41,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 165] = [
+const COMMANDS: [(&str, &str); 166] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -62,6 +62,7 @@ const COMMANDS: [(&str, &str); 165] = [
     ("key revoke", "ID"),
     ("cluster clock", ""),
     ("cluster status", ""),
+    ("status", ""),
     ("cluster members", ""),
     ("cluster paths", ""),
     ("cluster token", ""),

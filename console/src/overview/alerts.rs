@@ -5,6 +5,7 @@ use crate::outages::WINDOW_S;
 use crate::text;
 use api::types::history::Pending;
 use api::types::past::Disturbance;
+use api::types::problem::{HealthCheck, Problem};
 use model::UnixMs;
 
 /// A condition that needs an operator.
@@ -12,6 +13,12 @@ pub(super) struct Alert {
     pub(super) text: String,
     /// The page on which to act.
     pub(super) link: &'static str,
+}
+
+/// Returns the alert for a problem that a health check has found.
+pub(super) fn problem_alert(problem: &Problem) -> Alert {
+    let link = if problem.check == HealthCheck::Pools { "/capacity" } else { "/cluster" };
+    Alert { text: format!("{}. {}", problem.cause, problem.next_step), link }
 }
 
 /// Returns an alert for each recent outage in which most subscribers are still offline.

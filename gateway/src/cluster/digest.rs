@@ -6,6 +6,7 @@
 use crate::clock;
 use crate::context::NodeContext;
 use crate::peer::{self, RequestError, request};
+use api::types::problem::HealthCheck;
 use model::{NodeId, Revision};
 use raft_store::State;
 use std::sync::Arc;
@@ -52,10 +53,14 @@ async fn compare(
 }
 
 fn report(context: &NodeContext, leader: NodeId, revision: Revision, is_equal: bool) {
-    let before = context.differs_from.send_replace((!is_equal).then_some(leader));
+    let problem = HealthCheck::Replicas.warning(
+        format!("{} and the leader have different data", context.config.name),
+        "A disk was probably reverted to a snapshot. See TANDEM-STATE-DIFFERS in the runbook.",
+    );
+    let had_differed = context.health.report("digest", (!is_equal).then_some(problem));
     if !is_equal {
         error!(event = "TANDEM-STATE-DIFFERS", %leader, %revision, "this node and the leader have different data at the same revision");
-    } else if before.is_some() {
+    } else if had_differed {
         info!(%leader, %revision, "this node and the leader have the same data");
     }
 }

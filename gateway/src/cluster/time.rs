@@ -29,7 +29,7 @@ const COMPARE_EVERY: u32 = 10;
 /// Clocks within this many milliseconds of each other agree.
 const AGREE_MS: i64 = 5_000;
 /// A wall clock or cluster time that is off by this many milliseconds is logged.
-const WARN_OFFSET_MS: i64 = 30_000;
+pub const WARN_OFFSET_MS: i64 = 30_000;
 /// Cluster time within this many milliseconds of the wall clocks needs no correction.
 const TOLERANCE_MS: i64 = 1_000;
 /// A full cluster outage shorter than this, by the wall clocks, does not extend leases.

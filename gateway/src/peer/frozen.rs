@@ -80,7 +80,7 @@ fn ownership_requests_are_frozen() {
             r#"{"applied":9,"programmed":8,"open":{"1":3},"unfit":"slow","octets":[10,20]}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null}"#,
             r#"{"applied":9,"programmed":8,"open":{},"unfit":"full","octets":null,"store_failure":"full","disk_fault":true}"#,
-            r#"{"applied":9,"programmed":8,"open":{},"unfit":null,"octets":null,"reach":{"1":{"working":[1]}},"profile":"wan","differs_from":3}"#,
+            r#"{"applied":9,"programmed":8,"open":{},"unfit":null,"octets":null,"reach":{"1":{"working":[1]}},"profile":"wan","problems":[{"severity":"warning","check":"clock","cause":"a","next_step":"b"}]}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null,"additional_addresses":["10.254.0.11"],"paths":[{"to":"n2","kind":"additional","local_address":"10.254.0.11","remote_address":"10.254.0.12","up":true,"carries_raft":false}]}"#,
         ],
     );

@@ -6,6 +6,7 @@
 use super::files::{self, Segment};
 use super::record::{Kind, Line, Record, Resource};
 use api::types::config::AssignmentLogConfig;
+use api::types::problem::HealthCheck;
 use futures::FutureExt as _;
 use gateway::context::NodeContext;
 use gateway::settings::running;
@@ -19,6 +20,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tracing::{error, warn};
 
+/// The name under which failures are reported to the health checks.
+const HEALTH_SOURCE: &str = "assignment log";
 /// Time between writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which entries without assignments get a mark.
@@ -244,16 +247,21 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// Writes the log until the store stops.
 pub(super) async fn run(context: NodeContext) {
-    let (status, mut has_failed) = (context.store.status(), false);
+    let status = context.store.status();
     while status.has_changed().is_ok() {
         // Below, a log that is ahead of the state means a restored backup. So the state must be current.
         if context.store.read_index().await.is_err() {
             tokio::time::sleep(WRITE_INTERVAL).await;
             continue;
         }
-        if let Err(error) = follow(&context, &mut has_failed).await
-            && !std::mem::replace(&mut has_failed, true)
-        {
+        let error = follow(&context).await.err();
+        let cause = || format!("{} cannot write the assignment log", context.config.name);
+        let problem = error.as_ref().map(|error| {
+            HealthCheck::AssignmentLog
+                .warning(cause(), format!("Cause: {error}. Check its data directory."))
+        });
+        let had_failed = context.health.report(HEALTH_SOURCE, problem);
+        if let Some(error) = error.filter(|_| !had_failed) {
             let directory = super::directory(&context);
             error!(event = "TANDEM-ASSIGNMENT-LOG-FAILED", %error, directory = %directory.display(), "cannot write the assignment log; retrying");
         }
@@ -262,7 +270,7 @@ pub(super) async fn run(context: NodeContext) {
 }
 
 /// Returns when the log is turned off, or the store stops.
-async fn follow(context: &NodeContext, has_failed: &mut bool) -> io::Result<()> {
+async fn follow(context: &NodeContext) -> io::Result<()> {
     let (store, directory) = (&context.store, super::directory(context));
     let config = || running(&store.state()).config.assignment_log.clone();
     if config().days == 0 {
@@ -291,7 +299,7 @@ async fn follow(context: &NodeContext, has_failed: &mut bool) -> io::Result<()> 
                 writer.write(&config).map(|()| writer)
             };
             writer = blocking(work).await?;
-            *has_failed = false;
+            context.health.report(HEALTH_SOURCE, None);
         }
         tokio::time::sleep(WRITE_INTERVAL).await;
     }

@@ -23,6 +23,8 @@ pub(super) struct Facts<'a> {
     pub(super) now: UnixMs,
     pub(super) takeovers: Vec<&'a Takeover>,
     pub(super) alerts: Vec<String>,
+    /// The next step for each alert.
+    pub(super) next_steps: BTreeMap<String, String>,
     /// `None` unless backups are enabled.
     pub(super) backup: Option<S3BackupStatus>,
 }
@@ -34,10 +36,13 @@ pub(super) struct Reported {
     /// When email was first enabled, in Unix milliseconds.
     pub(super) since_ms: u64,
     /// The latest epoch of each group, by its ID.
-    epochs: BTreeMap<String, u64>,
-    alerts: BTreeSet<String>,
-    backup_stored_at: Option<u64>,
-    backup_fails: bool,
+    pub(super) epochs: BTreeMap<String, u64>,
+    pub(super) alerts: BTreeSet<String>,
+    pub(super) backup_stored_at: Option<u64>,
+    pub(super) backup_fails: bool,
+    /// Why the last message was not sent, and by which node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
 }
 
 fn describe(takeover: &Takeover, from: &str) -> String {
@@ -70,7 +75,11 @@ impl Reported {
                 notices.extend(text.map(|text| (MailEvent::Failover, text)));
             }
         }
-        let raised = after.alerts.difference(&self.alerts).cloned();
+        let raised =
+            after.alerts.difference(&self.alerts).map(|text| match facts.next_steps.get(text) {
+                Some(next_step) => format!("{text}\n  {next_step}"),
+                None => text.clone(),
+            });
         let ended = self.alerts.difference(&after.alerts).map(|text| format!("Resolved: {text}"));
         notices.extend(raised.chain(ended).map(|text| (MailEvent::Alert, text)));
         if let Some(S3BackupStatus { stored, stored_at, error }) = &facts.backup {
@@ -137,7 +146,13 @@ mod tests {
     use model::{Epoch, GroupId};
 
     fn facts<'a>(now_ms: u64) -> Facts<'a> {
-        Facts { now: UnixMs(now_ms), takeovers: vec![], alerts: vec![], backup: None }
+        Facts {
+            now: UnixMs(now_ms),
+            takeovers: vec![],
+            alerts: vec![],
+            next_steps: BTreeMap::new(),
+            backup: None,
+        }
     }
 
     /// Returns the first lines of the due notices, and records them as sent.

@@ -1,0 +1,124 @@
+//! What the health checks find: conditions that need an operator.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The subject of a health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthCheck {
+    /// A node forwards for every group, and no other router uses its VRID.
+    Forwarding,
+    /// A majority of the voters works.
+    Quorum,
+    /// The stores and their disks.
+    Disk,
+    /// Every member responds and is in service, and every group has a standby.
+    Redundancy,
+    /// The access and core ports.
+    Ports,
+    /// The kernel, and the configuration that it is programmed with.
+    Dataplane,
+    /// The members have the same timer profile, and are fast enough for it.
+    Timers,
+    /// The members have the same data.
+    Replicas,
+    /// The RADIUS servers.
+    Radius,
+    /// The routes to the Internet, and the BGP and OSPF neighbours.
+    Routing,
+    /// Free addresses, port blocks and sessions.
+    Pools,
+    /// The nodes' clocks.
+    Clock,
+    /// Scheduled backups.
+    Backups,
+    /// ACME certificates.
+    Certificates,
+    /// The assignment log.
+    AssignmentLog,
+    /// Email, managed services and background tasks.
+    Services,
+    /// A check of a newer release.
+    #[serde(other)]
+    Other,
+}
+
+impl HealthCheck {
+    /// Returns the name in the API and in metrics.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Forwarding => "forwarding",
+            Self::Quorum => "quorum",
+            Self::Disk => "disk",
+            Self::Redundancy => "redundancy",
+            Self::Ports => "ports",
+            Self::Dataplane => "dataplane",
+            Self::Timers => "timers",
+            Self::Replicas => "replicas",
+            Self::Radius => "radius",
+            Self::Routing => "routing",
+            Self::Pools => "pools",
+            Self::Clock => "clock",
+            Self::Backups => "backups",
+            Self::Certificates => "certificates",
+            Self::AssignmentLog => "assignment_log",
+            Self::Services => "services",
+            Self::Other => "other",
+        }
+    }
+
+    /// Returns a warning of this check.
+    #[must_use]
+    pub fn warning(self, cause: impl Into<String>, next_step: impl Into<String>) -> Problem {
+        let (cause, next_step) = (cause.into(), next_step.into());
+        Problem { severity: ProblemSeverity::Warning, check: self, cause, next_step }
+    }
+}
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemSeverity {
+    /// Subscribers are offline or cannot log in.
+    Critical,
+    /// Subscribers are served, but something needs attention.
+    Warning,
+}
+
+impl ProblemSeverity {
+    /// Returns the name in the API and in metrics.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+/// A condition that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Problem {
+    /// How urgent it is.
+    pub severity: ProblemSeverity,
+    /// The check that found it.
+    pub check: HealthCheck,
+    /// What is wrong. The text stays the same for as long as the problem lasts.
+    #[schema(example = "bng2 has no IPv6 default route")]
+    pub cause: String,
+    /// Details, and what to do.
+    pub next_step: String,
+}
+
+impl Problem {
+    /// Makes the problem critical if `is_critical` holds.
+    #[must_use]
+    pub fn critical_if(self, is_critical: bool) -> Self {
+        Self {
+            severity: if is_critical { ProblemSeverity::Critical } else { self.severity },
+            ..self
+        }
+    }
+}

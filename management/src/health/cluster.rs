@@ -1,0 +1,250 @@
+//! The checks of the members and groups.
+
+use api::types::problem::{HealthCheck, Problem};
+use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
+use model::{Fence, NodeRole};
+use std::collections::BTreeSet;
+
+pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem> {
+    let groups = status.groups.iter().flat_map(|group| {
+        let own = [outage(status, group), hold(group), no_standby(group), vrid_conflict(group)];
+        own.into_iter().flatten().chain(shortfalls(group))
+    });
+    let nodes = status.nodes.iter().filter_map(|node| member(status, node));
+    let whole = [no_quorum(status), two_voters(status)].into_iter().flatten();
+    whole.chain(nodes).chain(groups).chain(failed_paths(status)).collect()
+}
+
+fn no_quorum(status: &ClusterStatus) -> Option<Problem> {
+    let cause = "The cluster has no leader, so nobody can log in";
+    Some(HealthCheck::Quorum.warning(cause, status.quorum_notice()?).critical_if(true))
+}
+
+fn two_voters(status: &ClusterStatus) -> Option<Problem> {
+    let next_step = "The failure of either stops all traffic. Add a witness with `bngctl cluster add NAME --role witness`.";
+    let is_pair = status.nodes.iter().filter(|node| node.voter).count() == 2;
+    is_pair.then(|| HealthCheck::Redundancy.warning("The cluster has only two voters", next_step))
+}
+
+fn member(status: &ClusterStatus, node: &NodeStatus) -> Option<Problem> {
+    let name = &node.name;
+    if let Some(reason) = &node.store_failure {
+        Some(
+            HealthCheck::Disk
+                .warning(format!("The store of {name} has failed"), format!("Cause: {reason}.")),
+        )
+    } else if !node.reachable {
+        let voters = || status.nodes.iter().filter(|node| node.voter);
+        let is_last = voters().filter(|node| node.reachable).count() == voters().count() / 2 + 1;
+        let risk = if is_last { "One more node failure loses the quorum. " } else { "" };
+        let next_step =
+            format!("{risk}Check its power, its management link and `systemctl status bngd`.");
+        Some(HealthCheck::Redundancy.warning(format!("{name} is unreachable"), next_step))
+    } else {
+        let next_step = format!("When the work is done, run `bngctl node undrain {name}`.");
+        node.drained.then(|| {
+            HealthCheck::Redundancy.warning(format!("{name} is drained for maintenance"), next_step)
+        })
+    }
+}
+
+/// Joins the reasons why these nodes are not eligible.
+fn reasons<'a>(nodes: impl Iterator<Item = &'a GroupNodeStatus>) -> String {
+    let reason =
+        |node: &GroupNodeStatus| Some(format!("{}: {}.", node.name, node.reason.as_ref()?));
+    nodes.filter_map(reason).collect::<Vec<_>>().join(" ")
+}
+
+fn outage(status: &ClusterStatus, group: &GroupStatus) -> Option<Problem> {
+    let has_data_node = status.nodes.iter().any(|n| n.role == NodeRole::Data && n.reachable);
+    let next_step = group.quorum_notice().or_else(|| status.quorum_notice()).unwrap_or_else(|| {
+        match has_data_node {
+            true => {
+                format!("See `bngctl group show {}`. {}", group.name, reasons(group.nodes.iter()))
+            }
+            false => "No data node is reachable: check their power and links.".to_owned(),
+        }
+    });
+    let cause = format!("Outage in {}: no node is forwarding", group.name);
+    (group.fence != Some(Fence::Open))
+        .then(|| HealthCheck::Forwarding.warning(cause, next_step.trim_end()).critical_if(true))
+}
+
+fn hold(group: &GroupStatus) -> Option<Problem> {
+    let next_step = group.quorum_notice().filter(|_| group.fence == Some(Fence::Open))?;
+    Some(match group.no_quorum_since {
+        Some(since) => {
+            let since = api::types::timestamp(model::UnixMs(since.saturating_mul(1000)));
+            let cause = format!("Forwarding for {} without a quorum since {since}", group.name);
+            HealthCheck::Forwarding.warning(cause, next_step).critical_if(true)
+        }
+        None => {
+            HealthCheck::Quorum.warning(format!("The group {} is on hold", group.name), next_step)
+        }
+    })
+}
+
+/// A cluster with one data node has no standby by design.
+fn no_standby(group: &GroupStatus) -> Option<Problem> {
+    let standbys = || group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref());
+    let is_missing = group.fence == Some(Fence::Open)
+        && group.nodes.len() > 1
+        && !standbys().any(|node| node.eligible);
+    is_missing.then(|| {
+        HealthCheck::Redundancy
+            .warning(format!("No eligible standby for {}", group.name), reasons(standbys()))
+    })
+}
+
+/// Reports the nodes that reach only part of the group, and an active node that is not eligible.
+fn shortfalls(group: &GroupStatus) -> impl Iterator<Item = Problem> + '_ {
+    group.nodes.iter().filter_map(|node| {
+        let is_active = node.fence == Some(Fence::Open);
+        let cause = format!("{} cannot serve all of {}: {}", node.name, group.name, node.shortfall.as_ref()?);
+        let next_step = "Check the cable and the switch, and that every data node has the same [[dataplane.access]] ports.";
+        // A port without subscribers may just not be cabled yet.
+        Some(HealthCheck::Ports.warning(cause, next_step).critical_if(is_active && node.unserved_sessions))
+    })
+}
+
+fn vrid_conflict(group: &GroupStatus) -> Option<Problem> {
+    let who: Vec<_> = group.strangers.iter().map(ToString::to_string).collect();
+    let cause = format!("VRID conflict: {} uses the VRID of {}", who.join(", "), group.name);
+    let next_step = "Packets go to the wrong router. Give one of the two another VRID.";
+    (!who.is_empty()).then(|| HealthCheck::Forwarding.warning(cause, next_step))
+}
+
+/// Reports the paths that are down between reachable nodes, once for both directions.
+fn failed_paths(status: &ClusterStatus) -> impl Iterator<Item = Problem> {
+    let is_reachable = |name: &str| status.nodes.iter().any(|n| n.name == name && n.reachable);
+    let mut all = BTreeSet::new();
+    for node in &status.nodes {
+        for path in node.paths.iter().filter(|path| !path.up && is_reachable(&path.to)) {
+            let (first, second) = ((&node.name).min(&path.to), (&node.name).max(&path.to));
+            all.insert(format!("The {} path between {first} and {second} is down", path.kind));
+        }
+    }
+    all.into_iter()
+        .map(|cause| HealthCheck::Redundancy.warning(cause, "See `bngctl cluster paths`."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn healthy() -> Value {
+        let node = |name: &str, role: &str| {
+            json!({
+                "id": 1, "name": name, "role": role, "api_addr": "192.0.2.1:8443", "raft_state": "follower",
+                "voter": true, "reachable": true, "store_failure": null, "drained": false, "paths": [],
+            })
+        };
+        let candidate = |name: &str, fence: &str| json!({ "name": name, "eligible": true, "reason": null, "shortfall": null, "unserved_sessions": false, "fence": fence });
+        json!({
+            "cluster_id": "c", "leader": "n3", "term": 1, "revision": 9,
+            "nodes": [node("n1", "data"), node("n2", "data"), node("n3", "witness")],
+            "groups": [{
+                "id": 1, "name": "g", "vrid": 51, "virtual_mac": "00:00:5e:00:01:33", "owner": "n1", "epoch": 3,
+                "fence": "open", "revision": 9, "sessions": { "pppoe": 1, "dhcp": 0 }, "hold": null, "no_quorum_since": null,
+                "nodes": [candidate("n1", "open"), candidate("n2", "shut")],
+            }],
+        })
+    }
+
+    /// Returns a line for each problem of a healthy cluster after these changes.
+    fn found(changes: &[(&str, Value)]) -> Vec<String> {
+        let mut status = healthy();
+        for (pointer, value) in changes {
+            *status.pointer_mut(pointer).unwrap() = value.clone();
+        }
+        let all = problems(&serde_json::from_value(status).unwrap());
+        all.iter()
+            .map(|p| format!("{}: {}. {}", p.severity.label(), p.cause, p.next_step))
+            .collect()
+    }
+
+    #[track_caller]
+    fn check(changes: &[(&str, Value)], beginnings: &[&str]) {
+        let found = found(changes);
+        let is_match = found.iter().zip(beginnings).all(|(line, start)| line.starts_with(start));
+        assert!(is_match && found.len() == beginnings.len(), "{found:#?}");
+    }
+
+    #[test]
+    fn each_fault_of_a_member_is_one_problem() {
+        check(&[], &[]);
+        let gone = ("/nodes/2/reachable", json!(false));
+        let path = |to| {
+            json!({
+                "to": to, "kind": "primary", "local_address": "192.0.2.1", "remote_address": "192.0.2.2",
+                "up": false, "carries_raft": false
+            })
+        };
+        check(
+            &[
+                gone,
+                ("/nodes/0/paths", json!([path("n2"), path("n3")])),
+                ("/nodes/1/paths", json!([path("n1")])),
+            ],
+            &[
+                "warning: n3 is unreachable. One more node failure",
+                "warning: The primary path between n1 and n2 is down",
+            ],
+        );
+        check(
+            &[("/nodes/2/store_failure", json!("no space"))],
+            &["warning: The store of n3 has failed. Cause: no space."],
+        );
+        check(&[("/nodes/2/voter", json!(false))], &["warning: The cluster has only two voters"]);
+        check(
+            &[
+                ("/groups/0/nodes/1/eligible", json!(false)),
+                ("/groups/0/nodes/1/reason", json!("no carrier")),
+            ],
+            &["warning: No eligible standby for g. n2: no carrier."],
+        );
+    }
+
+    #[test]
+    fn a_lost_port_is_critical_only_if_the_active_node_has_subscribers_on_it() {
+        for (node, has_sessions, want) in
+            [(0, true, "critical"), (0, false, "warning"), (1, true, "warning")]
+        {
+            let at = |key| format!("/groups/0/nodes/{node}/{key}");
+            check(
+                &[
+                    (&at("shortfall"), json!("no carrier")),
+                    (&at("unserved_sessions"), json!(has_sessions)),
+                ],
+                &[want],
+            );
+        }
+    }
+
+    #[test]
+    fn a_lost_quorum_names_the_command_that_resumes_forwarding() {
+        let lost = [
+            ("/leader", Value::Null),
+            ("/nodes/1/reachable", json!(false)),
+            ("/nodes/2/reachable", json!(false)),
+        ];
+        let stopped =
+            found(&[&lost[..], &[("/groups/0/fence", json!("shut"))]].concat()).join("\n");
+        assert!(
+            stopped.contains("critical: Outage in g") && stopped.contains("hold extend g`"),
+            "{stopped}"
+        );
+        let hold = ("/groups/0/hold", json!({ "node": "n1", "remaining_s": 580 }));
+        let alone = found(
+            &[&lost[..], &[hold.clone(), ("/groups/0/no_quorum_since", json!(86_400))]].concat(),
+        )
+        .join("\n");
+        assert!(
+            alone.contains("without a quorum since 1970-01-02") && alone.contains("in 580 s"),
+            "{alone}"
+        );
+        let waiting = found(&[hold, ("/groups/0/fence", Value::Null)]).join("\n");
+        assert!(waiting.contains("hold end g`"), "{waiting}");
+    }
+}

@@ -1,0 +1,146 @@
+//! The checks that each node makes of itself.
+
+use api::types::problem::{HealthCheck, Problem};
+use gateway::clock;
+use gateway::cluster::slowness::Cause;
+use gateway::cluster::time::WARN_OFFSET_MS;
+use gateway::context::NodeContext;
+use gateway::eligibility::Fault;
+use gateway::member::Member;
+use gateway::settings::running;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Addresses that stand for the Internet in a route lookup: those of a root name server. Nothing is sent to them.
+const INTERNET: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0x503, 0xba3e, 0, 0, 0, 2, 0x30)),
+];
+
+fn is_active(context: &NodeContext) -> bool {
+    !context.lease.status().borrow().open.is_empty()
+}
+
+pub(super) fn problems(member: &Member) -> Vec<Problem> {
+    let context = &member.context;
+    let mut all = faults(context);
+    all.extend(radius(member));
+    all.extend(neighbors(member));
+    all.extend(services(member));
+    let name = &context.config.name;
+    for cause in Cause::ALL.into_iter().filter(|cause| member.slowness.has(*cause)) {
+        let cause = format!("{name} is too slow for its timer profile ({})", cause.label());
+        all.push(HealthCheck::Timers.warning(cause, "See TandemNodeSlow in the runbook."));
+    }
+    if clock::wall().0.abs_diff(context.store.now().0) >= WARN_OFFSET_MS.unsigned_abs() {
+        let cause = format!("The clock of {name} differs from the cluster time");
+        all.push(HealthCheck::Clock.warning(cause, "`bngctl cluster clock` shows which is wrong."));
+    }
+    if context.has_kernel() && context.dataplane.as_ref().is_some_and(|plane| !plane.is_tracing()) {
+        let cause = format!("{name} does not count the kernel's drops, and bills those of a queue");
+        all.push(
+            HealthCheck::Dataplane.warning(
+                cause,
+                "Use a kernel with BTF; see TANDEM-TRACEPOINTS-MISSING in its log.",
+            ),
+        );
+    }
+    all
+}
+
+fn faults(context: &NodeContext) -> Vec<Problem> {
+    let (name, is_active) = (&context.config.name, is_active(context));
+    let problem = |(fault, description): (&Fault, &String)| {
+        let (check, what) = match fault {
+            Fault::Carrier => (HealthCheck::Ports, "has lost its access or core link"),
+            Fault::Interface => (HealthCheck::Ports, "cannot use an interface"),
+            Fault::Disk => (HealthCheck::Disk, "has a slow, full or read-only disk"),
+            Fault::Kernel => (HealthCheck::Dataplane, "cannot program its kernel"),
+            Fault::Configuration | Fault::Firewall => {
+                (HealthCheck::Dataplane, "does not understand the configuration")
+            }
+            Fault::Routing => (HealthCheck::Routing, "has no BGP or OSPF neighbour"),
+            // Its status reports that at once.
+            Fault::Store => return None,
+        };
+        let next_step =
+            format!("Cause: {description}. See \"Why a node is not eligible\" in the runbook.");
+        Some(
+            check
+                .warning(format!("{name} {what}"), next_step)
+                .critical_if(is_active && fault.impairs_forwarding()),
+        )
+    };
+    context.eligibility.subscribe().borrow().iter().filter_map(problem).collect()
+}
+
+/// Only an active node sends requests, so only its view is current.
+fn radius(member: &Member) -> Vec<Problem> {
+    let servers = if is_active(&member.context) { member.radius.status() } else { Vec::new() };
+    let can_log_in = servers.iter().any(|server| server.up && server.purpose == "authentication");
+    let down = servers.iter().filter(|server| !server.up).map(|server| {
+        let (name, purpose) = (&member.context.config.name, &server.purpose);
+        let cause = format!("The RADIUS {purpose} server {} does not answer {name}", server.address);
+        let next_step = "`bngctl radius test USER` names the cause. Check the server, its list of clients and the secret.";
+        HealthCheck::Radius.warning(cause, next_step).critical_if(purpose == "authentication" && !can_log_in)
+    });
+    down.collect()
+}
+
+fn neighbors(member: &Member) -> Vec<Problem> {
+    let (name, routing) = (&member.context.config.name, member.services.routing());
+    let down = routing.neighbors.iter().filter(|neighbor| !neighbor.is_up).map(|neighbor| {
+        let cause =
+            format!("The {} neighbour {} of {name} is down", neighbor.protocol, neighbor.name);
+        HealthCheck::Routing.warning(
+            cause,
+            format!("Its state is {}. See TandemNeighborDown in the runbook.", neighbor.state),
+        )
+    });
+    down.collect()
+}
+
+fn services(member: &Member) -> Vec<Problem> {
+    let name = &member.context.config.name;
+    let stopped = member.services.counts().filter(|(_, is_running, _)| *is_running == Some(false));
+    let stopped = stopped.map(|(service, ..)| {
+        HealthCheck::Services.warning(
+            format!("The service {service} does not run on {name}"),
+            "See `bngctl service list`.",
+        )
+    });
+    let panicked = member.context.tasks.panicked().into_iter().map(|task| {
+        let next_step = "It was restarted. Report the bug with the log around TANDEM-TASK-PANIC.";
+        HealthCheck::Services
+            .warning(format!("The task \"{task}\" of {name} failed in the last hour"), next_step)
+    });
+    stopped.chain(panicked).collect()
+}
+
+/// Checks that a data node has a route to the Internet for each IP version that its pools use.
+pub(super) async fn missing_routes(context: &NodeContext) -> Vec<Problem> {
+    let state = context.store.state();
+    // Multi-WAN has routing tables and probes of its own.
+    let has_uplinks = !running(&state).config.uplinks.gateways.is_empty();
+    let is_needed = [
+        state.pools().next().is_some() && !has_uplinks,
+        state.pools().any(|pool| pool.ipv6.is_some()),
+    ];
+    drop(state);
+    let (name, mut problems) = (&context.config.name, Vec::new());
+    for (address, is_needed) in INTERNET.into_iter().zip(is_needed) {
+        if is_needed
+            && context.has_kernel()
+            && context.dataplane.is_some()
+            && dataplane::host::route_to(address).await.is_none()
+        {
+            let version = if address.is_ipv4() { "IPv4" } else { "IPv6" };
+            let next_step = format!(
+                "Its subscribers get no {version} Internet while it is active. Add a route through the core router."
+            );
+            let problem = HealthCheck::Routing
+                .warning(format!("{name} has no {version} default route"), next_step);
+            problems.push(problem.critical_if(is_active(context)));
+        }
+    }
+    problems
+}
