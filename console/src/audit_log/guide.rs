@@ -187,7 +187,7 @@ mod tests {
         assert!(
             steps("TandemNoLeader")
                 .iter()
-                .any(|block| matches!(block, Block::List(items) if items.len() == 3))
+                .any(|block| matches!(block, Block::List(items) if items.len() == 4))
         );
     }
 }
