@@ -361,12 +361,13 @@ impl Manager {
                 _ => no_candidate(&refusals),
             },
         )?;
-        let is_down = owner.is_some_and(|owner| owner.impaired && !owner.last_resort);
+        let is_down = owner.as_ref().is_some_and(|owner| owner.impaired && !owner.last_resort);
+        let is_urgent = reason == MoveReason::BetterFound && (is_down || owner.is_none());
         let reason =
             if is_down && reason == MoveReason::BetterFound { MoveReason::GivenUp } else { reason };
         // A transfer would prolong the outage of a group that is not served. It follows afterwards.
         if target == self.context.me
-            && !is_down
+            && !is_urgent
             && self.transfer_before_owning(&state, &record).await
         {
             // Let the new leader move the group, so that owner and leader are different nodes.

@@ -61,7 +61,7 @@ impl Manager {
     }
 
     /// Transfers leadership to the first healthy node of `targets`. Returns whether that succeeded.
-    async fn transfer_leadership(&self, targets: Vec<NodeId>) -> bool {
+    pub(super) async fn transfer_leadership(&self, targets: Vec<NodeId>) -> bool {
         if self.transferring.swap(true, Ordering::AcqRel) {
             return false;
         }

@@ -5,8 +5,11 @@
 
 use super::{Manager, QUORUM_FRESH, statuses};
 use crate::clock;
-use model::{MoveReason, NodeId, Tick};
+use crate::peer::request::Hears;
+use futures::future::join_all;
+use model::{Group, MoveReason, NodeId, Tick};
 use platform::Bug;
+use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tracing::{debug, warn};
@@ -51,23 +54,35 @@ pub(super) async fn run(manager: &Manager) {
         }
         let is_stalled =
             |node: &NodeId| known.get(node).is_some_and(|p| clock::now() >= p.at + STALL_MAX);
-        for group in state.groups().filter(|_| !Bug::CutOffOwnerStays.is_planted()) {
-            let Some(from) = group.owner.filter(is_stalled) else { continue };
-            // Otherwise a takeover is due, or waits for the hold.
-            let is_renewed = context.lease.status().borrow().has_promised(group.id, group.epoch);
-            let now = context.store.state();
-            if !is_renewed
-                || now.hold(group.id).is_some()
-                || now.group(group.id).is_none_or(|g| g.epoch != group.epoch)
-            {
-                continue;
+        let state = context.store.state();
+        let stalled = state.groups().filter(|_| !Bug::CutOffOwnerStays.is_planted());
+        // All at once: after one move the leadership may move too, and the next leader would wait again.
+        let moves = stalled.filter_map(|group| {
+            Some(relieve(manager, &state, group, group.owner.filter(is_stalled)?))
+        });
+        join_all(moves).await;
+    }
+}
+
+async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) {
+    let context = &manager.context;
+    // Otherwise a takeover is due.
+    let is_renewed = context.lease.status().borrow().has_promised(group.id, group.epoch);
+    if state.hold(group.id).is_some() {
+        // Only the node itself can give up its hold, so it needs a leader that it can reach.
+        for node in state.nodes().map(|node| node.id).filter(|id| ![from, context.me].contains(id))
+        {
+            if context.request(node, &Hears { node: from }, POLL_INTERVAL).await.unwrap_or(false) {
+                manager.transfer_leadership(vec![node]).await;
+                return;
             }
-            match manager.switch_from(group.id, None, MoveReason::BetterFound, false).await {
-                Ok(moved) => {
-                    warn!(event = "TANDEM-OWNER-CUT-OFF", group = group.name, %from, to = %moved.to, "the active node did not replicate; group moved");
-                }
-                Err(error) => debug!(group = group.name, %error, "cannot replace the active node"),
+        }
+    } else if is_renewed {
+        match manager.switch_from(group.id, None, MoveReason::BetterFound, false).await {
+            Ok(moved) => {
+                warn!(event = "TANDEM-OWNER-CUT-OFF", group = group.name, %from, to = %moved.to, "the active node did not replicate; group moved");
             }
+            Err(error) => debug!(group = group.name, %error, "cannot replace the active node"),
         }
     }
 }
