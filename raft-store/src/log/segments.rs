@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const VERSION: u8 = 1;
@@ -87,7 +88,10 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct SegmentEngine {
     dir: PathBuf,
+    /// Locked during writes, so for as long as a disk hangs.
     state: Mutex<State>,
+    /// The size of the files, for readers that must not wait for that.
+    size_bytes: AtomicU64,
     /// Directory lock, held for the engine's lifetime.
     _lock: File,
 }
@@ -293,8 +297,14 @@ impl SegmentEngine {
             let segment = state.files.entry(number);
             segment.and_modify(|s| (s.end, s.reserved) = (end as u64, end as u64));
         }
-        let engine = Self { dir: dir.to_owned(), state: Mutex::new(state), _lock: lock };
+        let engine = Self {
+            dir: dir.to_owned(),
+            state: Mutex::new(state),
+            size_bytes: AtomicU64::new(0),
+            _lock: lock,
+        };
         let rolled = engine.roll_if_needed(&mut engine.lock());
+        engine.publish_size(&engine.lock());
         // A node with a full disk must start, for its lease vote. The first write tries again.
         rolled.or_else(|e| if e.kind() == io::ErrorKind::StorageFull { Ok(()) } else { Err(e) })?;
         Ok(engine)
@@ -345,7 +355,13 @@ impl SegmentEngine {
             .replay(newest, kind as u8, body, offset)
             .ok_or_else(|| io::Error::other("the log cannot read its own record"))?;
         state.retire_empty_segments();
+        self.publish_size(&state);
         Ok(())
+    }
+
+    fn publish_size(&self, state: &State) {
+        self.size_bytes
+            .store(state.files.values().map(|segment| segment.reserved).sum(), Ordering::Relaxed);
     }
 
     /// Returns the first run of entries in `from..to`.
@@ -465,6 +481,21 @@ impl LogEngine for SegmentEngine {
     }
 
     fn size_bytes(&self) -> io::Result<u64> {
-        Ok(self.lock().files.values().map(|segment| segment.reserved).sum())
+        Ok(self.size_bytes.load(Ordering::Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn size_is_readable_while_a_write_hangs() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = SegmentEngine::open(dir.path()).unwrap();
+        let writing = engine.lock();
+        let reserved: u64 = writing.files.values().map(|segment| segment.reserved).sum();
+        assert_ne!(reserved, 0);
+        assert_eq!(engine.size_bytes().unwrap(), reserved);
     }
 }
