@@ -161,10 +161,11 @@ fn alias_copies<'a>(directives: impl Iterator<Item = &'a str>) -> Vec<String> {
 /// # Errors
 /// [`TelemetryError`].
 pub fn init(settings: &Settings) -> Result<Guard, TelemetryError> {
-    // openraft logs every step and every missed heartbeat; the store logs an unreachable member once a minute instead.
+    // openraft logs every step, missed heartbeat and unanswered vote request; the store logs an unreachable member once a minute instead.
     // The trace exporter logs every failed batch; `collector` logs once per outage instead.
     let quiet = [
-        ("openraft", "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error"),
+        ("openraft", "openraft=warn,openraft::core=error,openraft::replication=error"),
+        ("openraft", "openraft::engine::handler::replication_handler=error"),
         (EXPORTER, "opentelemetry=off"),
     ];
     let quiet = quiet.iter().filter(|(of, _)| !settings.filter.contains(of));
