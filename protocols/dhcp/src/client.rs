@@ -75,6 +75,8 @@ pub enum Event<'a> {
     Message(&'a [u8]),
     /// [`Client::deadline`] was reached.
     Deadline,
+    /// Extend the lease now, as routers do when their link returns.
+    Renew,
     /// Release the address and stop.
     Release,
     /// Another host uses the address: decline it and restart.
@@ -202,6 +204,10 @@ impl Client {
             Event::Message(octets) => self.on_message(octets, now),
             Event::Deadline if self.deadline().is_none_or(|at| now < at) => vec![],
             Event::Deadline => self.on_deadline(now),
+            Event::Renew => match self.lease().cloned() {
+                Some(lease) => self.extend(lease, true, now),
+                None => vec![],
+            },
             Event::Release => self.on_release(now),
             Event::Conflict => self.on_conflict(now),
         }
