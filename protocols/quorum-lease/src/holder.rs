@@ -1,15 +1,18 @@
 //! Lease holder: renews the leases of a node's groups and computes their fence deadlines.
 
+mod continuation;
 mod hold;
 
 use crate::config::{RENEW_MIN, Timing};
 use crate::membership::Membership;
 use crate::wire::{Answer, GRANTS_MAX, Message};
+use continuation::Continuation;
 use hold::Hold;
 use model::{Epoch, GroupId, NodeId, Revision, Tick};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+pub use continuation::{Others, ProbeRound};
 pub use hold::HoldGrant;
 
 /// Maximum number of renewals whose send time is tracked, across all groups. The oldest is evicted first.
@@ -74,11 +77,19 @@ struct Held {
     deadline: Option<Tick>,
     due: Tick,
     hold: Option<Hold>,
+    /// The fence deadline that the silence of the other data nodes covers.
+    continued_until: Tick,
 }
 
 impl Held {
     fn is_open(&self, now: Tick) -> bool {
         self.deadline.is_some_and(|until| now < until)
+    }
+
+    /// Returns the latest deadline that promises, a hold or continuation cover.
+    fn fence(&self) -> Tick {
+        let held = self.hold.map_or(Tick::ZERO, |hold| hold.fence);
+        self.deadline.unwrap_or(Tick::ZERO).max(held).max(self.continued_until)
     }
 }
 
@@ -106,6 +117,7 @@ pub struct Holder {
     /// Sequence number and send time of unexpired renewals, in order.
     sent: VecDeque<(u64, Tick)>,
     last_seq: u64,
+    continuation: Option<Continuation>,
 }
 
 impl Holder {
@@ -123,6 +135,7 @@ impl Holder {
             holds_ended: BTreeMap::new(),
             sent: VecDeque::new(),
             last_seq: 0,
+            continuation: None,
         }
     }
 
@@ -182,6 +195,7 @@ impl Holder {
             deadline: previous.and_then(|held| held.deadline),
             due: now,
             hold: None,
+            continued_until: previous.map_or(Tick::ZERO, |held| held.continued_until),
         };
         self.held.insert(group, held);
         true
@@ -271,6 +285,7 @@ impl Holder {
         // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
+        let is_announced = self.continuation.is_none_or(|own| own.may_open(&self.timing, now));
         let mut events = Vec::new();
         for &(group, epoch, answer) in results {
             let Some(held) = self.held.get_mut(&group) else { continue };
@@ -286,12 +301,15 @@ impl Holder {
                         && until > now
                         && held.deadline < Some(until)
                         && (settled || held.is_open(now))
+                        && (is_announced || now < held.fence())
                     {
+                        let before = held.fence();
                         held.deadline = Some(until);
                         let newest =
                             self.membership.quorum_best(|n| Some(held.acked.get(&n)?.sent_at));
-                        // A hold may have moved the fence further already.
-                        if held.hold.as_mut().is_none_or(|hold| hold.on_quorum(newest, until)) {
+                        held.hold.iter_mut().for_each(|hold| hold.on_quorum(newest));
+                        // A hold or continuation may have moved the fence further already.
+                        if until > before {
                             events.push(Event::Deadline { group, epoch, until });
                         }
                     }
@@ -349,8 +367,13 @@ impl Holder {
         Vec::new()
     }
 
-    /// Returns the fence deadline that a quorum's promises cover. Without a hold, `None` or a past time means that the
-    /// fence is closed.
+    /// Returns the deadline that the fence should have.
+    #[must_use]
+    pub fn fence(&self, group: GroupId) -> Tick {
+        self.held.get(&group).map_or(Tick::ZERO, Held::fence)
+    }
+
+    /// Returns the fence deadline that a quorum's promises cover.
     #[must_use]
     pub fn deadline(&self, group: GroupId) -> Option<Tick> {
         self.held.get(&group)?.deadline

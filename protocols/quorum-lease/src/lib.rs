@@ -57,6 +57,16 @@
 //!    older epochs, also after a restart ([`Voter::observe_hold`]).
 //! 3. *No earlier promise is still in use.* The hold takes effect only when a quorum has granted a renewal that was
 //!    sent after the commit. Those promises outlast any that were made before it.
+//!
+//! # Continuation
+//!
+//! As an option, an owner keeps its fence open without promises while no other data node replies to its port probes
+//! ([`Holder::on_probe_round`]). This rests on an assumption about the network: *between two running data nodes, a request
+//! and its reply pass on some port within one renewal interval*. No other fence is open meanwhile:
+//!
+//! 1. *Continuation never opens a closed fence*, and advances an open one by no more than a lease.
+//! 2. *A node opens a closed fence only after it has replied for long enough* that the owner has seen a reply, or has
+//!    stalled until its fence closed.
 
 mod config;
 mod error;
@@ -70,7 +80,7 @@ mod wire;
 
 pub use config::{Terms, Timing};
 pub use error::{TimingError, WireError};
-pub use holder::{Event, HoldGrant, Holder, LostReason, SENT_MAX};
+pub use holder::{Event, HoldGrant, Holder, LostReason, Others, ProbeRound, SENT_MAX};
 pub use membership::Membership;
 pub use sealer::{SealState, Sealer};
 pub use voter::{GROUPS_MAX, Promise, Voter};

@@ -5,6 +5,8 @@
 //! owner, and a hold that is given up or expires. The Raft log is ideal, membership is fixed, clocks do not drift, and a
 //! message arrives within its tick or never. The seeded simulations cover membership, drift and longer delays.
 
+mod continuation;
+
 use crate::{Event, HoldGrant, Holder, Membership, Message, Timing, Voter};
 use model::{Epoch, GroupId, NodeId, Revision, Tick};
 use stateright::{Checker as _, Model, Property};
@@ -228,7 +230,7 @@ impl Model for Lease {
                 let node = &mut next.nodes[owner];
                 node.holder.end_hold(GROUP, Revision(1));
                 if !self.has(Bug::FenceKeptAfterHold) {
-                    node.fence = node.holder.deadline(GROUP).unwrap_or(Tick::ZERO);
+                    node.fence = node.holder.fence(GROUP);
                 }
                 next.hold = None;
             }

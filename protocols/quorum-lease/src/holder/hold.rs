@@ -32,14 +32,13 @@ pub(super) struct Hold {
     forced: bool,
     until: Tick,
     /// The latest fence deadline that was set because of this hold.
-    fence: Tick,
+    pub(super) fence: Tick,
 }
 
 impl Hold {
-    /// Records a quorum for the renewal sent at `sent_at`, and returns whether its `deadline` advances the fence.
-    pub(super) fn on_quorum(&mut self, sent_at: Option<Tick>, deadline: Tick) -> bool {
+    /// Records a quorum for the renewal sent at `sent_at`.
+    pub(super) fn on_quorum(&mut self, sent_at: Option<Tick>) {
         self.confirmed |= sent_at > Some(self.since);
-        deadline > self.fence
     }
 }
 
@@ -84,7 +83,7 @@ impl Holder {
 
     /// Gives up the group's holds up to `revision` and the one in use. Returns the highest revision that was given up.
     ///
-    /// The caller must move the fence back to [`Holder::deadline`] before the log may end the hold.
+    /// The caller must move the fence back to [`Holder::fence`] before the log may end the hold.
     pub fn end_hold(&mut self, group: GroupId, revision: Revision) -> Revision {
         let in_use = self.held.get_mut(&group).and_then(|held| held.hold.take());
         let ended = self.holds_ended.entry(group).or_insert(revision);
@@ -105,9 +104,10 @@ impl Holder {
     pub fn step_holds(&mut self, now: Tick) -> Vec<Event> {
         let mut events = Vec::new();
         for (&group, held) in self.held.iter_mut().filter(|(_, held)| !held.lost) {
+            let before = held.fence();
             let Some(hold) = held.hold.as_mut().filter(|hold| hold.confirmed) else { continue };
             let until = hold.until.min(now + self.timing.open_for());
-            if until > now.max(hold.fence) && Some(until) > held.deadline {
+            if until > now.max(before) {
                 hold.fence = until;
                 events.push(Event::Deadline { group, epoch: held.epoch, until });
             }

@@ -373,3 +373,30 @@ fn a_promise_counts_for_the_shorter_timing_and_renewals_follow_the_fastest_voter
         assert_eq!(h.next_wakeup(), Some(at(30 + due_ms)), "{timings:?}");
     }
 }
+
+/// Returns a holder whose last lease ends at 1,190 ms, after a round of probes every 25 ms.
+fn probed_until(end_ms: u64, others: impl Fn(u64) -> Others) -> Holder {
+    let mut h = acquired();
+    let a = send(&mut h, 1_000);
+    for from in [1, 2] {
+        h.on_ack(NodeId(from), &promised(a), at(1_001));
+    }
+    h.enable_continuation();
+    for ms in (1_025..=end_ms).step_by(25) {
+        let (began_at, ended_at) = (at(ms), at(ms));
+        let round = ProbeRound { began_at, ended_at, is_announced: true, others: others(ms) };
+        h.on_probe_round(round, at(ms));
+    }
+    h
+}
+
+#[test]
+fn continuation_keeps_an_open_fence_open_and_never_opens_a_closed_one() {
+    let silent_from =
+        |from_ms| move |ms| if ms < from_ms { Others::Present } else { Others::Silent };
+    let fence = |h: Holder| h.held[&G].fence();
+    assert_eq!(fence(probed_until(2_000, silent_from(0))), at(2_190));
+    assert_eq!(fence(probed_until(2_000, silent_from(1_150))), at(1_190), "silent too late");
+    let returns = |ms| if ms == 1_500 { Others::Present } else { Others::Silent };
+    assert_eq!(fence(probed_until(2_000, returns)), at(1_190), "one reply ends it");
+}

@@ -1,0 +1,95 @@
+//! Continuation: an owner keeps an open fence open without a quorum, while no other data node replies to its port probes.
+//!
+//! The crate documentation explains why this is safe.
+
+use super::{Event, Holder};
+use crate::config::Timing;
+use model::Tick;
+use std::time::Duration;
+
+/// What the probes have shown since the previous round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Others {
+    /// No data node that may take over has replied, and each would have.
+    Silent,
+    /// One has replied, or it is not known that each would.
+    Present,
+}
+
+/// One round of probes, which the driver makes every [`Timing::renew`]: it reads all probes, replies to the requests, and
+/// sends its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeRound {
+    /// A time before it began to read.
+    pub began_at: Tick,
+    /// A time after it sent its last frame.
+    pub ended_at: Tick,
+    /// Whether its replies said that this node may take over.
+    pub is_announced: bool,
+    /// What it has read.
+    pub others: Others,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Continuation {
+    /// When the previous round began.
+    last_round: Option<Tick>,
+    /// Since when this node has announced itself without a gap.
+    announced_since: Option<Tick>,
+    /// When the oldest request was sent that may have had no reply.
+    unanswered_since: Tick,
+}
+
+/// Returns the longest time between two rounds for which a node counts as announced.
+fn gap_max(timing: &Timing) -> Duration {
+    2 * timing.renew
+}
+
+/// Returns the time within which an announced node's reply arrives: its gap, and one interval for the network.
+fn reply_timeout(timing: &Timing) -> Duration {
+    3 * timing.renew
+}
+
+impl Continuation {
+    /// Returns whether any other node's continuation has ended. Its next request may be one lease away, and its fence may
+    /// stay open for another lease after the timeout.
+    pub(super) fn may_open(&self, timing: &Timing, now: Tick) -> bool {
+        let wait = timing.with_drift(2 * timing.lease + reply_timeout(timing));
+        self.announced_since.is_some_and(|since| since + wait <= now)
+            && self.last_round.is_some_and(|at| now <= at + gap_max(timing))
+    }
+}
+
+impl Holder {
+    /// Enables continuation. From now on, a closed fence opens only while [`Holder::on_probe_round`] is called in time.
+    pub fn enable_continuation(&mut self) {
+        self.continuation.get_or_insert_default();
+    }
+
+    /// Advances the open fences if the other data nodes are silent, and moves them back if they are not.
+    pub fn on_probe_round(&mut self, round: ProbeRound, now: Tick) -> Vec<Event> {
+        let (timing, ProbeRound { began_at, ended_at, is_announced, others }) =
+            (self.timing, round);
+        let Some(own) = &mut self.continuation else { return Vec::new() };
+        let gap = own.last_round.replace(began_at).map_or(Duration::MAX, |at| ended_at.since(at));
+        let unbroken = own.announced_since.filter(|_| gap <= gap_max(&timing));
+        own.announced_since = is_announced.then(|| unbroken.unwrap_or(ended_at));
+        if others == Others::Present || gap > timing.lease {
+            own.unanswered_since = ended_at;
+        }
+        let is_alone = began_at >= own.unanswered_since + reply_timeout(&timing);
+        let mut events = Vec::new();
+        for (&group, held) in self.held.iter_mut().filter(|(_, held)| !held.lost) {
+            let before = held.fence();
+            if is_alone && now < before {
+                held.continued_until = began_at + timing.open_for();
+            } else if others == Others::Present {
+                held.continued_until = Tick::ZERO;
+            }
+            if now < before && held.fence() != before {
+                events.push(Event::Deadline { group, epoch: held.epoch, until: held.fence() });
+            }
+        }
+        events
+    }
+}
