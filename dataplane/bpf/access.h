@@ -6,6 +6,7 @@
 #include "fast_path.h"
 
 #define ETHERTYPE_PPPOE_DISCOVERY 0x8863
+#define ETHERTYPE_PROBE 0x88b5 /* protocols/port-probe */
 #define PPP_CONTROL_MIN 0x8000 /* RFC 1661 section 2 */
 #define DHCP_SERVER_PORT 67
 #define DHCP6_SERVER_PORT 547
@@ -148,13 +149,11 @@ static __always_inline struct up_value *set_verdict(struct packet *packet, int v
 	return NULL;
 }
 
-/* Marks a control frame for the daemon's packet socket if the group's fence is open. */
+/* Marks a control frame for policing. It goes to the daemon's packet socket only while the group's fence is open. */
 static __always_inline int control(struct packet *packet, const struct port *port)
 {
-	if (!fence_open(port->slot))
-		return drop_xdp(DROP_FENCE_SHUT);
 	packet->control_port = port->port;
-	return XDP_PASS;
+	return fence_open(port->slot) ? XDP_PASS : drop_xdp(DROP_FENCE_SHUT);
 }
 
 /* Decides on an accepted, decapsulated packet. Returns XDP_REDIRECT if its cache entry can forward it. */
@@ -382,6 +381,10 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
 	if (p->type == ETHERTYPE_PPPOE_DISCOVERY || p->type == ETH_P_ARP)
 		return set_verdict(packet, control(packet, &port));
+	if (p->type == ETHERTYPE_PROBE) {
+		packet->control_port = port.port;
+		return set_verdict(packet, XDP_PASS);
+	}
 
 	packet->type = p->type;
 	packet->strip = offset - sizeof(*eth);

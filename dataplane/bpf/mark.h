@@ -31,6 +31,8 @@
 #define MARK_FRAGMENT MARK_SIGN_FLOW
 /* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */
 #define MARK_REJECT 0xc0000000u
+/* A frame from the daemon's probe socket, which may leave an access port from the port's own address. */
+#define MARK_PROBE 0xc0000001u
 
 /*
  * Signature of a subscriber's packet that has passed all checks and waits in a port's qdisc. The mark has the session

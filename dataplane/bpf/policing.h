@@ -32,6 +32,7 @@ enum control_kind {
 	CONTROL_DHCPV6,
 	CONTROL_ARP,
 	CONTROL_ND, /* and echo requests to the link-local gateway address */
+	CONTROL_PROBE,
 };
 
 /* Array size for all kinds: a power of two, so that a mask proves the bounds to the verifier. */
@@ -140,6 +141,28 @@ struct {
 	__type(value, struct policed_line);
 } policed_lines SEC(".maps");
 
+/*
+ * When a control frame last came from a subscriber, also while the fence is shut. For the port probes. The lower half is
+ * indexed by access port, the upper half by the port's low four bits and the outer VLAN.
+ */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << 17);
+	__type(key, __u32);
+	__type(value, __u64);
+} heard_at SEC(".maps");
+
+/* A time is rewritten only after this long, or all CPUs would contend for it. */
+#define HEARD_RESOLUTION_NS 1000000
+
+static __always_inline void note_heard(__u32 index, __u64 now)
+{
+	__u64 *at_ns = bpf_map_lookup_elem(&heard_at, &index);
+
+	if (at_ns && now > *at_ns + HEARD_RESOLUTION_NS)
+		*at_ns = now;
+}
+
 static __always_inline __u32 kind_of_ipv6(struct ipv6hdr *ip, void *end)
 {
 	return (void *)(ip + 1) <= end && ip->nexthdr == IPPROTO_UDP ? CONTROL_DHCPV6 : CONTROL_ND;
@@ -181,6 +204,8 @@ static __always_inline __u32 classify(void *payload, void *end, __u16 type, stru
 	struct pppoe *pppoe = payload;
 	__be32 *address;
 
+	if (type == ETHERTYPE_PROBE)
+		return CONTROL_PROBE;
 	if (type == ETHERTYPE_PPPOE_DISCOVERY) {
 		if (payload + __builtin_offsetof(struct pppoe, protocol) > end || pppoe->code == PPPOE_PADI)
 			return CONTROL_PADI;
@@ -290,8 +315,8 @@ static __always_inline int drop_policed(struct line_key *line, __u32 kind, const
 	return XDP_DROP;
 }
 
-/* Passes a control frame from an access port if it is within the limits. Not inlined, to limit stack use. */
-static __noinline int police(struct xdp_md *ctx, const struct parsed *p, __u16 port)
+/* Passes a control frame from an access port if `verdict` and the limits allow it. Not inlined, to limit stack use. */
+static __noinline int police(struct xdp_md *ctx, const struct parsed *p, __u16 port, int verdict)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	struct line_key line = { .port = port, .outer = p->outer, .inner = p->inner };
@@ -308,9 +333,16 @@ static __noinline int police(struct xdp_md *ctx, const struct parsed *p, __u16 p
 	kind = classify(data + offset_of(p), end, p->type, &host);
 	limit = bpf_map_lookup_elem(&control_limits, &kind);
 	if (!limit)
-		return XDP_PASS;
+		return verdict;
 	is_established = bpf_map_lookup_elem(&sessions_up, &host);
 	now = bpf_ktime_get_boot_ns();
+	/* Other frames may come from any network into which the port was put by mistake. */
+	if (is_established || kind == CONTROL_PADI) {
+		note_heard(port, now);
+		note_heard(1 << 16 | (port & 0xf) << 12 | (line.outer & 0xfff), now);
+	}
+	if (verdict != XDP_PASS)
+		return verdict;
 	host.pad = kind;
 	if (is_established)
 		return host_conforms(&host, &limit->host, now) ? XDP_PASS : drop_policed(&line, kind, host.mac);

@@ -41,7 +41,7 @@ struct {
 /* Passes or drops a frame that belongs to no session's traffic. */
 static __always_inline int to_daemon(struct xdp_md *ctx, const struct parsed *p, const struct packet *packet)
 {
-	int verdict = packet->control_port ? police(ctx, p, packet->control_port) : packet->verdict;
+	int verdict = packet->control_port ? police(ctx, p, packet->control_port, packet->verdict) : packet->verdict;
 	__s64 *expected = only_entry(&expected_frames);
 
 	if (verdict == XDP_PASS && expected && *expected < EXPECTED_MAX)
@@ -246,7 +246,7 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 
 /*
  * Sends routed packets to their session, and passes the daemon's frames, while the group's fence is open. The
- * daemon's frames have a virtual source MAC; routed ones do not. Everything else is dropped.
+ * daemon's frames have a virtual source MAC; routed ones do not. Probes always pass, and everything else is dropped.
  */
 static __always_inline int to_access(struct __sk_buff *skb)
 {
@@ -268,6 +268,8 @@ static __always_inline int to_access(struct __sk_buff *skb)
 			return drop_tc(DROP_NO_GROUP);
 		return pass_fenced(skb, *slot);
 	}
+	if (mark == MARK_PROBE)
+		return TC_ACT_OK;
 	receiver = receiver_of(skb, eth.h_proto);
 	if (!receiver)
 		return TC_ACT_SHOT;

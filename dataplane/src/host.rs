@@ -277,6 +277,55 @@ pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
     parse_routes(&text).ok()?.pop()
 }
 
+/// Returns the interface and MAC address of the router through which this host reaches an address, if that has answered.
+pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
+    #[derive(Deserialize)]
+    struct Neighbour {
+        lladdr: Option<model::MacAddr>,
+    }
+    const POLLS: usize = 10;
+    let HostRoute { gateway, interface, .. } = route_to(address).await?;
+    let (router, interface) = (gateway?.to_string(), interface?);
+    for _ in 0..POLLS {
+        let text =
+            IP.run(&["-j", "neigh", "show", "to", &router, "dev", &interface], "").await.ok()?;
+        let known: Vec<Neighbour> = serde_json::from_str(&text).ok()?;
+        if let Some(mac) = known.iter().find_map(|neighbour| neighbour.lladdr) {
+            return Some((interface, mac));
+        }
+        // Makes the kernel resolve it, as for a packet.
+        IP.run(&["neigh", "replace", &router, "dev", &interface, "use"], "").await.ok()?;
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    None
+}
+
+/// Returns the forward chains of other programs that drop by default, each as `family table chain`.
+pub async fn dropping_forward_chains() -> Vec<String> {
+    let listed = crate::sys::tool::NFT.run(&["-j", "list", "chains"], "").await.unwrap_or_default();
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
+    let name = |object: &serde_json::Value| {
+        let field = |key: &str| object["chain"][key].as_str();
+        let (family, table, name) = (field("family")?, field("table")?, field("name")?);
+        let drops = (field("hook")?, field("policy")?) == ("forward", "drop");
+        (drops && family != "bridge" && !table.starts_with("tandem_"))
+            .then(|| format!("{family} {table} {name}"))
+    };
+    listed["nftables"].as_array().into_iter().flatten().filter_map(name).collect()
+}
+
+/// Returns the release of the running kernel, such as `6.1.0-32-amd64`.
+#[must_use]
+pub fn kernel_release() -> String {
+    crate::interfaces::setup::read_sysctl("kernel/osrelease").unwrap_or_default()
+}
+
+/// Returns whether a kernel release is at least the oldest that is tested.
+#[must_use]
+pub fn is_tested_kernel(release: &str) -> bool {
+    release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).ge([6, 1])
+}
+
 /// Returns the addresses of all interfaces, with the name of each one's interface.
 #[must_use]
 pub fn addresses() -> Vec<(String, IpNet)> {

@@ -78,6 +78,8 @@ pub(crate) struct Kernel {
     pub(crate) maps: Mutex<Maps>,
     /// Locked separately, because fences are renewed every few ms and must not wait.
     fences: Mutex<Fences>,
+    /// When a subscriber was last heard on each access port, in ns of `CLOCK_BOOTTIME`.
+    heard_at: aya::maps::Array<aya::maps::MapData, u64>,
     pub(crate) counts: Arc<CounterMap>,
     pub(crate) table: Arc<Mutex<Table>>,
     slots: Mutex<BTreeMap<GroupId, u8>>,
@@ -130,8 +132,8 @@ impl Kernel {
         let interfaces = Interfaces::open()?;
         let present = interfaces.list().await?;
         let devices = Devices::of(&cfg.access, cfg.core.interfaces(), &present)?;
-        let loader::Loaded { mut programs, mut maps, fences, counts, nat, flows, route_changes } =
-            loader::load(&cfg.pin_dir, FlowTable::capacity())?;
+        let loaded = loader::load(&cfg.pin_dir, FlowTable::capacity())?;
+        let loader::Loaded { mut programs, mut maps, counts, nat, flows, .. } = loaded;
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
@@ -157,7 +159,8 @@ impl Kernel {
             service_tags: Mutex::default(),
             work: tokio::sync::Mutex::new(()),
             maps: Mutex::new(maps),
-            fences: Mutex::new(fences),
+            fences: Mutex::new(loaded.fences),
+            heard_at: loaded.heard_at,
             counts,
             table,
             slots: Mutex::new(slots),
@@ -178,7 +181,7 @@ impl Kernel {
             redirect_limits: Mutex::default(),
             missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
-            _route_watcher: RouteWatcher::follow(route_changes)?,
+            _route_watcher: RouteWatcher::follow(loaded.route_changes)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,
             flows,
@@ -479,6 +482,15 @@ impl Kernel {
     pub(crate) fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
         let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
         lock(&self.maps).policer.take_policed(&ports)
+    }
+
+    pub(crate) fn heard_at(&self, port: PortId, outer: Option<u16>) -> Option<Tick> {
+        let in_vlan = |outer: u16| (1 << 16) | u32::from(((port.0 & 0xf) << 12) | (outer & 0xfff));
+        self.heard_at
+            .get(&outer.map_or(port.0.into(), in_vlan), 0)
+            .ok()
+            .filter(|ns| *ns != 0)
+            .map(Tick::from_ns)
     }
 
     pub(crate) fn capture(&self) -> Arc<Mutex<CaptureMaps>> {

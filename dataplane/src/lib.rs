@@ -57,7 +57,7 @@ pub use routing::uplinks;
 pub use sys::clock::boottime_now;
 pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;
-pub use sys::packet::{PacketSocket, Received, VrrpListener};
+pub use sys::packet::{PacketSocket, RETURN_PROBE_PROTOCOL, Received, VrrpListener};
 pub use sys::priority::raise_thread_priority;
 pub use sys::rtnl::STATIC_ROUTE_PROTOCOL;
 pub use sys::tool::{Tool, VTYSH};
@@ -456,6 +456,23 @@ impl Dataplane {
     pub fn simulate_carrier_loss(&self, interfaces: Vec<String>) {
         if let Inner::Simulated(s) = &self.inner {
             s.set_without_carrier(interfaces);
+        }
+    }
+
+    /// Returns when an access port last received a PADI, or a control frame of a session, even with its fence shut: in any
+    /// VLAN, or in the `outer` one. Does not wait for other calls.
+    #[must_use]
+    pub fn heard_at(&self, port: PortId, outer: Option<u16>) -> Option<Tick> {
+        match &self.inner {
+            Inner::Kernel(k) => k.heard_at(port, outer),
+            Inner::Simulated(s) => s.heard_at(port),
+        }
+    }
+
+    /// Sets the result of [`Self::heard_at`] on a simulated data plane.
+    pub fn simulate_heard(&self, port: PortId, at: Tick) {
+        if let Inner::Simulated(s) = &self.inner {
+            s.set_heard_at(port, at);
         }
     }
 

@@ -5,7 +5,7 @@ use crate::error::DataplaneError;
 use crate::kernel::policy::{self, BanTable};
 use crate::session_table::Changes;
 use crate::session_table::{IndexedSession, Table};
-use model::{Ban, GroupId, SessionId, Tick};
+use model::{Ban, GroupId, PortId, SessionId, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,6 +23,7 @@ struct State {
     counts: BTreeMap<SessionId, Counters>,
     bans: BanTable,
     without_carrier: Vec<String>,
+    heard_at: BTreeMap<PortId, Tick>,
 }
 
 impl Simulated {
@@ -95,6 +96,14 @@ impl Simulated {
 
     pub(crate) fn set_without_carrier(&self, interfaces: Vec<String>) {
         self.lock().without_carrier = interfaces;
+    }
+
+    pub(crate) fn heard_at(&self, port: PortId) -> Option<Tick> {
+        self.lock().heard_at.get(&port).copied()
+    }
+
+    pub(crate) fn set_heard_at(&self, port: PortId, at: Tick) {
+        self.lock().heard_at.insert(port, at);
     }
 
     pub(crate) fn placed(&self, id: SessionId) -> Option<IndexedSession> {

@@ -9,7 +9,7 @@ use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::flow_cache::{self, FlowCache};
 use crate::ebpf::map::map_error;
-use crate::ebpf::policing::{ControlLimits, ControlPolicer};
+use crate::ebpf::policing::ControlPolicer;
 use crate::ebpf::shared_array::{Atomics, SharedArray};
 use crate::ebpf::trace::Tracer;
 use crate::ebpf::xdp::XdpProgram;
@@ -143,6 +143,7 @@ pub(crate) struct Loaded {
     pub(crate) programs: Programs,
     pub(crate) maps: Maps,
     pub(crate) fences: Fences,
+    pub(crate) heard_at: Array<MapData, u64>,
     pub(crate) counts: CounterMap,
     pub(crate) nat: NatMaps,
     pub(crate) flows: FlowMaps,
@@ -208,7 +209,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         unknown: take(&mut ebpf, "unknown_sources")?,
         capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
         policer: ControlPolicer {
-            limits: ControlLimits::default(),
+            limits: None,
             rates: take(&mut ebpf, "control_limits")?,
             lines: take(&mut ebpf, "control_lines")?,
             ipv6_hosts: take(&mut ebpf, "ipv6_hosts")?,
@@ -217,6 +218,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         },
     };
     let fences = take(&mut ebpf, "fences")?;
+    let heard_at = take(&mut ebpf, "heard_at")?;
     let counts = CounterMap::new(take_shared(&mut ebpf, "session_flows")?);
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
@@ -231,7 +233,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let route_changes = take(&mut ebpf, "route_changes")?;
     let (single_buffer, used, attached, tracer) = Default::default();
     let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
-    Ok(Loaded { programs, maps, fences, counts, nat, flows, route_changes })
+    Ok(Loaded { programs, maps, fences, heard_at, counts, nat, flows, route_changes })
 }
 
 fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {

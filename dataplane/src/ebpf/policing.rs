@@ -22,6 +22,9 @@ const FRAMES_PER_LOGIN: u64 = 32;
 /// Rate of the frames that follow a PADI or DISCOVER, as a multiple of the configured rate. A login that was allowed to
 /// begin must be able to finish.
 const FOLLOW_UP_FACTOR: u64 = 8;
+/// The limits of port probes, which are not configured: twice what a node with the fastest timers sends.
+const PROBE_LIMITS: ControlLimits =
+    ControlLimits { host_per_s: 1_000, line_per_s: 2_000, line_burst: 200 };
 /// `BPF_EXIST` of `linux/bpf.h`.
 const ONLY_IF_PRESENT: u64 = 2;
 /// Entries read from `policed_lines` at a time: its size. A flood over many VLANs can keep the iteration from ending.
@@ -44,11 +47,21 @@ pub enum ControlKind {
     Arp,
     /// IPv6 neighbour discovery, and echo requests to the link-local gateway address.
     Nd,
+    /// Port probes of other data nodes.
+    Probe,
 }
 
 impl ControlKind {
-    const ALL: [Self; 7] =
-        [Self::Padi, Self::Ppp, Self::Discover, Self::Dhcp, Self::Dhcpv6, Self::Arp, Self::Nd];
+    const ALL: [Self; 8] = [
+        Self::Padi,
+        Self::Ppp,
+        Self::Discover,
+        Self::Dhcp,
+        Self::Dhcpv6,
+        Self::Arp,
+        Self::Nd,
+        Self::Probe,
+    ];
 
     /// Returns the stable name used in drop counters.
     #[must_use]
@@ -61,6 +74,7 @@ impl ControlKind {
             Self::Dhcpv6 => "control_dhcpv6",
             Self::Arp => "control_arp",
             Self::Nd => "control_nd",
+            Self::Probe => "control_probe",
         }
     }
 
@@ -75,6 +89,7 @@ impl ControlKind {
             Self::Dhcpv6 => "DHCPv6",
             Self::Arp => "ARP",
             Self::Nd => "neighbour discovery",
+            Self::Probe => "port probe",
         }
     }
 
@@ -113,7 +128,7 @@ pub struct PolicedLine {
 
 /// The maps of control-plane policing.
 pub(crate) struct ControlPolicer {
-    pub(super) limits: ControlLimits,
+    pub(super) limits: Option<ControlLimits>,
     pub(super) rates: Array<MapData, ControlLimit>,
     pub(super) lines: HashMap<MapData, LineKey, LineBuckets>,
     pub(super) ipv6_hosts: HashMap<MapData, UpKey, [u8; 4]>,
@@ -129,10 +144,11 @@ fn ipv6_host(entry: &SessionEntry) -> Option<UpKey> {
 
 impl ControlPolicer {
     pub(crate) fn set_limits(&mut self, limits: ControlLimits) -> Result<(), DataplaneError> {
-        if limits == self.limits {
+        if Some(limits) == self.limits {
             return Ok(());
         }
         for (index, kind) in (0..).zip(ControlKind::ALL) {
+            let limits = if kind == ControlKind::Probe { PROBE_LIMITS } else { limits };
             let line_interval_ns = kind.interval_ns(limits.line_per_s);
             let limit = ControlLimit {
                 host_interval_ns: kind.interval_ns(limits.host_per_s),
@@ -142,7 +158,7 @@ impl ControlPolicer {
             };
             self.rates.set(index, limit, 0).map_err(map_error("control_limits"))?;
         }
-        self.limits = limits;
+        self.limits = Some(limits);
         Ok(())
     }
 
@@ -188,9 +204,10 @@ impl ControlPolicer {
         let key = LineKey { port: port.0, outer: vlans.outer, inner: vlans.inner, kind: 0 };
         // A line without an entry has full buckets.
         let Ok(mut buckets) = self.lines.get(&key, 0) else { return };
+        let line_per_s = self.limits.unwrap_or_default().line_per_s;
         for (tat_ns, kind) in buckets.tat_ns.iter_mut().zip(ControlKind::ALL) {
-            if kind.is_pppoe() == is_pppoe {
-                *tat_ns = tat_ns.saturating_sub(frames * kind.interval_ns(self.limits.line_per_s));
+            if kind.is_pppoe() == is_pppoe && kind != ControlKind::Probe {
+                *tat_ns = tat_ns.saturating_sub(frames * kind.interval_ns(line_per_s));
             }
         }
         let _ = self.lines.insert(key, buckets, ONLY_IF_PRESENT);

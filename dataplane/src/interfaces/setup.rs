@@ -212,9 +212,8 @@ fn is_ipv6_enabled(name: &str) -> bool {
 
 /// Whether an interface could have the settings of [`enable_ipv6`], but has others.
 pub(crate) fn has_lost_ipv6(name: &str) -> bool {
-    let disabled = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/disable_ipv6"));
-    disabled.is_ok_and(|disabled| {
-        disabled.trim() != "0" || !is_ipv6_enabled(name) || differs(IPV6_FORWARDING, "1")
+    read_sysctl(&format!("net/ipv6/conf/{name}/disable_ipv6")).is_some_and(|disabled| {
+        disabled != "0" || !is_ipv6_enabled(name) || differs(IPV6_FORWARDING, "1")
     })
 }
 

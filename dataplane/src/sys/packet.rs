@@ -6,8 +6,8 @@ pub use adverts::VrrpListener;
 
 use crate::sys::clock::{boottime_now, realtime_ns};
 use crate::sys::syscall::{self, CbpfInsn, MACS_BYTES, PacketOption, RawReceived, TAG_BYTES};
-use model::Tick;
-use nix::sys::socket::{getsockopt, sockopt};
+use model::{MacAddr, Tick};
+use nix::sys::socket::{SockaddrStorage, getsockname, getsockopt, setsockopt, sockopt};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
@@ -16,6 +16,12 @@ use tokio::io::unix::AsyncFd;
 
 /// Receive buffer size: holds about 8,000 PADIs, as after a power cut in a district.
 const RECEIVE_BUFFER_BYTES: i32 = 16 << 20;
+/// Receive buffer size for port probes: holds about 1,000.
+const PROBE_BUFFER_BYTES: i32 = 1 << 19;
+/// Mirrors `bpf/mark.h`.
+const MARK_PROBE: u32 = 0xc000_0001;
+/// The IP protocol of the packets that test the core router's routes: for experiments, RFC 3692. The fast path passes them.
+pub const RETURN_PROBE_PROTOCOL: u8 = 253;
 /// Send buffer size.
 const SEND_BUFFER_BYTES: i32 = 4 << 20;
 /// The smallest buffer that [`PacketSocket::recv`] takes: two addresses and a tag.
@@ -61,6 +67,36 @@ impl PacketSocket {
     /// As [`open_access`](Self::open_access).
     pub fn open_core(interface: &str) -> io::Result<Self> {
         Self::open(interface, Some(&CORE_FILTER), Outgoing::Ignore)
+    }
+
+    /// Opens a socket for port probes. Its frames may leave an access port from the port's own address, whatever the fence.
+    /// With `hears_arp`, it also receives ARP replies.
+    ///
+    /// # Errors
+    /// As [`open_access`](Self::open_access).
+    pub fn open_probes(interface: &str, hears_arp: bool) -> io::Result<Self> {
+        let socket = Self::open(interface, Some(&probe_filter(hears_arp)), Outgoing::Ignore)?;
+        // A backlog would make fresh replies look stale.
+        let fd = socket.fd.get_ref();
+        syscall::set_packet_option(fd, PacketOption::ReceiveBuffer(PROBE_BUFFER_BYTES))?;
+        setsockopt(fd, sockopt::Mark, &MARK_PROBE)?;
+        Ok(socket)
+    }
+
+    /// Opens a socket for the packets of [`RETURN_PROBE_PROTOCOL`] on a core interface.
+    ///
+    /// # Errors
+    /// As [`open_access`](Self::open_access).
+    pub fn open_return_probes(interface: &str) -> io::Result<Self> {
+        Self::open(interface, Some(&RETURN_PROBE_FILTER), Outgoing::Ignore)
+    }
+
+    /// Returns the interface's current address; `None` if the interface is gone.
+    #[must_use]
+    pub fn mac(&self) -> Option<MacAddr> {
+        // As a `LinkAddr`, nix would refuse it: the kernel leaves the unused bytes out.
+        let address: SockaddrStorage = getsockname(self.fd.as_raw_fd()).ok()?;
+        address.as_link_addr()?.addr().map(MacAddr).filter(|mac| *mac != MacAddr::default())
     }
 
     /// Opens a socket for everything that arrives, promiscuous: for simulated subscribers.
@@ -296,6 +332,39 @@ const CORE_FILTER: [CbpfInsn; 9] = [
     (RET, 0, 0, 0),
     (RET, 0, 0, WHOLE),
 ];
+
+const RETURN_PROBE_FILTER: [CbpfInsn; 9] = [
+    (LDH_ABS, 0, 0, 12),
+    (JEQ, 0, 2, 0x0800),
+    (LDB_ABS, 0, 0, 23),
+    (JA, 0, 0, 2),
+    (JEQ, 0, 2, 0x86dd),
+    (LDB_ABS, 0, 0, 20),
+    (JEQ, 1, 0, RETURN_PROBE_PROTOCOL as u32),
+    (RET, 0, 0, 0),
+    (RET, 0, 0, WHOLE),
+];
+
+/// Passes port probes, with up to two tags that the kernel has not stripped, and untagged ARP replies if wanted.
+const fn probe_filter(hears_arp: bool) -> [CbpfInsn; 14] {
+    [
+        (LDH_ABS, 0, 0, 12),
+        (JEQ, 0, 2, 0x0806),
+        (LDH_ABS, 0, 0, 20),
+        (JEQ, if hears_arp { 9 } else { 8 }, 8, 2),
+        (JEQ, 8, 0, 0x88b5),
+        (JEQ, 1, 0, 0x8100),
+        (JEQ, 0, 5, 0x88a8),
+        (LDH_ABS, 0, 0, 16),
+        (JEQ, 4, 0, 0x88b5),
+        (JEQ, 0, 2, 0x8100),
+        (LDH_ABS, 0, 0, 20),
+        (JEQ, 1, 0, 0x88b5),
+        // 12: refuse; 13: accept.
+        (RET, 0, 0, 0),
+        (RET, 0, 0, WHOLE),
+    ]
+}
 
 /// Passes the control frames of an access port. X holds the length of the tags still in the frame: the kernel strips
 /// the outer one before it runs the filter.

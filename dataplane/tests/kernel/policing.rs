@@ -3,8 +3,8 @@
 use crate::fencing::pin_to_one_cpu;
 use crate::frame::{Encap, UDP, arp_request, icmpv6, ipv4, udp, udp6};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, GATEWAY, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, receive,
-    run_nft_optional, session, vlans,
+    ADDRESS, CLIENT_MAC, GATEWAY, GROUP, Lab, PORT, ROUTER_MAC, SERVER, Setup, VMAC, drain,
+    receive, run_nft_optional, session, vlans,
 };
 use dataplane::{
     ControlKind, ControlLimits, PacketSocket, SessionChange, SessionEntry, boottime_now,
@@ -63,6 +63,7 @@ fn frame(kind: ControlKind, on: Encap, src: MacAddr) -> Vec<u8> {
             on.data(VMAC, src, &udp6((src.link_local(), 546), (group, 547), 1, 20))
         }
         ControlKind::Arp => on.frame(VMAC, src, 0x0806, &arp_request(src, ADDRESS, GATEWAY)[14..]),
+        ControlKind::Probe => on.frame(VMAC, src, 0x88b5, &[0; 46]),
         ControlKind::Nd => on.data(VMAC, src, &icmpv6(src.link_local(), group, 133, &[0; 4])),
     }
 }
@@ -207,5 +208,33 @@ fn session_traffic_that_looks_like_dhcp_does_not_reach_the_daemon() {
         let frame = Encap::pppoe(SID).data(VMAC, CLIENT_MAC, &packet);
         assert_eq!(daemon.passed(lab, [frame]).await, 0);
         assert_eq!(lab.dp().counters(entry.id).unwrap().packets_up, 1);
+    });
+}
+
+#[test]
+fn probes_pass_a_shut_fence_within_fixed_limits_and_are_not_taken_for_subscribers() {
+    run_nft_optional("copp-probe", Setup::default(), async |lab: &mut Lab| {
+        pin_to_one_cpu();
+        lab.dp().set_control_limits(ControlLimits::default()).unwrap();
+        let socket = PacketSocket::open_probes("acc0", false).unwrap();
+        let probe = |on| frame(ControlKind::Probe, on, CLIENT_MAC);
+        let flood = probe(line(100, 20));
+        let mut sent = 0;
+        while lab.dropped("control_probe") == 0 {
+            assert!(sent < 100_000, "a flood is not limited");
+            lab.client.send_async(&flood).await.unwrap();
+            sent += 1;
+            drain(&socket);
+        }
+        let untagged = probe(Encap::PLAIN);
+        lab.client.send_async(&untagged).await.unwrap();
+        receive(&socket, "a probe from another line", |frame| frame == untagged).await;
+        assert_eq!(lab.dp().heard_at(PORT, None), None);
+
+        lab.client.send_async(&frame(ControlKind::Padi, line(100, 20), CLIENT_MAC)).await.unwrap();
+        lab.wait_dropped("fence_shut", 0, 1).await;
+        let heard =
+            [None, Some(100), Some(101)].map(|outer| lab.dp().heard_at(PORT, outer).is_some());
+        assert_eq!(heard, [true, true, false]);
     });
 }

@@ -6,8 +6,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fmt, fs};
 
-/// The oldest kernel that is tested.
-const KERNEL_MIN: [u32; 2] = [6, 1];
 /// `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`.
 const CAPABILITIES: u64 = 1 << 12 | 1 << 13 | 1 << 21;
 /// Memory for the maps and the test's frames, with a margin.
@@ -43,7 +41,7 @@ impl Host {
             |cpu: fs::DirEntry| fs::read(cpu.path().join("topology/thread_siblings_list")).ok();
         let cores: BTreeSet<_> = cpus.flatten().filter_map(siblings).collect();
         Ok(Self {
-            kernel: read("/proc/sys/kernel/osrelease")?.trim().to_owned(),
+            kernel: dataplane::host::kernel_release(),
             cores: cores.len().max(1) as u64,
             memory_mb: field(&memory, "MemTotal:", 10) / 1024,
             available_mb: field(&memory, "MemAvailable:", 10) / 1024,
@@ -54,8 +52,7 @@ impl Host {
 
     /// Checks that the test can run, and takes no memory that a running daemon needs.
     pub(super) fn check(&self) -> Result<(), SelftestError> {
-        let numbers = self.kernel.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-        if numbers.lt(KERNEL_MIN) {
+        if !dataplane::host::is_tested_kernel(&self.kernel) {
             Err(SelftestError::KernelTooOld { release: self.kernel.clone() })
         } else if self.capabilities & CAPABILITIES != CAPABILITIES {
             Err(SelftestError::NotRoot)

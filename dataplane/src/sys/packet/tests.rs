@@ -141,6 +141,25 @@ fn the_core_filter_passes_only_arp_and_solicitations() {
 }
 
 #[test]
+fn the_probe_filter_passes_probes_and_arp_replies_only_if_wanted() {
+    let arp = |operation| [&[0, 1, 8, 0, 6, 4, 0, operation][..], &[0; 20]].concat();
+    // frame, whether it passes without and with ARP
+    let rows = [
+        (frame(&[], 0x88b5, &[0; 46]), [true, true]),
+        (frame(&[0x8100], 0x88b5, &[0; 46]), [true, true]),
+        (frame(&[0x88a8, 0x8100], 0x88b5, &[0; 46]), [true, true]),
+        (frame(&[], 0x0806, &arp(2)), [false, true]),
+        (frame(&[], 0x0806, &arp(1)), [false, false]),
+        (frame(&[], 0x0800, &[0x88, 0xb5].repeat(20)), [false, false]),
+        (frame(&[0x8100], 0x0800, &[0x88, 0xb5].repeat(20)), [false, false]),
+    ];
+    for (frame, want) in rows {
+        let passes = |hears_arp| run(&probe_filter(hears_arp), &frame) == Some(WHOLE);
+        assert_eq!([false, true].map(passes), want, "{frame:02x?}");
+    }
+}
+
+#[test]
 fn the_stripped_vlan_tag_is_reinserted() {
     // As received: addresses, a gap of four bytes, EtherType and payload.
     let mut buf = [0_u8; 32];
