@@ -134,6 +134,8 @@ pub struct State {
     nodes: OrdMap<NodeId, Arc<Node>>,
     /// Ids of removed nodes, which are never reused.
     retired: OrdSet<NodeId>,
+    /// Those of them that a forced recovery has left out, until a node of the same name joins.
+    lost_members: OrdMap<NodeId, Arc<Node>>,
     /// Members drained for maintenance.
     drained: OrdSet<NodeId>,
     join_tokens: OrdMap<Vec<u8>, JoinToken>,

@@ -138,6 +138,10 @@ impl Inner {
         self.published.state.load().is_retired(node) && !self.is_member(node)
     }
 
+    pub(crate) fn is_lost_member(&self, node: NodeId) -> bool {
+        self.published.state.load().lost_member(node).is_some()
+    }
+
     /// Returns all members except this node.
     fn others(&self) -> Vec<NodeId> {
         let status = self.status.borrow();
@@ -331,6 +335,25 @@ impl Store {
     /// [`MemberError`].
     pub async fn promote(&self, node: NodeId) -> Result<(), MemberError> {
         self.inner.admin(AdminOp::Promote(node)).await.into()
+    }
+
+    /// Makes a voter a learner. Only the leader can, and not with itself.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn demote(&self, node: NodeId) -> Result<(), MemberError> {
+        self.inner.demote(node).await.into()
+    }
+
+    /// Returns whether `node` has been removed from both the state and the Raft membership.
+    #[must_use]
+    pub fn is_removed(&self, node: NodeId) -> bool {
+        self.inner.is_removed(node)
+    }
+
+    /// Stops the store for good, because the member `by` says that this node was removed.
+    pub fn report_removed(&self, by: NodeId) {
+        self.inner.published.fatal.report(crate::net::removed_according_to(by));
     }
 
     /// Removes a member. Its id is never reused.

@@ -2,7 +2,7 @@
 
 use super::peers::{Client, Lane, Peers, within};
 use super::snapshot::send;
-use super::{KEY_REMOVED, REMOVED_FROM_CLUSTER};
+use super::{KEY_REMOVED, removed_according_to};
 use crate::metrics::Counters;
 use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotHandle;
@@ -10,6 +10,7 @@ use crate::raft::wire::{WireError, append_result, proto};
 use crate::raft::{Snapshot, TypeConfig, Vote};
 use crate::store::Clock;
 use futures::stream::{BoxStream, Stream, StreamExt as _};
+use model::NodeId;
 use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
@@ -103,10 +104,7 @@ impl PeerNetwork {
     /// stops the store.
     fn refused(&self, status: &Status) -> RpcError {
         if status.metadata().contains_key(KEY_REMOVED) {
-            self.published.fatal.report(format!(
-                "{REMOVED_FROM_CLUSTER}, according to node {}. It serves no subscribers until you run `bngctl node rejoin`",
-                self.target
-            ));
+            self.published.fatal.report(removed_according_to(NodeId(self.target)));
         }
         unreachable(status)
     }

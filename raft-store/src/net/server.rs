@@ -364,8 +364,10 @@ impl RaftApi for Service {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallReply>, Status> {
-        let from = self.member(&request)?;
+        let is_lost = self.inner.is_lost_member(sender(&request)?);
+        let from = if is_lost { sender(&request)? } else { self.member(&request)? };
         let request = request.into_inner();
-        Ok(Response::new(self.inner.serve_call(from, request.kind, request.payload).await))
+        let kind = if is_lost { super::FROM_LOST_MEMBER.to_owned() } else { request.kind };
+        Ok(Response::new(self.inner.serve_call(from, kind, request.payload).await))
     }
 }

@@ -75,6 +75,8 @@ impl State {
             self.check_owns_no_group(node.id)?;
         }
         self.nodes.insert(node.id, Arc::new(node.clone()));
+        let others = self.lost_members.iter().filter(|(_, lost)| lost.name != node.name);
+        self.lost_members = others.map(|(id, lost)| (*id, Arc::clone(lost))).collect();
         effects.push(Change::NodeChanged(node.id));
         self.prefer_awaited(&node.name, effects);
         Ok(())

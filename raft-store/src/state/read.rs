@@ -76,6 +76,12 @@ impl State {
         self.retired.contains(&id)
     }
 
+    /// Returns a former member that a forced recovery has left out, and that may therefore rejoin.
+    #[must_use]
+    pub fn lost_member(&self, id: NodeId) -> Option<&Node> {
+        self.lost_members.get(&id).map(|node| &**node)
+    }
+
     /// Returns the groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = &Group> + '_ {
         self.groups.values()
@@ -365,6 +371,17 @@ impl State {
         wanted
             .filter(|&address| pool.is_free(address) && !skip(address))
             .or_else(|| pool.next_free(skip))
+    }
+
+    /// Returns a group's sessions on the port of `first`, ordered by attachment and starting at `first`.
+    pub fn sessions_from(
+        &self,
+        group: GroupId,
+        first: Attachment,
+    ) -> impl Iterator<Item = &Arc<Session>> + '_ {
+        let all = self.by_attachment.range((group, first, SessionId(0))..);
+        let all = all.take_while(move |(id, at, _)| *id == group && at.port == first.port);
+        all.filter(|(_, at, _)| at.is_known()).filter_map(|(.., id)| self.sessions.get(id))
     }
 
     /// Returns the port of each of a group's sessions, in order, starting at `port`.

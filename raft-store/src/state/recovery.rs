@@ -1,6 +1,7 @@
 //! Derives the state of a recovered cluster whose other members are permanently lost.
 
 use super::{Cluster, State};
+use crate::command::LEVEL_PORT_RANKING;
 use model::{ClusterId, Epoch, Node, NodeId, Revision};
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ impl State {
     /// Converts this state into the initial state of a cluster with `node` as its only member.
     ///
     /// Sessions, users and settings are kept. Groups lose their owner, all other members are retired, and join tokens
-    /// are revoked. A group keeps a preference for a node with the same name; other preferences are dropped.
+    /// are revoked. A group's preferred nodes are awaited by name; below level 10, only a preference for `node` is kept.
     #[must_use]
     pub fn into_recovered(mut self, cluster: ClusterId, node: &Node) -> Self {
         self.applied = Revision(self.applied.0 + Self::RECOVERY_OFFSET);
@@ -24,6 +25,13 @@ impl State {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.owner = None;
                 group.epoch = bump(group.epoch);
+                if self.level >= LEVEL_PORT_RANKING && group.placement.awaited.is_empty() {
+                    let preferred = group.preferred.iter().filter_map(|id| self.nodes.get(id));
+                    let names: Vec<String> = preferred.map(|n| n.name.clone()).collect();
+                    if names.iter().any(|name| *name != node.name) {
+                        group.placement.awaited = names;
+                    }
+                }
                 let is_preferred = group.preferred.iter().any(|id| same_name.contains(id));
                 group.preferred = if is_preferred { vec![node.id] } else { vec![] };
             }
@@ -31,6 +39,11 @@ impl State {
         self.removed_groups =
             self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
+        if self.level >= LEVEL_PORT_RANKING && self.cluster_id() == Some(&cluster) {
+            self.lost_members = self.nodes.without(&node.id);
+        } else {
+            self.lost_members.clear();
+        }
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
         self.drained.clear();
         self.holds.clear();

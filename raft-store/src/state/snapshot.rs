@@ -47,6 +47,7 @@ const PAST_SESSIONS: u32 = 152;
 const TAKEOVERS: u32 = 153;
 const HOLDS: u32 = 190;
 const PLANS: u32 = 191;
+const LOST_MEMBERS: u32 = 192;
 
 /// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,6 +130,10 @@ impl State {
             (META, records(std::iter::once(self), State::meta_message)),
             (NODES, records(self.nodes(), proto::Node::from)),
             (RETIRED_NODES, records(self.retired.iter(), |id| proto::RetiredNode { id: id.0 })),
+            (
+                LOST_MEMBERS,
+                records(self.lost_members.values().map(|node| &**node), proto::Node::from),
+            ),
             (JOIN_TOKENS, records(self.join_tokens.iter(), token_message)),
             (GROUPS, records(self.groups(), proto::Group::from)),
             (
@@ -454,9 +459,10 @@ impl Loader {
         let state = &mut self.state;
         match kind {
             META => self.meta.push(read_message(kind, bytes)?),
-            NODES => {
+            NODES | LOST_MEMBERS => {
                 let node: Node = read::<proto::Node, _>(kind, bytes)?;
-                state.nodes.insert(node.id, Arc::new(node));
+                let nodes = if kind == NODES { &mut state.nodes } else { &mut state.lost_members };
+                nodes.insert(node.id, Arc::new(node));
             }
             RETIRED_NODES => {
                 let node: proto::RetiredNode = read_message(kind, bytes)?;

@@ -182,6 +182,18 @@ impl Inner {
         to_outcome(self.raft().change_membership(change, true).await)
     }
 
+    pub(super) async fn demote(&self, node: NodeId) -> AdminOutcome {
+        let work = async {
+            let _guard = self.admin_lock.lock().await;
+            let change = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
+            to_outcome(self.raft().change_membership(change, true).await)
+        };
+        if node == self.node {
+            return AdminOutcome::Refused("the leader must vote".to_owned());
+        }
+        timeout(CHANGE_TIMEOUT, work).await.unwrap_or(AdminOutcome::Timeout)
+    }
+
     async fn remove(&self, node: NodeId) -> AdminOutcome {
         let membership = self.status.borrow().membership.clone();
         if !membership.addresses.contains_key(&node) {

@@ -53,3 +53,15 @@ fn preferred_nodes_take_effect_in_configured_order_as_they_join() {
     let group = cluster.state.group(EAST).unwrap();
     assert!(group.placement.awaited.is_empty(), "all preferred nodes have joined");
 }
+
+#[test]
+fn a_forced_recovery_keeps_the_preferred_nodes_for_their_return() {
+    let here = node(A.0, NodeRole::Data);
+    let mut cluster = bootstrapped(crate::LEVEL_PORT_RANKING, &["other", &here.name]);
+    cluster.done(Command::PutNode(Node { name: "other".into(), ..node(70, NodeRole::Data) }));
+    let id = cluster.state.cluster_id().unwrap().clone();
+    let recovered = cluster.state.clone().into_recovered(id, &here);
+    let group = recovered.group(EAST).unwrap();
+    assert_eq!(group.preferred, [A]);
+    assert_eq!(group.placement.awaited, ["other", &here.name]);
+}
