@@ -11,6 +11,7 @@ mod lease;
 mod mutate;
 mod ppp_link;
 mod pppoe_packet;
+mod probe;
 mod radius_packet;
 mod raft_log;
 mod script;
@@ -36,6 +37,7 @@ pub const TARGETS: &[Target] = &[
     ("dhcp6_message", dhcpv6::dhcp6_message),
     ("nd_packet", dhcpv6::nd_packet),
     ("vrrp_frame", vrrp_advert::vrrp_frame),
+    ("port_probe", probe::payload),
     ("quorum_lease", lease::message),
     ("raft_entry", raft_log::entry),
     ("raft_command", raft_log::command),

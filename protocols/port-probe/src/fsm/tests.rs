@@ -1,0 +1,195 @@
+use super::*;
+use crate::config::ROUND;
+use Evidence::{Confirmed, Heard, Lost, Silent, Unverified};
+use model::{GroupId, PortId};
+
+const KEY: [u8; 32] = [7; 32];
+const START: Tick = Tick::from_ms(10_000);
+
+fn mac(node: usize) -> MacAddr {
+    MacAddr([2, 0, 0, 0, 0, u8::try_from(node).unwrap()])
+}
+
+fn prober(node: usize, port: u16) -> Prober {
+    let access = (port != 0).then_some((GroupId(1), PortId(port)));
+    let endpoint = Endpoint { node: NodeId(node as u64 + 1), access };
+    Prober::new(Config { endpoint, key: KEY.to_vec(), nonce: 99 << (node + 50) }, START)
+}
+
+/// The active node (0) and the standby (1) on one switch.
+struct Site {
+    probers: [Prober; 2],
+    now: Tick,
+    vlans: Vec<Vlans>,
+    /// Whether the switch passes a frame between the nodes.
+    passes: fn(&Frame<'_>) -> bool,
+    /// Whether each node's questions are answered.
+    is_answered: [bool; 2],
+    heard_at: [Option<Tick>; 2],
+    broadcasts: usize,
+}
+
+impl Site {
+    fn new([first, second]: [u16; 2]) -> Self {
+        Self {
+            probers: [prober(0, first), prober(1, second)],
+            now: START,
+            vlans: vec![Vlans::NONE],
+            passes: |_| true,
+            is_answered: [true; 2],
+            heard_at: [None; 2],
+            broadcasts: 0,
+        }
+    }
+
+    fn deliver(&mut self, to: usize, bytes: &[u8]) {
+        let frame = Frame::parse(bytes).unwrap();
+        self.broadcasts += usize::from(frame.dst == MacAddr::BROADCAST);
+        if (self.passes)(&frame)
+            && let Received::Request(reply) = self.probers[to]
+                .on_frame(&frame, mac(to), |_| Standing::default(), self.now)
+                .unwrap()
+        {
+            self.deliver(1 - to, &reply);
+        }
+    }
+
+    fn run(&mut self, ms: u64) -> [Evidence; 2] {
+        let end = self.now + Duration::from_millis(ms);
+        while self.now < end {
+            self.now = self.now + ROUND;
+            for node in 0..2 {
+                let round = Round {
+                    mac: mac(node),
+                    peers: 1,
+                    vlans: self.vlans.clone(),
+                    heard_at: self.heard_at[node],
+                    expects_answer: node == 0 || self.probers[node].is_core(),
+                    ..Round::default()
+                };
+                let actions = self.probers[node].round(&round, self.now);
+                actions.frames.iter().for_each(|frame| self.deliver(1 - node, frame));
+                if actions.asks && self.is_answered[node] {
+                    self.heard_at[node] = Some(self.now + Duration::from_millis(1));
+                }
+            }
+        }
+        [0, 1].map(|node| self.probers[node].evidence())
+    }
+}
+
+#[test]
+fn when_replies_stop_the_hosts_behind_the_port_decide() {
+    // port, whose questions are answered, the evidence after 1.4 s and for the next minute
+    let rows = [
+        (1, [false, true], [Silent, Heard], "the active node is deaf"),
+        (
+            1,
+            [false, false],
+            [Silent, Lost],
+            "the same, with subscribers that the standby cannot ask",
+        ),
+        (1, [true, false], [Heard, Lost], "the standby is deaf"),
+        (1, [true, true], [Heard, Heard], "only the probes are lost"),
+        (0, [true, false], [Heard, Silent], "the standby's core port is deaf"),
+        (0, [true, true], [Heard, Heard], "only the probes on the core are lost"),
+    ];
+    for (port, is_answered, want, what) in rows {
+        let mut site = Site::new([port; 2]);
+        assert_eq!(site.run(2_000), [Confirmed; 2], "{what}");
+        site.passes = |_| false;
+        site.is_answered = is_answered;
+        assert_eq!(site.run(1_400), want, "{what}");
+        assert!((0..300).all(|_| site.run(200) == want), "{what}");
+        site.passes = |_| true;
+        assert_eq!(site.run(400), [Confirmed; 2], "{what}");
+    }
+}
+
+#[test]
+fn a_port_that_goes_silent_while_the_other_node_is_away_is_found_too() {
+    let mut site = Site::new([1, 1]);
+    site.run(1_000);
+    site.passes = |_| false;
+    assert_eq!(site.run(60_000)[0], Heard);
+    site.is_answered[0] = false;
+    assert_eq!(site.run(2_400)[0], Silent);
+}
+
+#[test]
+fn isolated_nodes_are_never_silent_when_their_subscribers_switch_off() {
+    let mut site = Site { passes: |_| false, is_answered: [true, false], ..Site::new([1, 1]) };
+    assert_eq!(site.run(1_000), [Heard, Unverified]);
+    site.is_answered = [false; 2];
+    assert!((0..600).all(|_| !site.run(200).contains(&Silent)));
+    assert_eq!(site.run(200), [Unverified; 2]);
+    site.broadcasts = 0;
+    site.run(10_000);
+    assert_eq!(site.broadcasts, 20, "one a second from each node");
+}
+
+#[test]
+fn an_active_port_that_has_never_heard_anything_is_silent_until_it_does() {
+    let mut site = Site { passes: |_| false, is_answered: [false; 2], ..Site::new([1, 1]) };
+    assert_eq!(site.run(800), [Silent, Unverified]);
+    site.is_answered[0] = true;
+    assert_eq!(site.run(1_200), [Heard, Unverified]);
+}
+
+#[test]
+fn a_confirmed_port_sends_no_broadcast() {
+    let mut site = Site::new([1, 1]);
+    site.run(1_000);
+    site.broadcasts = 0;
+    site.run(10_000);
+    assert_eq!(site.broadcasts, 0);
+}
+
+#[test]
+fn a_reply_from_another_port_number_confirms_nothing_and_is_reported() {
+    let mut site = Site { is_answered: [true, false], ..Site::new([1, 2]) };
+    assert_eq!(site.run(5_000), [Heard, Unverified]);
+    assert_eq!(site.probers[1].miswired_to(), Some(site.probers[0].config.endpoint));
+    site.passes = |_| false;
+    site.run(3_000);
+    assert_eq!(site.probers[1].miswired_to(), None);
+}
+
+#[test]
+fn a_vlan_that_a_trunk_lacks_is_reported_whichever_tpid_the_switch_uses() {
+    let vlans = [100, 200].map(|outer| Vlans { outer, inner: 7 }).to_vec();
+    let switches: [fn(&Frame<'_>) -> bool; 2] =
+        [|f| f.vlans.outer == 100 && f.s_tag, |f| f.vlans.outer == 100 && !f.s_tag];
+    for passes in switches {
+        let mut site = Site { vlans: vlans.clone(), passes, ..Site::new([1, 1]) };
+        assert_eq!(site.run(4_000), [Confirmed; 2]);
+        assert_eq!(Vec::from_iter(site.probers[1].missing_vlans()), [200]);
+        site.passes = |_| true;
+        site.run(400);
+        assert_eq!(site.probers[1].missing_vlans().count(), 0);
+    }
+}
+
+#[test]
+fn forged_and_replayed_replies_confirm_nothing() {
+    let (mut asker, mut other) = (prober(0, 1), prober(1, 1));
+    let receive = |prober: &mut Prober, bytes: &[u8], now| {
+        prober.on_frame(&Frame::parse(bytes).unwrap(), mac(1), |_| Standing::default(), now)
+    };
+    let round = Round { mac: mac(0), peers: 1, vlans: vec![Vlans::NONE], ..Round::default() };
+    let request = asker.round(&round, START).frames.remove(0);
+    assert_eq!(receive(&mut asker, &request, START), Ok(Received::Own));
+    let Ok(Received::Request(reply)) = receive(&mut other, &request, START) else { panic!() };
+    // Every bit of the source address and of the payload counts.
+    for bit in (7 * 8..12 * 8).chain(14 * 8..(14 + 45) * 8) {
+        let mut forged = reply.clone();
+        forged[bit / 8] ^= 1 << (bit % 8);
+        assert!(receive(&mut asker, &forged, START).is_err(), "bit {bit}");
+    }
+    let late = START + REPLY_AGE_MAX + ROUND;
+    assert_eq!(receive(&mut asker, &reply, late), Err(WireError::Stale));
+    let mut restarted = Prober::new(Config { nonce: 5, ..asker.config.clone() }, START);
+    assert_eq!(receive(&mut restarted, &reply, START), Err(WireError::Stale));
+    asker.round(&round, late);
+    assert_eq!(asker.evidence(), Unverified);
+}
