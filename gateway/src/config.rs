@@ -9,7 +9,7 @@ mod hold;
 pub(crate) mod paths;
 
 pub use access::AccessConfig;
-pub use hold::HoldConfig;
+pub use hold::{HoldConfig, WithoutQuorum};
 pub use paths::AdditionalAddressConfig;
 
 use self::core::check_core;
@@ -213,6 +213,8 @@ struct RawCluster {
     profile: Profile,
     hold_s: Option<Spanned<u32>>,
     hold_after_s: Option<Spanned<u32>>,
+    #[serde(default)]
+    without_quorum: WithoutQuorum,
 }
 
 fn default_raft_port() -> u16 {
@@ -336,8 +338,12 @@ impl Config {
             lease_addr: SocketAddr::new(address, raw.cluster.lease_port),
             additional_addresses,
             profile: raw.cluster.profile,
-            hold: HoldConfig::check(raw.cluster.hold_s, raw.cluster.hold_after_s)
-                .map_err(|(offset, key, p)| at(offset, key, p))?,
+            hold: HoldConfig::check(
+                raw.cluster.hold_s,
+                raw.cluster.hold_after_s,
+                raw.cluster.without_quorum,
+            )
+            .map_err(|(offset, key, p)| at(offset, key, p))?,
             disk_slow,
             api_listen,
             api_addr: SocketAddr::new(address, api_listen.port()),

@@ -8,6 +8,7 @@ use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use crate::reach::Reach;
 use crate::supervisor::Tasks;
+use api::types::problem::Problem;
 use dataplane::Dataplane;
 use model::{Group, GroupId, NodeId, Revision, UnixMs};
 use platform::Bug;
@@ -115,7 +116,8 @@ impl NodeContext {
     #[must_use]
     pub fn reach(&self, group: &Group) -> Reach {
         let ports = self.access_ports().filter(|port| port.group == group.name);
-        Reach::of(ports, &self.eligibility.links().borrow(), clock::now())
+        let (links, findings) = (self.eligibility.links(), self.eligibility.findings());
+        Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now())
     }
 
     /// Returns this node's eligibility for a group, provided that its kernel catches up.
@@ -132,7 +134,10 @@ impl NodeContext {
                 .or_else(|| state.is_drained(self.me).then(|| DRAINED.to_owned()));
         Candidate {
             programmed,
-            last_resort: refusal.is_some() && !has_no_port && self.eligibility.last_resort(),
+            // A silent port may have been repaired unnoticed.
+            last_resort: refusal.is_some()
+                && (!has_no_port || !reach.silent.is_empty())
+                && self.eligibility.last_resort(),
             eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
             impaired: has_no_port || self.eligibility.is_impaired(),
             refusal,
@@ -177,6 +182,13 @@ impl NodeContext {
         Candidate { refusal: Some(why.to_owned()), last_resort, eligible_ms: 0, ..verdict }
     }
 
+    /// Returns what this node's checks have found.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let own = |problem| Problem { node: Some(self.config.name.clone()), ..problem };
+        self.health.problems().into_iter().map(own).collect()
+    }
+
     /// Returns this node's status.
     #[must_use]
     pub fn status(&self) -> Status {
@@ -187,7 +199,7 @@ impl NodeContext {
         Status {
             reach: groups.map(|group| (group.id, self.reach(group))).collect(),
             profile: Some(self.config.profile.to_string()),
-            problems: self.health.problems(),
+            problems: self.problems(),
             applied: state.applied(),
             programmed: self.programmed.as_ref().map(|p| *p.borrow()),
             open: lease.open,

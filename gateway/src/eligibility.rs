@@ -1,6 +1,7 @@
-//! Node eligibility: the faults that prevent this node from owning groups, and the access interfaces that it has lost.
+//! Node eligibility: the faults that prevent this node from owning groups, and the state of its ports.
 
 use crate::clock;
+use crate::findings::Findings;
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,11 +26,13 @@ pub enum Fault {
     Firewall,
     /// No BGP or OSPF neighbour is up.
     Routing,
+    /// The only voter of a pair has just started, and does not know yet whether the other node has taken over.
+    Listening,
 }
 
 impl Fault {
     /// All faults, in metric order.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Carrier,
         Self::Interface,
         Self::Disk,
@@ -38,6 +41,7 @@ impl Fault {
         Self::Configuration,
         Self::Firewall,
         Self::Routing,
+        Self::Listening,
     ];
 
     /// Returns the stable name used in metrics and logs.
@@ -52,6 +56,7 @@ impl Fault {
             Self::Configuration => "configuration",
             Self::Firewall => "firewall",
             Self::Routing => "routing",
+            Self::Listening => "listening",
         }
     }
 
@@ -63,7 +68,7 @@ impl Fault {
     #[must_use]
     pub fn prevents_forwarding(self) -> bool {
         match self {
-            Self::Carrier | Self::Interface | Self::Firewall => true,
+            Self::Carrier | Self::Interface | Self::Firewall | Self::Listening => true,
             Self::Disk | Self::Store | Self::Kernel | Self::Configuration | Self::Routing => false,
         }
     }
@@ -78,7 +83,8 @@ impl Fault {
             | Self::Kernel
             | Self::Configuration
             | Self::Firewall
-            | Self::Routing => true,
+            | Self::Routing
+            | Self::Listening => true,
         }
     }
 }
@@ -103,14 +109,15 @@ pub type Faults = BTreeMap<Fault, String>;
 pub struct Eligibility {
     faults: watch::Sender<Faults>,
     links: watch::Sender<Links>,
+    findings: watch::Sender<Findings>,
     /// When a fault or link last changed; initially the process start.
     since: Arc<Mutex<Tick>>,
 }
 
 impl Default for Eligibility {
     fn default() -> Self {
-        let (faults, links) = Default::default();
-        Self { faults, links, since: Arc::new(Mutex::new(clock::now())) }
+        let (faults, links, findings) = Default::default();
+        Self { faults, links, findings, since: Arc::new(Mutex::new(clock::now())) }
     }
 }
 
@@ -174,6 +181,21 @@ impl Eligibility {
     #[must_use]
     pub fn links(&self) -> watch::Receiver<Links> {
         self.links.subscribe()
+    }
+
+    /// Changes the findings, and notifies their subscribers if they differ.
+    pub(crate) fn update_findings(&self, update: impl FnOnce(&mut Findings)) {
+        self.findings.send_if_modified(|findings| {
+            let before = findings.clone();
+            update(findings);
+            *findings != before
+        });
+    }
+
+    /// Subscribes to what the probes have found.
+    #[must_use]
+    pub fn findings(&self) -> watch::Receiver<Findings> {
+        self.findings.subscribe()
     }
 
     /// Returns whether a fault [impairs forwarding](Fault::impairs_forwarding).

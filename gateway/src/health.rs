@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Debug, Default)]
 struct Found {
     by_source: BTreeMap<&'static str, Vec<Problem>>,
-    in_cluster: Vec<Problem>,
+    in_cluster: Option<Vec<Problem>>,
 }
 
 /// The results of the health checks. Cheap to clone.
@@ -29,6 +29,12 @@ impl Health {
         before.is_some_and(|before| !before.is_empty())
     }
 
+    /// Returns whether `source` has reported a problem.
+    #[must_use]
+    pub fn has(&self, source: &str) -> bool {
+        self.found().by_source.get(source).is_some_and(|problems| !problems.is_empty())
+    }
+
     /// Returns this node's problems.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
@@ -37,12 +43,12 @@ impl Health {
 
     /// Records the problems of the whole cluster, for readers that cannot wait for the other nodes.
     pub fn set_cluster_problems(&self, problems: Vec<Problem>) {
-        self.found().in_cluster = problems;
+        self.found().in_cluster = Some(problems);
     }
 
-    /// Returns the problems of the whole cluster as of the last check.
+    /// Returns the problems of the whole cluster as of the last check; `None` before the first.
     #[must_use]
-    pub fn cluster_problems(&self) -> Vec<Problem> {
+    pub fn cluster_problems(&self) -> Option<Vec<Problem>> {
         self.found().in_cluster.clone()
     }
 }

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod config;
 pub mod context;
 pub mod eligibility;
+pub mod findings;
 #[cfg(test)]
 mod fixtures;
 pub mod health;
@@ -17,6 +18,8 @@ pub mod kernel;
 pub mod lease;
 pub mod member;
 pub mod peer;
+pub mod probe_socket;
+pub mod probes;
 pub mod reach;
 pub mod resync;
 pub mod routing;

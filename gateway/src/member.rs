@@ -11,7 +11,7 @@ use crate::cluster::ownership::{self, Manager};
 use crate::cluster::slowness::Slowness;
 use crate::cluster::step_down;
 use crate::cluster::time;
-use crate::config::{Config, DataplaneConfig, Profile};
+use crate::config::{Config, DataplaneConfig, Profile, WithoutQuorum};
 use crate::context::NodeContext;
 use crate::eligibility::Eligibility;
 use crate::kernel::carrier;
@@ -26,6 +26,7 @@ use crate::kernel::vrid_conflicts::{self, VridConflicts};
 use crate::kernel::{fenced_queues, nic_monitor};
 use crate::lease;
 use crate::peer;
+use crate::probes;
 use crate::resync::Resync;
 use crate::routing::interfaces;
 use crate::routing::uplinks::Uplinks;
@@ -341,6 +342,7 @@ fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     context.lease.spawn(ownership::follow(context.clone(), context.config.profile.lease_timing()));
     supervisor::spawn_vital(carrier::watch(context.clone()));
     spawn_link_tasks(context, &member.resync, &sockets);
+    probes::start(context, &sockets, member.counters.clone());
     supervisor::spawn_vital(drain::watch(context.clone(), manager.clone()));
     spawn_auxiliary(member);
     supervisor::spawn_vital(step_down::watch(context.clone(), manager.clone()));
@@ -422,6 +424,7 @@ async fn start_lease(
         timing,
         previous_lease: lease::duration_file::replace(&config.data_dir, timing.lease).await,
         reports_terms: lease::reports_terms(&store.state()),
+        continues: config.hold.without_quorum == WithoutQuorum::Continue,
         listen: config.lease_addr,
         identity: identity.clone(),
         fence,
@@ -496,6 +499,8 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
         let ports =
             groups.entry(port.group.clone()).or_insert_with(|| Ports { core, ..Ports::default() });
         ports.access.insert(PortId(port.port), Arc::new(socket));
+        let probes = PacketSocket::open_probes(&port.interface, false);
+        ports.probes.insert(PortId(port.port), Arc::new(probes.map_err(failed(&port.interface))?));
         ports.service_tags.extend(port.service_tag().map(|tag| (PortId(port.port), tag)));
         ports.vlans.extend(cfg.vlans_of(port).map(|vlans| (PortId(port.port), vlans)));
     }

@@ -86,6 +86,8 @@ pub enum Request {
     ExtendHold(request::ExtendHold),
     /// See [`request::Hears`].
     Hears(request::Hears),
+    /// See [`request::Checks`].
+    Checks(request::Checks),
     /// See [`request::Digest`].
     Digest(request::Digest),
     /// See [`request::Status`].
@@ -210,6 +212,13 @@ pub struct Candidate {
     /// Whether it has a fault that impairs forwarding. Older builds omit this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub impaired: bool,
+}
+
+impl Candidate {
+    /// Returns whether it has access ports for the group, and none of them works.
+    pub(crate) fn reaches_nobody(&self) -> bool {
+        self.reach.as_ref().is_some_and(|reach| reach.working.is_empty())
+    }
 }
 
 /// A completed switchover.

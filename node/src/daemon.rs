@@ -56,6 +56,8 @@ const BOOTSTRAP_FILE: &str = "bootstrap-token";
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 /// Grace period for open requests at shutdown. It is short because they already had the time of the handover.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+/// Timeout for the vote to move to the other node of a pair, which takes two changes of the voters.
+const VOTE_HANDOVER: Duration = Duration::from_secs(8);
 /// Timeout for fetching the cluster CA from one member.
 const CA_FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the first log entry of a new cluster, and for a join request.
@@ -408,6 +410,7 @@ impl Daemon {
         let Some(member) = self.member.get() else { return };
         let context = &member.context;
         let open = context.lease.status().borrow().open.clone();
+        let mut has_moved = false;
         for (group, epoch) in open {
             match member.manager.move_away(group, MoveReason::Stopping).await {
                 Ok(moved) => {
@@ -418,12 +421,22 @@ impl Daemon {
                     let _ = tokio::time::timeout(HANDOVER, counters_sent).await;
                     sync::send_list(context, &member.pending_hosts, group, epoch).await;
                     info!(%group, to = %moved.to, "handed over");
+                    has_moved = true;
                 }
                 Err(error) => {
                     warn!(%group, error, "handover failed; closing the fence, the leader will select another active node");
                     context.lease.release(group);
                 }
             }
+        }
+        if has_moved && raft_membership::has_one_voter(&context.store.state()) {
+            // The other node stops with this one until the vote has followed the groups.
+            let mut raft = context.store.status();
+            let has_no_vote = raft.wait_for(|raft| {
+                let membership = &raft.membership;
+                membership.learners.contains(&context.me) && raft.committed >= membership.log_index
+            });
+            let _ = tokio::time::timeout(VOTE_HANDOVER, has_no_vote).await;
         }
     }
 
@@ -446,7 +459,7 @@ impl Daemon {
         };
         let member = tokio::select! {
             member = started => member?,
-            reason = final_failure(&watched) => return Err(DaemonError::Store(reason)),
+            reason = final_failure(&watched) => return Err(self.store_ended(reason)),
         };
         management::start(&member);
         supervisor::spawn_vital(raft_membership::run(member.context.clone()));

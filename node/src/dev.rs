@@ -127,6 +127,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
                 group: GROUP.into(),
                 port: 1,
                 outer_tpid: None,
+                probes: true,
                 vlans: model::VlanSet::default(),
             }],
             core: Default::default(),

@@ -90,6 +90,10 @@ const EXIT_CONFIG: u8 = 78;
 fn main() -> ExitCode {
     let source_date_s = option_env!("SOURCE_DATE_EPOCH").and_then(|date| date.parse().ok());
     BuildInfo { commit: build_info::commit!(), source_date_s }.install();
+    if std::fs::read("/proc/self/comm").is_ok_and(|name| name == b"exe\n") {
+        // After `restart`. Tools such as `pgrep` look for this name.
+        let _ = std::fs::write("/proc/self/comm", "bngd");
+    }
     match run(Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if matches!(error.downcast_ref(), Some(DaemonError::Restart(_))) => restart(),

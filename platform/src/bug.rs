@@ -33,6 +33,10 @@ pub enum Bug {
     ReleaseOnCarrierLoss,
     /// An owner that is cut off from Raft keeps its groups.
     CutOffOwnerStays,
+    /// An owner keeps a group whose access port is silent.
+    SilentPortIgnored,
+    /// An owner continues without a quorum although another data node replies.
+    ContinuesWhileOthersReply,
     /// An owner takes a hold although the other voters hear each other.
     HoldWhileOthersHear,
     /// The leader does not resend the entries that a reverted disk has lost.

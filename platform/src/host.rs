@@ -40,7 +40,8 @@ pub trait Host: Send + Sync {
     fn wall_time(&self) -> UnixMs;
 
     /// Returns how long the next flush of the disk takes.
-    fn disk_latency(&self) -> Duration;
+    /// `None` while the disk hangs.
+    fn disk_latency(&self) -> Option<Duration>;
 
     /// Returns how long the next piece of blocking work waits for a thread.
     fn thread_latency(&self) -> Duration;

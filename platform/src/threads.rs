@@ -2,8 +2,11 @@
 
 use crate::simulated;
 use std::io;
+use std::time::Duration;
 use tokio::runtime;
 use tokio::task::JoinHandle;
+
+const HUNG_DISK_POLL: Duration = Duration::from_millis(10);
 
 /// Runs blocking work on tokio's thread pool.
 pub fn spawn_blocking<T: Send + 'static>(
@@ -32,8 +35,11 @@ pub fn spawn_thread(name: &str, task: impl Future<Output = ()> + Send + 'static)
 
 /// Lets the time of a flush pass in a simulation, whose disk does not block. Otherwise returns at once.
 pub async fn disk_latency() {
-    if let Some(latency) = simulated().map(|host| host.disk_latency()) {
-        tokio::time::sleep(latency).await;
+    while let Some(latency) = simulated().map(|host| host.disk_latency()) {
+        tokio::time::sleep(latency.unwrap_or(HUNG_DISK_POLL)).await;
+        if latency.is_some() {
+            return;
+        }
     }
 }
 

@@ -177,8 +177,7 @@ impl Holds {
         if has_quorum {
             self.quorum_at = (now, self.context.store.now());
         }
-        let is_on_hold = !has_votes && !lease.holds.is_empty();
-        let is_lost = is_on_hold || now >= self.quorum_at.0 + ELECTION_MAX;
+        let is_lost = !has_votes || now >= self.quorum_at.0 + ELECTION_MAX;
         let is_alone = is_lost && !lease.open.is_empty();
         let since = &self.context.no_quorum_since;
         if is_alone != since.borrow().is_some() {
@@ -273,7 +272,11 @@ pub(crate) async fn give_up(
 pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), String> {
     let ExtendHold { group, duration_s, by } = request;
     let lease = context.lease.status().borrow().clone();
-    if has_votes(context, &lease) && context.store.has_leader() {
+    // A standby goes on believing in a dead leader for ten elections.
+    let is_confirmed = async {
+        matches!(tokio::time::timeout(TIMEOUT, context.store.read_index()).await, Ok(Ok(_)))
+    };
+    if has_votes(context, &lease) && context.store.has_leader() && is_confirmed.await {
         return Err(
             "the cluster has a quorum, so the active node renews its hold itself".to_owned()
         );

@@ -15,7 +15,8 @@ use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
 use candidates::{
-    Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor, verdict_of,
+    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor,
+    verdict_of,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -327,15 +328,22 @@ impl Manager {
         to: Option<NodeId>,
         reason: MoveReason,
     ) -> Result<peer::Failover, SwitchError> {
-        self.switch_from(group, to, reason, reason != MoveReason::Stopping).await
+        self.perform(request::Failover { group, to, reason, force: false }).await
     }
 
-    /// Like [`Self::switch`]. With `asks_owner`, the owner's own verdict counts.
+    /// Like [`Self::switch`], for a request that may be forced.
+    ///
+    /// # Errors
+    /// [`SwitchError`].
+    pub async fn perform(&self, request: request::Failover) -> Result<peer::Failover, SwitchError> {
+        let asks_owner = !request.force && request.reason != MoveReason::Stopping;
+        self.switch_from(request, asks_owner).await
+    }
+
+    /// With `asks_owner`, the owner's own verdict counts.
     async fn switch_from(
         &self,
-        group: GroupId,
-        to: Option<NodeId>,
-        reason: MoveReason,
+        request::Failover { group, to, reason, force }: request::Failover,
         asks_owner: bool,
     ) -> Result<peer::Failover, SwitchError> {
         if self.context.store.status().borrow().role != Role::Leader {
@@ -355,14 +363,18 @@ impl Manager {
             None => node.role == NodeRole::Data && Some(node.id) != record.owner,
         };
         let (owner, others) = tokio::join!(owner, self.candidates(&state, &record, is_target));
-        let target = successor(&state, &record, owner.as_ref(), others, reason).map_err(
-            |refusals| match (to, refusals.values().next()) {
-                (Some(node), Some(why)) => SwitchError::NotEligible { node, why: why.clone() },
-                _ => no_candidate(&refusals),
-            },
-        )?;
-        let is_down = owner.as_ref().is_some_and(|owner| owner.impaired && !owner.last_resort);
-        let is_urgent = reason == MoveReason::BetterFound && (is_down || owner.is_none());
+        let unknown = if force { Owner::Overruled } else { Owner::Unknown };
+        let owner = owner.map_or(unknown, |verdict| Owner::Verdict(Box::new(verdict)));
+        let target =
+            successor(&state, &record, &owner, others, reason).map_err(|refusals| {
+                match (to, refusals.values().next()) {
+                    (Some(node), Some(why)) => SwitchError::NotEligible { node, why: why.clone() },
+                    _ => no_candidate(&refusals),
+                }
+            })?;
+        let is_down =
+            owner.verdict().is_some_and(|o| o.impaired && (!o.last_resort || o.reaches_nobody()));
+        let is_urgent = reason == MoveReason::BetterFound && (is_down || owner.verdict().is_none());
         let reason =
             if is_down && reason == MoveReason::BetterFound { MoveReason::GivenUp } else { reason };
         // A transfer would prolong the outage of a group that is not served. It follows afterwards.
@@ -372,7 +384,7 @@ impl Manager {
         {
             // Let the new leader move the group, so that owner and leader are different nodes.
             drop(guard.take());
-            let request = request::Failover { group, to: Some(target), reason };
+            let request = request::Failover { group, to: Some(target), reason, force };
             return self.request_switch(&request).await.map_err(SwitchError::Propose);
         }
         hold::release(&self.context, group).await.map_err(SwitchError::Propose)?;
@@ -422,7 +434,7 @@ impl Manager {
         if self.context.store.status().borrow().leader == Some(self.context.me) {
             return self.switch(group, None, reason).await.map_err(|e| e.to_string());
         }
-        let request = request::Failover { group, to: None, reason };
+        let request = request::Failover { group, to: None, reason, force: false };
         if self.context.store.failure().is_none() {
             return self.request_switch(&request).await;
         }

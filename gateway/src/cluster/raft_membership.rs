@@ -2,6 +2,8 @@
 //!
 //! A joining node becomes a learner, then a voter once it has caught up. A removed node is dropped. Changes are made
 //! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile in use.
+//!
+//! Two voters would stop when either fails. So of two members only one votes: the one that is active.
 
 use crate::clock;
 use crate::cluster::ownership;
@@ -9,12 +11,14 @@ use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use model::NodeId;
 use quorum_lease::Timing;
-use raft_store::{RaftStatus, Role};
+use raft_store::{LEVEL_PORT_RANKING, MemberError, RaftStatus, Role, State};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::{debug, info};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout for a learner to show that it runs.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum lag, in log entries, at which a learner is promoted.
 const LAG_MAX: u64 = 100;
 
@@ -23,13 +27,15 @@ enum Step {
     AddLearner(NodeId),
     Promote(NodeId),
     Remove(NodeId),
+    Demote(NodeId),
+    TransferLeadership(NodeId),
 }
 
 impl Step {
     fn changes_voters(self, status: &RaftStatus) -> bool {
         match self {
-            Self::AddLearner(_) => false,
-            Self::Promote(_) => true,
+            Self::AddLearner(_) | Self::TransferLeadership(_) => false,
+            Self::Promote(_) | Self::Demote(_) => true,
             Self::Remove(id) => !status.membership.learners.contains(&id),
         }
     }
@@ -43,14 +49,22 @@ pub async fn run(context: NodeContext) {
         if context.store.status().has_changed().is_err() {
             return;
         }
-        let status = context.store.status().borrow().clone();
+        let mut status = context.store.status().borrow().clone();
         voters.observe(&status.membership, status.committed, clock::now());
         if status.role != Role::Leader {
             continue;
         }
         let state = context.store.state();
         let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
-        let Some(step) = next_step(&desired, &status) else { continue };
+        let only_voter =
+            has_one_voter(&state).then(|| active_node(&context, &state).unwrap_or(context.me));
+        if let Some(Step::Promote(_)) = next_step(&desired, only_voter, &status) {
+            // A learner that has died still looks caught up for a while, and its vote could cost the quorum.
+            let learners = status.membership.learners.iter().copied().collect();
+            let up = ownership::statuses(&context, learners, STATUS_TIMEOUT).await;
+            status.peers.retain(|id, _| up.get(id).is_some_and(|s| s.store_failure.is_none()));
+        }
+        let Some(step) = next_step(&desired, only_voter, &status) else { continue };
         if step.changes_voters(&status) && !is_settled(&context, &voters, &status).await {
             continue;
         }
@@ -61,12 +75,34 @@ pub async fn run(context: NodeContext) {
             },
             Step::Promote(id) => context.store.promote(id).await,
             Step::Remove(id) => context.store.remove(id).await,
+            Step::Demote(id) => context.store.demote(id).await,
+            Step::TransferLeadership(id) => context
+                .store
+                .transfer_leader(id)
+                .await
+                .map_err(|e| MemberError::Refused(e.to_string())),
         };
         match result {
             Ok(()) => info!(?step, "membership changed"),
             Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
     }
+}
+
+/// Returns whether the cluster is a pair, in which only one member votes. An older release would promote the other.
+#[must_use]
+pub fn has_one_voter(state: &State) -> bool {
+    state.nodes().count() == 2 && state.level() >= LEVEL_PORT_RANKING
+}
+
+/// Returns the node that renews the leases of all groups.
+fn active_node(context: &NodeContext, state: &State) -> Option<NodeId> {
+    let lease = context.lease.status();
+    let lease = lease.borrow();
+    let served = state.groups().filter(|group| group.owner.is_some());
+    let owners: BTreeSet<_> =
+        served.map(|g| g.owner.filter(|_| lease.has_promised(g.id, g.epoch))).collect();
+    owners.first().copied().flatten().filter(|_| owners.len() == 1)
 }
 
 /// Returns whether the promises from before the last change of voters have expired.
@@ -82,7 +118,12 @@ async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftSta
         || (has_passed(context.config.profile.lease_timing()) && are_profiles_equal.await)
 }
 
-fn next_step(desired: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
+/// Returns the next change. `only_voter` is the node that should vote in a pair.
+fn next_step(
+    desired: &BTreeSet<NodeId>,
+    only_voter: Option<NodeId>,
+    status: &RaftStatus,
+) -> Option<Step> {
     // Do nothing during joint consensus. An empty node list means that the state is not loaded yet.
     if desired.is_empty() || status.membership.voters.len() != 1 {
         return None;
@@ -92,7 +133,15 @@ fn next_step(desired: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
     let matched = |id: &NodeId| status.peers.get(id).copied().flatten().unwrap_or(0);
     let caught_up =
         |id: &&NodeId| matched(id) > 0 && status.last_log.saturating_sub(matched(id)) <= LAG_MAX;
-    if let Some(id) = learners.iter().filter(|id| desired.contains(id)).find(caught_up) {
+    let ready: Vec<NodeId> =
+        learners.iter().filter(|id| desired.contains(id)).filter(caught_up).copied().collect();
+    let staying = voters.intersection(desired).count();
+    let is_wanted = |id: &&NodeId| match only_voter {
+        Some(only) => only == **id || staying == 0,
+        // A second vote helps only together with a third.
+        None => staying != 1 || voters.len() > 1 || ready.len() > 1 || desired.len() < 3,
+    };
+    if let Some(id) = ready.iter().find(is_wanted) {
         return Some(Step::Promote(*id));
     }
     // Remove before adding, because the new node may reuse the address of the one it replaces.
@@ -100,7 +149,13 @@ fn next_step(desired: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
         return Some(Step::Remove(*id));
     }
     let absent = desired.iter().find(|id| !voters.contains(id) && !learners.contains(id));
-    absent.map(|id| Step::AddLearner(*id))
+    let surplus = || match only_voter.filter(|only| voters.len() > 1 && voters.contains(only))? {
+        only if only == status.node => {
+            voters.iter().find(|id| **id != only).map(|id| Step::Demote(*id))
+        }
+        only => Some(Step::TransferLeadership(only)),
+    };
+    absent.map(|id| Step::AddLearner(*id)).or_else(surplus)
 }
 
 #[cfg(test)]
@@ -140,9 +195,45 @@ mod tests {
                 ..RaftStatus::default()
             };
             assert_eq!(
-                next_step(&set(desired), &status),
+                next_step(&set(desired), None, &status),
                 *want,
                 "{desired:?} {voters:?} {learners:?} {matched}"
+            );
+        }
+    }
+
+    #[test]
+    fn of_two_members_only_the_active_one_votes_until_a_third_has_caught_up() {
+        // desired nodes, the active one of a pair, leader, voters, learners that have caught up, expected step
+        type Row<'a> = (&'a [u64], Option<u64>, u64, &'a [u64], &'a [u64], Option<Step>);
+        let rows: &[Row<'_>] = &[
+            (&[1, 2], Some(1), 1, &[1], &[2], None),
+            (&[1, 2], Some(2), 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2], Some(2), 1, &[1, 2], &[], Some(Step::TransferLeadership(NodeId(2)))),
+            (&[1, 2], Some(2), 2, &[1, 2], &[], Some(Step::Demote(NodeId(1)))),
+            (&[1, 2], Some(1), 1, &[1, 2, 3], &[], Some(Step::Remove(NodeId(3)))),
+            (&[2, 3], Some(1), 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[2], None, 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2, 3], None, 1, &[1], &[2], Some(Step::AddLearner(NodeId(3)))),
+            (&[1, 2, 3], None, 1, &[1], &[2, 3], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2, 3], None, 1, &[1, 2], &[3], Some(Step::Promote(NodeId(3)))),
+        ];
+        for (desired, active, leader, voters, learners, want) in rows {
+            let status = RaftStatus {
+                node: NodeId(*leader),
+                last_log: 1_000,
+                membership: Membership {
+                    voters: vec![set(voters)],
+                    learners: set(learners),
+                    ..Membership::default()
+                },
+                peers: learners.iter().map(|l| (NodeId(*l), Some(1_000))).collect(),
+                ..RaftStatus::default()
+            };
+            assert_eq!(
+                next_step(&set(desired), active.map(NodeId), &status),
+                *want,
+                "{desired:?} {active:?} {voters:?}"
             );
         }
     }

@@ -9,7 +9,7 @@ use crate::cluster::ownership::Manager;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
 use futures::future::join_all;
-use model::{Group, GroupId, MoveReason, Tick};
+use model::{Group, GroupId, MoveReason, NodeRole, Revision, Tick};
 use platform::Bug;
 use raft_store::State;
 use std::time::Duration;
@@ -56,19 +56,40 @@ struct Shortfall {
     is_total: bool,
     /// When to request the move.
     due: Tick,
+    /// Whether a site may run like this for good.
+    may_be_normal: bool,
 }
 
 fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shortfall> {
     let reach = context.reach(group);
     let is_total = reach.working.is_empty() || context.eligibility.has(Fault::Carrier);
     if let Some(why) = context.eligibility.refusal().or_else(|| reach.refusal()) {
-        return Some(Shortfall { why, is_total, due: Tick::ZERO });
+        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
+    }
+    if let Some(why) = reach.silence() {
+        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
     }
     let links = context.eligibility.links();
     let lost_at =
         reach.down.values().filter_map(|name| Some(links.borrow().get(name)?.since)).min();
     let due = lost_at.map_or(Tick::ZERO, |at| at + PORT_LOSS_DELAY);
-    Some(Shortfall { why: reach.shortfall(state, group)?, is_total, due })
+    let why = reach.shortfall(state, group);
+    let lacks_route =
+        why.is_none() && (reach.lacks_ipv4 || reach.lacks_ipv6 || reach.has_router == Some(false));
+    let why =
+        why.or_else(|| lacks_route.then(|| "a default route or its router is missing".to_owned()))?;
+    Some(Shortfall { why, is_total, due, may_be_normal: lacks_route })
+}
+
+/// Returns whether another node says that it serves more. Asking the leader instead would make other moves wait.
+async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
+    let state = context.store.state();
+    let Some(own) = state.group(group).map(|group| context.reach(group)) else { return false };
+    let others = state.nodes().filter(|node| node.role == NodeRole::Data && node.id != context.me);
+    let verdicts =
+        join_all(others.map(|node| context.query_candidate(node.id, group, Revision(0)))).await;
+    let mut reaches = verdicts.into_iter().filter_map(|verdict| verdict.ok()?.reach);
+    reaches.any(|reach| reach.serves_more(&own, &state, group))
 }
 
 /// Returns the groups that this node owns and should hand over.
@@ -86,11 +107,14 @@ fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
 
 async fn request_moves(context: &NodeContext, manager: &Manager) {
     let (mut faults, mut links) = (context.eligibility.subscribe(), context.eligibility.links());
-    let mut lease = context.lease.status();
+    let (mut lease, mut findings) = (context.lease.status(), context.eligibility.findings());
     let mut delay = RETRY_MIN;
     loop {
         let (all, now) = (shortfalls(context), clock::now());
         let requests = all.iter().filter(|(_, one)| one.due <= now).map(|(group, one)| async move {
+            if one.may_be_normal && !has_better_node(context, *group).await {
+                return;
+            }
             match manager.move_away(*group, MoveReason::BetterFound).await {
                 Ok(moved) => {
                     warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = one.why, to = %moved.to, "handed the group over");
@@ -106,6 +130,7 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
         delay = tokio::select! {
             Ok(()) = faults.changed() => RETRY_MIN,
             Ok(()) = links.changed() => RETRY_MIN,
+            Ok(()) = findings.changed() => RETRY_MIN,
             r = lease.changed() => if r.is_ok() { delay } else { return },
             () = clock::until(Some(wake)) => RETRY_MAX.min(delay * 2),
         };

@@ -21,6 +21,8 @@ pub struct AccessConfig {
     /// Outer VLANs that belong to this port. If empty, the port gets all VLANs that no other port on the interface
     /// claims.
     pub vlans: VlanSet,
+    /// Whether the data nodes probe each other on this port.
+    pub probes: bool,
 }
 
 impl DataplaneConfig {
@@ -67,6 +69,7 @@ pub(super) struct RawAccess {
     port: Option<Spanned<u16>>,
     outer_tpid: Option<Spanned<u16>>,
     vlans: Option<Spanned<RawVlans>>,
+    probes: Option<bool>,
 }
 
 /// Accepted VLAN notations: `"100-199,300"`, `300`, `["100-199", 300]`.
@@ -118,6 +121,7 @@ pub(super) fn check_access(
         port,
         outer_tpid: raw.outer_tpid.map(Spanned::into_inner),
         vlans: vlans.unwrap_or_default(),
+        probes: raw.probes.unwrap_or(true),
     };
     match others.iter().find_map(|other| conflict(&access, other)) {
         Some((key, problem)) => Err((at, key, problem)),

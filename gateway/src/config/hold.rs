@@ -1,6 +1,7 @@
-//! The hold settings of `bngd.toml`.
+//! The settings of `bngd.toml` for operation without a quorum.
 
 use super::InvalidValue;
+use serde::Deserialize;
 use std::time::Duration;
 use toml::Spanned;
 
@@ -9,6 +10,17 @@ const MAX_S: u32 = 86_400;
 /// Minimum duration of a hold, which must outlast a few renewals.
 const DURATION_MIN_S: u32 = 5;
 
+/// What an active node does when it loses the quorum and has no hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WithoutQuorum {
+    /// It stops forwarding.
+    #[default]
+    Stop,
+    /// It goes on while no other data node replies to its port probes.
+    Continue,
+}
+
 /// When and for how long an active node holds its groups without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HoldConfig {
@@ -16,11 +28,17 @@ pub struct HoldConfig {
     pub duration_s: u32,
     /// How long a voter must be silent before it counts as failed.
     pub after: Duration,
+    /// What happens without a hold.
+    pub without_quorum: WithoutQuorum,
 }
 
 impl Default for HoldConfig {
     fn default() -> Self {
-        Self { duration_s: 600, after: Duration::from_secs(60) }
+        Self {
+            duration_s: 600,
+            after: Duration::from_secs(60),
+            without_quorum: WithoutQuorum::Stop,
+        }
     }
 }
 
@@ -28,8 +46,9 @@ impl HoldConfig {
     pub(super) fn check(
         duration_s: Option<Spanned<u32>>,
         after_s: Option<Spanned<u32>>,
+        without_quorum: WithoutQuorum,
     ) -> Result<Self, InvalidValue> {
-        let mut config = Self::default();
+        let mut config = Self { without_quorum, ..Self::default() };
         if let Some(set) = duration_s {
             config.duration_s = *set.get_ref();
             if !matches!(config.duration_s, 0 | DURATION_MIN_S..=MAX_S) {

@@ -51,11 +51,15 @@ impl Actor {
         if settings.reports_terms {
             voter.report_terms();
         }
+        let mut holder = Holder::new(settings.me, settings.timing, empty.clone());
+        if settings.continues {
+            holder.enable_continuation();
+        }
         Self {
             me: settings.me,
             timing: settings.timing,
             voter,
-            holder: Holder::new(settings.me, settings.timing, empty.clone()),
+            holder,
             membership: empty,
             logged_membership: settings.logged_membership.clone(),
             logged_holds: settings.logged_holds.clone(),
@@ -113,6 +117,11 @@ impl Actor {
             }
             Command::Release { group } => self.release(group, now),
             Command::Hold(grant) => self.holder.hold(grant, now),
+            Command::ProbeRound(round) => {
+                for event in self.holder.on_probe_round(round, now) {
+                    self.on_event(event);
+                }
+            }
             Command::ForceHold { group, epoch, until, done } => {
                 let _ = done.send(self.force_hold(group, epoch, until, now));
             }
@@ -244,7 +253,7 @@ impl Actor {
     fn end_hold(&mut self, group: GroupId, revision: Revision, now: Tick) -> Revision {
         let ended = self.holder.end_hold(group, revision);
         if let Some((_, until)) = self.open.get_mut(&group) {
-            *until = self.holder.deadline(group).unwrap_or(Tick::ZERO);
+            *until = self.holder.fence(group);
             (self.fence)(group, *until);
         }
         self.hold_ended_at = Some(now);

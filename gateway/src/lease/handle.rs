@@ -5,7 +5,7 @@ use super::net::{Peers, Transport};
 use super::paths::Paths;
 use crate::supervisor;
 use model::{Epoch, FenceGap, GroupId, NodeId, Revision, Tick};
-use quorum_lease::{HoldGrant, Membership, Timing};
+use quorum_lease::{HoldGrant, Membership, ProbeRound, Timing};
 use raft_store::{Identity, LoggedHolds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -28,6 +28,8 @@ pub struct Settings {
     pub previous_lease: Duration,
     /// Whether [`Handle::report_terms`] applies from the start.
     pub reports_terms: bool,
+    /// Whether [`Handle::on_probe_round`] keeps fences open without a quorum. They then open only if it is called.
+    pub continues: bool,
     /// Listen address for lease datagrams.
     pub listen: SocketAddr,
     /// Certificates.
@@ -48,6 +50,7 @@ pub(super) enum Command {
     Acquire { group: GroupId, epoch: Epoch },
     Release { group: GroupId },
     Hold(HoldGrant),
+    ProbeRound(ProbeRound),
     ForceHold { group: GroupId, epoch: Epoch, until: Tick, done: oneshot::Sender<bool> },
     EndHold { group: GroupId, revision: Revision, done: oneshot::Sender<Revision> },
     Seal { group: GroupId, epoch: Epoch, done: oneshot::Sender<Result<(), Epoch>> },
@@ -162,6 +165,11 @@ impl Handle {
     /// Starts or renews a hold that the Raft log has accepted.
     pub fn hold(&self, grant: HoldGrant) {
         self.send(Command::Hold(grant));
+    }
+
+    /// Reports a round of port probes.
+    pub fn on_probe_round(&self, round: ProbeRound) {
+        self.send(Command::ProbeRound(round));
     }
 
     /// Opens the fence until `until` without a quorum. `epoch` is that of the Raft log. Returns

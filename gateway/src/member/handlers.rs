@@ -9,7 +9,7 @@ use crate::resync::RESYNC_TIMEOUT;
 use crate::subscribers::forwarding_status::ForwardingStatus;
 use crate::subscribers::pending_hosts::sync;
 use model::{MoveReason, NodeId, Revision};
-use raft_store::State;
+use raft_store::{FROM_LOST_MEMBER, State};
 use std::sync::Arc;
 use tracing::debug;
 
@@ -25,11 +25,14 @@ fn respond<R: PeerRequest>(_request: &R, response: &R::Response) -> Result<Vec<u
 pub(super) fn register(member: &Arc<Member>, management: ManagementHandler) {
     let weak = Arc::downgrade(member);
     member.context.store.on_request(Arc::new(
-        move |from: NodeId, _kind: String, payload: Vec<u8>| {
+        move |from: NodeId, kind: String, payload: Vec<u8>| {
             let (member, management) = (weak.upgrade(), management.clone());
             Box::pin(async move {
                 let member = member.ok_or_else(|| "the node is stopping".to_owned())?;
                 let request = serde_json::from_slice(&payload).map_err(|e| e.to_string())?;
+                if kind == FROM_LOST_MEMBER && !matches!(request, Request::Rejoin) {
+                    return Err(format!("node {from} is not a member"));
+                }
                 member.handle(from, request, &management).await
             })
         },
@@ -60,6 +63,7 @@ impl Member {
             | Request::TryChanges(_)
             | Request::Interfaces
             | Request::Rejoin
+            | Request::Checks(_)
             | Request::IdsRules(_)
             | Request::IdsReload
             | Request::AcmeChallenges(_)
@@ -123,14 +127,14 @@ impl Member {
         from: NodeId,
         request: &request::Failover,
     ) -> Result<peer::Failover, String> {
-        let request::Failover { group, to, reason } = *request;
+        let request::Failover { group, to, reason, .. } = *request;
         // A node with a failed store does not learn that its group has moved, and may ask again.
         let owner = self.context.store.state().group(group).and_then(|g| g.owner);
         if reason == MoveReason::BetterFound && to.is_none() && owner != Some(from) {
             return Err(SwitchError::Superseded.to_string());
         }
         debug!(%from, %group, ?to, "planned switchover requested");
-        self.manager.switch(group, to, reason).await.map_err(|e| e.to_string())
+        self.manager.perform(request.clone()).await.map_err(|e| e.to_string())
     }
 
     fn cluster_ca(&self) -> Result<(String, String), String> {

@@ -69,7 +69,12 @@ fn ownership_requests_are_frozen() {
         ],
     );
     check(
-        &request::Failover { group: GROUP, to: Some(NodeId(2)), reason: MoveReason::Drained },
+        &request::Failover {
+            group: GROUP,
+            to: Some(NodeId(2)),
+            reason: MoveReason::Drained,
+            force: false,
+        },
         r#"{"kind":"failover","group":1,"to":2,"reason":"drained"}"#,
         &[r#"{"from":1,"to":2,"epoch":3}"#, r#"{"from":null,"to":2,"epoch":1}"#],
     );
@@ -82,6 +87,13 @@ fn ownership_requests_are_frozen() {
             r#"{"applied":9,"programmed":8,"open":{},"unfit":"full","octets":null,"store_failure":"full","disk_fault":true}"#,
             r#"{"applied":9,"programmed":8,"open":{},"unfit":null,"octets":null,"reach":{"1":{"working":[1]}},"profile":"wan","problems":[{"severity":"warning","check":"clock","cause":"a","next_step":"b"}]}"#,
             r#"{"applied":9,"programmed":null,"open":{},"unfit":null,"octets":null,"additional_addresses":["10.254.0.11"],"paths":[{"to":"n2","kind":"additional","local_address":"10.254.0.11","remote_address":"10.254.0.12","up":true,"carries_raft":false}]}"#,
+        ],
+    );
+    check(
+        &request::Checks { is_active: true },
+        r#"{"kind":"checks","is_active":true}"#,
+        &[
+            r#"{"problems":[],"notes":["n1: Linux 6.1"],"routes":[{"group":"g","network":"192.0.2.0/24","via":"10.0.0.1","return_path":"works"}]}"#,
         ],
     );
     check(&request::Hears { node: NodeId(2) }, r#"{"kind":"hears","node":2}"#, &["true"]);

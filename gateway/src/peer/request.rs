@@ -39,6 +39,9 @@ pub struct Failover {
     /// The reason to record. Older builds omit it.
     #[serde(default)]
     pub reason: MoveReason,
+    /// Whether the target may serve less than the owner. Older builds omit and ignore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Requests that an owner give up its hold. The response is the revision up to which the hold may be ended.
@@ -75,6 +78,13 @@ pub struct Digest {
     pub revisions: Vec<Revision>,
     /// The sender's version.
     pub release: String,
+}
+
+/// Makes a node run its health checks now.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Checks {
+    /// Whether to include those that send packets.
+    pub is_active: bool,
 }
 
 /// Queries a node's status.
@@ -325,6 +335,7 @@ responses! {
     ReleaseHold => Revision,
     ExtendHold => (),
     Hears => bool,
+    Checks => api::types::problem::Diagnosis,
     Digest => Option<super::Digest>,
     Status => super::Status,
     Resync => (),
@@ -380,6 +391,7 @@ wire_forms! {
     Failover => |request| Request::Failover(request),
     ReleaseHold => |request| Request::ReleaseHold(request),
     ExtendHold => |request| Request::ExtendHold(request),
+    Checks => |request| Request::Checks(request),
     Hears => |request| Request::Hears(request),
     Digest => |request| Request::Digest(request),
     Status => |_| Request::Status,

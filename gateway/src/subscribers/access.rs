@@ -78,6 +78,8 @@ const UNKNOWN_POLL: Duration = Duration::from_millis(200);
 pub struct Ports {
     /// Access ports.
     pub access: BTreeMap<PortId, Arc<dyn FrameSocket>>,
+    /// The access ports' sockets for probes.
+    pub probes: BTreeMap<PortId, Arc<dyn crate::probe_socket::ProbeSocket>>,
     /// Whether the outer tag is an S-tag, for ports with a configured TPID.
     pub service_tags: BTreeMap<PortId, bool>,
     /// The outer TPIDs learned on the other ports.

@@ -8,6 +8,7 @@ use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::{ApiError, ByteStream, JoinTicket};
 use gateway::clock;
 use gateway::cluster::ownership;
+use gateway::cluster::raft_membership::has_one_voter;
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
 use management::audit::{Actor, AuditEvent, Journal};
 use management::backup;
@@ -152,9 +153,12 @@ impl Daemon {
             }
         };
         // Members whose stores have failed still vote on leases, and cannot learn that they were removed. It takes a
-        // majority of them to forward, or only one with a hold. A replayed state may lack the newest members and holds.
+        // majority of them to forward, or only one with a hold or the only vote. A replayed state may lack the newest members and holds.
         let running = self.running_members(&state).await;
-        let one_may_forward = up_to.is_some() || member.is_none() || state.holds().next().is_some();
+        let one_may_forward = up_to.is_some()
+            || member.is_none()
+            || state.holds().next().is_some()
+            || has_one_voter(&state);
         let running_max = if one_may_forward { 0 } else { state.nodes().count() / 2 };
         if running.len() > running_max {
             return Err(ApiError::conflict(format!(

@@ -122,7 +122,8 @@ impl<'a> Packet<'a> {
 }
 
 /// Builds a frame. `data` comes from a received frame or a bounded text, so it fits the length field.
-pub(crate) fn frame(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
+#[must_use]
+pub fn frame(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
     let data = &data[..data.len().min(FRAME_MAX_OCTETS)];
     let length = u16::try_from(HEADER_OCTETS + data.len()).expect("data was cut to the bound");
     let mut out = Vec::with_capacity(PROTOCOL_OCTETS + HEADER_OCTETS + data.len());

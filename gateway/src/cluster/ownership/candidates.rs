@@ -3,7 +3,7 @@
 use super::SwitchError;
 use crate::clock;
 use crate::peer::{Candidate, RequestError};
-use crate::reach::{self, Ports, serves_more};
+use crate::reach::{Ports, Reach};
 use model::{Group, MoveReason, NodeId};
 use raft_store::State;
 use std::cmp::Reverse;
@@ -58,7 +58,7 @@ fn widest<'a>(
     usable().filter(move |(_, answer)| {
         let mut pairs =
             usable().filter_map(|(_, other)| other.reach.as_ref().zip(answer.reach.as_ref()));
-        !pairs.any(|(other, own)| serves_more(state, group.id, &other.working, &own.working))
+        !pairs.any(|(other, own)| other.serves_more(own, state, group.id))
     })
 }
 
@@ -80,43 +80,78 @@ pub(super) fn last_resort(state: &State, group: &Group, answers: &Verdicts) -> O
     best.map(|(node, _)| *node)
 }
 
-/// Picks the target of a planned move. `owner` is the owner's own verdict, or `None` if it is silent or leaves anyway.
+/// What a planned move knows of the owner.
+#[derive(Clone, Debug)]
+pub(super) enum Owner {
+    /// Its own verdict.
+    Verdict(Box<Candidate>),
+    /// It is silent, or leaves anyway.
+    Unknown,
+    /// An operator moves the group whatever the nodes serve.
+    Overruled,
+}
+
+impl Owner {
+    pub(super) fn verdict(&self) -> Option<&Candidate> {
+        match self {
+            Self::Verdict(verdict) => Some(verdict),
+            Self::Unknown | Self::Overruled => None,
+        }
+    }
+}
+
+/// Picks the target of a planned move.
 ///
 /// A group does not move to a node that serves less of it, unless the owner's forwarding is impaired. An eligible owner
 /// that asks for a better node keeps the group unless another serves more.
 pub(super) fn successor(
     state: &State,
     group: &Group,
-    owner: Option<&Candidate>,
+    owner: &Owner,
     mut answers: Verdicts,
     reason: MoveReason,
 ) -> Result<NodeId, Refusals> {
     let wants_better = reason == MoveReason::BetterFound;
-    let served: Option<Ports> = match owner {
-        Some(owner) => owner.reach.clone().filter(|_| !owner.impaired).map(|reach| reach.working),
+    let (is_forced, owner) = (matches!(owner, Owner::Overruled), owner.verdict());
+    // It has no fault but its silent ports, so it must not yield to a node that is as silent.
+    let is_deaf = owner.is_some_and(|owner| owner.last_resort && owner.reaches_nobody());
+    let served = match owner {
+        Some(owner) => owner.reach.clone().filter(|_| !owner.impaired || is_deaf),
         // It still renews its lease, so it may be forwarding on all ports.
-        None => wants_better.then(|| state.ports_in_use(group.id).collect()),
+        None => wants_better.then(|| {
+            let working: Ports = state.ports_in_use(group.id).collect();
+            Reach { unverified: working.clone(), working, ..Reach::default() }
+        }),
     };
-    let must_gain = wants_better && owner.is_some_and(|owner| owner.refusal.is_none());
+    let must_gain = wants_better && (is_deaf || owner.is_some_and(|owner| owner.refusal.is_none()));
     for answer in
         answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
     {
         let Some((served, reach)) = served.as_ref().zip(answer.reach.as_ref()) else { continue };
-        let why = if serves_more(state, group.id, served, &reach.working) {
-            format!(
-                "its access port {} is down or not configured",
-                reach::list(&(served - &reach.working))
-            )
-        } else if must_gain && !serves_more(state, group.id, &reach.stable(), served) {
+        // The routes of a silent owner are not known.
+        let served = &match owner {
+            Some(_) => served.clone(),
+            None => Reach {
+                lacks_ipv4: reach.lacks_ipv4,
+                lacks_ipv6: reach.lacks_ipv6,
+                lacks_vlans: reach.lacks_vlans,
+                ..served.clone()
+            },
+        };
+        let gains = if is_deaf { reach.clone() } else { reach.stable() };
+        let why = if served.serves_more(reach, state, group.id) {
+            reach.deficit(served)
+        } else if must_gain && !gains.serves_more(served, state, group.id) {
             "it serves no more ports than the active node".to_owned()
         } else {
             continue;
         };
         (answer.refusal, answer.last_resort) = (Some(why), false);
     }
-    let needs_any =
-        wants_better && owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
-    let fallback = || last_resort(state, group, &answers).filter(|_| needs_any);
+    let is_down =
+        is_deaf || owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
+    let fallback =
+        || last_resort(state, group, &answers).filter(|_| is_forced || (wants_better && is_down));
     pick(state, group, &answers).or_else(fallback).ok_or_else(|| refusals(&answers))
 }
 

@@ -4,6 +4,7 @@
 
 use super::Manager;
 use crate::clock;
+use crate::cluster::raft_membership::has_one_voter;
 use crate::eligibility::Fault;
 use crate::peer::request;
 use model::{Epoch, Group, GroupId, NodeId, NodeRole, Tick};
@@ -29,7 +30,7 @@ impl Manager {
         let owners: BTreeSet<NodeId> = state.groups().filter_map(|g| g.owner).collect();
         let unsuitable =
             state.is_drained(self.context.me) || self.context.eligibility.has(Fault::Disk);
-        if !owners.contains(&self.context.me) && !unsuitable {
+        if (!owners.contains(&self.context.me) && !unsuitable) || has_one_voter(&state) {
             return;
         }
         // Let a running takeover, switchover or transfer finish first. The next check follows shortly.

@@ -5,7 +5,7 @@
 
 use super::{Manager, QUORUM_FRESH, statuses};
 use crate::clock;
-use crate::peer::request::Hears;
+use crate::peer::request::{Failover, Hears};
 use futures::future::join_all;
 use model::{Group, MoveReason, NodeId, Tick};
 use platform::Bug;
@@ -78,7 +78,9 @@ async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) 
             }
         }
     } else if is_renewed {
-        match manager.switch_from(group.id, None, MoveReason::BetterFound, false).await {
+        let request =
+            Failover { group: group.id, to: None, reason: MoveReason::BetterFound, force: false };
+        match manager.switch_from(request, false).await {
             Ok(moved) => {
                 warn!(event = "TANDEM-OWNER-CUT-OFF", group = group.name, %from, to = %moved.to, "the active node did not replicate; group moved");
             }

@@ -70,11 +70,17 @@ pub(super) struct Client {
 pub(super) struct Health {
     servers: Vec<SocketAddr>,
     down: Mutex<BTreeSet<SocketAddr>>,
+    /// The servers that have sent a valid response.
+    answered: Mutex<BTreeSet<SocketAddr>>,
 }
 
 impl Health {
     fn down(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
         self.down.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn answered(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns each server in failover order, and whether it is considered up.
@@ -108,7 +114,8 @@ impl Client {
         let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
         let (received, datagrams) = mpsc::channel(QUEUE_MAX);
         let servers = config.servers.iter().map(|server| server.address).collect();
-        let health = Arc::new(Health { servers, down: Mutex::default() });
+        let health =
+            Arc::new(Health { servers, down: Mutex::default(), answered: Mutex::default() });
         let driver = Driver {
             purpose,
             engine: Engine::new(config.clone()),
@@ -201,6 +208,8 @@ impl Driver {
                     for action in self.engine.step(event, clock::now()) {
                         if let Action::Drop(reason) = &action {
                             self.log_untrusted(from, reason);
+                        } else if matches!(action, Action::Answered { .. } | Action::ServerUp(_)) {
+                            self.health.answered().insert(from);
                         }
                         self.execute(action);
                     }

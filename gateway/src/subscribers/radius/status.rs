@@ -16,6 +16,10 @@ impl Radius {
                 purpose: purpose.to_owned(),
                 address: address.to_string(),
                 up,
+                untested: up
+                    && client
+                        .as_ref()
+                        .is_some_and(|client| !client.health().answered().contains(&address)),
             };
             all.map(status).collect()
         };

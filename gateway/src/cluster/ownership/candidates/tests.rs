@@ -1,6 +1,5 @@
 use super::*;
 use crate::fixtures::{group, node};
-use crate::reach::Reach;
 use model::{ClusterId, Epoch, GroupId, PortId, Revision, Secret, UnixMs};
 use raft_store::{Bootstrap, Command, Entry};
 
@@ -28,18 +27,31 @@ fn state() -> State {
     state
 }
 
-/// Parses a verdict: the working ports as digits, then `n` if the last has just come up, `d` for a slow disk, `k` for a
-/// kernel fault, `x` if the node cannot forward, and `+` if its kernel is further ahead.
+/// Parses a verdict: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
+/// are lost, `u` if it is unverified, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
+/// forward, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
 fn verdict(text: &str) -> Candidate {
     let digits = text.bytes().filter(u8::is_ascii_digit);
-    let working: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
-    let unstable = working.last().copied().filter(|_| text.contains('n')).into_iter().collect();
+    let all: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
+    let last =
+        |flag| all.last().copied().filter(|_| text.contains(flag)).into_iter().collect::<Ports>();
+    let reach = Reach {
+        working: &all - &last('s'),
+        unstable: last('n'),
+        lost: last('l'),
+        unverified: last('u'),
+        silent: last('s').into_iter().map(|port| (port, "acc".to_owned())).collect(),
+        lacks_ipv4: text.contains('r'),
+        lacks_ipv6: text.contains('v'),
+        ..Reach::default()
+    };
+    let is_deaf = text.contains('s') && reach.working.is_empty();
     Candidate {
         programmed: Revision(text.contains('+').into()),
-        refusal: text.contains(['d', 'k', 'x']).then(|| "a fault".to_owned()),
-        last_resort: text.contains(['d', 'k']),
-        impaired: text.contains(['k', 'x']),
-        reach: Some(Reach { working, unstable, ..Reach::default() }),
+        refusal: (is_deaf || text.contains(['d', 'k', 'x'])).then(|| "a fault".to_owned()),
+        last_resort: is_deaf || text.contains(['d', 'k']),
+        impaired: is_deaf || text.contains(['k', 'x']),
+        reach: Some(reach),
         eligible_ms: 0,
     }
 }
@@ -59,6 +71,10 @@ fn a_takeover_picks_the_eligible_node_with_most_ports_and_otherwise_a_last_resor
         (["1d", "1d+", "x"], Some(2), None, Some(2), "the most programmed"),
         (["12d", "1d+", "x"], None, None, Some(1), "ports come first"),
         (["1d", "1d", "x"], Some(2), None, Some(1), "not the failed one"),
+        (["x", "1l", "1"], Some(1), Some(3), None, "the one that hears subscribers"),
+        (["x", "1r", "1v"], Some(1), Some(3), None, "the one with an IPv4 route"),
+        (["x", "1l", "x"], Some(1), Some(2), None, "the probes end with the failed node"),
+        (["x", "1s", "x"], Some(1), None, Some(2), "a silent port may work again"),
         (["x", "x", "x"], None, None, None, "no node can serve"),
     ];
     let state = state();
@@ -90,12 +106,34 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         (Some("1"), "1", Operator, true, "a port that is down on both does not block maintenance"),
         (Some("12"), "1", Operator, false, "the standby lacks a port"),
         (Some("12d"), "1", Drained, false, "also for a drain"),
+        (Some("1s"), "1l", BetterFound, true, "the owner is deaf"),
+        (Some("12s"), "12l", BetterFound, true, "on one port"),
+        (Some("1s"), "1s", BetterFound, false, "both are"),
+        (Some("1s"), "1u", BetterFound, false, "a switch that boots passes nothing yet"),
+        (Some("1"), "12u", BetterFound, true, "but carrier is better than none"),
+        (Some("1"), "1l", Drained, false, "the standby is deaf"),
+        (Some("1l"), "1l", Operator, true, "nobody knows which end is"),
+        (Some("1"), "1u", Drained, true, "the switch may isolate the nodes"),
+        (Some("1r"), "1", BetterFound, true, "the owner has lost its default route"),
+        (Some("1r"), "1r", BetterFound, false, "both have"),
+        (Some("1r"), "1r", Operator, true, "which does not block maintenance"),
+        (Some("1"), "12r", BetterFound, false, "a further port is useless without a route"),
+        (Some("1"), "1v", Operator, false, "IPv6 would stop"),
+        (Some("1"), "12v", BetterFound, true, "but ports count more"),
+        (None, "1r", BetterFound, true, "the routes of a silent owner are not known"),
         (None, "1", Stopping, true, "the owner stops anyway"),
     ];
     let state = state();
     for (owner, standby, reason, moves, what) in rows {
-        let (owner, answers) = (owner.map(verdict), [(NodeId(2), verdict(standby))].into());
-        let got = successor(&state, &owned_by(&state, Some(1)), owner.as_ref(), answers, reason);
+        let owner = owner.map_or(Owner::Unknown, |text| Owner::Verdict(Box::new(verdict(text))));
+        let answers = [(NodeId(2), verdict(standby))].into();
+        let got = successor(&state, &owned_by(&state, Some(1)), &owner, answers, reason);
         assert_eq!(got.ok(), moves.then_some(NodeId(2)), "{what}");
+    }
+    for (standby, moves) in [("1lr", true), ("1s", true), ("1d", true), ("x", false)] {
+        let answers = [(NodeId(2), verdict(standby))].into();
+        let got =
+            successor(&state, &owned_by(&state, Some(1)), &Owner::Overruled, answers, Operator);
+        assert_eq!(got.is_ok(), moves, "forced to {standby}");
     }
 }

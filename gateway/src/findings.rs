@@ -1,0 +1,41 @@
+//! The results of the port probes and of the check of the routes.
+
+use model::PortId;
+use port_probe::Evidence;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+/// What the probes and the check of the routes have found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// The evidence of each access port that is probed.
+    pub ports: BTreeMap<PortId, Evidence>,
+    /// The core interface, if neither another data node nor the core router answers on it.
+    pub silent_core: Option<String>,
+    /// The access ports that lack a VLAN with sessions.
+    pub lacking_vlans: BTreeSet<PortId>,
+    /// Whether the core router has answered for a while, or has not for a while. `None` in between.
+    pub has_router: Option<bool>,
+    /// The routes to the Internet.
+    pub routes: Routes,
+}
+
+/// The router of the IPv4 default route on a shared core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NextHop {
+    /// Its address.
+    pub router: Ipv4Addr,
+    /// This node's address in its network.
+    pub own: Ipv4Addr,
+}
+
+/// The state of the routes to the Internet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Routes {
+    /// Whether a pool needs an IPv4 route, and there is none.
+    pub lacks_ipv4: bool,
+    /// The same for IPv6.
+    pub lacks_ipv6: bool,
+    /// The core router.
+    pub next_hop: Option<NextHop>,
+}

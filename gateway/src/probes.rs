@@ -1,0 +1,157 @@
+//! Port probes: runs a `port_probe::Prober` on each access port and on a shared core port, and publishes what they find.
+//!
+//! The task runs on the lease thread and polls its sockets, so that neither a login storm nor a stall makes it miss a reply.
+
+mod continuation;
+mod doubts;
+mod port;
+mod problems;
+mod questions;
+pub mod return_path;
+pub mod routes;
+
+use crate::clock;
+use crate::config::WithoutQuorum;
+use crate::context::NodeContext;
+use crate::eligibility::Fault;
+use crate::subscribers::access::{EventCounters, Ports};
+use continuation::Continuation;
+use dataplane::PacketSocket;
+use model::{NodeId, NodeRole, PortId, Tick};
+use port::Port;
+use port_probe::{Evidence, ROUND, Standing};
+use raft_store::{LEVEL_PORT_RANKING, State};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::warn;
+
+/// How often the sockets are read, unless continuation needs more.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the only voter waits for a reply after its start.
+const LISTEN_TIME: Duration = Duration::from_secs(2);
+
+/// Starts the probes of a data node. `sockets` has the ports of each group.
+pub(crate) fn start(
+    context: &NodeContext,
+    sockets: &BTreeMap<String, Ports>,
+    counters: Arc<EventCounters>,
+) {
+    let access = context.access_ports().filter(|access| access.probes).filter_map(|access| {
+        let sockets = sockets.get(&access.group)?;
+        Some(Port::access(access, sockets, sockets.probes.get(&PortId(access.port))?.clone()))
+    });
+    let core = context.config.core().shared().filter(|_| context.has_kernel()).and_then(|name| {
+        let socket = PacketSocket::open_probes(name, true)
+            .inspect_err(|error| warn!(%error, name, "cannot probe the core port"));
+        Some(Port::core(name, Arc::new(socket.ok()?)))
+    });
+    let continues = context.config.hold.without_quorum == WithoutQuorum::Continue;
+    // The only voter needs nobody's consent, so nothing else would tell it of a takeover by forced recovery.
+    let is_only_voter = context.store.status().borrow().membership.voters == [[context.me].into()];
+    let listens = is_only_voter && peers(&context.store.state(), context.me).next().is_some();
+    let why = "it has just started, and is checking that the other node has not taken over";
+    context.eligibility.set(Fault::Listening, listens.then(|| why.to_owned()));
+    let probes = Probes {
+        listens_until: listens.then(|| clock::now() + LISTEN_TIME),
+        context: context.clone(),
+        counters,
+        ports: access.chain(core).collect(),
+        continuation: continues.then(|| Continuation::new(context.config.profile.lease_timing())),
+    };
+    context.lease.spawn(probes.run());
+    if context.has_kernel() {
+        context.supervise("routes", routes::watch);
+    }
+}
+
+/// Returns the other data nodes.
+fn peers(state: &State, me: NodeId) -> impl Iterator<Item = &model::Node> {
+    state.nodes().filter(move |node| node.role == NodeRole::Data && node.id != me)
+}
+
+struct Probes {
+    context: NodeContext,
+    counters: Arc<EventCounters>,
+    ports: Vec<Port>,
+    continuation: Option<Continuation>,
+    /// Set while this node has [`Fault::Listening`].
+    listens_until: Option<Tick>,
+}
+
+impl Probes {
+    async fn run(mut self) {
+        let interval = self.continuation.as_ref().map_or(POLL_INTERVAL, Continuation::interval);
+        let mut round_at = Tick::ZERO;
+        while self.context.store.status().has_changed().is_ok() {
+            let began_at = clock::now();
+            let is_round = began_at >= round_at;
+            if is_round {
+                round_at = began_at + ROUND;
+            }
+            self.poll(is_round, began_at);
+            clock::until(Some((began_at + interval).min(round_at))).await;
+        }
+    }
+
+    fn poll(&mut self, is_round: bool, began_at: Tick) {
+        let (context, state) = (&self.context, self.context.store.state());
+        // It renews a lease, whether or not its fence is open.
+        let is_active =
+            context.lease.status().borrow().promises.values().any(|(to, _)| *to == context.me);
+        let standing = match &self.continuation {
+            Some(continuation) => continuation.standing(context, is_active),
+            None => Standing { may_take_over: true, ..Standing::default() },
+        };
+        // An older release would not reply.
+        let is_probing =
+            state.level() >= LEVEL_PORT_RANKING && peers(&state, context.me).next().is_some();
+        let towards =
+            |node| Standing { is_requester_removed: context.store.is_removed(node), ..standing };
+        let mut replies = Vec::new();
+        for port in &mut self.ports {
+            if is_round {
+                port.prepare(context, &state, is_probing);
+            }
+            replies.extend(port.receive(towards, &self.counters));
+            if is_round {
+                port.round(context, &state, standing);
+            } else if is_active && self.continuation.is_some() {
+                port.request(standing);
+            }
+        }
+        if let Some(continuation) = &mut self.continuation {
+            continuation.finish_round(context, &state, (standing, &replies), began_at);
+        }
+        if let Some((by, _)) = replies.iter().find(|(_, other)| other.is_requester_removed) {
+            context.store.report_removed(*by);
+        } else if let Some(until) = &mut self.listens_until {
+            if context.eligibility.has(Fault::Carrier) {
+                *until = began_at + LISTEN_TIME;
+            } else if began_at >= *until || !replies.is_empty() {
+                context.eligibility.set(Fault::Listening, None);
+                self.listens_until = None;
+            }
+        }
+        if is_round {
+            self.publish(&state);
+        }
+    }
+
+    fn publish(&self, state: &State) {
+        let (context, ports) = (&self.context, &self.ports);
+        let is_silent = |port: &&Port| port.is_core() && port.evidence() == Some(Evidence::Silent);
+        context.eligibility.update_findings(|findings| {
+            findings.silent_core = ports.iter().find(is_silent).map(|port| port.interface.clone());
+            findings.ports = ports.iter().filter_map(Port::finding).collect();
+            let access = ports.iter().filter_map(|port| port.access.as_ref());
+            let lacking = access.filter(|access| access.doubts.lacking_vlans().next().is_some());
+            findings.lacking_vlans = lacking.map(|access| access.port).collect();
+            findings.has_router = ports.iter().find_map(Port::has_router);
+        });
+        let unheard = self.continuation.as_ref().and_then(|own| own.problem(context, state));
+        context
+            .health
+            .report("probes", problems::of(context, state, ports).into_iter().chain(unheard));
+    }
+}

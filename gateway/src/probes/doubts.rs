@@ -1,0 +1,98 @@
+//! The faults of an access port that only its subscribers can show while another data node replies on it.
+
+use model::Tick;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The VLANs that are examined at a time.
+const VLANS_MAX: usize = 20;
+/// The subscribers of a VLAN are asked if none was heard for this long.
+const VLAN_QUIET: Duration = Duration::from_secs(1);
+/// Unanswered rounds after which the port lacks the VLAN.
+const VLAN_ROUNDS: u32 = 10;
+/// The same for all subscribers of a port, who are asked once in `ASK_EVERY` rounds.
+const PORT_QUIET: Duration = Duration::from_secs(10);
+const PORT_ROUNDS: u32 = 75;
+const ASK_EVERY: u32 = 5;
+/// Fewer subscribers may all be switched off.
+const SUBSCRIBERS_MIN: usize = 4;
+
+#[derive(Default)]
+pub(super) struct Doubts {
+    /// Unanswered rounds in each outer VLAN in which the other nodes do not reply.
+    vlans: BTreeMap<u16, u32>,
+    /// Unanswered rounds of the whole port.
+    port: u32,
+}
+
+fn is_quiet(heard_at: Option<Tick>, limit: Duration, now: Tick) -> bool {
+    heard_at.is_none_or(|at| at + limit <= now)
+}
+
+impl Doubts {
+    /// Takes the VLANs without replies and when each was last heard. Returns those whose subscribers to ask.
+    pub(super) fn vlans_to_ask(
+        &mut self,
+        missing: impl Iterator<Item = (u16, Option<Tick>)>,
+        now: Tick,
+    ) -> Vec<u16> {
+        let quiet = missing.take(VLANS_MAX).filter(|(_, at)| is_quiet(*at, VLAN_QUIET, now));
+        let count = |(vlan, _)| (vlan, self.vlans.get(&vlan).map_or(1, |n| n.saturating_add(1)));
+        self.vlans = quiet.map(count).collect();
+        self.vlans.keys().copied().collect()
+    }
+
+    /// Returns whether to ask the port's subscribers, of whom `subscribers` must answer.
+    pub(super) fn asks_port(
+        &mut self,
+        subscribers: usize,
+        heard_at: Option<Tick>,
+        now: Tick,
+    ) -> bool {
+        let is_doubtful = subscribers >= SUBSCRIBERS_MIN && is_quiet(heard_at, PORT_QUIET, now);
+        self.port = if is_doubtful { self.port.wrapping_add(1) } else { 0 };
+        self.port % ASK_EVERY == 1
+    }
+
+    /// Returns the outer VLANs in which neither a node nor a subscriber answers.
+    pub(super) fn lacking_vlans(&self) -> impl Iterator<Item = u16> + '_ {
+        self.vlans.iter().filter(|(_, rounds)| **rounds > VLAN_ROUNDS).map(|(vlan, _)| *vlan)
+    }
+
+    /// Returns whether no subscriber of the port answers.
+    pub(super) fn has_lost_subscribers(&self) -> bool {
+        self.port > PORT_ROUNDS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vlan_is_lacking_only_at_the_end_that_hears_no_subscriber_in_it() {
+        let mut doubts = Doubts::default();
+        for round in 0..=VLAN_ROUNDS {
+            assert_eq!(doubts.lacking_vlans().count(), 0);
+            let now = Tick::from_ms(5_000 + 200 * u64::from(round));
+            assert_eq!(
+                doubts.vlans_to_ask([(100, None), (200, Some(now))].into_iter(), now),
+                [100]
+            );
+        }
+        assert_eq!(Vec::from_iter(doubts.lacking_vlans()), [100]);
+        doubts.vlans_to_ask(std::iter::empty(), Tick::from_ms(9_000));
+        assert_eq!(doubts.lacking_vlans().count(), 0);
+    }
+
+    #[test]
+    fn subscribers_are_lost_only_if_several_were_asked_in_vain() {
+        let now = Tick::from_ms(60_000);
+        // subscribers, when one was last heard, questions in 100 rounds
+        for (subscribers, heard_at, want) in [(4, None, 20), (3, None, 0), (4, Some(now), 0)] {
+            let mut doubts = Doubts::default();
+            let asked = (0..100).filter(|_| doubts.asks_port(subscribers, heard_at, now)).count();
+            assert_eq!((asked, doubts.has_lost_subscribers()), (want, want > 0));
+        }
+    }
+}

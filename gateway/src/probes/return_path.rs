@@ -1,0 +1,133 @@
+//! Checks that the core router sends each of the groups' networks to its active node.
+//!
+//! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves the site unless the
+//! route is missing.
+
+use crate::announced::{Announced, AnnouncedGroup};
+use crate::context::NodeContext;
+use crate::settings::running;
+use api::types::problem::{CoreRoute, ReturnPath};
+use dataplane::{PacketSocket, RETURN_PROBE_PROTOCOL, host};
+use ether::{Frame, Ipv4, Ipv6, ethertype};
+use futures::future::{join_all, select_all};
+use ipnet::IpNet;
+use model::{MacAddr, Vlans};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// A probe is sent this many times, and each time awaited for this long.
+const ATTEMPTS: usize = 3;
+const TIMEOUT: Duration = Duration::from_millis(400);
+/// Enough for the routers of a site.
+const HOP_LIMIT: u8 = 8;
+
+/// Returns the routes that the core router needs. Those of the groups that are active here are tested.
+pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
+    let state = context.store.state();
+    let (announced, settings) = (Announced::of(&state, context), running(&state));
+    let open = context.lease.status().borrow().open.clone();
+    let mut networks = announced.networks(&settings.config);
+    networks.retain(|_, group| open.contains_key(&group.id));
+    let can_send = context.has_kernel() && settings.config.uplinks.gateways.is_empty();
+    let mut arrivals = BTreeMap::new();
+    for is_last in [false, true].into_iter().filter(|_| can_send) {
+        for (network, at) in exchange(context, &networks, is_last).await {
+            let both = arrivals.entry(network).or_insert(at);
+            *both = both.and(at);
+        }
+    }
+    let route = |(network, group): (&IpNet, &&AnnouncedGroup)| {
+        let via = match network {
+            IpNet::V4(_) => IpAddr::V4(group.core_address),
+            IpNet::V6(_) => IpAddr::V6(group.link_local),
+        };
+        let return_path = match arrivals.get(network) {
+            None => ReturnPath::NotTested,
+            Some(None) => ReturnPath::Missing,
+            Some(Some(to)) if announced.is_routed || *to == MacAddr::virtual_router(group.vrid) => {
+                ReturnPath::Works
+            }
+            Some(Some(_)) => ReturnPath::ToOneNode,
+        };
+        let via = (!announced.is_routed).then_some(via);
+        CoreRoute { group: group.name.clone(), network: network.to_string(), via, return_path }
+    };
+    networks.iter().map(route).collect()
+}
+
+/// Returns the frame that tests a network's first or last address. Its payload is `token`.
+fn frame(network: IpNet, is_last: bool, [src, dst]: [MacAddr; 2], token: &[u8]) -> Vec<u8> {
+    let (ethertype, payload) = match network {
+        IpNet::V4(net) => {
+            let (first, last) = (net.network(), net.broadcast());
+            let (src, dst) = if is_last { (first, last) } else { (last, first) };
+            let packet =
+                Ipv4 { src, dst, protocol: RETURN_PROBE_PROTOCOL, ttl: HOP_LIMIT, payload: token };
+            (ethertype::IPV4, packet.emit())
+        }
+        IpNet::V6(net) => {
+            let (first, last) = (net.network(), net.broadcast());
+            let (src, dst) = if is_last { (first, last) } else { (last, first) };
+            let (next_header, hop_limit) = (RETURN_PROBE_PROTOCOL, HOP_LIMIT);
+            (ethertype::IPV6, Ipv6 { src, dst, next_header, hop_limit, payload: token }.emit())
+        }
+    };
+    Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload: &payload }.emit()
+}
+
+/// Returns the destination address and destination MAC of a probe that carries `token`.
+fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
+    let frame = Frame::parse(bytes).ok()?;
+    let (to, payload) = match frame.ethertype {
+        ethertype::IPV4 => Ipv4::parse(frame.payload).map(|ip| (ip.dst.into(), ip.payload)).ok()?,
+        _ => Ipv6::parse(frame.payload).map(|ip| (ip.dst.into(), ip.payload)).ok()?,
+    };
+    (payload == token).then_some((to, frame.dst))
+}
+
+/// Returns the MAC address at which each network's probe came back. Networks without a known router are left out.
+async fn exchange(
+    context: &NodeContext,
+    networks: &BTreeMap<IpNet, &AnnouncedGroup>,
+    is_last: bool,
+) -> BTreeMap<IpNet, Option<MacAddr>> {
+    let open = |name: &str| Some((name.to_owned(), PacketSocket::open_return_probes(name).ok()?));
+    let sockets: BTreeMap<String, PacketSocket> =
+        context.config.core().interfaces().filter_map(open).collect();
+    let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
+    let token = &rand::random::<[u8; 16]>();
+    let path = |network: &IpNet| {
+        let (interface, router) = routers[usize::from(network.addr().is_ipv6())].as_ref()?;
+        let socket = sockets.get(interface)?;
+        Some((socket, frame(*network, is_last, [socket.mac()?, *router], token)))
+    };
+    let probes: BTreeMap<IpNet, _> =
+        networks.keys().filter_map(|net| Some((*net, path(net)?))).collect();
+    let mut arrivals: BTreeMap<IpNet, _> = probes.keys().map(|network| (*network, None)).collect();
+    for _ in 0..ATTEMPTS {
+        for (socket, frame) in
+            probes.iter().filter(|(net, _)| arrivals[net].is_none()).map(|(_, probe)| probe)
+        {
+            let _ = socket.send(frame);
+        }
+        let receive = async {
+            while arrivals.values().any(Option::is_none) {
+                let reads = sockets.values().map(|socket| {
+                    Box::pin(async {
+                        let mut buf = [0; 128];
+                        let len = socket.recv(&mut buf).await.ok()?.len;
+                        arrival(&buf[..len], token)
+                    })
+                });
+                let Some((to, mac)) = select_all(reads).await.0 else { continue };
+                arrivals
+                    .iter_mut()
+                    .filter(|(net, _)| to == if is_last { net.broadcast() } else { net.network() })
+                    .for_each(|(_, at)| *at = Some(mac));
+            }
+        };
+        let _ = tokio::time::timeout(TIMEOUT, receive).await;
+    }
+    arrivals
+}

@@ -1,0 +1,101 @@
+//! Checks that a data node has a route to the Internet for each IP version that the pools use.
+
+use crate::clock;
+use crate::context::NodeContext;
+use crate::findings::{NextHop, Routes};
+use crate::settings::running;
+use api::types::problem::{HealthCheck, Problem};
+use dataplane::host::{self, HostRoute};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Addresses that stand for the Internet in a route lookup: those of a root name server. Nothing is sent to them.
+pub(super) const INTERNET: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0x503, 0xba3e, 0, 0, 0, 2, 0x30)),
+];
+
+/// Repeats [`check`] until the store stops.
+pub(super) async fn watch(context: NodeContext) {
+    while context.store.status().has_changed().is_ok() {
+        check(&context).await;
+        clock::until(Some(clock::now() + INTERVAL)).await;
+    }
+}
+
+/// Looks the routes up now, and publishes the result. Does nothing without a kernel data plane.
+pub async fn check(context: &NodeContext) {
+    if !context.has_kernel() || context.dataplane.is_none() {
+        return;
+    }
+    let state = context.store.state();
+    // Multi-WAN has routing tables and probes of its own.
+    let has_uplinks = !running(&state).config.uplinks.gateways.is_empty();
+    let needs_ipv4 = state.pools().next().is_some() && !has_uplinks;
+    let needs_ipv6 = state.pools().any(|pool| pool.ipv6.is_some());
+    drop(state);
+    let ipv4 = if needs_ipv4 { route_to(context, INTERNET[0]).await } else { None };
+    let routes = Routes {
+        lacks_ipv4: needs_ipv4 && ipv4.is_none(),
+        lacks_ipv6: needs_ipv6 && route_to(context, INTERNET[1]).await.is_none(),
+        next_hop: ipv4.and_then(|route| next_hop(&route, context.config.core().shared()?)),
+    };
+    context.eligibility.update_findings(|findings| findings.routes = routes);
+    let missing = [("IPv4", routes.lacks_ipv4), ("IPv6", routes.lacks_ipv6)];
+    let missing = missing.into_iter().filter(|(_, is_missing)| *is_missing);
+    context.health.report("routes", missing.map(|(version, _)| problem(context, version)));
+}
+
+/// Returns the route to an address, unless it leads into the management network, which has no routes to subscribers.
+async fn route_to(context: &NodeContext, address: IpAddr) -> Option<HostRoute> {
+    let own = context.config.raft_addr.ip();
+    let management = host::addresses().into_iter().find(|(_, net)| net.addr() == own);
+    let management =
+        management.map(|(name, _)| name).filter(|name| !context.config.core().has(name));
+    let route = host::route_to(address).await?;
+    (management.is_none() || route.interface != management).then_some(route)
+}
+
+/// Checks what else a data node needs to forward, and what takes too long to be checked all the time.
+pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
+    if !context.has_kernel() || context.dataplane.is_none() {
+        return Vec::new();
+    }
+    let (name, mut problems) = (&context.config.name, Vec::new());
+    let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
+    if needs_ipv6
+        && let Some(router) = route_to(context, INTERNET[1]).await.and_then(|route| route.gateway)
+        && host::router_to(INTERNET[1]).await.is_none()
+    {
+        let cause = format!("The IPv6 router {router} does not answer {name}");
+        let next_step =
+            "It is the next hop of the IPv6 default route. Check the router and the route.";
+        problems.push(HealthCheck::Routing.warning(cause, next_step));
+    }
+    for chain in host::dropping_forward_chains().await {
+        let cause = format!("Another firewall on {name} drops forwarded packets: {chain}");
+        let next_step = "Docker and ufw add such a chain. Remove it, or set its policy to accept.";
+        problems.push(HealthCheck::Routing.warning(cause, next_step));
+    }
+    problems
+}
+
+fn next_hop(route: &HostRoute, core: &str) -> Option<NextHop> {
+    let router = route.gateway.filter(|_| route.interface.as_deref() == Some(core))?;
+    let (_, own) =
+        host::addresses().into_iter().find(|(name, net)| name == core && net.contains(&router))?;
+    match (router, own.addr()) {
+        (IpAddr::V4(router), IpAddr::V4(own)) => Some(NextHop { router, own }),
+        _ => None,
+    }
+}
+
+fn problem(context: &NodeContext, version: &str) -> Problem {
+    let cause = format!("{} has no {version} default route", context.config.name);
+    let next_step = format!(
+        "Its subscribers get no {version} Internet while it is active. Add a route through the core router; one through the management network does not count."
+    );
+    let is_active = !context.lease.status().borrow().open.is_empty();
+    HealthCheck::Routing.warning(cause, next_step).critical_if(is_active)
+}
