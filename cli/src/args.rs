@@ -184,6 +184,13 @@ pub(crate) enum Command {
     ///
     /// Example: bngctl status
     Status,
+    /// Run all health checks now, and test the core router, RADIUS, mail and the NICs from every node.
+    ///
+    /// Also prints the routes that the core router needs. Each RADIUS server sees a failed login of the user tandem-doctor.
+    /// Exits with 1 if there is any problem.
+    ///
+    /// Example: bngctl doctor
+    Doctor,
     Top(TopArgs),
     SupportBundle(BundleArgs),
     /// Print a shell completion script.

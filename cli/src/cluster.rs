@@ -20,6 +20,8 @@ use std::time::Duration;
 const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The admin password in the packaged sample `cluster.toml`.
 const SAMPLE_PASSWORD: &str = "change-this-password";
+const PAIR_NOTICE: &str = "Of two members only the active one votes. If it fails, run `bngctl cluster recover` on the other; \
+    the last changes may be lost. Add a witness for automatic failover.";
 /// Polling interval while a node joins.
 const POLL: Duration = Duration::from_millis(500);
 
@@ -77,12 +79,12 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Add a node and wait until it is a voter.
+    /// Add a node and wait until it has caught up.
     ///
     /// Creates a join token for the name, prints the command to run on the new node, and
     /// waits until it has joined, caught up with the Raft log and been promoted. Promotion
-    /// is automatic for every member, including witnesses. For scripts, `cluster token` only
-    /// creates the token.
+    /// is automatic, but a second member votes only once there is a third. For scripts,
+    /// `cluster token` only creates the token.
     ///
     /// Examples:
     ///   bngctl cluster add bng3
@@ -195,8 +197,8 @@ pub(crate) enum ClusterCommand {
     /// Recover the cluster from one survivor after the majority is permanently lost.
     ///
     /// Run it on the survivor with the highest revision. It keeps its data, restarts and becomes the only member.
-    /// Changes that only the other nodes had are lost. Shut those nodes down first: they must never run again with
-    /// their old data. If every node stops at the same log entry, add --up-to.
+    /// Changes that only the other nodes had are lost. Shut those nodes down first. When one returns, run
+    /// `bngctl node rejoin` on it. If every node stops at the same log entry, add --up-to.
     ///
     /// Example: bngctl cluster recover
     Recover(recovery::RecoverArgs),
@@ -212,8 +214,9 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
         ClusterCommand::Promote { node } => {
             let client = global.client()?;
             let answer = client.promote(resolve(&client, &node).await?).await?;
-            output::answer(global.json, &answer, |p| {
-                format!("node {} ({}) is a voter", p.name, p.id)
+            output::answer(global.json, &answer, |p| match p.deferred {
+                true => format!("node {} ({}) votes once a third member joins", p.name, p.id),
+                false => format!("node {} ({}) is a voter", p.name, p.id),
             })
         }
         ClusterCommand::TransferLeader { to } => {
@@ -264,7 +267,12 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
     }
 }
 
-/// Creates a join token and waits until the new node is a voter.
+/// Returns whether there are two members, of which one votes.
+fn is_pair(status: &ClusterStatus) -> bool {
+    status.nodes.len() == 2 && status.nodes.iter().any(|node| !node.voter)
+}
+
+/// Creates a join token and waits until the new node is a voter, or has caught up as the second member.
 async fn add(
     global: &Global,
     name: String,
@@ -286,8 +294,8 @@ async fn add(
                 && let Some(n) =
                     now.data.nodes.iter().find(|n| n.name == name && !before.contains(&n.id))
             {
-                if n.voter {
-                    return n.id;
+                if n.voter || (is_pair(&now.data) && n.lag == Some(0)) {
+                    return (n.id, n.voter);
                 }
                 let step = if n.reachable { "replicating the Raft log" } else { "admitted" };
                 if step != last_step {
@@ -299,8 +307,9 @@ async fn add(
         }
     };
     match tokio::time::timeout(Duration::from_secs(within.into()), wait).await {
-        Ok(id) if global.json => output::line(serde_json::json!({ "id": id, "name": name })),
-        Ok(id) => output::text(format!("node {name} ({id}) joined and is a voter")),
+        Ok((id, _)) if global.json => output::line(serde_json::json!({ "id": id, "name": name })),
+        Ok((id, true)) => output::text(format!("node {name} ({id}) joined and is a voter")),
+        Ok((id, false)) => output::text(format!("node {name} ({id}) joined. {PAIR_NOTICE}")),
         Err(_) => Err(CliError::NotYet(format!("{name} is not a voter after {within} s"))),
     }
 }
@@ -410,7 +419,11 @@ fn status(s: &ClusterStatus) -> String {
     let paths = paths::warning(s);
     let more =
         if s.problems.is_empty() { "" } else { "\n\nThere are problems; see `bngctl status`." };
-    let quorum = s.quorum_notice().map(|notice| format!("{notice}\n\n")).unwrap_or_default();
+    let quorum = s
+        .quorum_notice()
+        .or_else(|| is_pair(s).then(|| PAIR_NOTICE.to_owned()))
+        .map(|notice| format!("{notice}\n\n"))
+        .unwrap_or_default();
     format!(
         "{head}\n\n{quorum}{}\n\n{paths}{}{failures}{more}",
         output::rows(&table),

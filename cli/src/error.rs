@@ -26,8 +26,8 @@ pub(crate) enum CliError {
     /// The request was accepted but did not take effect in time.
     #[error("{0}")]
     NotYet(String),
-    #[error("the cluster has a critical problem")]
-    Unhealthy,
+    #[error("the cluster has {0}")]
+    Unhealthy(&'static str),
     #[error("cannot write the output: {0}")]
     Output(std::io::Error),
     /// The reader of standard output closed the pipe.
@@ -70,6 +70,9 @@ fn hint(e: &ClientError) -> &'static str {
         Some("not_initialised") => {
             "\nhint: run `bngctl cluster init` or `bngctl cluster join` on that node"
         }
+        Some("no_leader") => {
+            "\nhint: `bngctl status` says what is missing. Commands that have --local can read this node's own state"
+        }
         Some("starting") => {
             "\nhint: try again later; `journalctl -u bngd` on that node shows its progress"
         }
@@ -102,7 +105,7 @@ impl CliError {
             | Self::NotFound(_)
             | Self::Refused(_)
             | Self::NotYet(_)
-            | Self::Unhealthy
+            | Self::Unhealthy(_)
             | Self::Output(_)
             | Self::OutputClosed) => other,
         }
@@ -129,7 +132,7 @@ impl CliError {
             Self::Usage(_) => code::USAGE,
             Self::NotFound(_) => code::NOT_FOUND,
             Self::NotYet(_) => code::UNKNOWN_OUTCOME,
-            Self::File { .. } | Self::Unhealthy | Self::Output(_) | Self::OutputClosed => {
+            Self::File { .. } | Self::Unhealthy(_) | Self::Output(_) | Self::OutputClosed => {
                 code::FAILURE
             }
         }

@@ -59,6 +59,9 @@ pub(crate) enum GroupCommand {
         /// Wait until the new active node forwards, for at most --timeout seconds.
         #[arg(long)]
         wait: bool,
+        /// Move even to a node that fails its health checks or serves fewer subscribers.
+        #[arg(long)]
+        force: bool,
     },
     /// Extend or end the hold that lets an active node forward without a quorum.
     #[command(subcommand)]
@@ -121,8 +124,8 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
                 format!("the hold on {group} has ended; another node can take over")
             })
         }
-        GroupCommand::Failover { group, to, wait } => {
-            let answer = client.failover(&group, &FailoverRequest { to }).await?;
+        GroupCommand::Failover { group, to, wait, force } => {
+            let answer = client.failover(&group, &FailoverRequest { to, force }).await?;
             if wait {
                 wait_open(&client, &answer.data, Duration::from_secs(global.timeout)).await?;
             }

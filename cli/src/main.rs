@@ -114,6 +114,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Plugin(command) => plugin::run(&cli.global, command).await,
         Command::S3(command) => s3::run(&cli.global, command).await,
         Command::Status => status::run(&cli.global).await,
+        Command::Doctor => status::doctor(&cli.global).await,
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,
         Command::Version => system::version(&cli.global).await,

@@ -50,7 +50,7 @@ pub(crate) enum NodeCommand {
         /// Node name; default: the node that responds.
         node: Option<String>,
     },
-    /// Rejoin the cluster after this node's store is damaged or its storage key is lost.
+    /// Rejoin the cluster after this node's store is damaged, its storage key is lost, or another node ran `cluster recover`.
     ///
     /// Run it on that node. The cluster removes the old membership, and the node joins with a new ID and replicates the
     /// state again. A token is needed only if the node has already been removed: create it on a member with `bngctl
@@ -129,7 +129,7 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
             output::answer(global.json, &answer, |done| {
                 let (cluster, id) = (&done.cluster_id, done.node_id);
                 format!(
-                    "back in cluster {cluster} as node {id}; it becomes a voter after replicating the Raft log"
+                    "back in cluster {cluster} as node {id}; `bngctl cluster status` shows when it has caught up"
                 )
             })
         }

@@ -187,7 +187,13 @@ fn status_text(status: &RadiusStatus) -> String {
             continue;
         };
         for server in servers {
-            let state = if server.up { "up" } else { "down" };
+            let state = if server.untested {
+                "no answer yet"
+            } else if server.up {
+                "up"
+            } else {
+                "down"
+            };
             table.add_row([node.node.as_str(), &server.purpose, &server.address, state]);
         }
     }

@@ -275,7 +275,7 @@ async fn move_group(
     let name = text::url_encode(&group);
     let path = format!("/api/v1/groups/{name}/failover");
     let what = format!("Failover of {group} to {to}");
-    let request = FailoverRequest { to: Some(to) };
+    let request = FailoverRequest { to: Some(to), force: false };
     let moved = user.send::<FailoverResponse>(Method::POST, &path, Some(&request)).await;
     after(&user, &what, moved.map(|moved| format!("moved={name}&ms={}", moved.took_ms))).await
 }

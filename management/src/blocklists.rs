@@ -62,9 +62,9 @@ pub fn state_of(state: &State, id: &str) -> ListState {
 /// Whether this node downloads the lists: the first group's active node, since a witness may have no Internet access,
 /// or else the leader.
 fn is_downloader(context: &NodeContext, state: &State) -> bool {
-    let active = state.groups().find_map(|group| group.owner);
+    let has_no_active = state.groups().all(|group| group.owner.is_none());
     context.store.has_leader()
-        && active.or_else(|| context.store.status().borrow().leader) == Some(context.me)
+        && if has_no_active { crate::job::leads(context) } else { context.is_first_owner(state) }
 }
 
 /// Refreshes blocklists until the store stops. Runs on every node.

@@ -15,7 +15,7 @@ use gateway::context::NodeContext;
 use gateway::settings::{replaced, running, scan, version};
 use leases::{Entry, Names};
 use model::Tick;
-use raft_store::{Change, State};
+use raft_store::Change;
 use server::Server;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -34,11 +34,6 @@ pub fn start(context: &NodeContext) {
         context.supervise("dynamic DNS records", records::run);
         context.supervise("dynamic DNS", run);
     }
-}
-
-fn is_writer(context: &NodeContext, state: &State) -> bool {
-    let first = state.groups().next();
-    first.is_some_and(|group| context.lease.status().borrow().open.contains_key(&group.id))
 }
 
 /// Maintains the DNS names of leases while that is enabled, until the store stops.
@@ -69,7 +64,7 @@ async fn follow(
 ) -> Option<()> {
     let state = context.store.state();
     let (writes, mut feed) =
-        (is_writer(context, &state), context.store.changes(state.applied()).ok()?);
+        (context.is_first_owner(&state), context.store.changes(state.applied()).ok()?);
     let all = scan(move || state.sessions().filter_map(|s| Some((s.id, Entry::of(s)?))).collect());
     names.set_all(all.await.ok()?, clock::now());
     let mut has_failed = false;
@@ -84,7 +79,7 @@ async fn follow(
             }
         }
         let state = context.store.state();
-        if is_writer(context, &state) != writes || running(&state).config.ddns != *config {
+        if context.is_first_owner(&state) != writes || running(&state).config.ddns != *config {
             return Some(());
         }
         let sent = if writes {

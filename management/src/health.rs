@@ -4,6 +4,7 @@
 //! ([`cluster`]) and from the replicated state ([`stored`]). A task can also report to `NodeContext::health` directly.
 
 mod cluster;
+pub mod doctor;
 mod node;
 mod stored;
 
@@ -13,6 +14,7 @@ use api::types::ClusterStatus;
 use api::types::problem::{HealthCheck, Problem};
 use gateway::clock;
 use gateway::cluster::ownership;
+use gateway::cluster::raft_membership::has_one_voter;
 use gateway::context::NodeContext;
 use gateway::member::Member;
 use gateway::peer::Status;
@@ -23,6 +25,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// How often an active check that has failed is repeated.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Returns all problems, the most urgent first.
 pub(crate) fn problems(
@@ -31,7 +35,7 @@ pub(crate) fn problems(
     statuses: &BTreeMap<NodeId, Status>,
 ) -> Vec<Problem> {
     let state = context.store.state();
-    let mut all = cluster::problems(status);
+    let mut all = cluster::problems(status, has_one_voter(&state));
     all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
     all.extend(mixed_profiles(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
@@ -55,10 +59,7 @@ fn mixed_profiles(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<
 }
 
 /// Queries the members and returns the cluster's problems; `None` once the node has stopped.
-pub(crate) async fn check_cluster(
-    member: &Weak<Member>,
-    context: &NodeContext,
-) -> Option<Vec<Problem>> {
+async fn check_cluster(member: &Weak<Member>, context: &NodeContext) -> Option<Vec<Problem>> {
     let nodes = context.store.state().nodes().map(|node| node.id).collect();
     let statuses = ownership::statuses(context, nodes, STATUS_TIMEOUT).await;
     Some(view::cluster(&*member.upgrade()?, &statuses).problems)
@@ -66,12 +67,25 @@ pub(crate) async fn check_cluster(
 
 /// Repeats the checks until the node stops.
 pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
+    let repeat_active = async {
+        loop {
+            clock::until(Some(clock::now() + ACTIVE_INTERVAL)).await;
+            let Some(member) = member.upgrade() else { return };
+            doctor::repeat_failed(&member).await;
+        }
+    };
+    tokio::select! {
+        () = repeat_active => {}
+        () = repeat_passive(&member, &context) => {}
+    }
+}
+
+async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
     loop {
         clock::until(Some(clock::now() + INTERVAL)).await;
         let Some(own) = member.upgrade().map(|member| node::problems(&member)) else { return };
         context.health.report("node", own);
-        context.health.report("routes", node::missing_routes(&context).await);
-        let Some(all) = check_cluster(&member, &context).await else { return };
+        let Some(all) = check_cluster(member, context).await else { return };
         context.health.set_cluster_problems(all);
     }
 }

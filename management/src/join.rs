@@ -79,13 +79,17 @@ pub async fn make_token(
     Ok((token, committed.revision))
 }
 
-/// Issues a token with which a member that lost its store replaces itself.
+/// Issues a token with which a member that lost its store replaces itself, or one that a forced recovery left out returns.
 ///
 /// # Errors
 /// A message for the operator.
 pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String, String> {
     let state = member.context.store.state();
-    let known = state.node(node).cloned().ok_or("this node is not a cluster member")?;
+    let known = state
+        .node(node)
+        .or(state.lost_member(node))
+        .cloned()
+        .ok_or("this node is not a cluster member")?;
     if state.level() < LEVEL_OPERATIONS {
         return Err(
             "some members do not support node replacement; finish the upgrade first".to_owned()

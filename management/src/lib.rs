@@ -18,7 +18,7 @@ pub mod ddns;
 pub mod dns_provider;
 pub mod errors;
 pub mod events;
-mod health;
+pub mod health;
 pub mod host;
 pub mod ids;
 pub mod interfaces;
@@ -66,9 +66,8 @@ pub fn start(member: &Arc<Member>) {
     let (context, weak) = (&member.context, Arc::downgrade(member));
     context.supervise("configuration", config::watch);
     context.supervise("webhooks", webhook::run);
-    let checked = weak.clone();
-    context.supervise("health checks", move |context| health::run(checked.clone(), context));
-    context.supervise("email", move |context| mail::run(weak.clone(), context));
+    context.supervise("health checks", move |context| health::run(weak.clone(), context));
+    context.supervise("email", mail::run);
     context.supervise("backups", backup::run);
     context.supervise("DNS block lists", blocklists::run);
     ddns::start(context);
@@ -104,6 +103,9 @@ async fn handle_request(
         Request::Interfaces => {
             let list = interface_details(context, &context.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
+        }
+        Request::Checks(checks) => {
+            request::Checks::encode_response(&health::doctor::check_here(&member, checks).await)
         }
         Request::Rejoin => {
             request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?)

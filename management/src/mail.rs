@@ -3,6 +3,7 @@
 mod notices;
 mod smtp;
 
+pub(crate) use smtp::connect;
 pub use smtp::send;
 
 use crate::backup;
@@ -11,13 +12,11 @@ use api::types::config::MailEvent;
 use api::types::problem::{HealthCheck, Problem};
 use gateway::clock;
 use gateway::context::NodeContext;
-use gateway::member::Member;
 use gateway::settings::{RUNNING, running};
 use model::Collection;
 use notices::{Debounce, Facts, Reported};
 use raft_store::State;
 use std::collections::BTreeMap;
-use std::sync::Weak;
 use std::time::Duration;
 use tracing::warn;
 
@@ -36,7 +35,7 @@ pub(crate) fn problem(state: &State) -> Option<Problem> {
 }
 
 /// Sends the cluster's email while this node is the leader. Runs on every node until the store stops.
-pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
+pub(crate) async fn run(context: NodeContext) {
     let mut debounce = Debounce::default();
     while let Some(state) = JOB.turn(&context).await {
         let settings = running(&state);
@@ -48,7 +47,7 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
         }
         let (mut current, mut next_steps) = (Vec::new(), BTreeMap::new());
         if config.events.contains(&MailEvent::Alert) {
-            let Some(all) = crate::health::check_cluster(&member, &context).await else { return };
+            let Some(all) = context.health.cluster_problems() else { continue };
             // A failed backup has its own notice, and one about email would come too late.
             let all =
                 all.into_iter().filter(|p| p.check != HealthCheck::Backups && p.cause != UNSENT);

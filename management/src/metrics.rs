@@ -201,7 +201,7 @@ fn health(text: &mut Text, member: &Member) {
 
 fn problems(text: &mut Text, member: &Member) {
     let mut counts = BTreeMap::new();
-    for problem in member.context.health.cluster_problems() {
+    for problem in member.context.health.cluster_problems().unwrap_or_default() {
         let (check, severity) = (problem.check.label(), problem.severity.label());
         *counts.entry(format!("{{check=\"{check}\",severity=\"{severity}\"}}")).or_default() += 1;
     }

@@ -1,11 +1,12 @@
 //! Planned switchover of groups between nodes.
 
+use crate::health::doctor;
 use api::ApiError;
 use gateway::clock;
 use gateway::cluster::ownership::{self, SwitchError};
 use gateway::member::Member;
-use gateway::peer;
-use model::{GroupId, MoveReason, NodeId};
+use gateway::peer::{self, request};
+use model::{Group, GroupId, MoveReason, NodeId};
 use std::time::Duration;
 
 /// Timeout of status requests to other nodes.
@@ -21,13 +22,30 @@ pub async fn switch(
     group: GroupId,
     to: Option<NodeId>,
 ) -> Result<peer::Failover, ApiError> {
+    perform(member, request::Failover { group, to, reason: MoveReason::Operator, force: false })
+        .await
+}
+
+/// Like [`switch`], at an operator's request: unless it is forced, the target must also pass its health checks.
+pub async fn fail_over(
+    member: &Member,
+    group: &Group,
+    to: Option<NodeId>,
+    force: bool,
+) -> Result<peer::Failover, ApiError> {
+    let to = if force { to } else { doctor::fit_target(member, group, to).await? };
+    perform(member, request::Failover { group: group.id, to, reason: MoveReason::Operator, force })
+        .await
+}
+
+async fn perform(member: &Member, request: request::Failover) -> Result<peer::Failover, ApiError> {
     let store = &member.context.store;
     // Release the status before `has_leader` reads it too: a writer that waits between the two would block both.
     let leader = store.status().borrow().leader;
     let leader =
         leader.filter(|_| store.has_leader()).ok_or(ApiError::NoLeader { retry_after_s: 1 })?;
     if leader == member.context.me {
-        return member.manager.switch(group, to, MoveReason::Operator).await.map_err(|e| match e {
+        return member.manager.perform(request).await.map_err(|e| match e {
             SwitchError::NotLeader => ApiError::NoLeader { retry_after_s: 1 },
             SwitchError::UnknownGroup => ApiError::not_found("group"),
             SwitchError::NotEligible { .. } | SwitchError::NoCandidate(_) => {
@@ -38,7 +56,6 @@ pub async fn switch(
             }
         });
     }
-    let request = peer::request::Failover { group, to, reason: MoveReason::Operator };
     member
         .context
         .request(leader, &request, SWITCH_TIMEOUT)
@@ -69,8 +86,11 @@ pub async fn wait_open(
 }
 
 /// Moves all groups off a member that is being removed. A group that cannot move is an error, unless the member is
-/// unreachable.
+/// unreachable. So is a quorum that depends on the member.
 pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
+    if !ownership::statuses(&member.context, vec![id], STATUS_TIMEOUT).await.is_empty() {
+        check_dispensable(member, id, "remove it first").await?;
+    }
     let state = member.context.store.state();
     for group in state.groups().filter(|group| group.owner == Some(id)) {
         let Err(error) = switch(member, group.id, None).await else { continue };
@@ -85,8 +105,12 @@ pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Fails if a voter is down, and the rest would have no quorum once member `id` stops too.
-pub async fn check_dispensable(member: &Member, id: NodeId) -> Result<(), ApiError> {
+/// Fails if a voter is down, and the rest would have no quorum once member `id` stops too. The error offers `alternative`.
+pub async fn check_dispensable(
+    member: &Member,
+    id: NodeId,
+    alternative: &str,
+) -> Result<(), ApiError> {
     let context = &member.context;
     let membership = gateway::lease::membership(&context.store.status().borrow().membership);
     let mut down: Vec<NodeId> = membership.nodes().into_iter().filter(|node| *node != id).collect();
@@ -104,7 +128,7 @@ pub async fn check_dispensable(member: &Member, id: NodeId) -> Result<(), ApiErr
     let state = context.store.state();
     let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
     Err(ApiError::conflict(format!(
-        "{} is down or cannot replicate: without {} the cluster would have no quorum. Restore that first, or use --force (`force` in the API)",
+        "{} is down or cannot replicate: without {} the cluster would have no quorum. Restore that first, or {alternative}",
         down.iter().map(name).collect::<Vec<_>>().join(", "),
         name(&id),
     )))

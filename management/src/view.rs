@@ -312,6 +312,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             .get(&id)
             .map(|s| if s.open.contains_key(&g.id) { Fence::Open } else { Fence::Shut })
     };
+    let active = g.owner.and_then(|owner| statuses.get(&owner)?.reach.get(&g.id));
     let nodes = state
         .nodes()
         .filter(|n| n.role == NodeRole::Data)
@@ -319,7 +320,10 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             let status = statuses.get(&n.id);
             let programmed = status.and_then(|s| s.programmed);
             let reach = status.and_then(|s| s.reach.get(&g.id));
-            let no_port = reach.and_then(Reach::refusal);
+            let deficit = reach.zip(active).filter(|(own, active)| own.cannot_replace(active));
+            let deficit =
+                deficit.filter(|_| Some(n.id) != g.owner).map(|(own, active)| own.deficit(active));
+            let no_port = reach.and_then(Reach::refusal).or(deficit);
             let shortfall = reach.and_then(|reach| reach.shortfall(state, g));
             let reason = match status {
                 None => Some("it does not respond".to_owned()),

@@ -90,6 +90,11 @@ impl Client {
         self.enveloped(Call::new(Method::POST, &path)).await
     }
 
+    /// `POST /api/v1/cluster/doctor`.
+    pub async fn diagnose(&self) -> Result<Answer<crate::types::problem::Diagnosis>, ClientError> {
+        self.enveloped(Call::new(Method::POST, &["api", "v1", "cluster", "doctor"])).await
+    }
+
     /// `POST /api/v1/cluster/leader`.
     pub async fn move_leader(
         &self,

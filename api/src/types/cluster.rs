@@ -370,6 +370,13 @@ impl ClusterStatus {
                     .to_owned(),
             );
         }
+        if let ([voter], 2) = (&down[..], self.nodes.len())
+            && voters().count() == 1
+        {
+            return Some(format!(
+                "No quorum: {voter} is the only voter. Bring it back. If you know that it is down, `bngctl cluster recover` on the other node takes over."
+            ));
+        }
         let mut text = format!(
             "No quorum: a majority of the voters must work. Bring back {}.",
             down.join(" or ")
@@ -455,6 +462,9 @@ pub struct FailoverRequest {
     /// Name of the node to make active; default: the best eligible node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+    /// Move even to a node that fails its health checks or serves less.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// A committed failover.

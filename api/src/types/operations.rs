@@ -39,6 +39,9 @@ pub struct Promoted {
     pub id: NodeId,
     /// Name.
     pub name: String,
+    /// Whether it becomes a voter only when a third member joins. Of two members only the active one votes.
+    #[serde(default)]
+    pub deferred: bool,
 }
 
 /// Request to transfer Raft leadership.

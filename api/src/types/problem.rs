@@ -73,7 +73,7 @@ impl HealthCheck {
     #[must_use]
     pub fn warning(self, cause: impl Into<String>, next_step: impl Into<String>) -> Problem {
         let (cause, next_step) = (cause.into(), next_step.into());
-        Problem { severity: ProblemSeverity::Warning, check: self, cause, next_step }
+        Problem { severity: ProblemSeverity::Warning, check: self, node: None, cause, next_step }
     }
 }
 
@@ -105,6 +105,9 @@ pub struct Problem {
     pub severity: ProblemSeverity,
     /// The check that found it.
     pub check: HealthCheck,
+    /// The node whose own checks found it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
     /// What is wrong. The text stays the same for as long as the problem lasts.
     #[schema(example = "bng2 has no IPv6 default route")]
     pub cause: String,
@@ -121,4 +124,46 @@ impl Problem {
             ..self
         }
     }
+}
+
+/// The results of all health checks, and of the active ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Diagnosis {
+    /// What is wrong, the most urgent first.
+    pub problems: Vec<Problem>,
+    /// What the active checks have verified, and what was not tested.
+    pub notes: Vec<String>,
+    /// The routes that the core router needs for the groups that have an active node.
+    pub routes: Vec<CoreRoute>,
+}
+
+/// A route that the core router needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CoreRoute {
+    /// The group that serves the network.
+    pub group: String,
+    /// The network.
+    #[schema(example = "203.0.113.0/24")]
+    pub network: String,
+    /// The next hop. Absent on a routed core, where the nodes announce the network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, example = "192.0.2.1")]
+    pub via: Option<std::net::IpAddr>,
+    /// The result of a probe through the router.
+    pub return_path: ReturnPath,
+}
+
+/// What became of a packet that the active node sent to one of its networks through the core router.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReturnPath {
+    /// It came back to the group.
+    Works,
+    /// It came back to the node's own address, so the route would not follow a failover.
+    ToOneNode,
+    /// It did not come back.
+    Missing,
+    /// None was sent: there is no default route through the core, its router does not answer, or multi-WAN is in use.
+    #[serde(other)]
+    NotTested,
 }

@@ -141,7 +141,7 @@ fn prompt_cluster_id() -> Result<ClusterId, CliError> {
     }
     output::notice(
         "This node will become the only member of its cluster. Changes that only the other members have are\n\
-         lost, and those members must never run again with their old data. Shut them down first.\n\
+         lost. Make sure that they are shut down.\n\
          Type the cluster ID (see /var/lib/bngd/identity/identity: node-N.ID.tandem) to continue:",
     );
     let mut line = String::new();
@@ -187,7 +187,7 @@ pub(super) async fn recover(global: &Global, args: &RecoverArgs) -> Result<(), C
     output::answer(global.json, &answer, |done| {
         format!(
             "{} is the only member now, with everything up to revision {}\nlost members: {}\n\
-             next: on each of them wipe /var/lib/bngd, then `bngctl cluster add` here",
+             next: `bngctl node rejoin` on each that returns, or `bngctl cluster add` here for a new machine",
             done.node,
             done.revision,
             done.lost.join(", ")

@@ -190,7 +190,9 @@ async fn no_leader_and_timeout_have_distinct_exit_codes() {
         MockServer::start([("GET subscribers?limit=100&consistency=local", none)]).await;
     mock.set_response("GET subscribers?limit=100", Err(ApiError::NoLeader { retry_after_s: 2 }));
     let list = ["session", "list"];
-    assert_eq!(site.fails(3, &list), "bngctl: No leader, try again in 2 s\n");
+    let error = site.fails(3, &list);
+    assert!(error.starts_with("bngctl: No leader, try again in 2 s\nhint: "), "{error}");
+    assert!(error.contains("--local"), "{error}");
     site.ok(&["session", "list", "--local"]);
 
     // Accepts connections but never responds.
@@ -270,10 +272,36 @@ async fn a_node_recovers_and_rejoins_and_a_corrupt_backup_is_deleted() {
     assert!(out.contains("lost members: bng2, wit"), "{out}");
     assert_output(
         &site.ok(&[&["node", "rejoin"], &data[..]].concat()),
-        "back in cluster c-1 as node 43; it becomes a voter after replicating the Raft log",
+        "back in cluster c-1 as node 43; `bngctl cluster status` shows when it has caught up",
     );
     let file = site.home.path().join("backup");
     let key = site.file("key", "any");
     site.fails(7, &["cluster", "backup", file.to_str().unwrap(), "--key-file", &key]);
     assert!(!file.exists(), "a partial backup is deleted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_prints_the_routes_and_fails_on_a_warning() {
+    let route = json!({
+        "group": "south", "network": "203.0.113.0/24", "via": "192.0.2.9", "return_path": "works"
+    });
+    let healthy = json!({ "problems": [], "notes": [], "routes": [route] });
+    let (site, mock) = MockServer::start([("POST cluster/doctor", healthy.clone())]).await;
+    assert_output(
+        &site.ok(&["doctor"]),
+        "
+Routes that the core router needs:
+GROUP  NETWORK         VIA        PROBE
+south  203.0.113.0/24  192.0.2.9  came back
+
+No problems found.",
+    );
+    let printed: serde_json::Value = serde_json::from_str(&site.ok(&["doctor", "--json"])).unwrap();
+    assert_eq!(printed["data"], healthy);
+
+    let problem = json!({ "check": "radius", "severity": "warning", "cause": "No answer", "next_step": "Look." });
+    let faulty = json!({ "problems": [problem], "notes": [], "routes": [] });
+    mock.set_response("POST cluster/doctor", Ok(faulty));
+    let (code, out, _) = site.run(&["doctor"]);
+    assert_eq!((code, out.as_str()), (1, "warning: No answer\n  Look.\n"));
 }

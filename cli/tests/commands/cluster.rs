@@ -70,7 +70,9 @@ async fn a_cluster_is_bootstrapped_and_joined_with_the_local_token() {
     let (joined, added) = add(&site, "bng3", &[]).await;
     let (message, id) = joined.trim().rsplit_once(' ').unwrap();
     assert_eq!(message, format!("joined {cluster} as node"));
-    assert_output(&added, &format!("node bng3 ({id}) joined and is a voter"));
+    assert!(added.starts_with(&format!("node bng3 ({id}) joined. Of two members only")), "{added}");
+    let promoted = site.ok(&["cluster", "promote", "bng3"]);
+    assert_output(&promoted, &format!("node bng3 ({id}) votes once a third member joins"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Commands not run here: they print a script, or need an outside server, Suricata, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 25] = [
+const SKIPPED: [&str; 26] = [
     "acme publish",
     "acme renew",
     "acme test",
@@ -17,6 +17,8 @@ const SKIPPED: [&str; 25] = [
     "cluster recover",
     "cluster restore",
     "firewall country",
+    // A warning makes it fail, so it is tested in `answers`.
+    "doctor",
     // These two need a hold, and are tested in `answers`.
     "group hold end",
     "group hold extend",

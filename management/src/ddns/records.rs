@@ -1,6 +1,5 @@
 //! Dynamic DNS records of the gateway itself. Each record's outcome is replicated, so that any node can report it.
 
-use super::is_writer;
 use crate::audit::Journal;
 use crate::dns_provider::{self, RecordSet};
 use crate::outbound::{cause, fetch, web_client};
@@ -133,7 +132,7 @@ pub(super) async fn run(context: NodeContext) {
     while context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let state = context.store.state();
-        if !is_writer(&context, &state) {
+        if !context.is_first_owner(&state) {
             last = None;
             continue;
         }

@@ -5,13 +5,14 @@ use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
 use model::{Fence, NodeRole};
 use std::collections::BTreeSet;
 
-pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem> {
+/// `has_one_voter` says that the cluster is a pair in which only the active node votes.
+pub(super) fn problems(status: &ClusterStatus, has_one_voter: bool) -> Vec<Problem> {
     let groups = status.groups.iter().flat_map(|group| {
         let own = [outage(status, group), hold(group), no_standby(group), vrid_conflict(group)];
         own.into_iter().flatten().chain(shortfalls(group))
     });
     let nodes = status.nodes.iter().filter_map(|node| member(status, node));
-    let whole = [no_quorum(status), two_voters(status)].into_iter().flatten();
+    let whole = [no_quorum(status), two_voters(status, has_one_voter)].into_iter().flatten();
     whole.chain(nodes).chain(groups).chain(failed_paths(status)).collect()
 }
 
@@ -20,9 +21,11 @@ fn no_quorum(status: &ClusterStatus) -> Option<Problem> {
     Some(HealthCheck::Quorum.warning(cause, status.quorum_notice()?).critical_if(true))
 }
 
-fn two_voters(status: &ClusterStatus) -> Option<Problem> {
+fn two_voters(status: &ClusterStatus, has_one_voter: bool) -> Option<Problem> {
     let next_step = "The failure of either stops all traffic. Add a witness with `bngctl cluster add NAME --role witness`.";
-    let is_pair = status.nodes.iter().filter(|node| node.voter).count() == 2;
+    // A pair has two for a moment while the vote follows the groups.
+    let is_pair = status.nodes.iter().filter(|node| node.voter).count() == 2
+        && (status.nodes.len() > 2 || !has_one_voter);
     is_pair.then(|| HealthCheck::Redundancy.warning("The cluster has only two voters", next_step))
 }
 
@@ -35,7 +38,8 @@ fn member(status: &ClusterStatus, node: &NodeStatus) -> Option<Problem> {
         )
     } else if !node.reachable {
         let voters = || status.nodes.iter().filter(|node| node.voter);
-        let is_last = voters().filter(|node| node.reachable).count() == voters().count() / 2 + 1;
+        let is_last = node.voter
+            && voters().filter(|node| node.reachable).count() == voters().count() / 2 + 1;
         let risk = if is_last { "One more node failure loses the quorum. " } else { "" };
         let next_step =
             format!("{risk}Check its power, its management link and `systemctl status bngd`.");
@@ -158,7 +162,7 @@ mod tests {
         for (pointer, value) in changes {
             *status.pointer_mut(pointer).unwrap() = value.clone();
         }
-        let all = problems(&serde_json::from_value(status).unwrap());
+        let all = problems(&serde_json::from_value(status).unwrap(), false);
         all.iter()
             .map(|p| format!("{}: {}. {}", p.severity.label(), p.cause, p.next_step))
             .collect()

@@ -7,22 +7,18 @@ use gateway::cluster::time::WARN_OFFSET_MS;
 use gateway::context::NodeContext;
 use gateway::eligibility::Fault;
 use gateway::member::Member;
-use gateway::settings::running;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
 
-/// Addresses that stand for the Internet in a route lookup: those of a root name server. Nothing is sent to them.
-const INTERNET: [IpAddr; 2] = [
-    IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4)),
-    IpAddr::V6(Ipv6Addr::new(0x2001, 0x503, 0xba3e, 0, 0, 0, 2, 0x30)),
-];
+const HUNG_AFTER: Duration = Duration::from_secs(5);
 
-fn is_active(context: &NodeContext) -> bool {
+pub(super) fn is_active(context: &NodeContext) -> bool {
     !context.lease.status().borrow().open.is_empty()
 }
 
 pub(super) fn problems(member: &Member) -> Vec<Problem> {
     let context = &member.context;
     let mut all = faults(context);
+    all.extend(hung_voter(context));
     all.extend(radius(member));
     all.extend(neighbors(member));
     all.extend(services(member));
@@ -59,8 +55,8 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
                 (HealthCheck::Dataplane, "does not understand the configuration")
             }
             Fault::Routing => (HealthCheck::Routing, "has no BGP or OSPF neighbour"),
-            // Its status reports that at once.
-            Fault::Store => return None,
+            // Its status reports the first at once, and the second ends by itself.
+            Fault::Store | Fault::Listening => return None,
         };
         let next_step =
             format!("Cause: {description}. See \"Why a node is not eligible\" in the runbook.");
@@ -71,6 +67,17 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
         )
     };
     context.eligibility.subscribe().borrow().iter().filter_map(problem).collect()
+}
+
+/// The only voter cannot hand over, since that takes a write.
+fn hung_voter(context: &NodeContext) -> Option<Problem> {
+    let is_alone = context.store.status().borrow().membership.voters == [[context.me].into()];
+    let is_hung = context.store.disk().unfinished.is_some_and(|took| took >= HUNG_AFTER);
+    (is_alone && is_hung).then(|| {
+        let cause = format!("The disk of {} hangs, so nobody can log in", context.config.name);
+        let next_step = "Repair the disk. If there is a standby, you can instead power this node off and run `bngctl cluster recover` there.";
+        HealthCheck::Disk.warning(cause, next_step).critical_if(true)
+    })
 }
 
 /// Only an active node sends requests, so only its view is current.
@@ -114,33 +121,4 @@ fn services(member: &Member) -> Vec<Problem> {
             .warning(format!("The task \"{task}\" of {name} failed in the last hour"), next_step)
     });
     stopped.chain(panicked).collect()
-}
-
-/// Checks that a data node has a route to the Internet for each IP version that its pools use.
-pub(super) async fn missing_routes(context: &NodeContext) -> Vec<Problem> {
-    let state = context.store.state();
-    // Multi-WAN has routing tables and probes of its own.
-    let has_uplinks = !running(&state).config.uplinks.gateways.is_empty();
-    let is_needed = [
-        state.pools().next().is_some() && !has_uplinks,
-        state.pools().any(|pool| pool.ipv6.is_some()),
-    ];
-    drop(state);
-    let (name, mut problems) = (&context.config.name, Vec::new());
-    for (address, is_needed) in INTERNET.into_iter().zip(is_needed) {
-        if is_needed
-            && context.has_kernel()
-            && context.dataplane.is_some()
-            && dataplane::host::route_to(address).await.is_none()
-        {
-            let version = if address.is_ipv4() { "IPv4" } else { "IPv6" };
-            let next_step = format!(
-                "Its subscribers get no {version} Internet while it is active. Add a route through the core router."
-            );
-            let problem = HealthCheck::Routing
-                .warning(format!("{name} has no {version} default route"), next_step);
-            problems.push(problem.critical_if(is_active(context)));
-        }
-    }
-    problems
 }

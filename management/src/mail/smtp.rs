@@ -31,6 +31,48 @@ fn tls(config: &MailConfig) -> Result<Tls, Failure> {
     Ok(wrap(parameters.build_rustls()?))
 }
 
+fn transport(
+    config: &MailConfig,
+    domain: String,
+) -> Result<AsyncSmtpTransport<Tokio1Executor>, Failure> {
+    let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&config.host)
+        .port(config.port)
+        .hello_name(ClientId::Domain(domain))
+        .tls(tls(config)?);
+    if let Some(password) = config.password.as_ref().filter(|_| !config.username.is_empty()) {
+        let login = Credentials::new(config.username.clone(), password.expose().to_owned());
+        transport = transport.credentials(login);
+    }
+    Ok(transport.build())
+}
+
+/// Connects and logs in to the server without sending a message.
+pub(crate) async fn connect(config: &MailConfig, timeout: Duration) -> Result<(), ApiError> {
+    let test = async {
+        let domain = config.from.parse::<Address>()?.domain().to_owned();
+        let transport = transport(config, domain)?;
+        transport.test_connection().await?;
+        Ok(())
+    };
+    within(config, timeout, test).await
+}
+
+async fn within(
+    config: &MailConfig,
+    timeout: Duration,
+    dialogue: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), ApiError> {
+    let cause = match tokio::time::timeout(timeout, dialogue).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no complete response within {} s", timeout.as_secs()),
+    };
+    Err(crate::outbound::failure(
+        &format!("SMTP server {} port {}", config.host, config.port),
+        &cause,
+    ))
+}
+
 async fn submit(config: &MailConfig, subject: String, body: String) -> Result<(), Failure> {
     let from: Address = config.from.parse()?;
     let domain = from.domain().to_owned();
@@ -42,15 +84,7 @@ async fn submit(config: &MailConfig, subject: String, body: String) -> Result<()
     for to in &config.to {
         message = message.to(to.parse::<Address>()?.into());
     }
-    let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&config.host)
-        .port(config.port)
-        .hello_name(ClientId::Domain(domain))
-        .tls(tls(config)?);
-    if let Some(password) = config.password.as_ref().filter(|_| !config.username.is_empty()) {
-        let login = Credentials::new(config.username.clone(), password.expose().to_owned());
-        transport = transport.credentials(login);
-    }
-    transport.build::<Tokio1Executor>().send(message.body(body)?).await?;
+    transport(config, domain)?.send(message.body(body)?).await?;
     Ok(())
 }
 
@@ -70,14 +104,5 @@ pub async fn send(
     let subject = format!("[{}] {subject}", if name.is_empty() { &cluster } else { &name });
     let body = format!("{body}\n-- \nTandem cluster {cluster}, node {}\n", context.config.name);
     drop(state);
-    let submitted = submit(config, subject.replace(char::is_control, " "), body);
-    let cause = match tokio::time::timeout(TIMEOUT, submitted).await {
-        Ok(Ok(())) => return Ok(()),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no complete response within {} s", TIMEOUT.as_secs()),
-    };
-    Err(crate::outbound::failure(
-        &format!("SMTP server {} port {}", config.host, config.port),
-        &cause,
-    ))
+    within(config, TIMEOUT, submit(config, subject.replace(char::is_control, " "), body)).await
 }

@@ -18,7 +18,7 @@ use gateway::peer::request;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
-use management::switchover::{switch, wait_open};
+use management::switchover::{fail_over, wait_open};
 use model::{MoveReason, NodeId, NodeRole};
 use raft_store::{Command, HoldEnd};
 use serde_json::{Value, json};
@@ -113,7 +113,7 @@ pub async fn list_takeovers(
     responses(
         (status = 200, description = "The new active node", body = Envelope<FailoverResponse>),
         (status = 404, description = "No such group or node", body = ErrorBody),
-        (status = 409, description = "The node is not eligible", body = ErrorBody),
+        (status = 409, description = "The node is not eligible, or fails its health checks", body = ErrorBody),
     ),
     security(("jwt" = ["cluster:write"])),
 )]
@@ -139,6 +139,7 @@ pub async fn failover_group(
         event = "TANDEM-SWITCH-REQUESTED",
         group,
         to = request.to,
+        force = request.force,
         by = caller.username,
         "planned switch requested"
     );
@@ -148,7 +149,7 @@ pub async fn failover_group(
         .before(json!({ "owner": record.owner, "epoch": record.epoch }));
     let journal = api.journal()?;
     let pending = journal.begin(&(&caller).into(), audit).await;
-    let moved = match switch(member, record.id, to).await {
+    let moved = match fail_over(member, record, to, request.force).await {
         Ok(moved) => moved,
         Err(error) => {
             journal.end(pending, &format!("refused: {error}"), Value::Null).await;
@@ -221,7 +222,7 @@ pub async fn extend_hold(
     let (node, _) =
         best.ok_or_else(|| ApiError::conflict("no data node responds; run this on a data node"))?;
     let extend = request::ExtendHold { group: group.id, duration_s, by: caller.username };
-    let extended = context.request(*node, &extend, HOLDER_TIMEOUT).await;
+    let extended = context.request(*node, &extend, 2 * HOLDER_TIMEOUT).await;
     extended.map_err(|error| ApiError::conflict(format!("the hold was not extended: {error}")))?;
     group_status(&api, &name).await
 }

@@ -7,6 +7,7 @@ use api::types::operations::{
     BackupInfo, BackupRequest, DrainRequest, Drained, LeaderMoved, LeaderRequest, Promoted,
     RecoverRequest, Recovering, RejoinRequest, RestoreQuery, Restored,
 };
+use api::types::problem::Diagnosis;
 use api::types::{Envelope, ErrorBody, JoinResponse};
 use api::{ApiError, BACKUP_KEY_HEADER, REVISION_HEADER, ReadLevel};
 use axum::extract::State;
@@ -17,6 +18,7 @@ use gateway::clock;
 use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
+use management::health::doctor;
 use management::service::Api;
 use management::switchover::{STATUS_TIMEOUT, check_dispensable};
 use model::{Node, NodeId, NodeRole, Secret};
@@ -76,7 +78,7 @@ pub async fn drain_member(
     let state = api.member()?.context.store.state();
     let name = name_of(&state, id)?;
     if drained && !request.force && !state.is_drained(id) {
-        check_dispensable(api.member()?, id).await?;
+        check_dispensable(api.member()?, id, "use --force (`force` in the API)").await?;
     }
     let audit = AuditEvent::new("member.drain", format!("member/{id}"))
         .before(json!({ "name": name, "drained": state.is_drained(id) }))
@@ -90,13 +92,13 @@ pub async fn drain_member(
 
 /// Promote a member to voter
 ///
-/// A new member is promoted automatically once it has caught up. This requests the promotion now, and reports what
+/// A new member is promoted automatically once it has caught up, unless it is the second. This requests the promotion now, and reports what
 /// prevents it.
 #[utoipa::path(
     post, path = "/api/v1/cluster/members/{id}/promote", tag = "cluster",
     params(("id" = u64, Path, description = "Raft ID of the node")),
     responses(
-        (status = 200, description = "The member is a voter", body = Envelope<Promoted>),
+        (status = 200, description = "The member is a voter, unless `deferred` is set", body = Envelope<Promoted>),
         (status = 404, description = "No such member", body = ErrorBody),
         (status = 409, description = "The member has not caught up", body = ErrorBody),
     ),
@@ -109,11 +111,21 @@ pub async fn promote_member(
 ) -> ApiResult<Promoted> {
     let store = &api.member()?.context.store;
     let name = name_of(&store.state(), id)?;
+    let is_learner = store.status().borrow().membership.learners.contains(&id);
+    if is_learner && gateway::cluster::raft_membership::has_one_voter(&store.state()) {
+        let deferred = Promoted { id, name, deferred: true };
+        return Ok(Enveloped(deferred, Meta::at(store.state().applied())));
+    }
+    if is_learner
+        && ownership::statuses(&api.member()?.context, vec![id], STATUS_TIMEOUT).await.is_empty()
+    {
+        return Err(ApiError::conflict(format!("{name} does not respond")));
+    }
     let audit =
         AuditEvent::new("member.promote", format!("member/{id}")).before(json!({ "name": name }));
     let promoted = async { store.promote(id).await.map_err(member_error) };
     api.audited(&(&caller).into(), audit, Value::Null, promoted).await?;
-    Ok(Enveloped(Promoted { id, name }, Meta::at(store.state().applied())))
+    Ok(Enveloped(Promoted { id, name, deferred: false }, Meta::at(store.state().applied())))
 }
 
 /// Transfer the Raft leadership
@@ -267,7 +279,7 @@ pub async fn recover_cluster(
 
 /// Rejoin a node whose store is unusable
 ///
-/// The node's old membership is removed. It joins under a new ID and copies the state from the other members.
+/// Also for a node that a forced recovery has left out. Its old membership is removed. It joins under a new ID and copies the state from the other members.
 #[utoipa::path(
     post, path = "/api/v1/cluster/rejoin", tag = "cluster",
     request_body(content = Option<RejoinRequest>, description = "Optional"),
@@ -287,6 +299,20 @@ pub async fn rejoin_cluster(
     Ok(Enveloped(joined, Meta::default()))
 }
 
+/// Diagnose the site
+///
+/// Runs all health checks now on every member, and active ones: a probe of each network through the core router and back,
+/// a test login at each RADIUS server, and a connection to the mail server. Changes nothing, and works without a quorum.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/doctor", tag = "cluster",
+    responses((status = 200, description = "The results", body = Envelope<Diagnosis>)),
+    security(("jwt" = ["cluster:write"])),
+)]
+pub async fn diagnose_cluster(_: Caller, State(api): State<Arc<Api>>) -> ApiResult<Diagnosis> {
+    let member = api.member()?;
+    Ok(Enveloped(doctor::diagnose(member).await, Meta::at(member.context.store.state().applied())))
+}
+
 pub(crate) fn routes() -> Routes {
     routes![drain_member, promote_member, move_leader]
 }
@@ -298,7 +324,8 @@ struct BackupHeaderSchema;
 
 /// Returns the operations that need a longer timeout.
 pub(crate) fn long_routes() -> Routes {
-    let mut routes = routes![make_backup, restore_cluster, recover_cluster, rejoin_cluster];
+    let mut routes =
+        routes![make_backup, restore_cluster, recover_cluster, rejoin_cluster, diagnose_cluster];
     routes.document.merge(BackupHeaderSchema::openapi());
     routes
 }

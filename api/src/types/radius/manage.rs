@@ -222,4 +222,7 @@ pub struct RadiusServerStatus {
     pub address: String,
     /// False after several unanswered requests, until the server responds again.
     pub up: bool,
+    /// It is not down, but has sent this node no valid response yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub untested: bool,
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 const SHORT_HOLD_S: u32 = 6;
 
 fn holding_for(duration_s: u32, config: Config) -> Config {
-    Config { hold: HoldConfig { duration_s, after: Duration::ZERO }, ..config }
+    Config { hold: HoldConfig { duration_s, after: Duration::ZERO, ..config.hold }, ..config }
 }
 
 async fn crash(trio: &mut Trio, node: NodeId) -> Config {
@@ -88,7 +88,7 @@ async fn a_hold_allows_a_planned_failover_and_ends_when_the_voter_is_back() {
     let second = trio.standby_of(first);
     let to = trio.member(second).context.config.name.clone();
     // The leadership may be moving at the same time.
-    let request = FailoverRequest { to: Some(to) };
+    let request = FailoverRequest { to: Some(to), force: false };
     let failover = async || while trio.client(0).failover("g1", &request).await.is_err() {};
     tokio::time::timeout(TIMEOUT, failover()).await.expect("the group moves");
     assert_eq!(holder(&trio).await, second);

@@ -64,8 +64,8 @@ async fn members_that_restart_without_their_primary_path_form_a_quorum_over_the_
         let is_saved = |text: &String| text.contains(&other.to_string());
         eventually("it is saved", || std::fs::read_to_string(&file).ok().filter(is_saved)).await;
         let raft = member(machine).await.context.store.status();
-        let both_vote = || raft.borrow().membership.voters.iter().map(|set| set.len()).eq([2]);
-        eventually("both vote", || both_vote().then_some(())).await;
+        let are_members = || raft.borrow().membership.addresses.len() == 2;
+        eventually("both are members", || are_members().then_some(())).await;
     }
     let shown = api.cluster().await.unwrap().data.nodes.remove(0).paths.remove(1);
     let ends = (shown.to.as_str(), shown.local_address, shown.remote_address);

@@ -123,15 +123,20 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     eventually("it is out of service", || trio.daemons[1].out_of_service()).await;
     assert!(trio.daemons[1].member.get().is_none());
 
-    // New nodes can join the recovered cluster.
+    // It rejoins with one command, and votes once a new node has joined too.
+    let context = trio.daemons[1].bootstrap.clone();
+    trio.client(1).rejoin(&RejoinRequest { token: None }, &context).await.unwrap();
+    assert!(trio.daemons[1].config.data_dir.join("raft.old").is_dir());
+    let membership = || member.context.store.status().borrow().membership.clone();
+    eventually("it replicates", || (membership().learners.len() == 1).then_some(())).await;
     let fresh = Machine::start(config("n5", NodeRole::Witness, dir.path())).await;
     join(&admin, &fresh).await;
-    eventually("the new node votes", || {
-        let voters = member.context.store.status().borrow().membership.voters.clone();
-        (voters.len() == 1 && voters[0].len() == 2).then_some(())
+    let all_vote = || membership().voters.iter().map(|set| set.len()).eq([3]);
+    eventually("all three vote", || all_vote().then_some(())).await;
+    eventually("it has the sessions", || {
+        (sessions(fresh.daemon.member.get()?) == ids).then_some(())
     })
     .await;
-    assert_eq!(sessions(fresh.daemon.member.get().unwrap()), ids);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

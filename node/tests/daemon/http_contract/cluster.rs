@@ -93,7 +93,7 @@ async fn a_node_without_a_cluster_accepts_only_init_or_join() {
     let again = at_second.cluster_join(&request, token).await.unwrap_err();
     assert_eq!(again.code(), Some("already_initialised"));
     while !admin.cluster().await.unwrap().data.nodes.iter().all(|node| node.reachable) {}
-    let to = FailoverRequest { to: Some("wit".into()) };
+    let to = FailoverRequest { to: Some("wit".into()), force: false };
     let refused = admin.failover("south", &to).await.unwrap_err();
     assert_eq!(refused.code(), Some("not_eligible"));
     assert!(refused.to_string().contains("witness"), "{refused}");

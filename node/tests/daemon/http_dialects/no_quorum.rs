@@ -15,6 +15,7 @@ async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let alone = Machine::start(config("n1", NodeRole::Data, dir.path())).await;
     let other = Machine::start(config("n2", NodeRole::Data, dir.path())).await;
+    let witness = Machine::start(config("n3", NodeRole::Witness, dir.path())).await;
     let node = alone.daemon.clone();
     alone.run(async move { node.init(init_request().plan().unwrap()).await }).await.unwrap();
     let login = LoginRequest { username: "admin".into(), password: Secret::new("test-password") };
@@ -25,11 +26,11 @@ async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
         admin.config_set(&set).await.unwrap();
     }
     admin.config_commit(&CommitRequest::default()).await.unwrap();
-    join(&admin, &other).await;
+    tokio::join!(join(&admin, &other), join(&admin, &witness));
     let store = &alone.daemon.member.get().unwrap().context.store;
-    let both_vote = || store.status().borrow().membership.voters.iter().all(|set| set.len() == 2);
-    eventually("both vote", || both_vote().then_some(())).await;
-    other.crash().await;
+    let all_vote = || store.status().borrow().membership.voters.iter().all(|set| set.len() == 3);
+    eventually("all vote", || all_vote().then_some(())).await;
+    tokio::join!(other.crash(), witness.crash());
 
     let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
     let call = async |method: &str, path: &str, token: &str, body: &Value| {

@@ -41,6 +41,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
             group: GROUP.into(),
             port: 1,
             outer_tpid: None,
+            probes: true,
             vlans: model::VlanSet::default(),
         }],
         core: Default::default(),

@@ -191,7 +191,8 @@ async fn move_groups(caller: Caller, api: State<Arc<Api>>, to_here: bool) -> Aif
     let mut moved = 0;
     for group in status.groups.iter().filter(is_served) {
         if is_active(group, &me) != to_here {
-            let request = OptionalBody(FailoverRequest { to: to_here.then(|| me.clone()) });
+            let request =
+                OptionalBody(FailoverRequest { to: to_here.then(|| me.clone()), force: false });
             groups::failover_group(
                 caller.clone(),
                 api.clone(),

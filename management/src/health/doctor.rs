@@ -1,0 +1,275 @@
+//! The checks on request: all of the background's afresh, and active ones that send packets.
+
+use super::node;
+use crate::switchover::STATUS_TIMEOUT;
+use crate::{mail, view};
+use api::ApiError;
+use api::types::config::LoginOrder;
+use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
+use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
+use futures::future::join_all;
+use gateway::cluster::ownership;
+use gateway::member::Member;
+use gateway::peer::{RequestError, request};
+use gateway::probes::{return_path, routes};
+use gateway::settings::running;
+use model::{Group, NodeId, NodeRole, Secret};
+use std::time::Duration;
+
+/// Timeout for a node's checks. The mail server gets less.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The same before a failover.
+const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The user whose login tests a RADIUS server. It must not exist there.
+const RADIUS_USER: &str = "tandem-doctor";
+/// The checks whose failure would cost subscribers something once the node is active.
+const FAILOVER_CHECKS: [HealthCheck; 4] =
+    [HealthCheck::Ports, HealthCheck::Routing, HealthCheck::Radius, HealthCheck::Services];
+
+/// Runs all checks on all members.
+pub async fn diagnose(member: &Member) -> Diagnosis {
+    let (context, state) = (&member.context, member.context.store.state());
+    let ids: Vec<NodeId> = state.nodes().map(|node| node.id).collect();
+    let checks = &request::Checks { is_active: true };
+    let responses = join_all(ids.iter().map(|node| context.request(*node, checks, TIMEOUT))).await;
+    // Each node's status now has its fresh results.
+    let statuses = ownership::statuses(context, ids, STATUS_TIMEOUT).await;
+    let mut all =
+        Diagnosis { problems: view::cluster(member, &statuses).problems, ..Diagnosis::default() };
+    for (node, response) in state.nodes().zip(responses) {
+        match response {
+            Ok(own) => {
+                all.notes.extend(own.notes);
+                all.routes.extend(own.routes);
+            }
+            Err(RequestError::Unsupported) => {
+                all.notes.push(format!("{}: not tested, since it runs an older release", node.name))
+            }
+            Err(error) if statuses.contains_key(&node.id) => {
+                let cause = format!("The checks of {} did not finish", node.name);
+                all.problems.push(
+                    HealthCheck::Services.warning(cause, format!("Cause: {error}. See its log.")),
+                );
+            }
+            // The cluster's problems say so.
+            Err(_) => {}
+        }
+    }
+    all.problems.sort_by_key(|problem| (problem.severity, problem.check));
+    all
+}
+
+/// A check that sends packets, or that nothing but an operator would change.
+#[derive(Clone, Copy)]
+enum ActiveCheck {
+    Forwarding,
+    ReturnPaths,
+    Radius,
+    Mail,
+    Nics,
+}
+
+impl ActiveCheck {
+    const ALL: [Self; 5] =
+        [Self::Forwarding, Self::ReturnPaths, Self::Radius, Self::Mail, Self::Nics];
+
+    fn source(self) -> &'static str {
+        match self {
+            Self::Forwarding => "forwarding",
+            Self::ReturnPaths => "return paths",
+            Self::Radius => "RADIUS test",
+            Self::Mail => "mail test",
+            Self::Nics => "NICs",
+        }
+    }
+
+    /// Runs the check, and reports its problems to the node's health. Returns the rest.
+    async fn run(self, member: &Member) -> Diagnosis {
+        let (context, mut found) = (&member.context, Diagnosis::default());
+        let outcomes = match self {
+            Self::Forwarding => {
+                routes::check_forwarding(context).await.into_iter().map(Err).collect()
+            }
+            Self::ReturnPaths => {
+                found.routes = return_path::check(context).await;
+                found.routes.iter().filter_map(route_problem).map(Err).collect()
+            }
+            Self::Radius => radius(member).await,
+            Self::Mail => Vec::from_iter(mail(member).await),
+            Self::Nics => nics(member).await,
+        };
+        found.notes = outcomes
+            .iter()
+            .flatten()
+            .map(|note| format!("{}: {note}", context.config.name))
+            .collect();
+        context.health.report(self.source(), outcomes.into_iter().filter_map(Result::err));
+        found
+    }
+}
+
+/// Repeats the active checks that have failed, so that their problems last as long as the cause.
+pub(super) async fn repeat_failed(member: &Member) {
+    let failed =
+        ActiveCheck::ALL.into_iter().filter(|check| member.context.health.has(check.source()));
+    join_all(failed.map(|check| check.run(member))).await;
+}
+
+/// Handles a [`request::Checks`].
+pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diagnosis {
+    let (context, mut all) = (&member.context, Diagnosis::default());
+    routes::check(context).await;
+    context.health.report("node", node::problems(member));
+    let active = ActiveCheck::ALL
+        .into_iter()
+        .filter(|check| checks.is_active || matches!(check, ActiveCheck::Forwarding));
+    for found in join_all(active.map(|check| check.run(member))).await {
+        all.notes.extend(found.notes);
+        all.routes.extend(found.routes);
+    }
+    Diagnosis { problems: context.problems(), ..all }
+}
+
+/// What an active check has verified, or its problem.
+type Outcome = Result<String, Problem>;
+
+fn route_problem(route: &CoreRoute) -> Option<Problem> {
+    let network = &route.network;
+    let next_step = match route.via {
+        Some(via) => format!(
+            "Route it to {via} on the core router, and let that router accept it as a source."
+        ),
+        None => "Check the core router's import filters, and `bngctl routing status`.".to_owned(),
+    };
+    let (cause, is_critical) = match route.return_path {
+        ReturnPath::Works | ReturnPath::NotTested => return None,
+        ReturnPath::Missing => {
+            (format!("The core router does not send {network} to the gateway"), true)
+        }
+        ReturnPath::ToOneNode => (
+            format!(
+                "The core router sends {network} to a node's own address, which does not fail over"
+            ),
+            false,
+        ),
+    };
+    Some(HealthCheck::Routing.warning(cause, next_step).critical_if(is_critical))
+}
+
+async fn radius(member: &Member) -> Vec<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let servers = settings.config.radius.authentication.servers.keys();
+    let tests =
+        servers.filter(|_| member.context.config.role == NodeRole::Data).map(|server| async move {
+            let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
+            let test = RadiusTestRequest {
+                server: Some(server.clone()),
+                username: RADIUS_USER.to_owned(),
+                password,
+            };
+            let why = match member.radius.test_login(&test).await {
+                Ok(test) if test.outcome != RadiusTestOutcome::NoResponse => {
+                    return Ok(format!("the RADIUS server {server} answers"));
+                }
+                Ok(test) => test.remarks.join(" "),
+                Err(why) => why,
+            };
+            Err(HealthCheck::Radius.warning(
+                format!("The RADIUS server {server} does not answer a test login from {name}"),
+                why,
+            ))
+        });
+    let outcomes = join_all(tests).await;
+    let is_needed =
+        node::is_active(&member.context) && settings.config.radius.login != LoginOrder::Local;
+    let is_critical = is_needed && outcomes.iter().all(Result::is_err);
+    outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
+}
+
+/// Any member may be the leader, which sends the mail.
+async fn mail(member: &Member) -> Option<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let config = Some(&settings.config.mail).filter(|config| config.enabled)?;
+    Some(mail::connect(config, TIMEOUT / 2).await.map(|()| "the mail server accepts its connection".to_owned()).map_err(|error| {
+        let next_step = format!("{error}. The Raft leader sends the notices, so every member must reach the server.");
+        HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)
+    }))
+}
+
+async fn nics(member: &Member) -> Vec<Outcome> {
+    let context = &member.context;
+    if !context.has_kernel() || context.dataplane.is_none() {
+        return Vec::new();
+    }
+    let (name, release) = (&context.config.name, dataplane::host::kernel_release());
+    let mut outcomes = vec![match dataplane::host::is_tested_kernel(&release) {
+        true => Ok(format!("Linux {release}")),
+        false => Err(HealthCheck::Dataplane.warning(
+            format!("{name} runs Linux {release}, which is not tested"),
+            "Boot Linux 6.1 or newer.",
+        )),
+    }];
+    let access = context.access_ports().map(|port| port.interface.as_str());
+    let interfaces: std::collections::BTreeSet<_> =
+        access.chain(context.config.core().interfaces()).collect();
+    for interface in interfaces {
+        // An interface that is missing is a fault already.
+        for nic in dataplane::nic::describe(interface).await.unwrap_or_default() {
+            let driver = nic.driver.as_deref().unwrap_or("virtual");
+            outcomes.push(match nic.remarks.is_empty() {
+                true => {
+                    Ok(format!("{} ({driver}, MTU {}) has {} XDP", nic.name, nic.mtu, nic.mode))
+                }
+                false => Err(HealthCheck::Dataplane.warning(
+                    format!("The NIC {} of {name} limits forwarding", nic.name),
+                    nic.remarks.join(" "),
+                )),
+            });
+        }
+    }
+    outcomes
+}
+
+/// Returns the target for an operator's failover: `to`, or a node that passes its checks if others do not.
+///
+/// # Errors
+/// [`ApiError::NotEligible`] if each candidate fails a check that the active node passes.
+pub async fn fit_target(
+    member: &Member,
+    group: &Group,
+    to: Option<NodeId>,
+) -> Result<Option<NodeId>, ApiError> {
+    let (context, state) = (&member.context, member.context.store.state());
+    let failures = async |node: NodeId| {
+        let found =
+            context.request(node, &request::Checks { is_active: false }, PASSIVE_TIMEOUT).await;
+        found.map(|found| found.problems).unwrap_or_default()
+    };
+    let Some(owner) = group.owner else { return Ok(to) };
+    let is_candidate = |node: &&model::Node| {
+        node.role == NodeRole::Data && node.id != owner && to.is_none_or(|to| to == node.id)
+    };
+    let candidates: Vec<NodeId> = state.nodes().filter(is_candidate).map(|node| node.id).collect();
+    let mut found = join_all(candidates.iter().map(|node| failures(*node))).await;
+    found.iter_mut().for_each(|problems| problems.retain(|p| FAILOVER_CHECKS.contains(&p.check)));
+    if found.iter().all(Vec::is_empty) {
+        return Ok(to);
+    }
+    let own = failures(owner).await;
+    found
+        .iter_mut()
+        .for_each(|problems| problems.retain(|p| own.iter().all(|own| own.check != p.check)));
+    if found.iter().all(Vec::is_empty) {
+        return Ok(to);
+    }
+    let passing = candidates.iter().zip(&found).find(|(_, problems)| problems.is_empty());
+    passing.map(|(node, _)| Some(*node)).ok_or_else(|| {
+        let causes: Vec<&str> =
+            found.iter().flatten().map(|problem| problem.cause.as_str()).collect();
+        let message = format!(
+            "{}. See `bngctl doctor`, or use --force (`force` in the API)",
+            causes.join("; ")
+        );
+        ApiError::NotEligible { message }
+    })
+}
