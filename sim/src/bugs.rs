@@ -27,7 +27,9 @@ const BUGS: [(&str, Bug, Scenario, &str); 12] = [
 
 /// Bugs that random seeds must find: name, bug, the seed at which the search starts to save time, and a part of the violation.
 /// `|` separates alternatives: in a debug build, openraft itself asserts that no log is reverted.
-const RANDOM_BUGS: [(&str, Bug, u64, &str); 6] = [
+const RANDOM_BUGS: [(&str, Bug, u64, &str); 8] = [
+    ("silent-port-ignored", Bug::SilentPortIgnored, 591, "avoidable outage"),
+    ("continues-while-others-reply", Bug::ContinuesWhileOthersReply, 837, "both forward"),
     ("port-stops-node", Bug::PortStopsNode, 31, "avoidable outage"),
     ("release-on-carrier-loss", Bug::ReleaseOnCarrierLoss, 1773, "a single gateway"),
     ("reverted-log-ignored", Bug::RevertedLogIgnored, 45, "all nodes catch up|log reversion"),

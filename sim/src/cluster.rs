@@ -3,11 +3,12 @@
 use crate::daemon::{self, Exit, Process};
 use crate::machine::Machine;
 use crate::network::Network;
-use crate::site::{Link, Node, Site};
+use crate::site::{Link, Node, Site, Switch};
 use anyhow::{Result, anyhow, bail};
 use dataplane::Dataplane;
 use gateway::member::Member;
-use model::{GroupId, UnixMs};
+use gateway::probe_socket::ProbeSocket as _;
+use model::{GroupId, MacAddr, UnixMs};
 use platform::Bug;
 use raft_store::{Role, State};
 use rand::{Rng as _, SeedableRng as _};
@@ -151,7 +152,28 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn has_carrier(&self, node: Node, link: Link) -> bool {
+    pub(crate) fn passes_frames(&self, node: Node, link: Link) -> bool {
+        self.network.with_faults(|faults| faults.passes_frames(node, link))
+    }
+
+    /// Passes a port probe through a switch to the other daemons.
+    pub(crate) fn deliver_probe(
+        &self,
+        from: Node,
+        at: (GroupId, Switch),
+        to: MacAddr,
+        frame: &[u8],
+    ) {
+        let is_reached =
+            |m: &&Arc<Machine>| m.node != from && self.passes_frames(m.node, Link::Access(at.1));
+        for process in self.machines.iter().filter(is_reached).filter_map(|m| m.process()) {
+            let port =
+                process.ports.get(&at).filter(|port| to.is_multicast() || port.mac() == Some(to));
+            port.inspect(|port| crate::lock(&port.probes_received).push_back(frame.to_vec()));
+        }
+    }
+
+    fn has_carrier(&self, node: Node, link: Link) -> bool {
         self.network.with_faults(|faults| faults.has_carrier(node, link))
     }
 

@@ -12,10 +12,11 @@ use gateway::member::{
     DataplanePolicy, DataplaneStartup, ManagementHandler, Member, MemberError, OpenedDataplane,
     open_store,
 };
+use gateway::probe_socket::ProbeSocket;
 use gateway::subscribers::access::{FrameSocket, Ports};
-use model::GroupId;
+use model::{GroupId, MacAddr};
 use raft_store::{OpenError, Remedy};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -40,7 +41,11 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(site: &Site, machine: &Machine) -> Self {
         let ports = site.ports().filter(|_| !site.is_witness(machine.node));
-        let ports = ports.map(|port| (port, Arc::default())).collect();
+        let ports = ports
+            .map(|port| {
+                (port, Arc::new(AccessPort { node: machine.node.0, ..AccessPort::default() }))
+            })
+            .collect();
         Self { member: OnceLock::new(), exit: OnceLock::new(), ports }
     }
 
@@ -49,6 +54,7 @@ impl Process {
         for (&(group, switch), socket) in &self.ports {
             let ports = groups.entry(format!("g{group}")).or_default();
             ports.access.insert(switch.port(group), Arc::clone(socket) as _);
+            ports.probes.insert(switch.port(group), Arc::clone(socket) as _);
         }
         groups
     }
@@ -101,6 +107,26 @@ async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberErr
 pub(crate) struct AccessPort {
     pub(crate) received: Mutex<Inbox<Vec<u8>>>,
     pub(crate) sent: Mutex<Vec<Vec<u8>>>,
+    /// The same for its probe socket.
+    pub(crate) probes_received: Mutex<VecDeque<Vec<u8>>>,
+    pub(crate) probes_sent: Mutex<Vec<Vec<u8>>>,
+    node: u8,
+}
+
+impl ProbeSocket for AccessPort {
+    fn try_recv(&self, buf: &mut [u8]) -> io::Result<usize> {
+        let frame = lock(&self.probes_received).pop_front().ok_or(io::ErrorKind::WouldBlock)?;
+        buf[..frame.len()].copy_from_slice(&frame);
+        Ok(frame.len())
+    }
+
+    fn send(&self, frame: &[u8]) {
+        lock(&self.probes_sent).push(frame.to_vec());
+    }
+
+    fn mac(&self) -> Option<MacAddr> {
+        Some(MacAddr([2, 0xff, 0, 0, 0, self.node]))
+    }
 }
 
 impl FrameSocket for AccessPort {

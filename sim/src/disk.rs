@@ -24,6 +24,8 @@ pub(crate) enum Health {
     Healthy,
     /// Flushes take up to this many milliseconds.
     Slow(u64),
+    /// Flushes of the log do not return.
+    Hung,
     /// Writes succeed, but only this many MiB are free.
     LowSpace(u64),
     /// Every write fails with `ENOSPC`, as on a copy-on-write file system.
@@ -95,6 +97,7 @@ impl State {
             Health::Failing if self.rng.random() => io::Error::other("Input/output error"),
             Health::Healthy
             | Health::Slow(_)
+            | Health::Hung
             | Health::LowSpace(_)
             | Health::Full
             | Health::Failing => {
@@ -151,10 +154,11 @@ impl SimulatedDisk {
         lock(&self.0).has_failed
     }
 
-    pub(crate) fn latency(&self) -> Duration {
+    pub(crate) fn latency(&self) -> Option<Duration> {
         let mut state = lock(&self.0);
         let most = if let Health::Slow(ms) = state.health { ms } else { 3 };
-        Duration::from_millis(state.rng.random_range(most / 2..=most))
+        let latency = Duration::from_millis(state.rng.random_range(most / 2..=most));
+        (state.health != Health::Hung).then_some(latency)
     }
 
     /// Lets the power fail at one of the next writes or syncs, or cancels that.
@@ -268,7 +272,11 @@ impl Disk for SimulatedDisk {
         let free_bytes = match health {
             Health::LowSpace(mib) => mib << 20,
             Health::Full => 0,
-            Health::Healthy | Health::Slow(_) | Health::ReadOnly | Health::Failing => FREE_BYTES,
+            Health::Healthy
+            | Health::Slow(_)
+            | Health::Hung
+            | Health::ReadOnly
+            | Health::Failing => FREE_BYTES,
         };
         Ok(Space { free_bytes, is_read_only: health == Health::ReadOnly })
     }

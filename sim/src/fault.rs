@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::disk::Health;
 use crate::network::{Faults, Segment};
-use crate::site::{Link, Node};
+use crate::site::{Link, Node, Switch};
 use gateway::config::Profile;
 use gateway::member::Member;
 use gateway::peer::request::ExtendHold;
@@ -44,6 +44,8 @@ pub(crate) enum Action {
     CutSegment(Segment),
     /// A cable loses carrier: for good, or for that many milliseconds.
     Unplug(Target, Link, Option<u64>),
+    /// A switch port passes no frames, although it has carrier.
+    Silence(Target, Switch),
     /// A filter drops TCP and lets UDP pass.
     BlockTcp(Target),
     Loss {
@@ -131,7 +133,7 @@ impl Cluster {
     fn force_hold(&self, node: Node, group: GroupId) {
         let request = ExtendHold { group, duration_s: 3_600, by: "admin".to_owned() };
         self.spawn(node, |member| async move {
-            drop(member.context.request(node.id(), &request, Duration::from_secs(2)).await);
+            drop(member.context.request(node.id(), &request, Duration::from_secs(4)).await);
         });
     }
 
@@ -180,6 +182,10 @@ impl Cluster {
             Action::Unplug(target, link, for_ms) => {
                 self.each(target, |this, node| this.unplug(node, link, for_ms))
             }
+            Action::Silence(target, switch) => self.each(target, |this, node| {
+                this.network
+                    .with_faults(|faults| faults.silent.insert((node, Link::Access(switch))));
+            }),
             Action::BlockTcp(target) => self.each(target, |this, node| {
                 this.network.with_faults(|faults| faults.no_tcp.insert(node));
             }),

@@ -112,6 +112,13 @@ impl Machine {
         (clock.at(true_ns(now)) < plane.fence(group)).then(|| Arc::clone(plane))
     }
 
+    /// Lets the kernel see a subscriber's frame on a port at the true time `now`.
+    pub(crate) fn hear(&self, port: model::PortId, now: Duration) {
+        if let Some(Kernel { clock, plane }) = &self.state().kernel {
+            plane.simulate_heard(port, clock.at(true_ns(now)) + Duration::from_micros(1));
+        }
+    }
+
     /// Makes this machine the one on which the current tokio runtime runs.
     pub(crate) fn enter(self: &Arc<Self>) {
         let state = self.state();
@@ -157,7 +164,7 @@ impl Host for ProcessView {
         UnixMs(self.machine.state().wall_at_start.0 + true_ns(self.now()).0 / 1_000_000)
     }
 
-    fn disk_latency(&self) -> Duration {
+    fn disk_latency(&self) -> Option<Duration> {
         self.machine.disk.latency()
     }
 

@@ -66,6 +66,8 @@ pub(crate) struct Faults {
     pub(crate) cuts: BTreeSet<(IpAddr, IpAddr)>,
     /// The cables without carrier, each with the time of its repair.
     pub(crate) no_carrier: BTreeMap<(Node, Link), Duration>,
+    /// The access ports that pass no frames, although they have carrier.
+    pub(crate) silent: BTreeSet<(Node, Link)>,
     /// The nodes whose TCP packets a filter drops.
     pub(crate) no_tcp: BTreeSet<Node>,
     /// Percentage of packets that are lost. As many datagrams arrive twice.
@@ -77,6 +79,10 @@ pub(crate) struct Faults {
 impl Faults {
     pub(crate) fn has_carrier(&self, node: Node, link: Link) -> bool {
         !self.no_carrier.contains_key(&(node, link))
+    }
+
+    pub(crate) fn passes_frames(&self, node: Node, link: Link) -> bool {
+        self.has_carrier(node, link) && !self.silent.contains(&(node, link))
     }
 
     /// Returns whether no packet gets from one address to another.

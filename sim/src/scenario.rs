@@ -38,7 +38,7 @@ pub(crate) enum Scenario {
     Blackout,
     /// The leader runs an older release.
     Upgrade,
-    /// The witness and a data node lose power together, and the operator resumes forwarding.
+    /// The witness and a data node lose power together, and the operator resumes forwarding or the active node continues.
     TwoFailTogether,
 }
 
@@ -107,7 +107,8 @@ impl Plan {
         };
         let (witnesses, data_nodes) = one_of(rng, shapes);
         let is_random = scenario == Scenario::Random;
-        let site = Site {
+        let mut site = Site {
+            continues: false,
             witnesses,
             data_nodes,
             groups: if shapes.len() > 1 { rng.random_range(1..=3) } else { 1 },
@@ -124,18 +125,33 @@ impl Plan {
                 false => [Profile::Default; 5],
             },
         };
-        let (steps, gap_max) = schedule(scenario, &site, rng);
+        let (mut steps, mut gap_max) = schedule(scenario, &site, rng);
         let latest_ms = if scenario == Scenario::Blackout { 1_500 } else { 8_000 };
         let needs_two_paths = scenario == Scenario::ManagementSwitch || (is_random && rng.random());
-        Self {
-            site,
-            steps,
-            gap_max,
-            waits_for_service: is_random,
-            needs_two_paths,
-            midnight_ms: rng.random_range(1_000..latest_ms),
+        let midnight_ms = rng.random_range(1_000..latest_ms);
+        site.continues = (scenario == Scenario::TwoFailTogether && rng.random())
+            || (is_random && rng.random_ratio(1, 4));
+        if site.continues && !is_random {
+            steps = vec![
+                (Action::Compact(Target::Standby), 1_000),
+                (Action::PowerOff(Target::Witness), 0),
+                (Action::PowerOff(Target::Standby), 3_000),
+            ];
+            gap_max = Some(ONE_LEASE);
         }
+        steps.iter_mut().for_each(|(action, _)| vary_access_fault(action, &site, rng));
+        Self { site, steps, gap_max, waits_for_service: is_random, needs_two_paths, midnight_ms }
     }
+}
+
+/// Makes some lasting faults of an access port silent. Continuation assumes that one switch still connects the nodes.
+fn vary_access_fault(action: &mut Action, site: &Site, rng: &mut Pcg64) {
+    let Action::Unplug(target, Link::Access(switch), for_ms) = *action else { return };
+    let switch = if site.continues { Switch::Large } else { switch };
+    *action = match for_ms.is_none() && rng.random() {
+        true => Action::Silence(target, switch),
+        false => Action::Unplug(target, Link::Access(switch), for_ms),
+    };
 }
 
 fn schedule(
@@ -162,7 +178,8 @@ fn schedule(
             (vec![(Action::CutSegment(Segment::Management), long)], Some(ONE_LEASE))
         }
         Scenario::DisksFail => {
-            let health = one_of(rng, &[Health::Full, Health::ReadOnly, Health::Failing]);
+            let health =
+                one_of(rng, &[Health::Full, Health::ReadOnly, Health::Failing, Health::Hung]);
             (
                 vec![
                     (Disk(one_of(rng, &[Active, Standby, Witness]), health), short),
@@ -245,8 +262,11 @@ fn random_action(site: &Site, rng: &mut Pcg64) -> Action {
     let node = Target::Node(from);
     let target = one_of(rng, &[node, node, node, Target::Active, Target::Leader, Target::All]);
     let segment = one_of(rng, &Segment::ALL);
-    let (slow, low) =
-        (Health::Slow(rng.random_range(10..900)), Health::LowSpace(rng.random_range(1..32)));
+    let slow = match rng.random_range(10..900) {
+        ms @ ..500 => Health::Slow(ms),
+        _ => Health::Hung,
+    };
+    let low = Health::LowSpace(rng.random_range(1..32));
     let health =
         one_of(rng, &[slow, low, Health::Full, Health::ReadOnly, Health::Failing, Health::Healthy]);
     let link = one_of(rng, &[Link::Core, Link::Access(Switch::Large), Link::Access(Switch::Small)]);

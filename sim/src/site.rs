@@ -80,6 +80,8 @@ pub(crate) struct Site {
     pub(crate) hold_after_s: u32,
     /// `cluster.hold_s`.
     pub(crate) hold_s: u32,
+    /// Whether `cluster.without_quorum` is `continue`.
+    pub(crate) continues: bool,
     /// The timer profile with which each node starts.
     pub(crate) profiles: [Profile; 5],
 }
@@ -116,6 +118,9 @@ impl Site {
              [cluster]\naddress = '{management}'\nhold_s = {}\nhold_after_s = {}\n",
             self.hold_s, self.hold_after_s
         );
+        if self.continues {
+            text += "without_quorum = 'continue'\n";
+        }
         if !self.is_witness(node) {
             text +=
                 &format!("additional_addresses = ['{core}']\n[dataplane]\nkind = 'simulated'\n");

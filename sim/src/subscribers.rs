@@ -6,6 +6,7 @@ use crate::site::{Link, SUBSCRIBERS, Site, Switch};
 use anyhow::{Context as _, Result, bail, ensure};
 use chaos_tests::lab::subscribers::{Host, HostEvent, index_of};
 use ether::Frame;
+use gateway::probe_socket::ProbeSocket as _;
 use model::{GroupId, Session, Tick};
 use raft_store::State;
 use rand::Rng as _;
@@ -81,8 +82,25 @@ impl Subscribers {
         meant.iter().all(|subscriber| subscriber.host.address.is_some())
     }
 
-    /// Lets a random subscriber disconnect, or connect again.
+    /// Lets all DHCP clients renew their leases.
+    pub(crate) fn renew(&mut self, cluster: &Cluster) -> Result<()> {
+        (0..SUBSCRIBERS).try_for_each(|i| self.renew_one(i, cluster))
+    }
+
+    fn renew_one(&mut self, i: usize, cluster: &Cluster) -> Result<()> {
+        self.0[i].host.renew(tick(cluster.now));
+        self.settle(i, cluster)
+    }
+
+    /// Returns whether every lease in use has been extended since then.
+    pub(crate) fn have_renewed(&self, since: Duration) -> bool {
+        let online = self.0.iter().filter(|s| s.host.address.is_some());
+        online.filter_map(|s| s.host.leased_at).all(|at| at >= tick(since))
+    }
+
+    /// Lets the next subscriber renew its lease, and a random one disconnect or connect again.
     pub(crate) fn churn(&mut self, cluster: &Cluster, rng: &mut Pcg64) -> Result<()> {
+        self.renew_one(usize::try_from(cluster.now.as_millis() / 100)? % SUBSCRIBERS, cluster)?;
         let i = rng.random_range(LATE..LATE + 12);
         let (host, now) = (&mut self.0[i].host, tick(cluster.now));
         match (host.address, rng.random_ratio(1, 4)) {
@@ -100,13 +118,21 @@ impl Subscribers {
             for (&(group, switch), port) in
                 machine.process().iter().flat_map(|process| &process.ports)
             {
-                let frames = std::mem::take(&mut *lock(&port.sent));
-                // The kernel drops what a daemon sends while the fence is closed.
-                if !frames.is_empty()
-                    && machine.forwarding(group, cluster.now).is_some()
-                    && cluster.has_carrier(machine.node, Link::Access(switch))
+                let sent = [&port.sent, &port.probes_sent]
+                    .map(|frames| std::mem::take(&mut *lock(frames)));
+                let link = Link::Access(switch);
+                for bytes in
+                    sent.iter().flatten().filter(|_| cluster.passes_frames(machine.node, link))
                 {
-                    frames.iter().try_for_each(|frame| self.receive(frame, cluster))?;
+                    let frame = Frame::parse(bytes)?;
+                    if frame.ethertype == port_probe::ETHERTYPE {
+                        cluster.deliver_probe(machine.node, (group, switch), frame.dst, bytes);
+                    } else if Some(frame.src) == port.mac()
+                        || machine.forwarding(group, cluster.now).is_some()
+                    {
+                        // The kernel drops what a daemon sends as the gateway while the fence is closed.
+                        self.receive(bytes, cluster)?;
+                    }
                 }
             }
         }
@@ -138,8 +164,10 @@ impl Subscribers {
         for frame in subscriber.host.out.drain(..) {
             trace_frame(i, "sends", &frame);
             let link = Link::Access(subscriber.switch);
-            let reached = cluster.machines.iter().filter(|m| cluster.has_carrier(m.node, link));
-            for process in reached.filter_map(|machine| machine.process()) {
+            let reached = cluster.machines.iter().filter(|m| cluster.passes_frames(m.node, link));
+            for machine in reached {
+                machine.hear(subscriber.switch.port(subscriber.group), cluster.now);
+                let Some(process) = machine.process() else { continue };
                 if let Some(port) = process.ports.get(&(subscriber.group, subscriber.switch)) {
                     lock(&port.received).push(frame.clone());
                 }

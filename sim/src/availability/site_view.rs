@@ -82,7 +82,7 @@ impl SiteView {
 
     /// Returns the access switches whose subscribers a data node can connect to the core.
     pub(super) fn switches(&self, node: Node) -> BTreeSet<Switch> {
-        let has = |link| self.faults.has_carrier(node, link);
+        let has = |link| self.faults.passes_frames(node, link);
         Switch::ALL
             .into_iter()
             .filter(|switch| has(Link::Core) && has(Link::Access(*switch)))
