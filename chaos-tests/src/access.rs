@@ -248,7 +248,9 @@ impl Site {
         let to = self.lab.cluster.owner().await?;
         let what = match fault {
             Fault::Planned => "the failback",
-            Fault::Kill | Fault::Pause | Fault::Power | Fault::Partition => "the failover",
+            Fault::Kill | Fault::Pause | Fault::Power | Fault::Partition | Fault::SilentPort => {
+                "the failover"
+            }
         };
         checks.note("vlans", &format!("every session survives {what}"), kept(&measured, from, to));
         self.check_flows(checks, what).await;

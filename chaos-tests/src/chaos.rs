@@ -25,6 +25,7 @@ use crate::scenario::Lab;
 use anyhow::{Context as _, Result, bail, ensure};
 use api::ReadLevel;
 use check::Checker;
+use clap::ValueEnum as _;
 use dataplane::boottime_now;
 use lease_expiry::LeaseExpiry;
 use listeners::Listeners;
@@ -90,13 +91,18 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
     let seed = args.seed.unwrap_or_else(rand::random);
     // Print it first, in case setup fails.
     eprintln!("chaos: seed {seed}");
-    let faults = Faults::choose(&args.faults);
+    // That fault needs a setting which is not the default, so only every other seed has it.
+    let is_drawn = |kind: &FaultKind| *kind != FaultKind::StandbyAndWitness || seed % 2 == 1;
+    let all = || FaultKind::value_variants().iter().copied().filter(is_drawn).collect();
+    let faults = Faults::choose(&if args.faults.is_empty() { all() } else { args.faults.clone() });
     let lease_s = u32::try_from(LEASE.as_secs())?;
     let settings = Settings {
         own_disks: [FaultKind::DiskFull, FaultKind::DiskStall, FaultKind::DisksFull]
             .into_iter()
             .any(|kind| faults.has(kind)),
         own_clocks: faults.has(FaultKind::Clock),
+        has_second_switch: faults.has(FaultKind::AccessSwitch),
+        continues: faults.has(FaultKind::StandbyAndWitness),
         ..Settings::plain(EACH, lease_s, "policer")?
     };
     let plan = Plan { probe_interval: PROBE_INTERVAL, ..Plan::new(EACH, EACH) };
@@ -207,6 +213,10 @@ impl Run {
         let mut kinds = vec![kind];
         if self.rng.random_bool(0.3) {
             kinds.push(self.faults.draw(&mut self.rng)?);
+        }
+        // A node that already continues without a quorum keeps its fence open when it loses its links as well.
+        if self.faults.has(FaultKind::StandbyAndWitness) && kinds.contains(&FaultKind::Power) {
+            kinds.truncate(1);
         }
         let mut injected: Vec<Injected> = Vec::new();
         for kind in kinds {

@@ -16,6 +16,7 @@ pub mod powercut;
 pub mod radius;
 pub mod scenario;
 pub mod sim;
+pub mod site;
 pub mod storm;
 pub mod uml;
 pub mod upgrade;

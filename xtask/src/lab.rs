@@ -105,6 +105,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Make set-up mistakes one at a time for `doctor` to find, and test port probes and a pair without a witness.
+    Site {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Connect thousands of subscribers at once, then power-cycle them all and reconnect.
     Storm {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -164,6 +170,7 @@ impl LabTask {
                 command.args(["routed", "--routes", &routes.to_string()]);
                 start(command, *json)
             }
+            Self::Site { json } => scenario(&["site"], &[], *json),
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Billing { json } => scenario(
                 &["billing"],

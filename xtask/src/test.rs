@@ -52,6 +52,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: companions", steps::companions),
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
+            Step::new("lab: site", steps::site),
         ],
     ],
 ];
@@ -60,6 +61,7 @@ const STAGES: &[&[&[Step]]] = &[
 const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
+    Step::new("long: site", steps::long_site),
     Step::new("long: chaos", steps::long_chaos),
     Step::new("long: console", steps::long_console),
     Step::new("long: powercut", steps::long_powercut),

@@ -28,6 +28,8 @@ const LOGINS_PER_TICK: usize = 2;
 const DISK_BYTES: u64 = 128 << 20;
 const DISK_BYTES_PER_SESSION: u64 = 8 << 10;
 
+const SILENT_PORT_GAP_MAX_MS: f64 = 2_000.0;
+
 /// A fault that the benchmark can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BenchFault {
@@ -92,7 +94,7 @@ pub struct FailoverArgs {
     /// Faults, separated by commas.
     #[arg(long, value_delimiter = ',', default_values_t = BenchFault::all())]
     pub faults: Vec<BenchFault>,
-    /// Duration of management-switch, witness-then-standby and disks-full.
+    /// Duration of the faults that the active node must forward through.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     pub duration: u64,
     /// First run this long under load without a fault, and fail if the group moves.
@@ -195,6 +197,8 @@ pub async fn failover(args: FailoverArgs) -> Result<()> {
 fn settings(args: &FailoverArgs, plan: &Plan) -> Result<Settings> {
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let mut settings = Settings { profile: args.profile, ..plain };
+    settings.has_second_switch =
+        args.faults.contains(&BenchFault::Quorum(QuorumFault::AccessSwitch));
     if args.connections > 0 {
         settings.adjust = if args.public { with_public_pool } else { with_private_pool };
     }
@@ -221,6 +225,9 @@ async fn measure_faults(
     let mut rows = Vec::new();
     for &fault in &args.faults {
         let mut row = Row::new(fault);
+        lab.cluster
+            .set_continues(fault == BenchFault::Quorum(QuorumFault::StandbyAndWitness))
+            .await?;
         for run in 1..=args.runs {
             let open = match hosts {
                 Some(hosts) => Some(Connections::open(hosts, args.connections).await?),
@@ -235,7 +242,7 @@ async fn measure_faults(
                 BenchFault::Quorum(fault) => {
                     let duration = Duration::from_secs(args.duration);
                     let done = quorum::measure(lab, churn, fault, duration).await?;
-                    let violations = done.violations(args.profile.lease());
+                    let violations = done.violations(fault, args.profile.lease());
                     row.violations.extend(violations.iter().map(|v| format!("{fault} {run}: {v}")));
                     row.logins += done.logins;
                     done.measured
@@ -253,6 +260,11 @@ async fn measure_faults(
                     "{fault} {run}/{}: p50 {} ms, max {} ms{led}{lived}",
                     args.runs, gap.p50, gap.max
                 );
+            }
+            if fault == BenchFault::Node(Fault::SilentPort)
+                && measured.gap().max > SILENT_PORT_GAP_MAX_MS
+            {
+                row.violations.push(format!("{fault} {run}: a gap of {} ms", measured.gap().max));
             }
             row.add(&measured);
             row.connections.add(&outcome);

@@ -210,7 +210,7 @@ async fn restart(cluster: &mut Cluster) -> Result<Start> {
         nodes.any(|node| node.name == name && node.eligible)
     });
     let eligible = eligible.await?;
-    let request = FailoverRequest { to: Some(name.clone()) };
+    let request = FailoverRequest { to: Some(name.clone()), force: false };
     let ready =
         until(began, async || cluster.client(owner).failover(GROUP, &request).await.is_ok());
     let ready = ready.await?;

@@ -402,7 +402,7 @@ impl Site {
             .iter()
             .any(|group| group.name == OTHER && group.owner != to)
         {
-            let request = FailoverRequest { to };
+            let request = FailoverRequest { to, force: false };
             cluster
                 .request_with_retry("the second group moves", async |c| {
                     c.failover(OTHER, &request).await

@@ -4,8 +4,8 @@ use anyhow::{Result, anyhow};
 use chaos_tests::lab::{machine, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
-    aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, storm, upgrade,
-    vm,
+    aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, site, storm,
+    upgrade, vm,
 };
 use clap::{Parser, Subcommand};
 use nix::sys::signal::{SigSet, Signal};
@@ -71,6 +71,8 @@ enum Task {
     Console(console::ConsoleArgs),
     /// Test Debian's pppd with kernel PPPoE in a virtual machine, across a failover.
     Vm(vm::VmArgs),
+    /// Make set-up mistakes one at a time for `doctor` to find, and test port probes and a pair without a witness.
+    Site(site::SiteArgs),
     /// Connect thousands of subscribers at once, twice.
     Storm(storm::StormArgs),
     /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes.
@@ -143,6 +145,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Chaos(_)
         | Task::Policy(_)
         | Task::Console(_)
+        | Task::Site(_)
         | Task::Storm(_)
         | Task::Upgrade(_)
         | Task::Vm(_) => {}
@@ -224,6 +227,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Console(args) => console::run(args).await,
         Task::Vm(args) => vm::run(args).await,
         Task::Radius(args) => radius::run(args).await,
+        Task::Site(args) => site::run(args).await,
         Task::Storm(args) => storm::run(args).await,
         Task::Upgrade(args) => upgrade::run(args).await,
         Task::Aaa(args) => aaa::run(args).await,

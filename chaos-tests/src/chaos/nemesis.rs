@@ -68,6 +68,14 @@ pub enum FaultKind {
     WitnessThenStandby,
     /// The file systems of all nodes have no room left.
     DisksFull,
+    /// The access switch passes no frames of a data node, although the link is up.
+    SilentPort,
+    /// A second access switch loses power.
+    AccessSwitch,
+    /// As witness-then-standby, and then the active node's core link flaps.
+    FlapOnHold,
+    /// Standby and witness are killed together, with `without_quorum = "continue"`.
+    StandbyAndWitness,
 }
 
 impl FaultKind {
@@ -87,7 +95,11 @@ impl FaultKind {
             | Self::Loss
             | Self::Churn
             | Self::ManagementSwitch
-            | Self::WitnessThenStandby => Ok(()),
+            | Self::WitnessThenStandby
+            | Self::SilentPort
+            | Self::AccessSwitch
+            | Self::FlapOnHold
+            | Self::StandbyAndWitness => Ok(()),
         }
     }
 
@@ -167,7 +179,11 @@ impl Nemesis {
             FaultKind::Rolling
             | FaultKind::ManagementSwitch
             | FaultKind::WitnessThenStandby
+            | FaultKind::AccessSwitch
+            | FaultKind::FlapOnHold
+            | FaultKind::StandbyAndWitness
             | FaultKind::DisksFull => return None,
+            FaultKind::SilentPort => Self::Node(Fault::SilentPort, roles.draw(rng, true)),
             FaultKind::Loss => Self::Loss(draw_loss(roles, rng)),
             FaultKind::DiskFull => Self::DiskFull(roles.draw(rng, false)),
             FaultKind::DiskStall => Self::DiskStall(roles.draw(rng, false)),
@@ -185,6 +201,7 @@ impl Nemesis {
             Self::Node(Fault::Power, _) => FaultKind::Power,
             Self::Node(Fault::Partition, _) => FaultKind::Partition,
             Self::Node(Fault::Planned, _) => FaultKind::Planned,
+            Self::Node(Fault::SilentPort, _) => FaultKind::SilentPort,
             Self::Cable(..) => FaultKind::Cable,
             Self::Restart(_) => FaultKind::Restart,
             Self::Loss(_) => FaultKind::Loss,
@@ -331,7 +348,7 @@ async fn inject_node_fault(lab: &mut Lab, fault: Fault, node: NodeName) -> Resul
         .await
         .is_ok()),
         Fault::Power | Fault::Partition => Ok(!faults::is_up("mgmt", node)?),
-        Fault::Planned => Ok(true),
+        Fault::Planned | Fault::SilentPort => Ok(true),
     }
 }
 

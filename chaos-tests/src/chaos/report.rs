@@ -6,7 +6,6 @@ use super::nemesis::FaultKind;
 use crate::lab::probe::Percentiles;
 use crate::lab::wire::FrameReport;
 use anyhow::{Result, anyhow, ensure};
-use clap::ValueEnum as _;
 use dataplane::boottime_now;
 use model::Tick;
 use rand::seq::IndexedRandom as _;
@@ -73,7 +72,6 @@ pub(super) struct Faults {
 impl Faults {
     /// Selects the `wanted` kinds, or all if empty. Kinds that this host does not support are skipped with a reason.
     pub(super) fn choose(wanted: &[FaultKind]) -> Self {
-        let wanted = if wanted.is_empty() { FaultKind::value_variants() } else { wanted };
         let mut this = Self::default();
         for &kind in wanted {
             match kind.available() {

@@ -1,9 +1,10 @@
 //! Runs one `bngd` process per node namespace and forms a cluster through the API.
 
+mod config;
 mod members;
 mod profile;
 
-use super::topology::{Topology, loopback, mgmt, node_name, node_ns};
+use super::topology::{Topology, mgmt, node_name, node_ns};
 use super::{disk, netns, wall_clock};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::types::{ClusterStatus, FailoverRequest, InitRequest, RaftState};
@@ -87,9 +88,13 @@ pub struct Settings {
     pub frr_socket: Option<fn(usize) -> PathBuf>,
     /// TOML appended to each data node's configuration, for additional access ports.
     pub more_access: &'static str,
+    /// Whether the data nodes have a second access port, `acc2`, to a switch without subscribers.
+    pub has_second_switch: bool,
+    /// Whether the nodes have `without_quorum = "continue"`.
+    pub continues: bool,
     /// Whether each daemon gets a private `/run/wireguard` for the sockets of `wireguard-go`.
     pub own_tunnels: bool,
-    /// Whether the data nodes use the links `core1` and `core2` of a routed core, and their [`loopback`] address.
+    /// Whether the data nodes use the links `core1` and `core2` of a routed core, and their loopback address.
     pub is_routed: bool,
     /// Number of data nodes, from the first, that have a simulated data plane and only the management network.
     pub simulated: usize,
@@ -116,6 +121,8 @@ impl Settings {
             own_clocks: false,
             frr_socket: None,
             more_access: "",
+            has_second_switch: false,
+            continues: false,
             own_tunnels: false,
             is_routed: false,
             simulated: 0,
@@ -149,6 +156,13 @@ impl Cluster {
         let starts = Arc::new((0..topology.nodes).map(|_| AtomicUsize::new(0)).collect());
         let preferred = AtomicUsize::new(0);
         let mut this = Self { topology, settings, children, clients, preferred, starts };
+        if this.settings.has_second_switch {
+            this.topology.add_switch("acc2")?;
+            let plug = |i| {
+                this.topology.plug(&node_ns(i), "acc2", "acc2", &format!("acc2-{}", NodeName(i)))
+            };
+            (0..DATA_NODES).try_for_each(plug)?;
+        }
         for node in (0..this.topology.nodes).map(NodeName) {
             this.write_config(node)?;
             if this.settings.own_disks {
@@ -229,38 +243,6 @@ impl Cluster {
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.topology.nodes
-    }
-
-    fn write_config(&self, node: NodeName) -> Result<()> {
-        let dir = self.topology.data_dir(node.0);
-        std::fs::create_dir_all(&dir)?;
-        let witness = self.is_witness(node);
-        let role = if witness { "witness" } else { "data" };
-        let mut text = format!(
-            "[node]\nname = \"{node}\"\nrole = \"{role}\"\ndata_dir = \"{}\"\n\n[cluster]\naddress = \"{}\"\nprofile = \"{}\"\n",
-            self.data(node).display(),
-            mgmt(node.0),
-            self.settings.profile.name()
-        );
-        if let Some(shaper) = self.settings.shapers.get(node.0).filter(|_| !witness) {
-            let frr = self.settings.frr_socket.map(|of| format!("frr_socket = {:?}\n", of(node.0)));
-            let core = if self.settings.is_routed {
-                text += &format!("additional_addresses = [\"{}\"]\n", loopback(node.0));
-                "routed_core = [\"core1\", \"core2\"]"
-            } else if node.0 < self.settings.simulated {
-                text += "additional_addresses = []\n";
-                "core = \"core\"\nkind = \"simulated\""
-            } else {
-                "core = \"core\""
-            };
-            text += &format!(
-                "\n[dataplane]\n{core}\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
-                frr.unwrap_or_default(),
-                self.settings.more_access
-            );
-        }
-        std::fs::write(dir.join("bngd.toml"), text)?;
-        Ok(())
     }
 
     /// Selects the daemon that nodes run from their next start.
@@ -408,7 +390,7 @@ impl Cluster {
         // Name the target, so that a retry after a lost response does not move the group back.
         let owner = self.owner().await.ok();
         let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
-        let request = FailoverRequest { to: to.map(|n| n.to_string()) };
+        let request = FailoverRequest { to: to.map(|n| n.to_string()), force: false };
         Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
     }
 

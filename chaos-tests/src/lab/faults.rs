@@ -22,12 +22,15 @@ pub enum Fault {
     Partition,
     /// Planned failover by an operator.
     Planned,
+    /// The access switch passes no frames of the node, although the link is up.
+    #[serde(rename = "silent-port")]
+    SilentPort,
 }
 
 impl Fault {
     /// All faults, in report order.
-    pub const ALL: [Self; 5] =
-        [Self::Kill, Self::Pause, Self::Power, Self::Partition, Self::Planned];
+    pub const ALL: [Self; 6] =
+        [Self::Kill, Self::Pause, Self::Power, Self::Partition, Self::Planned, Self::SilentPort];
 
     /// The name in reports and flags.
     #[must_use]
@@ -38,6 +41,7 @@ impl Fault {
             Self::Power => "power",
             Self::Partition => "partition",
             Self::Planned => "planned",
+            Self::SilentPort => "silent-port",
         }
     }
 
@@ -56,6 +60,9 @@ impl Fault {
                 links(node, &["mgmt"], false)
             }
             Self::Planned => cluster.planned().await.map(|_| ()),
+            Self::SilentPort => {
+                ip_batch(Some("tdm-sw"), &format!("link set acc-{node} nomaster\n"))
+            }
         }
     }
 
@@ -73,6 +80,9 @@ impl Fault {
                 loss::restore_core_path(node)
             }
             Self::Planned => Ok(()),
+            Self::SilentPort => {
+                ip_batch(Some("tdm-sw"), &format!("link set acc-{node} master br-acc\n"))
+            }
         }
     }
 }

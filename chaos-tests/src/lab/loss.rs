@@ -135,8 +135,14 @@ impl fmt::Display for Loss {
     }
 }
 
-fn nft(args: &[&str]) -> Result<String> {
-    run("nsenter", &[&["--net=/run/netns/tdm-sw", "nft"], args].concat())
+/// Runs `nft` in the switches' namespace.
+pub(crate) fn nft(args: &[&str]) -> Result<String> {
+    nft_in("tdm-sw", args)
+}
+
+/// Runs `nft` in a namespace.
+pub(crate) fn nft_in(namespace: &str, args: &[&str]) -> Result<String> {
+    run("nsenter", &[&[&format!("--net=/run/netns/{namespace}"), "nft"], args].concat())
 }
 
 /// The sum of all counters in the JSON of a table.

@@ -1,9 +1,9 @@
-//! Faults that take the Raft majority or its network away and leave the active node able to forward. A single gateway
+//! Faults that take the Raft majority, its network or a switch away and leave the active node able to forward. A single gateway
 //! would survive each of them, so the cluster must too.
 
 use super::cluster::{Cluster, DATA_NODES, GROUP, NodeName, eventually, pause};
 use super::disk;
-use super::faults::is_up;
+use super::faults::{is_up, links};
 use super::netns::ip_batch;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
@@ -24,6 +24,8 @@ const FAILURE_MAX: Duration = Duration::from_secs(20);
 /// Customers of 2 KB each in an import that exceeds the 256 KiB which a Raft log preallocates.
 const IMPORTED: usize = 150;
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a link flaps.
+pub const FLAP: Duration = Duration::from_millis(300);
 const POLL: Duration = Duration::from_millis(100);
 
 /// A fault of several nodes.
@@ -35,6 +37,12 @@ pub enum QuorumFault {
     WitnessThenStandby,
     /// The file systems of all nodes fill up, and the stores of a majority fail.
     DisksFull,
+    /// A second access switch, without subscribers, loses power. Needs `Settings::has_second_switch`.
+    AccessSwitch,
+    /// As [`Self::WitnessThenStandby`], and then the active node's core link goes down for [`FLAP`].
+    FlapOnHold,
+    /// Standby and witness are killed together. Needs `Settings::continues`.
+    StandbyAndWitness,
 }
 
 /// A [`QuorumFault`] that has not been healed yet.
@@ -51,7 +59,14 @@ pub struct Outstanding {
 
 impl QuorumFault {
     /// All faults, in report order.
-    pub const ALL: [Self; 3] = [Self::ManagementSwitch, Self::WitnessThenStandby, Self::DisksFull];
+    pub const ALL: [Self; 6] = [
+        Self::ManagementSwitch,
+        Self::WitnessThenStandby,
+        Self::DisksFull,
+        Self::AccessSwitch,
+        Self::FlapOnHold,
+        Self::StandbyAndWitness,
+    ];
 
     /// The name in reports and flags.
     #[must_use]
@@ -60,7 +75,16 @@ impl QuorumFault {
             Self::ManagementSwitch => "management-switch",
             Self::WitnessThenStandby => "witness-then-standby",
             Self::DisksFull => "disks-full",
+            Self::AccessSwitch => "access-switch",
+            Self::FlapOnHold => "flap-on-hold",
+            Self::StandbyAndWitness => "standby-and-witness",
         }
+    }
+
+    /// Returns the longest gap in the traffic that is correct.
+    #[must_use]
+    pub fn gap_max(self, lease: Duration) -> Duration {
+        if self == Self::FlapOnHold { FLAP + lease } else { lease }
     }
 
     /// Injects the fault into a healthy cluster.
@@ -75,12 +99,27 @@ impl QuorumFault {
                 management_links("down")?;
                 !is_up("mgmt", active)?
             }
-            Self::WitnessThenStandby => {
+            Self::WitnessThenStandby | Self::FlapOnHold => {
                 drain_witness(cluster, true).await?;
                 stop(cluster, WITNESS).await?;
                 violation = wait_for_hold(cluster, true).await.err().map(|e| format!("{e:#}"));
                 let active = cluster.owner().await.unwrap_or(active);
                 cluster.kill(standby_of(active))?;
+                if self == Self::FlapOnHold {
+                    links(active, &["core"], false)?;
+                    pause(FLAP).await;
+                    links(active, &["core"], true)?;
+                }
+                true
+            }
+            Self::AccessSwitch => {
+                second_switch("down")?;
+                !is_up("acc2", active)?
+            }
+            Self::StandbyAndWitness => {
+                [standby_of(active), WITNESS]
+                    .into_iter()
+                    .try_for_each(|node| cluster.kill(node))?;
                 true
             }
             Self::DisksFull => fill_disks(cluster, active).await?,
@@ -97,7 +136,9 @@ impl Outstanding {
     pub async fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         match self.fault {
             QuorumFault::ManagementSwitch => management_links("up"),
-            QuorumFault::WitnessThenStandby => {
+            QuorumFault::AccessSwitch => second_switch("up"),
+            QuorumFault::StandbyAndWitness => start_stopped(cluster).map(drop),
+            QuorumFault::WitnessThenStandby | QuorumFault::FlapOnHold => {
                 start_stopped(cluster)?;
                 drain_witness(cluster, false).await?;
                 // A hold that remained would delay the takeover after the next fault.
@@ -127,6 +168,12 @@ fn nodes() -> impl Iterator<Item = NodeName> {
 /// Sets the management links of all nodes in one `ip` process, so that no node is the only one cut off for long.
 fn management_links(state: &str) -> Result<()> {
     let lines: String = nodes().map(|node| format!("link set mgmt-{node} {state}\n")).collect();
+    ip_batch(Some("tdm-sw"), &lines)
+}
+
+fn second_switch(state: &str) -> Result<()> {
+    let lines: String =
+        nodes().take(DATA_NODES).map(|node| format!("link set acc2-{node} {state}\n")).collect();
     ip_batch(Some("tdm-sw"), &lines)
 }
 

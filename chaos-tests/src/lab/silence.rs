@@ -36,7 +36,7 @@ pub enum Side {
 /// A class of frames that only the active node may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FrameClass {
-    /// ARP for an address of the group; towards subscribers any ARP.
+    /// ARP for an address of the group; towards subscribers any that could pass for the gateway's.
     Arp,
     /// PADO, PADS or PADT.
     Discovery,
@@ -85,7 +85,9 @@ impl FrameClass {
 
 fn arp(side: Side, payload: &[u8], virtual_mac: MacAddr) -> Option<FrameClass> {
     let is_restricted = match (side, Arp::parse(payload)) {
-        (Side::Access, _) => true,
+        // A standby asks subscribers from a link-local address of its own.
+        (Side::Access, Ok(arp)) => !arp.sender_ip.is_link_local() || arp.sender_mac == virtual_mac,
+        (Side::Access, Err(_)) => true,
         (Side::Core, Ok(arp)) => arp.sender_ip == CORE_VIP || arp.sender_mac == virtual_mac,
         (Side::Core, Err(_)) => false,
     };
@@ -101,6 +103,10 @@ fn ipv4(side: Side, packet: &[u8]) -> Option<FrameClass> {
     let (protocol, src, dst) = (*packet.get(9)?, address(12)?, address(16)?);
     if protocol == ip_protocol::VRRP {
         return Some(FrameClass::Vrrp);
+    }
+    // The probes of `doctor` have a pool's addresses, and may outlast the fence.
+    if protocol == dataplane::RETURN_PROBE_PROTOCOL && side == Side::Core {
+        return None;
     }
     let ports = packet.get(usize::from(packet.first()? & 0x0f) * 4..)?;
     if protocol == ip_protocol::UDP && ports.get(..2) == Some(&DHCP_SERVER_PORT.to_be_bytes()[..]) {

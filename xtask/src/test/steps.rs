@@ -329,6 +329,14 @@ pub(super) fn routed(notes: &mut Notes) -> Result<Done> {
     in_lab(&["routed", "--quick"], notes, verdicts::check_counts)
 }
 
+pub(super) fn site(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["site", "--quick"], notes, verdicts::check_counts)
+}
+
+pub(super) fn long_site(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["site"], notes, verdicts::check_counts)
+}
+
 pub(super) fn billing(notes: &mut Notes) -> Result<Done> {
     in_lab(&["billing"], notes, verdicts::check_counts)
 }

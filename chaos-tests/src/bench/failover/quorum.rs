@@ -51,15 +51,18 @@ pub(super) async fn measure(
 
 impl Run {
     /// Lists the violations, including a gap above `lease` and sessions that were not kept.
-    pub(super) fn violations(&self, lease: Duration) -> Vec<String> {
+    pub(super) fn violations(&self, fault: QuorumFault, lease: Duration) -> Vec<String> {
         let Measured { up, down, kept, .. } = &self.measured;
         let gap = up.iter().chain(down).map(|gap| gap.silence).max().unwrap_or_default();
-        let too_long = (gap > lease).then(|| {
-            format!("a gap of {} ms exceeds the lease of {} ms", gap.as_millis(), lease.as_millis())
-        });
+        let most = fault.gap_max(lease);
+        let too_long = (gap > most)
+            .then(|| format!("a gap of {} ms exceeds {} ms", gap.as_millis(), most.as_millis()));
+        let probes: u64 = up.iter().chain(down).map(|gap| gap.lost).sum();
+        let dropped = (fault == QuorumFault::AccessSwitch && probes > 0)
+            .then(|| format!("{probes} probes were lost"));
         let ended = kept.sessions - kept.kept;
         let lost = (ended > 0).then(|| format!("{ended} of {} sessions ended", kept.sessions));
-        [too_long, lost, self.violation.clone()].into_iter().flatten().collect()
+        [too_long, dropped, lost, self.violation.clone()].into_iter().flatten().collect()
     }
 }
 
@@ -82,10 +85,10 @@ mod tests {
                 kept: Kept { sessions: 4, kept, lost: 0, redialled: 4 - kept },
                 recovery: ms(0),
             };
-            Run { measured, logins: 0, violation: None }.violations(ms(200))
+            Run { measured, logins: 0, violation: None }.violations(QuorumFault::DisksFull, ms(200))
         };
         assert_eq!(violations(200, 4), [""; 0]);
-        assert_eq!(violations(201, 4), ["a gap of 201 ms exceeds the lease of 200 ms"]);
+        assert_eq!(violations(201, 4), ["a gap of 201 ms exceeds 200 ms"]);
         assert_eq!(violations(5, 3), ["1 of 4 sessions ended"]);
     }
 }

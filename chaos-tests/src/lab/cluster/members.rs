@@ -128,7 +128,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn bootstrap(&self, node: NodeName) -> Result<Secret> {
+    /// Returns the token that proves access to a node's data directory.
+    pub(crate) fn bootstrap(&self, node: NodeName) -> Result<Secret> {
         let path = self.data(node).join("bootstrap-token");
         Ok(Secret::new(std::fs::read_to_string(&path).with_context(|| path.display().to_string())?))
     }

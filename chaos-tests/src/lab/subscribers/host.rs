@@ -67,6 +67,8 @@ pub struct Host {
     pub sid: Option<u16>,
     /// Its address while the session is up.
     pub address: Option<Ipv4Addr>,
+    /// When it last got or extended a DHCP lease.
+    pub leased_at: Option<Tick>,
     /// IPv6 state, if dual stack.
     pub(super) ipv6: Option<Box<Ipv6Host>>,
     /// Frames to send.
@@ -138,6 +140,7 @@ impl Host {
             gateway: None,
             sid: None,
             address: None,
+            leased_at: None,
             ipv6: None,
             out: Vec::new(),
             events: Vec::new(),
@@ -222,6 +225,14 @@ impl Host {
                 let actions = client.step(dhcp::client::Event::Release, now);
                 self.dhcp_actions(actions, now);
             }
+        }
+    }
+
+    /// Renews the DHCP lease, if it has one.
+    pub fn renew(&mut self, now: Tick) {
+        if let Kind::Dhcp { client, .. } = &mut self.kind {
+            let actions = client.step(dhcp::client::Event::Renew, now);
+            self.dhcp_actions(actions, now);
         }
     }
 
@@ -312,6 +323,12 @@ impl Host {
                 let arp = Arp::parse(frame.payload).ok()?;
                 if Some(arp.sender_ip) == *router && arp.operation == ArpOperation::Reply {
                     self.gateway = Some(arp.sender_mac);
+                } else if arp.operation == ArpOperation::Request
+                    && Some(arp.target_ip) == self.address
+                {
+                    let reply =
+                        self.frame(arp.sender_mac, ethertype::ARP, &arp.answer(self.mac).emit());
+                    self.out.push(reply);
                 }
                 None
             }
@@ -491,6 +508,7 @@ impl Host {
                     if let Kind::Dhcp { router, .. } = &mut self.kind {
                         *router = offered;
                     }
+                    self.leased_at = Some(now);
                     self.came_up(address);
                     self.resolve_gateway(now);
                     self.link_ipv6(Some(self.mac.link_local()), now);

@@ -1,0 +1,65 @@
+//! The nodes' `bngd.toml`.
+
+use super::{Cluster, GROUP, JOIN_TIMEOUT, NodeName};
+use crate::lab::topology::{loopback, mgmt};
+use anyhow::Result;
+use nix::sys::signal::Signal;
+
+impl Cluster {
+    pub(super) fn write_config(&self, node: NodeName) -> Result<()> {
+        let dir = self.topology.data_dir(node.0);
+        std::fs::create_dir_all(&dir)?;
+        let witness = self.is_witness(node);
+        let role = if witness { "witness" } else { "data" };
+        let mut text = format!(
+            "[node]\nname = \"{node}\"\nrole = \"{role}\"\ndata_dir = \"{}\"\n\n[cluster]\naddress = \"{}\"\nprofile = \"{}\"\n",
+            self.data(node).display(),
+            mgmt(node.0),
+            self.settings.profile.name()
+        );
+        if self.settings.continues {
+            text += "without_quorum = \"continue\"\n";
+        }
+        if let Some(shaper) = self.settings.shapers.get(node.0).filter(|_| !witness) {
+            let frr = self.settings.frr_socket.map(|of| format!("frr_socket = {:?}\n", of(node.0)));
+            let core = if self.settings.is_routed {
+                text += &format!("additional_addresses = [\"{}\"]\n", loopback(node.0));
+                "routed_core = [\"core1\", \"core2\"]"
+            } else if node.0 < self.settings.simulated {
+                text += "additional_addresses = []\n";
+                "core = \"core\"\nkind = \"simulated\""
+            } else {
+                "core = \"core\""
+            };
+            text += &format!(
+                "\n[dataplane]\n{core}\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
+                frr.unwrap_or_default(),
+                self.settings.more_access
+            );
+            if self.settings.has_second_switch {
+                text += &format!(
+                    "\n[[dataplane.access]]\ninterface = \"acc2\"\ngroup = \"{GROUP}\"\nport = 2\n"
+                );
+            }
+        }
+        std::fs::write(dir.join("bngd.toml"), text)?;
+        Ok(())
+    }
+
+    /// Sets [`Settings::continues`], by a restart of one node after the other.
+    ///
+    /// # Errors
+    /// Fails if the cluster is not healthy again in time.
+    pub async fn set_continues(&mut self, continues: bool) -> Result<()> {
+        if std::mem::replace(&mut self.settings.continues, continues) == continues {
+            return Ok(());
+        }
+        for node in (0..self.nodes()).map(NodeName) {
+            self.write_config(node)?;
+            self.signal(node, Signal::SIGTERM)?;
+            self.ensure_running(node)?;
+            self.wait("the node is back", JOIN_TIMEOUT, |status| self.is_ready(status)).await?;
+        }
+        Ok(())
+    }
+}

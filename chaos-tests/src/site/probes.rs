@@ -1,0 +1,155 @@
+//! What the port probes must and must not move.
+
+use super::{NOTICED_WITHIN, epoch, healthy, roles};
+use crate::access::checks::Checks;
+use crate::lab::cluster::{GROUP, eventually, pause};
+use crate::lab::faults::Fault;
+use crate::lab::loss;
+use crate::lab::netns::{self, ip_batch};
+use crate::scenario::Lab;
+use anyhow::{Context as _, Result, ensure};
+use api::types::FailoverRequest;
+use dataplane::{PacketSocket, boottime_now};
+use std::time::Duration;
+
+/// How long a disturbance lasts: three times what a silent port needs to move a group.
+const WATCHED: Duration = Duration::from_secs(5);
+const PROBE_ETHERTYPE: [u8; 2] = [0x88, 0xb5];
+/// Frames in each burst of the flood, and the pause between two: 10,000 a second.
+const BURST: usize = 100;
+const BURST_PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) async fn run(lab: &mut Lab, checks: &mut Checks) {
+    checks.note("probes", "a silent access port moves the group", silent_port(lab).await);
+    checks.note(
+        "probes",
+        "the group leaves a node that the router does not answer",
+        lost_router(lab).await,
+    );
+    checks.note(
+        "probes",
+        "a VLAN that the active node lacks is blamed on it",
+        lost_vlan(lab).await,
+    );
+    checks.note("probes", "a forced failover to a deaf node is undone", forced(lab).await);
+    checks.note(
+        "probes",
+        "isolated ports and a subscriber's forged and replayed probes move nothing",
+        isolated(lab).await,
+    );
+}
+
+async fn silent_port(lab: &mut Lab) -> Result<String> {
+    let gap = lab.measure(Fault::SilentPort).await?.gap();
+    healthy(lab).await?;
+    Ok(format!("gap of {} ms", gap.max))
+}
+
+/// Runs `check` while the switch applies a rule to the frames from a port.
+async fn with_rule(
+    lab: &Lab,
+    port: &str,
+    rule: &str,
+    check: impl Future<Output = Result<()>>,
+) -> Result<String> {
+    let chain = format!("type filter hook ingress device {port} priority 0; {rule};");
+    loss::nft(&[&format!("table netdev fault {{ chain port {{ {chain} }}; }}")])?;
+    let checked = async {
+        check.await?;
+        lab.flowing(boottime_now()).await
+    };
+    let checked = checked.await;
+    loss::nft(&["delete table netdev fault"])?;
+    checked.and(healthy(lab).await)
+}
+
+async fn lost_router(lab: &Lab) -> Result<String> {
+    let [active, standby] = roles(lab).await?;
+    let moved = eventually("the group moves", NOTICED_WITHIN, || async {
+        ensure!(lab.cluster.owner().await? == standby, "not yet");
+        Ok(())
+    });
+    with_rule(lab, &format!("core-{active}"), "arp daddr ip 10.254.0.254 drop", moved).await
+}
+
+async fn lost_vlan(lab: &Lab) -> Result<String> {
+    let [active, standby] = roles(lab).await?;
+    let moved = async {
+        let cause = format!("{active} lacks VLANs");
+        let is_named =
+            |s: &api::types::ClusterStatus| s.problems.iter().any(|p| p.cause.starts_with(&cause));
+        lab.cluster.wait("the active node is named", NOTICED_WITHIN, is_named).await?;
+        let request = FailoverRequest { to: Some(standby.to_string()), force: false };
+        lab.cluster.client(active).with_timeout(NOTICED_WITHIN).failover(GROUP, &request).await?;
+        Ok(())
+    };
+    with_rule(lab, &format!("acc-{active}"), "vlan id 100 drop", moved).await
+}
+
+async fn forced(lab: &mut Lab) -> Result<String> {
+    let ([active, standby], before) = (roles(lab).await?, epoch(lab).await?);
+    Fault::SilentPort.inject(&mut lab.cluster, standby).await?;
+    let undone = async {
+        let is_unfit = |s: &api::types::ClusterStatus| {
+            s.groups.iter().flat_map(|g| &g.nodes).any(|n| !n.eligible)
+        };
+        lab.cluster.wait("the standby is not eligible", NOTICED_WITHIN, is_unfit).await?;
+        let request = FailoverRequest { to: Some(standby.to_string()), force: true };
+        lab.cluster.client(active).with_timeout(NOTICED_WITHIN).failover(GROUP, &request).await?;
+        eventually("the group is back", NOTICED_WITHIN, || async {
+            ensure!(
+                epoch(lab).await? >= before + 2 && lab.cluster.owner().await? == active,
+                "not yet"
+            );
+            Ok(())
+        })
+        .await?;
+        lab.flowing(boottime_now()).await
+    };
+    let undone = undone.await;
+    Fault::SilentPort.heal(&mut lab.cluster, standby)?;
+    undone.and(healthy(lab).await)
+}
+
+fn set_isolated(state: &str) -> Result<()> {
+    let lines = ["n1", "n2"]
+        .map(|node| format!("link set acc-{node} type bridge_slave isolated {state}\n"));
+    ip_batch(Some("tdm-sw"), &lines.concat())
+}
+
+/// Isolation makes the nodes broadcast their probes, so a subscriber can record them.
+async fn isolated(lab: &Lab) -> Result<String> {
+    let (before, mark) = (epoch(lab).await?, lab.subscribers.mark());
+    let socket = netns::within("tdm-sub", || Ok(PacketSocket::open_all("acc")?))?;
+    set_isolated("on")?;
+    let recorded = tokio::time::timeout(WATCHED, async {
+        let mut buf = [0; 128];
+        loop {
+            let len = socket.recv(&mut buf).await?.len;
+            if buf[12..14] == PROBE_ETHERTYPE {
+                return anyhow::Ok(buf[..len].to_vec());
+            }
+        }
+    });
+    let flooded = async {
+        let probe = recorded.await.context("no probe was broadcast")??;
+        let until = boottime_now() + WATCHED;
+        while boottime_now() < until {
+            let altered = |_| {
+                let (mut frame, at) = (probe.clone(), rand::random_range(7..probe.len()));
+                frame[at] ^= rand::random::<u8>() & if at / 2 == 6 { 0 } else { 3 };
+                frame
+            };
+            let frames: Vec<Vec<u8>> = (0..BURST).map(altered).collect();
+            socket.send_batch(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+            pause(BURST_PAUSE).await;
+        }
+        lab.flowing(boottime_now()).await
+    };
+    let flooded = flooded.await;
+    set_isolated("off")?;
+    flooded?;
+    let (moves, kept) = (epoch(lab).await? - before, lab.subscribers.kept(&mark));
+    ensure!(moves == 0 && kept.kept == kept.sessions, "{moves} moves, {kept:?}");
+    healthy(lab).await
+}
