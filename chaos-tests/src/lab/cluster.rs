@@ -387,10 +387,22 @@ impl Cluster {
     /// # Errors
     /// Fails if the API rejects the request.
     pub async fn planned(&self) -> Result<u64> {
+        match self.fail_over(false).await {
+            // For example, the BGP session of a node that has just restarted is not up yet.
+            Err(error) if error.to_string().contains("bngctl doctor") => self.fail_over(true).await,
+            result => result,
+        }
+    }
+
+    /// Like [`Self::planned`], but overrules the health checks only with `force`.
+    ///
+    /// # Errors
+    /// Fails if every node refuses.
+    pub async fn fail_over(&self, force: bool) -> Result<u64> {
         // Name the target, so that a retry after a lost response does not move the group back.
         let owner = self.owner().await.ok();
         let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
-        let request = FailoverRequest { to: to.map(|n| n.to_string()), force: false };
+        let request = FailoverRequest { to: to.map(|n| n.to_string()), force };
         Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
     }
 
