@@ -9,10 +9,10 @@ use crate::clock;
 use crate::cluster::ownership;
 use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
-use model::NodeId;
+use model::{NodeId, Tick};
 use quorum_lease::Timing;
 use raft_store::{LEVEL_PORT_RANKING, MemberError, RaftStatus, Role, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tracing::{debug, info};
 
@@ -43,7 +43,7 @@ impl Step {
 
 /// Runs until the store stops.
 pub async fn run(context: NodeContext) {
-    let mut voters = VoterWatch::default();
+    let (mut voters, mut up_since) = (VoterWatch::default(), BTreeMap::new());
     loop {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         if context.store.status().has_changed().is_err() {
@@ -59,10 +59,10 @@ pub async fn run(context: NodeContext) {
         let only_voter =
             has_one_voter(&state).then(|| active_node(&context, &state).unwrap_or(context.me));
         if let Some(Step::Promote(_)) = next_step(&desired, only_voter, &status) {
-            // A learner that has died still looks caught up for a while, and its vote could cost the quorum.
-            let learners = status.membership.learners.iter().copied().collect();
-            let up = ownership::statuses(&context, learners, STATUS_TIMEOUT).await;
-            status.peers.retain(|id, _| up.get(id).is_some_and(|s| s.store_failure.is_none()));
+            let fit = fit_learners(&context, &status, only_voter, &mut up_since).await;
+            status.peers.retain(|id, _| fit.contains(id));
+        } else {
+            up_since.clear();
         }
         let Some(step) = next_step(&desired, only_voter, &status) else { continue };
         if step.changes_voters(&status) && !is_settled(&context, &voters, &status).await {
@@ -87,6 +87,29 @@ pub async fn run(context: NodeContext) {
             Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
     }
+}
+
+/// Returns the learners whose vote would not cost the quorum. One that has died still looks caught up for a while, and one
+/// that has just started promises no lease yet. `up_since` has the time since which each responds.
+async fn fit_learners(
+    context: &NodeContext,
+    status: &RaftStatus,
+    active: Option<NodeId>,
+    up_since: &mut BTreeMap<NodeId, Tick>,
+) -> BTreeSet<NodeId> {
+    let learners = status.membership.learners.iter().copied().collect();
+    let mut up = ownership::statuses(context, learners, STATUS_TIMEOUT).await;
+    up.retain(|_, status| status.store_failure.is_none());
+    let (now, profile) = (clock::now(), context.config.profile);
+    *up_since = up.keys().map(|id| (*id, up_since.get(id).copied().unwrap_or(now))).collect();
+    // Only a second voter is needed for every renewal.
+    let is_second = status.membership.voters.iter().any(|set| set.len() == 1);
+    up.retain(|id, status| {
+        let is_alike = status.profile == Some(profile.to_string());
+        let timing = if is_alike { profile.lease_timing() } else { Timing::WAN };
+        !is_second || active == Some(*id) || now >= up_since[id] + timing.quarantine()
+    });
+    up.into_keys().collect()
 }
 
 /// Returns whether the cluster is a pair, in which only one member votes. An older release would promote the other.
