@@ -69,7 +69,7 @@ const COMMANDS: [(&str, &str); 166] = [
     ("cluster paths", ""),
     ("cluster token", ""),
     ("cluster promote", "bng2"),
-    ("cluster transfer-leader", ""),
+    ("cluster transfer-leader", "--to bng1"),
     ("cluster backup", "DIR/backup --key-file DIR/backup.key"),
     ("plan list", ""),
     ("routing neighbors", ""),
