@@ -94,7 +94,16 @@ async fn a_node_without_a_cluster_accepts_only_init_or_join() {
     assert_eq!(again.code(), Some("already_initialised"));
     while !admin.cluster().await.unwrap().data.nodes.iter().all(|node| node.reachable) {}
     let to = FailoverRequest { to: Some("wit".into()), force: false };
-    let refused = admin.failover("south", &to).await.unwrap_err();
+    let refused = loop {
+        // The leader may be placing the group at this moment.
+        let refused = admin.failover("south", &to).await.unwrap_err();
+        if !refused
+            .to_string()
+            .contains(&gateway::cluster::ownership::SwitchError::Busy.to_string())
+        {
+            break refused;
+        }
+    };
     assert_eq!(refused.code(), Some("not_eligible"));
     assert!(refused.to_string().contains("witness"), "{refused}");
 }
