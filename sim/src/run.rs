@@ -155,13 +155,17 @@ impl Run {
         self.wait("all nodes catch up", PATIENCE, Self::has_converged)?;
         self.billing.on_recovered(&self.cluster);
         let since = self.cluster.now;
-        self.subscribers.renew(&self.cluster)?;
         self.wait("terms and epochs stand still", PATIENCE, |run| {
             let is_steady =
                 run.cluster.now >= run.checks.changed_at.max(since) + STEADY + run.checks.slack / 4;
             is_steady && run.is_forwarding() && run.has_converged()
         })?;
-        ensure!(self.subscribers.have_renewed(since), "a lease cannot be renewed");
+        // Not earlier: a client repeats a renewal that a failover has lost only after minutes.
+        let since = self.cluster.now;
+        self.subscribers.renew(&self.cluster)?;
+        self.wait("all leases are renewed", PATIENCE, |run| {
+            run.subscribers.have_renewed(since) && run.has_converged()
+        })?;
         self.checks.states(&self.cluster, &self.writes)?;
         self.writes.check(&self.cluster.state, Node(0), Revision(u64::MAX))?;
         self.subscribers.check(&self.cluster)?;
