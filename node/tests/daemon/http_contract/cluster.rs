@@ -93,6 +93,10 @@ async fn a_node_without_a_cluster_accepts_only_init_or_join() {
     let again = at_second.cluster_join(&request, token).await.unwrap_err();
     assert_eq!(again.code(), Some("already_initialised"));
     while !admin.cluster().await.unwrap().data.nodes.iter().all(|node| node.reachable) {}
+    a_witness_takes_no_group(&admin).await;
+}
+
+async fn a_witness_takes_no_group(admin: &Client) {
     let to = FailoverRequest { to: Some("wit".into()), force: false };
     let refused = loop {
         // The leader may be placing the group at this moment.
