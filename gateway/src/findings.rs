@@ -5,7 +5,7 @@ use port_probe::Evidence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// What the probes and the check of the routes have found.
+/// The latest results of the port probes and the route check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// The evidence of each access port that is probed.

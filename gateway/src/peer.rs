@@ -280,7 +280,7 @@ pub struct Status {
     /// Its timer profile. Older builds omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
-    /// What its own health checks have found. Older builds omit this.
+    /// The results of its own health checks. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<api::types::problem::Problem>,
 }

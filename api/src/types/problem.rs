@@ -1,4 +1,4 @@
-//! What the health checks find: conditions that need an operator.
+//! Health check results: conditions that need an operator.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -38,7 +38,7 @@ enum Change {
     HostFirewall,
 }
 
-/// What else holds for a mistake.
+/// The additional expectations for a mistake.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// A planned failover to the standby must be refused.

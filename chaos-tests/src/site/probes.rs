@@ -1,4 +1,4 @@
-//! What the port probes must and must not move.
+//! Port faults that must cause a failover, and disturbances that must not.
 
 use super::{NOTICED_WITHIN, epoch, healthy, roles};
 use crate::access::checks::Checks;

@@ -10,7 +10,7 @@ const MAX_S: u32 = 86_400;
 /// Minimum duration of a hold, which must outlast a few renewals.
 const DURATION_MIN_S: u32 = 5;
 
-/// What an active node does when it loses the quorum and has no hold.
+/// The behaviour of an active node that loses the quorum and has no hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WithoutQuorum {
@@ -28,7 +28,7 @@ pub struct HoldConfig {
     pub duration_s: u32,
     /// How long a voter must be silent before it counts as failed.
     pub after: Duration,
-    /// What happens without a hold.
+    /// The behaviour without a quorum and without a hold.
     pub without_quorum: WithoutQuorum,
 }
 

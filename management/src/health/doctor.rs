@@ -130,7 +130,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     Diagnosis { problems: context.problems(), ..all }
 }
 
-/// What an active check has verified, or its problem.
+/// The result of an active check: a note if it passed, else the problem.
 type Outcome = Result<String, Problem>;
 
 fn route_problem(route: &CoreRoute) -> Option<Problem> {

@@ -27,7 +27,7 @@ const REPLY_AGE_MAX: Duration = Duration::from_secs(1);
 /// Bound of the peers that are remembered.
 const PEERS_MAX: usize = 16;
 
-/// What is known about the network behind a port.
+/// The state of a port's network, according to the probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Evidence {
     /// Nothing: the switch may isolate the nodes' ports from each other.

@@ -28,7 +28,7 @@ pub struct Endpoint {
     pub access: Option<(GroupId, PortId)>,
 }
 
-/// What a node says so that no two forward at once, even if they cannot reach each other otherwise.
+/// A node's takeover state. It prevents a split brain while the cluster paths are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     /// Its lease if it announces itself before every takeover, otherwise 0.

@@ -80,7 +80,7 @@ pub(super) fn last_resort(state: &State, group: &Group, answers: &Verdicts) -> O
     best.map(|(node, _)| *node)
 }
 
-/// What a planned move knows of the owner.
+/// The owner's part in a planned move.
 #[derive(Clone, Debug)]
 pub(super) enum Owner {
     /// Its own verdict.

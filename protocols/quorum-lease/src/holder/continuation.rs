@@ -7,7 +7,7 @@ use crate::config::Timing;
 use model::Tick;
 use std::time::Duration;
 
-/// What the probes have shown since the previous round.
+/// Whether other data nodes have replied since the previous round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Others {
     /// No data node that may take over has replied, and each would have.
@@ -26,7 +26,7 @@ pub struct ProbeRound {
     pub ended_at: Tick,
     /// Whether its replies said that this node may take over.
     pub is_announced: bool,
-    /// What it has read.
+    /// Whether it has read replies from other data nodes.
     pub others: Others,
 }
 
