@@ -1,6 +1,6 @@
 //! Cluster coordination: group ownership, holds, Raft membership, paths, drain, node health and cluster time.
 
-pub(crate) mod digest;
+pub mod digest;
 pub mod disk;
 pub mod drain;
 pub mod hold;

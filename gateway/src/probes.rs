@@ -48,7 +48,7 @@ pub(crate) fn start(
     });
     let continues = context.config.hold.without_quorum == WithoutQuorum::Continue;
     // The only voter needs nobody's consent, so nothing else would tell it of a takeover by forced recovery.
-    let is_only_voter = context.store.status().borrow().membership.voters == [[context.me].into()];
+    let is_only_voter = context.store.status().borrow().is_only_voter();
     let listens = is_only_voter && peers(&context.store.state(), context.me).next().is_some();
     let why = "it has just started, and is checking that the other node has not taken over";
     context.eligibility.set(Fault::Listening, listens.then(|| why.to_owned()));

@@ -37,7 +37,7 @@ use management::process::{Membership, Process};
 use management::service::Api;
 use management::telemetry;
 use model::{MoveReason, Node, NodeId, Secret};
-use raft_store::{ClusterCa, Identity, OpenError, OpenProgress, Remedy, Store};
+use raft_store::{ClusterCa, Failure, Identity, OpenError, OpenProgress, Remedy, Store};
 use server::http::Routers;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -300,7 +300,7 @@ impl Daemon {
         let recovered =
             tokio::task::spawn_blocking(move || recovery::recover(&config, &own_identity, &node));
         let recovered = recovered.await.map_err(|e| DaemonError::Store(e.to_string()))??;
-        if let Some(reason) = recovery::removal_reason(&self.config) {
+        if let Some(reason) = recovery::rejoin_reason(&self.config) {
             self.go_out_of_service(reason);
             return Ok(());
         }
@@ -367,19 +367,18 @@ impl Daemon {
         self.phase.out_of_service(reason);
     }
 
-    /// Maps a store failure to the daemon's exit reason. If the node was removed from the cluster, records that on
-    /// disk.
-    fn store_ended(&self, reason: String) -> DaemonError {
-        if reason.starts_with(raft_store::REMOVED_FROM_CLUSTER) {
-            return match recovery::mark_removed(&self.config, &reason) {
-                Ok(()) => DaemonError::Restart("the node was removed from its cluster"),
+    /// Maps a store failure to the daemon's exit reason. If the node must rejoin, records that on disk.
+    fn store_ended(&self, failure: Failure) -> DaemonError {
+        if failure.remedy == Remedy::Rejoin {
+            return match recovery::require_rejoin(&self.config, &failure.reason) {
+                Ok(()) => DaemonError::Restart("the node must rejoin its cluster"),
                 Err(error) => error,
             };
         }
-        DaemonError::Store(reason)
+        DaemonError::Store(failure.reason)
     }
 
-    async fn store_failed(&self) -> String {
+    async fn store_failed(&self) -> Failure {
         final_failure(&self.member.wait().await.context.store).await
     }
 
@@ -459,7 +458,7 @@ impl Daemon {
         };
         let member = tokio::select! {
             member = started => member?,
-            reason = final_failure(&watched) => return Err(self.store_ended(reason)),
+            failure = final_failure(&watched) => return Err(self.store_ended(failure)),
         };
         management::start(&member);
         supervisor::spawn_vital(raft_membership::run(member.context.clone()));
@@ -541,17 +540,14 @@ async fn await_address(address: IpAddr) {
 
 /// Waits for a store failure that ends the process, and returns the reason. The daemon outlives all others: it keeps
 /// voting on leases and serving its open groups.
-async fn final_failure(store: &Store) -> String {
+async fn final_failure(store: &Store) -> Failure {
     let mut changes = store.fatal();
     loop {
-        if let Some(failure) = store.failure()
-            && (failure.remedy == Remedy::Exit
-                || failure.reason.starts_with(raft_store::REMOVED_FROM_CLUSTER))
-        {
-            return failure.reason;
+        if let Some(failure) = store.failure().filter(|failure| failure.remedy >= Remedy::Rejoin) {
+            return failure;
         }
         if changes.changed().await.is_err() {
-            return "the store has stopped".into();
+            return Failure { reason: "the store has stopped".into(), remedy: Remedy::Exit };
         }
     }
 }

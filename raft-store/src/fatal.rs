@@ -1,5 +1,6 @@
 //! Store failures: errors that stop this node's Raft replica.
 
+use model::NodeId;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
@@ -11,6 +12,10 @@ pub enum Remedy {
     Reopen,
     /// An operator must act, because this build would fail again at the same entry.
     Operator,
+    /// This node and the leader have different data. An operator compares them, and then lets the node rejoin.
+    Compare,
+    /// The node must go out of service until it rejoins: it was removed, or it has lost entries.
+    Rejoin,
     /// The process must end: the store failed verification, or one of its tasks is gone.
     Exit,
 }
@@ -36,6 +41,15 @@ impl Fatal {
     /// Reports a failure that needs an operator.
     pub(crate) fn report(&self, reason: String) {
         self.report_with(Remedy::Operator, reason);
+    }
+
+    /// Reports that this node was removed from its cluster, according to the member `by`.
+    pub(crate) fn report_removal(&self, by: NodeId) {
+        let reason = format!(
+            "this node was removed from its cluster, according to node {by}. It serves no subscribers until you run \
+             `bngctl node rejoin`"
+        );
+        self.report_with(Remedy::Rejoin, reason);
     }
 
     /// Reports a failure. It replaces the current one only if it needs a greater remedy, since most later errors are

@@ -37,7 +37,7 @@ pub use identity::{
 };
 pub use log::DiskHealth;
 pub use metrics::{LatencySummary, StoreMetrics};
-pub use net::{AdditionalAddresses, FROM_LOST_MEMBER, NetworkPath, REMOVED_FROM_CLUSTER};
+pub use net::{AdditionalAddresses, FROM_LOST_MEMBER, NetworkPath};
 pub use raft::feed::{ChangeFeed, Lagged};
 pub use raft::logged_holds::LoggedHolds;
 pub use state::{

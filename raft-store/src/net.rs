@@ -30,18 +30,11 @@ const KEY_FROM: &str = "tandem-from";
 const KEY_CLUSTER: &str = "tandem-cluster";
 const KEY_VERSION: &str = "tandem-version";
 /// Metadata key on an error response to a removed member.
-const KEY_REMOVED: &str = "tandem-taken-out";
-/// Prefix of the fatal error reported by a node that has been removed from its cluster.
-pub const REMOVED_FROM_CLUSTER: &str = "this node was removed from its cluster";
+pub(crate) const KEY_REMOVED: &str = "tandem-taken-out";
+/// Metadata key on an error response to a member that has lost entries.
+pub(crate) const KEY_REVERTED: &str = "tandem-reverted";
 /// The kind of every request from a member that a forced recovery has left out. It may only ask to rejoin.
 pub const FROM_LOST_MEMBER: &str = "lost member";
-
-/// Returns the failure of a store whose node was removed.
-pub(crate) fn removed_according_to(node: model::NodeId) -> String {
-    format!(
-        "{REMOVED_FROM_CLUSTER}, according to node {node}. It serves no subscribers until you run `bngctl node rejoin`"
-    )
-}
 /// Maximum size of a gRPC message.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 

@@ -1,5 +1,6 @@
 //! Binds openraft to our log, state machine, snapshots and transport. openraft's types stay inside this crate.
 
+pub(crate) mod acknowledged;
 pub(crate) mod backlog;
 pub(crate) mod clock;
 pub(crate) mod entry;
@@ -116,6 +117,8 @@ pub(crate) fn config(
         // A leader that reaches only one voter must not block an election by a connected majority (openraft #2080).
         quorum_loss_probe_interval: Some((3 * election_max).max(500)),
         enable_pre_vote: Some(true),
+        // `crate::store::reverted` enables elections.
+        enable_elect: false,
         // A restarted leader must win a new election, because its state may be older than replies it has already sent.
         enable_leader_restore: Some(false),
         // A member whose disk was reverted gets the lost entries again. Otherwise it would never catch up.

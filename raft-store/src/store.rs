@@ -10,6 +10,7 @@ mod propose;
 mod read;
 mod recovery;
 mod reopen;
+mod reverted;
 mod status;
 mod time;
 mod types;
@@ -353,7 +354,7 @@ impl Store {
 
     /// Stops the store for good, because the member `by` says that this node was removed.
     pub fn report_removed(&self, by: NodeId) {
-        self.inner.published.fatal.report(crate::net::removed_according_to(by));
+        self.inner.published.fatal.report_removal(by);
     }
 
     /// Removes a member. Its id is never reused.

@@ -8,7 +8,7 @@ use crate::context::NodeContext;
 use crate::peer::{self, RequestError, request};
 use api::types::problem::HealthCheck;
 use model::{NodeId, Revision};
-use raft_store::State;
+use raft_store::{AccountingUpdate, Command, Remedy, State};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{error, info};
@@ -16,12 +16,22 @@ use tracing::{error, info};
 /// A digest encodes the whole state, so comparisons are rare unless the term has changed.
 const INTERVAL: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Another release may encode the same state differently.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
+const SOURCE: &str = "digest";
+
+/// Returns whether this node's data is known to differ from the leader's.
+#[must_use]
+pub fn differs(context: &NodeContext) -> bool {
+    context.health.has(SOURCE)
+        || context.store.failure().is_some_and(|failure| failure.remedy == Remedy::Compare)
+}
 
 /// Runs on every node until the store stops.
 pub(crate) async fn run(context: NodeContext) {
+    record_start(&context).await;
     let mut compared = None;
     while context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
@@ -36,6 +46,19 @@ pub(crate) async fn run(context: NodeContext) {
             Ok(None) | Err(_) => continue,
         }
         compared = Some((raft.term, clock::now()));
+    }
+}
+
+/// Commits an entry that changes nothing. Even in an idle cluster, the others can then tell that a copy of this node's
+/// disk from before the start is old.
+async fn record_start(context: &NodeContext) {
+    let is_member = context.store.state().node(context.me).is_some();
+    while is_member && context.store.status().has_changed().is_ok() {
+        let nothing = Command::Account(AccountingUpdate::default());
+        if context.store.has_leader() && context.store.propose(nothing).await.is_ok() {
+            return;
+        }
+        clock::until(Some(clock::now() + RETRY_INTERVAL)).await;
     }
 }
 
@@ -57,7 +80,7 @@ fn report(context: &NodeContext, leader: NodeId, revision: Revision, is_equal: b
         format!("{} and the leader have different data", context.config.name),
         "A disk was probably reverted to a snapshot. See TANDEM-STATE-DIFFERS in the runbook.",
     );
-    let had_differed = context.health.report("digest", (!is_equal).then_some(problem));
+    let had_differed = context.health.report(SOURCE, (!is_equal).then_some(problem));
     if !is_equal {
         error!(event = "TANDEM-STATE-DIFFERS", %leader, %revision, "this node and the leader have different data at the same revision");
     } else if had_differed {

@@ -19,6 +19,7 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     let context = &member.context;
     let mut all = faults(context);
     all.extend(hung_voter(context));
+    all.extend(reverted_members(context));
     all.extend(radius(member));
     all.extend(neighbors(member));
     all.extend(services(member));
@@ -71,13 +72,27 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
 
 /// The only voter cannot hand over, since that takes a write.
 fn hung_voter(context: &NodeContext) -> Option<Problem> {
-    let is_alone = context.store.status().borrow().membership.voters == [[context.me].into()];
+    let is_alone = context.store.status().borrow().is_only_voter();
     let is_hung = context.store.disk().unfinished.is_some_and(|took| took >= HUNG_AFTER);
     (is_alone && is_hung).then(|| {
         let cause = format!("The disk of {} hangs, so nobody can log in", context.config.name);
         let next_step = "Repair the disk. If there is a standby, you can instead power this node off and run `bngctl cluster recover` there.";
         HealthCheck::Disk.warning(cause, next_step).critical_if(true)
     })
+}
+
+fn reverted_members(context: &NodeContext) -> Vec<Problem> {
+    let state = context.store.state();
+    let nodes = context.store.reverted_members().into_iter().filter_map(|id| state.node(id));
+    let problems = nodes.map(|node| {
+        let cause = format!("The disk of {} was reverted, so its vote does not count", node.name);
+        let next_step = format!(
+            "Start the other members; a leader then repairs it. If they are lost, stop bngd on {} and run `bngctl cluster recover` on {}.",
+            node.name, context.config.name
+        );
+        HealthCheck::Replicas.warning(cause, next_step)
+    });
+    problems.collect()
 }
 
 /// Only an active node sends requests, so only its view is current.

@@ -22,8 +22,8 @@ const MEMBERS_FILE: &str = "members.json";
 /// Marker that requests single-node recovery at the next start. It contains the cluster id, optionally followed by
 /// the last revision to keep.
 const RECOVER_FILE: &str = "recover";
-/// Marker that this node was removed from its cluster.
-const REMOVED_FILE: &str = "taken-out";
+/// Marker that this node must rejoin, for example because it was removed from its cluster.
+const REJOIN_FILE: &str = "taken-out";
 /// Timeout of a rejoin token request to one member.
 const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,14 +58,14 @@ fn remove(path: &Path) -> Result<(), DaemonError> {
     }
 }
 
-/// Records that another member reported this node as removed. Its store is intact, but must not be used again.
-pub(super) fn mark_removed(config: &Config, reason: &str) -> Result<(), DaemonError> {
-    write(&config.data_dir.join(REMOVED_FILE), reason)
+/// Records that this node must rejoin. Its store is intact, but must not be used again.
+pub(super) fn require_rejoin(config: &Config, reason: &str) -> Result<(), DaemonError> {
+    write(&config.data_dir.join(REJOIN_FILE), reason)
 }
 
-/// Returns the reason that [`mark_removed`] recorded.
-pub(super) fn removal_reason(config: &Config) -> Option<String> {
-    std::fs::read_to_string(config.data_dir.join(REMOVED_FILE)).ok()
+/// Returns the reason that [`require_rejoin`] recorded.
+pub(super) fn rejoin_reason(config: &Config) -> Option<String> {
+    std::fs::read_to_string(config.data_dir.join(REJOIN_FILE)).ok()
 }
 
 /// Requests single-node recovery at the next start.
@@ -127,7 +127,7 @@ pub(super) fn set_aside(config: &Config) -> Result<(), DaemonError> {
         std::fs::remove_dir_all(&identity).map_err(file_error(&identity))?;
     }
     sync_parent(&identity).map_err(file_error(dir))?;
-    remove(&dir.join(REMOVED_FILE))
+    remove(&dir.join(REJOIN_FILE))
 }
 
 /// Keeps the members file up to date.

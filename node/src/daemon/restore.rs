@@ -7,6 +7,7 @@ use api::types::JoinResponse;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::{ApiError, ByteStream, JoinTicket};
 use gateway::clock;
+use gateway::cluster::digest;
 use gateway::cluster::ownership;
 use gateway::cluster::raft_membership::has_one_voter;
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
@@ -133,7 +134,7 @@ impl Daemon {
     ) -> Result<Recovering, ApiError> {
         let member = self.member.get();
         let is_unavailable =
-            self.phase.step().is_some() || recovery::removal_reason(&self.config).is_some();
+            self.phase.step().is_some() || recovery::rejoin_reason(&self.config).is_some();
         if member.is_none() && is_unavailable {
             return Err(self.phase.refusal());
         }
@@ -184,6 +185,14 @@ impl Daemon {
         token: Option<&Secret>,
     ) -> Result<JoinResponse, ApiError> {
         let _guard = self.starting.lock().await;
+        if self.member.get().is_some_and(|member| digest::differs(&member.context)) {
+            let reason = "its data differed from the leader's";
+            recovery::require_rejoin(&self.config, reason).map_err(internal)?;
+            self.restart.notify_one();
+            let message =
+                "bngd restarts to close its store. Run this command again in a few seconds";
+            return Err(ApiError::conflict(message));
+        }
         if self.out_of_service().is_none() {
             let message = "this node does not need to rejoin: its store is healthy, or it is not a cluster member";
             return Err(ApiError::conflict(message));

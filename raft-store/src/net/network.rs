@@ -1,8 +1,8 @@
 //! Client side of the Raft transport: implements openraft's network traits.
 
+use super::KEY_REMOVED;
 use super::peers::{Client, Lane, Peers, within};
 use super::snapshot::send;
-use super::{KEY_REMOVED, removed_according_to};
 use crate::metrics::Counters;
 use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotHandle;
@@ -104,9 +104,19 @@ impl PeerNetwork {
     /// stops the store.
     fn refused(&self, status: &Status) -> RpcError {
         if status.metadata().contains_key(KEY_REMOVED) {
-            self.published.fatal.report(removed_according_to(NodeId(self.target)));
+            self.published.fatal.report_removal(NodeId(self.target));
         }
         unreachable(status)
+    }
+
+    fn vote_response(&self, reply: proto::VoteReply) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let response = VoteResponse::try_from(reply).map_err(|e| malformed(&e))?;
+        if response.vote_granted
+            && !self.published.counts_vote(NodeId(self.target), response.last_log_id)
+        {
+            return Err(unreachable(&Status::data_loss("the voter has lost entries")));
+        }
+        Ok(response)
     }
 }
 
@@ -121,6 +131,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(self.lane)?;
         let mut request = proto::AppendRequest::from(rpc);
         request.time_ms = self.published.time_ms(&self.clock);
+        let indexes = self.published.acknowledged.indexes().into_iter();
+        request.acknowledged =
+            indexes.map(|(node, index)| proto::Acknowledged { node, index }).collect();
         let call = client.heartbeat(request);
         let reply = within(option.hard_ttl(), call).await;
         self.peers.record_heartbeat(self.target, reply.as_ref().err());
@@ -187,7 +200,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let call = client.vote(proto::VoteRequest::from(rpc));
         let reply = within(option.hard_ttl(), call).await.map_err(|s| self.refused(&s))?;
-        reply.try_into().map_err(|e| malformed(&e))
+        self.vote_response(reply)
     }
 
     async fn pre_vote(
@@ -198,7 +211,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let call = client.pre_vote(proto::VoteRequest::from(rpc));
         let reply = within(option.hard_ttl(), call).await.map_err(|s| self.refused(&s))?;
-        reply.try_into().map_err(|e| malformed(&e))
+        self.vote_response(reply)
     }
 
     async fn full_snapshot(

@@ -2,8 +2,8 @@
 
 use super::snapshot::{probe, receive};
 use super::{
-    KEY_CLUSTER, KEY_FROM, KEY_REMOVED, KEY_VERSION, MESSAGE_BYTES_MAX, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN,
+    KEY_CLUSTER, KEY_FROM, KEY_REMOVED, KEY_REVERTED, KEY_VERSION, MESSAGE_BYTES_MAX,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use crate::identity::peer_node_id;
 use crate::metrics::{Counters, add};
@@ -151,6 +151,13 @@ fn stopped(e: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft has stopped: {e}"))
 }
 
+/// Returns an error that the sender recognises by the metadata `key`.
+fn refusal(key: &'static str, message: String) -> Status {
+    let mut status = Status::permission_denied(message);
+    status.metadata_mut().insert(key, MetadataValue::from_static("1"));
+    status
+}
+
 /// Checks that the vote in a request belongs to its sender.
 fn check_vote_sender(vote: &Vote, from: NodeId) -> Result<(), Status> {
     if vote.leader_id.voted_for == from.0 {
@@ -183,10 +190,7 @@ impl Service {
         if !self.inner.is_removed(from) {
             return Ok(from);
         }
-        let mut status =
-            Status::permission_denied(format!("node {from} was removed from the cluster"));
-        status.metadata_mut().insert(KEY_REMOVED, MetadataValue::from_static("1"));
-        Err(status)
+        Err(refusal(KEY_REMOVED, format!("node {from} was removed from the cluster")))
     }
 
     fn vote_request(
@@ -196,6 +200,9 @@ impl Service {
         let from = self.peer(&request)?;
         let request = VoteRequest::try_from(request.into_inner()).map_err(invalid)?;
         check_vote_sender(&request.vote, from)?;
+        if self.inner.published.acknowledged.is_reverted(from, request.last_log_id) {
+            return Err(refusal(KEY_REVERTED, format!("node {from} has lost entries")));
+        }
         Ok(request)
     }
 
@@ -237,14 +244,18 @@ impl RaftApi for Service {
         request: Request<proto::AppendRequest>,
     ) -> Result<Response<proto::AppendReply>, Status> {
         let from = self.peer(&request)?;
-        let request = request.into_inner();
-        let time_ms = request.time_ms;
+        let mut request = request.into_inner();
+        let (time_ms, acknowledged) = (request.time_ms, std::mem::take(&mut request.acknowledged));
         let request = append_request(request, from, &self.inner)?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|e| e.log_id).or(prev);
         let reply = self.inner.raft().append_entries(request).await.map_err(stopped)?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.inner.record_leader_heartbeat();
+            self.inner
+                .published
+                .acknowledged
+                .record(acknowledged.iter().map(|a| (a.node, a.index)));
             if time_ms > 0 {
                 self.inner.published.clock.follow(UnixMs(time_ms), Instant::now());
             }

@@ -45,6 +45,7 @@ impl Published {
     /// # Errors
     /// The reason for the refusal. If a quorum has accepted the entry, this build is too old and the store fails.
     pub(crate) fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), String> {
+        self.check_history(request)?;
         let undecodable = request.entries.iter().find_map(|entry| match &entry.payload {
             EntryPayload::Normal(payload) => {
                 Entry::decode(&payload.0).err().map(|error| (entry.log_id.index, error))

@@ -1,5 +1,6 @@
 //! openraft's state machine: applies committed entries, publishes the state, and builds and installs snapshots.
 
+use super::acknowledged::Acknowledged;
 use super::backlog::Backlog;
 use super::clock::ReplicatedClock;
 use super::entry::{catch_panic, recovery_advice};
@@ -42,6 +43,7 @@ pub(crate) struct Published {
     pub(crate) counters: Arc<Counters>,
     pub(crate) membership: LoggedMembership,
     pub(crate) holds: LoggedHolds,
+    pub(crate) acknowledged: Acknowledged,
     pub(crate) fatal: Fatal,
     pub(crate) backlog: Backlog,
     /// The newest term whose leader sent an entry that cannot be decoded.
@@ -66,6 +68,7 @@ impl Published {
             counters,
             membership: LoggedMembership::default(),
             holds: LoggedHolds::default(),
+            acknowledged: Acknowledged::default(),
             fatal: Fatal::default(),
             backlog: Backlog::default(),
             refused_term: Mutex::default(),
@@ -192,6 +195,7 @@ impl Machine {
         // The snapshot's age is unknown; the next heartbeat supplies the current time.
         published.clock.observe(self.state.time(), Instant::now(), false);
         published.set_state(&self.state);
+        published.acknowledged.set_applied(self.last);
         published.feed.reset(revision);
         published.applied.send_replace(revision);
         published.backlog.cover(published.backlog.applied());
@@ -267,6 +271,7 @@ impl Machine {
         done.batches.retain(|batch| batch.revision > seen);
         if !self.is_behind_readers() {
             self.published.set_state(&self.state);
+            self.published.acknowledged.set_applied(self.last);
             self.published.feed.push(std::mem::take(&mut done.batches));
             self.published.applied.send_replace(Revision(self.last.map_or(0, |id| id.index)));
         }

@@ -146,7 +146,7 @@ impl From<AppendEntriesRequest<super::TypeConfig>> for proto::AppendRequest {
             prev: request.prev_log_id.map(Into::into),
             entries: request.entries.into_iter().map(Into::into).collect(),
             commit: request.leader_commit.map(Into::into),
-            time_ms: 0,
+            ..Self::default()
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read, reopen,
-    status,
+    reverted, status,
 };
 use crate::fatal::Remedy;
 use crate::files::{create_dir, write_private};
@@ -23,6 +23,7 @@ use openraft::RaftLogReader as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use platform::{Listener, fs};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -54,13 +55,14 @@ pub(super) async fn open(
         let log = open_log(&blocking, &vault)?;
         let snapshots = open_snapshots(&blocking, &log, vault)?;
         write_owner_file(&blocking)?;
-        Ok::<_, OpenError>((log, snapshots))
+        Ok::<_, OpenError>((log, snapshots, reverted::load(&blocking.data_dir)))
     });
-    let (log, snapshots) = opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
+    let (log, snapshots, acknowledged) =
+        opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
     let listen = |source| OpenError::Listen { address: cfg.listen, source };
     let listener = bind(cfg.listen).map_err(listen)?;
     let address = listener.local_addr().map_err(listen)?;
-    let store = start(cfg, log, snapshots, address, opening).await?;
+    let store = start(cfg, log, snapshots, acknowledged, address, opening).await?;
     store.inner.tasks.spawn(run_server(Arc::clone(&store.inner), listener));
     store.inner.tasks.close();
     Ok(store)
@@ -216,11 +218,13 @@ async fn start(
     cfg: StoreConfig,
     log: Opened,
     snapshots: SnapshotDir,
+    acknowledged: BTreeMap<u64, u64>,
     address: SocketAddr,
     opening: watch::Sender<OpenProgress>,
 ) -> Result<Store, OpenError> {
     let counters = Arc::new(Counters::default());
     let published = Arc::new(Published::new(cfg.node, Arc::clone(&counters), opening));
+    published.acknowledged.record(acknowledged);
     let snapshots = Arc::new(snapshots);
     let peers = Peers::new(cfg.identity.clone(), &cfg.timing).map_err(OpenError::Config)?;
     let peers = Arc::new(peers);
@@ -253,6 +257,7 @@ async fn start(
         tasks: TaskTracker::new(),
     });
     let (local, forward) = ends.split();
+    spawn_critical(&inner, reverted::save(Arc::clone(&inner), cfg.data_dir.clone()));
     spawn_critical(&inner, reopen::run(Arc::clone(&inner), cfg));
     spawn_critical(&inner, propose::run_local(Arc::clone(&inner), local));
     spawn_critical(&inner, propose::run_forward(Arc::clone(&inner), forward));

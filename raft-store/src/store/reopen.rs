@@ -4,7 +4,7 @@
 //! quorum lease vote, or may be this node. The transport and the published state stay in place throughout, so nodes
 //! that failed together recover in any order without coordination.
 
-use super::{Inner, OpenError, Role, StoreConfig, compaction, open, status};
+use super::{Inner, OpenError, Role, StoreConfig, compaction, open, reverted, status};
 use crate::fatal::Remedy;
 use platform::fs::{self, File};
 use std::io::{self, Write as _};
@@ -49,9 +49,14 @@ pub(super) async fn run(inner: Arc<Inner>, cfg: StoreConfig) {
 impl Inner {
     async fn run_until_failure(self: &Arc<Self>) {
         let mut failure = self.published.fatal.subscribe();
+        let tasks = futures::future::join3(
+            status::run(Arc::clone(self)),
+            compaction::run(Arc::clone(self)),
+            reverted::enable_elections(Arc::clone(self)),
+        );
         tokio::select! {
             _ = async { failure.wait_for(Option::is_some).await.is_ok() } => {}
-            _ = futures::future::join(status::run(Arc::clone(self)), compaction::run(Arc::clone(self))) => {}
+            _ = tasks => {}
         }
     }
 

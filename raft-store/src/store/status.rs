@@ -118,6 +118,15 @@ pub(super) async fn run(inner: Arc<Inner>) {
             return stopped(fatal);
         }
         let status = status(&now);
+        if let Some(matched) =
+            now.replication.as_ref().filter(|_| status.leads_within(inner.timing.election_max))
+        {
+            let stored = matched.iter().map(|(node, id)| (*node, id.map_or(0, |id| id.index)));
+            inner
+                .published
+                .acknowledged
+                .record(stored.map(|(node, index)| (node, index.min(status.committed))));
+        }
         let members = status.membership.addresses.clone();
         // A new Raft instance reports no members at first. The quorum lease must not see that.
         if !members.is_empty() || inner.status.borrow().membership.addresses.is_empty() {

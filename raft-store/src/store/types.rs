@@ -461,6 +461,12 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
+    /// Returns whether this node is a quorum by itself.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        self.membership.voters == [[self.node].into()]
+    }
+
     /// Returns whether this node is the leader and a quorum acknowledged it within `age`.
     #[must_use]
     pub fn leads_within(&self, age: Duration) -> bool {

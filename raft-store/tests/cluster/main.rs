@@ -7,6 +7,7 @@ mod partition;
 mod recovery;
 mod replication;
 mod restart;
+mod reverted;
 mod storage;
 mod stored;
 mod support;

@@ -3,8 +3,7 @@
 use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::{ClusterId, Epoch, GroupId, Node, NodeId, NodeRole, Revision};
 use raft_store::{
-    BackupError, Command, REMOVED_FROM_CLUSTER, State, create_from_state, read_backup, recover,
-    write_backup,
+    BackupError, Command, State, create_from_state, read_backup, recover, write_backup,
 };
 use std::future::pending;
 use std::time::Duration;
@@ -61,7 +60,7 @@ async fn a_recovered_node_keeps_its_data_and_rejects_the_old_members() {
             let Some(store) = cluster.stores.get(&NodeId(node)) else { return pending().await };
             let mut fatal = store.fatal();
             let reason = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
-            assert!(reason.starts_with(REMOVED_FROM_CLUSTER), "{reason}");
+            assert!(reason.starts_with("this node was removed"), "{reason}");
             NodeId(node)
         };
         let first = async {

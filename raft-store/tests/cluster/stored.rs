@@ -1,6 +1,6 @@
 //! Opens stores written by earlier releases; see `tests/stored/README.md`.
 
-use crate::support::{Cluster, has, put};
+use crate::support::{Cluster, copy, has, put};
 use model::{ClusterId, Collection, DownReason, Epoch, GroupId, NodeId, Rate, SessionKind};
 use raft_store::{ClusterCa, DayUsage, OpenError, Reply, RequestId, State};
 use sha2::{Digest as _, Sha256};
@@ -8,18 +8,6 @@ use std::fs::Permissions;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let (path, name) = entry.map(|e| (e.path(), e.file_name())).unwrap();
-        if path.is_dir() {
-            copy(&path, &to.join(name));
-        } else {
-            std::fs::copy(path, to.join(name)).unwrap();
-        }
-    }
-}
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(name)
