@@ -87,7 +87,8 @@ pub(crate) enum HoldCommand {
     /// Let another node take over from a failed node without waiting for its hold to expire.
     ///
     /// Use this only if you know that the active node is down. If it is running but cut off, it goes on forwarding, and
-    /// two nodes forward for the same subscribers.
+    /// two nodes forward for the same subscribers. After `hold extend`, this ends the extension instead: the node stops
+    /// forwarding.
     ///
     /// Example: bngctl group hold end south
     End {
@@ -121,7 +122,7 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
         GroupCommand::Hold(HoldCommand::End { group }) => {
             let answer = client.end_hold(&group).await?;
             output::answer(global.json, &answer, |_| {
-                format!("the hold on {group} has ended; another node can take over")
+                format!("the hold on {group} has ended; with a quorum, another node can take over")
             })
         }
         GroupCommand::Failover { group, to, wait, force } => {

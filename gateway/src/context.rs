@@ -205,6 +205,7 @@ impl NodeContext {
             open: lease.open,
             additional_addresses: self.lease.paths().own_addresses(),
             paths: self.lease.paths().statuses(&state),
+            extended: lease.forced.keys().copied().collect(),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),
             ineligible: (self.eligibility.refusal())

@@ -253,6 +253,9 @@ pub struct Status {
     /// Its holds, each with the seconds that remain.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub holds: BTreeMap<GroupId, u64>,
+    /// The groups whose hold an operator has extended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extended: Vec<GroupId>,
     /// Since when it has been forwarding without a Raft quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_quorum_since: Option<UnixMs>,

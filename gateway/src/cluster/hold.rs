@@ -288,7 +288,7 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
     let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);
     let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
     let may_serve = verdict.last_resort || (was_serving && is_safe);
-    if let Some(why) = verdict.refusal.filter(|_| !may_serve) {
+    if let Some(why) = verdict.refusal.filter(|_| !may_serve && *duration_s > 0) {
         return Err(format!("the node cannot serve the group: {why}"));
     }
     let until = clock::now() + Duration::from_secs((*duration_s).into());

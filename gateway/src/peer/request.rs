@@ -58,7 +58,7 @@ pub struct ReleaseHold {
 pub struct ExtendHold {
     /// The group.
     pub group: GroupId,
-    /// The remaining duration.
+    /// The remaining duration. With 0, an extension ends.
     pub duration_s: u32,
     /// The operator.
     pub by: String,

@@ -14,7 +14,8 @@ use api::types::{
 use axum::extract::State;
 use gateway::clock;
 use gateway::cluster::ownership;
-use gateway::peer::request;
+use gateway::context::NodeContext;
+use gateway::peer::{Status, request};
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
@@ -22,6 +23,7 @@ use management::switchover::{fail_over, wait_open};
 use model::{MoveReason, NodeId, NodeRole};
 use raft_store::{Command, HoldEnd};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -213,8 +215,7 @@ pub async fn extend_hold(
     let state = context.store.state();
     let group =
         state.group_by_name(&name).ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
-    let data_nodes = state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id);
-    let running = ownership::statuses(context, data_nodes.collect(), HOLDER_TIMEOUT).await;
+    let running = data_node_statuses(context).await;
     let best = running.iter().max_by_key(|(node, status)| {
         let has_it = status.open.contains_key(&group.id) || status.holds.contains_key(&group.id);
         (has_it, group.owner == Some(**node), status.programmed)
@@ -227,10 +228,33 @@ pub async fn extend_hold(
     group_status(&api, &name).await
 }
 
-/// End the hold of a failed node
+/// Ends what [`extend_hold`] has started. Returns whether a node had an extension.
+async fn end_extension(api: &Api, name: &str, caller: &Caller) -> Result<bool, ApiError> {
+    let context = &api.member()?.context;
+    let state = context.store.state();
+    let Some(group) = state.group_by_name(name).map(|group| group.id) else { return Ok(false) };
+    let mut running = data_node_statuses(context).await;
+    running.retain(|_, status| status.extended.contains(&group));
+    for node in running.keys() {
+        let end = request::ExtendHold { group, duration_s: 0, by: caller.username.clone() };
+        let ended = context.request(*node, &end, 2 * HOLDER_TIMEOUT).await;
+        ended.map_err(|error| ApiError::conflict(format!("the extension goes on: {error}")))?;
+    }
+    Ok(!running.is_empty())
+}
+
+async fn data_node_statuses(context: &NodeContext) -> BTreeMap<NodeId, Status> {
+    let state = context.store.state();
+    let data_nodes = state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id);
+    ownership::statuses(context, data_nodes.collect(), HOLDER_TIMEOUT).await
+}
+
+/// End the hold of a failed node, or an extension
 ///
 /// Lets another node take over without waiting for the hold to expire. Use this only if you know that the active node
 /// is down: if it is only cut off, it goes on forwarding and two nodes are active.
+///
+/// If a running node forwards on an extended hold, it stops instead.
 #[utoipa::path(
     delete, path = "/api/v1/groups/{name}/hold", tag = "groups",
     params(("name" = String, Path, description = "Name of the group")),
@@ -246,6 +270,9 @@ pub async fn end_hold(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
 ) -> ApiResult<GroupStatus> {
+    if end_extension(&api, &name, &caller).await? {
+        return group_status(&api, &name).await;
+    }
     let hold = hold_of(&api, &name)?;
     let (group, node) = (hold.request.group, hold.request.node);
     if !ownership::statuses(&api.member()?.context, vec![node], HOLDER_TIMEOUT).await.is_empty() {
