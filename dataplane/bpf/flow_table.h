@@ -217,12 +217,17 @@ static __always_inline bool is_live(const struct flow *flow, __u8 protocol, __u3
 	return (__s32)(tick - flow->seen) <= (__s32)flow_timeout(flow, protocol);
 }
 
-/* Whether a flow is worth replicating. Half-open connections, DNS queries and unanswered inbound packets are not. */
+/*
+ * Whether a flow is worth replicating. Half-open connections, DNS queries and unanswered inbound packets are not. Queries
+ * to a forwarded port are, or CGNAT would give the replies another port.
+ */
 static __always_inline bool is_replicated(const struct flow *flow, __u8 protocol)
 {
 	if (protocol == IPPROTO_TCP)
 		return (flow->state & ESTABLISHED) == ESTABLISHED;
-	return !(flow->roles & BRIEF) && ((flow->state & SEEN_REPLY) || !(flow->roles & INBOUND));
+	if (!(flow->roles & INBOUND))
+		return !(flow->roles & BRIEF);
+	return (flow->state & SEEN_REPLY) && (!(flow->roles & BRIEF) || (flow->roles & (PAIRED_UP | PAIRED_DOWN)));
 }
 
 /* Queues an entry for replication; false if the ring buffer is full. */

@@ -108,11 +108,14 @@ impl FlowEntry {
     }
 
     /// Whether the entry is worth replicating. Half-open connections, DNS queries and unanswered inbound packets are not.
+    /// Queries to a forwarded port are, or CGNAT would give the replies another port.
     #[must_use]
     pub fn needs_replication(&self) -> bool {
+        let (is_brief, is_paired) = (self.value.roles & BRIEF != 0, self.value.roles & PAIRED != 0);
         match self.key.protocol {
             TCP => self.has(ESTABLISHED),
-            _ => self.value.roles & BRIEF == 0 && (self.has(SEEN_REPLY) || !self.is_inbound()),
+            _ if self.is_inbound() => self.has(SEEN_REPLY) && (!is_brief || is_paired),
+            _ => !is_brief,
         }
     }
 

@@ -41,6 +41,30 @@ fn assert_quotes(error: &[u8], about: Tuple) -> &[u8] {
 }
 
 #[test]
+fn a_forwarded_dns_or_ntp_server_replies_from_its_port_after_a_takeover() {
+    run_both_paths("flow-brief", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let outside = |port| SocketAddr::from(([203, 0, 113, 5], port));
+        let nat =
+            [53, 123].map(|port| dnat(Interface::Core, only(outside(port)), PRIVATE.at(port)));
+        let firewall = Firewall { nat: nat.into(), ..Firewall::default() };
+        set(lab, &firewall).await;
+        let mut flows = Vec::new();
+        for port in [53, 123] {
+            let query = Tuple::udp(Host::Core.at(5000), outside(port));
+            let reply = forward(lab, query, 0).await.reply();
+            forward(lab, reply, 0).await;
+            flows.push((query, reply));
+        }
+        site::take_over(lab).await;
+        set(lab, &firewall).await;
+        for (query, reply) in flows {
+            assert_eq!(forward(lab, reply, 0).await, query.reply());
+        }
+    });
+}
+
+#[test]
 fn icmp_errors_of_translated_flows_pass_a_closed_firewall_after_a_takeover() {
     run_both_paths("flow-icmp", Setup::default(), async |lab: &mut Lab| {
         site::open(lab).await;
