@@ -12,6 +12,26 @@ static __always_inline bool is_hairpin_hop(const __u8 *mac)
 	return mac_bits(mac) == bpf_htons(0x0200);
 }
 
+/* Mirrors src/sys/packet.rs. */
+#define RETURN_PROBE_PROTOCOL 253
+#define RETURN_PROBE_MAGIC 0x544e444d
+
+/* Whether this is the daemon's test of the router's routes. It may have a subscriber's address. */
+static __noinline int is_return_probe(struct __sk_buff *skb)
+{
+	bool is_ipv6 = skb->protocol == bpf_htons(ETH_P_IPV6);
+	__u8 protocol = 0;
+	__be32 magic = 0;
+
+	if (!is_ipv6 && skb->protocol != bpf_htons(ETH_P_IP))
+		return false;
+	bpf_skb_load_bytes(skb, AT_IP + (is_ipv6 ? IN(ipv6hdr, nexthdr) : IN(iphdr, protocol)), &protocol, 1);
+	if (protocol != RETURN_PROBE_PROTOCOL)
+		return false;
+	bpf_skb_load_bytes(skb, AT_IP + (is_ipv6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)), &magic, sizeof(magic));
+	return magic == bpf_htonl(RETURN_PROBE_MAGIC);
+}
+
 /* Sends a packet from the core port's egress to its ingress. */
 static __always_inline int to_ingress(struct __sk_buff *skb, __u32 mark)
 {

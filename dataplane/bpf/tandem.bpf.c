@@ -310,8 +310,8 @@ int access_egress(struct __sk_buff *skb)
 }
 
 /*
- * Admits frames for a virtual MAC while its fence is open. The daemon's socket has already seen ARP and neighbour
- * solicitations. Bans also apply to traffic for the node itself, unless it comes from a member. Only members reach
+ * Admits frames for a virtual MAC while its fence is open. The daemon's socket has already seen ARP, neighbour
+ * solicitations and return probes. Bans also apply to traffic for the node itself, unless it comes from a member. Only members reach
  * the cluster's ports.
  */
 SEC("classifier")
@@ -340,6 +340,8 @@ int core_ingress(struct __sk_buff *skb)
 
 		return device ? bpf_redirect(*device, 0) : drop_tc(DROP_NO_SESSION);
 	}
+	if (is_return_probe(skb))
+		return TC_ACT_SHOT;
 	cluster = cluster_traffic(skb, eth.h_proto);
 	if (cluster == CLUSTER_PORT)
 		return drop_tc(DROP_CLUSTER_PORT);

@@ -57,7 +57,9 @@ pub use routing::uplinks;
 pub use sys::clock::boottime_now;
 pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;
-pub use sys::packet::{PacketSocket, RETURN_PROBE_PROTOCOL, Received, VrrpListener};
+pub use sys::packet::{
+    PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, Received, VrrpListener,
+};
 pub use sys::priority::raise_thread_priority;
 pub use sys::rtnl::STATIC_ROUTE_PROTOCOL;
 pub use sys::tool::{Tool, VTYSH};

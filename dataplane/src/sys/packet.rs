@@ -22,6 +22,8 @@ const PROBE_BUFFER_BYTES: i32 = 1 << 19;
 const MARK_PROBE: u32 = 0xc000_0001;
 /// The IP protocol of the packets that test the core router's routes: for experiments, RFC 3692. The fast path passes them.
 pub const RETURN_PROBE_PROTOCOL: u8 = 253;
+/// The start of their payload, by which `bpf/core.h` keeps them from subscribers.
+pub const RETURN_PROBE_MAGIC: [u8; 4] = *b"TNDM";
 /// Send buffer size.
 const SEND_BUFFER_BYTES: i32 = 4 << 20;
 /// The smallest buffer that [`PacketSocket::recv`] takes: two addresses and a tag.

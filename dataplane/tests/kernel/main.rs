@@ -32,6 +32,7 @@ mod policy;
 mod programming;
 mod queues;
 mod rates;
+mod return_probes;
 mod routed;
 mod routed_core;
 mod routes;

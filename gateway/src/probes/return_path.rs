@@ -7,9 +7,9 @@ use crate::announced::{Announced, AnnouncedGroup};
 use crate::context::NodeContext;
 use crate::settings::running;
 use api::types::problem::{CoreRoute, ReturnPath};
-use dataplane::{PacketSocket, RETURN_PROBE_PROTOCOL, host};
+use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
-use futures::future::{join_all, select_all};
+use futures::future::{join, join_all, select_all};
 use ipnet::IpNet;
 use model::{MacAddr, Vlans};
 use std::collections::BTreeMap;
@@ -30,13 +30,8 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let mut networks = announced.networks(&settings.config);
     networks.retain(|_, group| open.contains_key(&group.id));
     let can_send = context.has_kernel() && settings.config.uplinks.gateways.is_empty();
-    let mut arrivals = BTreeMap::new();
-    for is_last in [false, true].into_iter().filter(|_| can_send) {
-        for (network, at) in exchange(context, &networks, is_last).await {
-            let both = arrivals.entry(network).or_insert(at);
-            *both = both.and(at);
-        }
-    }
+    let tested: Vec<IpNet> = networks.keys().copied().filter(|_| can_send).collect();
+    let arrivals = test(context, &tested).await;
     let route = |(network, group): (&IpNet, &&AnnouncedGroup)| {
         let via = match network {
             IpNet::V4(_) => IpAddr::V4(group.core_address),
@@ -54,6 +49,30 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
         CoreRoute { group: group.name.clone(), network: network.to_string(), via, return_path }
     };
     networks.iter().map(route).collect()
+}
+
+/// Returns the MAC address at which both probes of each network came back. Networks that cannot be tested are left out.
+async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Option<MacAddr>> {
+    if networks.is_empty() {
+        return BTreeMap::new();
+    }
+    let (mut arrivals, last) =
+        join(exchange(context, networks, false), exchange(context, networks, true)).await;
+    let has_any = arrivals.values().chain(last.values()).any(Option::is_some);
+    if !has_any && !forwards_probes(context).await {
+        return BTreeMap::new();
+    }
+    arrivals
+        .iter_mut()
+        .for_each(|(network, at)| *at = at.and(last.get(network).copied().flatten()));
+    arrivals
+}
+
+/// Returns whether the router returns a probe for this node's own address. Its filters may drop all of them.
+async fn forwards_probes(context: &NodeContext) -> bool {
+    let own = host::addresses().into_iter().filter(|(name, _)| context.config.core().has(name));
+    let own: Vec<IpNet> = own.map(|(_, net)| net.addr().into()).collect();
+    exchange(context, &own, false).await.values().any(Option::is_some)
 }
 
 /// Returns the frame that tests a network's first or last address. Its payload is `token`.
@@ -89,21 +108,21 @@ fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
 /// Returns the MAC address at which each network's probe came back. Networks without a known router are left out.
 async fn exchange(
     context: &NodeContext,
-    networks: &BTreeMap<IpNet, &AnnouncedGroup>,
+    networks: &[IpNet],
     is_last: bool,
 ) -> BTreeMap<IpNet, Option<MacAddr>> {
     let open = |name: &str| Some((name.to_owned(), PacketSocket::open_return_probes(name).ok()?));
     let sockets: BTreeMap<String, PacketSocket> =
         context.config.core().interfaces().filter_map(open).collect();
     let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
-    let token = &rand::random::<[u8; 16]>();
+    let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
     let path = |network: &IpNet| {
         let (interface, router) = routers[usize::from(network.addr().is_ipv6())].as_ref()?;
         let socket = sockets.get(interface)?;
         Some((socket, frame(*network, is_last, [socket.mac()?, *router], token)))
     };
     let probes: BTreeMap<IpNet, _> =
-        networks.keys().filter_map(|net| Some((*net, path(net)?))).collect();
+        networks.iter().filter_map(|net| Some((*net, path(net)?))).collect();
     let mut arrivals: BTreeMap<IpNet, _> = probes.keys().map(|network| (*network, None)).collect();
     for _ in 0..ATTEMPTS {
         for (socket, frame) in
