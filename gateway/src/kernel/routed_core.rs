@@ -5,6 +5,7 @@ use crate::announced::Announced;
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::{replaced, running, version};
+use api::types::problem::HealthCheck;
 use dataplane::{Core, LinkEvents, Relay, RoutedGroups};
 use model::{Group, NodeId, NodeRole};
 use raft_store::{AdditionalAddresses, State};
@@ -59,18 +60,25 @@ fn desired(context: &NodeContext, state: &State) -> RoutedGroups {
     }
 }
 
-async fn check_mtu(core: &Core) {
+async fn check_mtu(context: &NodeContext) {
     let needed = u32::from(PACKET_BYTES_MAX + Core::RELAY_BYTES);
-    for link in dataplane::host::links().await.unwrap_or_default() {
-        if core.has(&link.name) && link.mtu < needed {
-            warn!(
-                event = "TANDEM-RELAY-MTU",
-                interface = link.name,
-                mtu = link.mtu,
-                needed,
-                "full-size packets cannot be relayed, so downloads stall for some seconds after a failover; raise the MTU of the core links"
-            );
-        }
+    let mut links = dataplane::host::links().await.unwrap_or_default();
+    links.retain(|link| context.config.core().has(&link.name) && link.mtu < needed);
+    let impact = "Full-size packets cannot be relayed, so downloads stall for some seconds after a failover.";
+    let problems = links.iter().map(|link| {
+        let cause = format!("The MTU of {} on {} is too small", link.name, context.config.name);
+        let next_step = format!("{impact} Raise it to {needed} at both ends of the link.");
+        HealthCheck::Dataplane.warning(cause, next_step)
+    });
+    let was_reported = context.health.report("relay MTU", problems);
+    for link in links.iter().filter(|_| !was_reported) {
+        warn!(
+            event = "TANDEM-RELAY-MTU",
+            interface = link.name,
+            mtu = link.mtu,
+            needed,
+            "full-size packets cannot be relayed, so downloads stall for some seconds after a failover; raise the MTU of the core links"
+        );
     }
 }
 
@@ -82,7 +90,6 @@ pub(crate) async fn run(context: NodeContext) {
     else {
         return;
     };
-    check_mtu(context.config.core()).await;
     let (mut lease, mut links) = (context.lease.status(), LinkEvents::open().ok());
     let (mut installed, mut repair_at, mut logged) = (None, clock::now(), None);
     loop {
@@ -101,6 +108,7 @@ pub(crate) async fn run(context: NodeContext) {
                     why, "cannot program the routed core; retrying"
                 );
             }
+            check_mtu(&context).await;
             installed = (is_current && problem.is_none()).then_some(wanted);
             (repair_at, logged) = (clock::now() + REPAIR_INTERVAL, problem);
         }
