@@ -387,11 +387,16 @@ impl Cluster {
     /// # Errors
     /// Fails if the API rejects the request.
     pub async fn planned(&self) -> Result<u64> {
-        match self.fail_over(false).await {
+        let request = self.failover_request(false).await;
+        let forced = FailoverRequest { force: true, ..request.clone() };
+        let call = async |client: &api::Client| match client.failover(GROUP, &request).await {
             // For example, the BGP session of a node that has just restarted is not up yet.
-            Err(error) if error.to_string().contains("bngctl doctor") => self.fail_over(true).await,
+            Err(error) if error.code() == Some("not_eligible") => {
+                client.failover(GROUP, &forced).await
+            }
             result => result,
-        }
+        };
+        Ok(self.request(call).await?.took_ms)
     }
 
     /// Like [`Self::planned`], but overrules the health checks only with `force`.
@@ -399,11 +404,15 @@ impl Cluster {
     /// # Errors
     /// Fails if every node refuses.
     pub async fn fail_over(&self, force: bool) -> Result<u64> {
-        // Name the target, so that a retry after a lost response does not move the group back.
+        let request = self.failover_request(force).await;
+        Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
+    }
+
+    /// Names the target, so that a retry after a lost response does not move the group back.
+    async fn failover_request(&self, force: bool) -> FailoverRequest {
         let owner = self.owner().await.ok();
         let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
-        let request = FailoverRequest { to: to.map(|n| n.to_string()), force };
-        Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
+        FailoverRequest { to: to.map(|n| n.to_string()), force }
     }
 
     /// Sends a signal to a node's daemon.
