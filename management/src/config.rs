@@ -4,7 +4,7 @@
 //! there, and a commit turns their changes into commands in the same Raft log entry. Everything else is stored in the
 //! document `running`.
 
-mod affected;
+pub(crate) mod affected;
 mod amend;
 mod archive;
 mod commit;

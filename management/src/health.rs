@@ -25,8 +25,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How often an active check that has failed is repeated.
-const ACTIVE_INTERVAL: Duration = Duration::from_secs(20);
+/// The pause between two runs of the active checks.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns all problems, the most urgent first.
 pub(crate) fn problems(
@@ -38,6 +38,7 @@ pub(crate) fn problems(
     let mut all = cluster::problems(status, has_one_voter(&state));
     all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
     all.extend(mixed_profiles(&state, statuses));
+    all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
     all.sort_by_key(|problem| (problem.severity, problem.check));
     all
@@ -58,6 +59,15 @@ fn mixed_profiles(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<
     })
 }
 
+/// Only a release with health checks reports its timer profile.
+fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
+    let is_older = |id: &NodeId| statuses.get(id).is_some_and(|status| status.profile.is_none());
+    let older = state.nodes().filter(|node| is_older(&node.id)).map(|node| node.name.as_str());
+    let older = older.collect::<Vec<_>>().join(", ");
+    let cause = format!("An older release without health checks runs on {older}");
+    (!older.is_empty()).then(|| HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
+}
+
 /// Queries the members and returns the cluster's problems; `None` once the node has stopped.
 async fn check_cluster(member: &Weak<Member>, context: &NodeContext) -> Option<Vec<Problem>> {
     let nodes = context.store.state().nodes().map(|node| node.id).collect();
@@ -68,10 +78,11 @@ async fn check_cluster(member: &Weak<Member>, context: &NodeContext) -> Option<V
 /// Repeats the checks until the node stops.
 pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
     let repeat_active = async {
+        let mut schedule = doctor::Schedule::default();
         loop {
             clock::until(Some(clock::now() + ACTIVE_INTERVAL)).await;
             let Some(member) = member.upgrade() else { return };
-            doctor::repeat_failed(&member).await;
+            schedule.run_due(&member).await;
         }
     };
     tokio::select! {

@@ -232,7 +232,7 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// All redundancy groups.
     pub groups: Vec<GroupStatus>,
-    /// What the health checks have found, the most urgent first.
+    /// The problems that the health checks have found, the most urgent first.
     #[serde(default)]
     pub problems: Vec<super::problem::Problem>,
 }

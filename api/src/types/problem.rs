@@ -108,7 +108,7 @@ pub struct Problem {
     /// The node whose own checks found it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// What is wrong. The text stays the same for as long as the problem lasts.
+    /// A description of the fault. The text stays the same for as long as the problem lasts.
     #[schema(example = "bng2 has no IPv6 default route")]
     pub cause: String,
     /// Details, and what to do.
@@ -129,9 +129,9 @@ impl Problem {
 /// The results of all health checks, and of the active ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
-    /// What is wrong, the most urgent first.
+    /// The problems, the most urgent first.
     pub problems: Vec<Problem>,
-    /// What the active checks have verified, and what was not tested.
+    /// The active checks that passed, and those that were skipped.
     pub notes: Vec<String>,
     /// The routes that the core router needs for the groups that have an active node.
     pub routes: Vec<CoreRoute>,
@@ -153,7 +153,7 @@ pub struct CoreRoute {
     pub return_path: ReturnPath,
 }
 
-/// What became of a packet that the active node sent to one of its networks through the core router.
+/// The test result for a packet that the active node sent to one of its networks through the core router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReturnPath {
@@ -163,7 +163,8 @@ pub enum ReturnPath {
     ToOneNode,
     /// It did not come back.
     Missing,
-    /// None was sent: there is no default route through the core, its router does not answer, or multi-WAN is in use.
+    /// It was not tested: there is no default route through the core, its router does not answer or forwards no test packets, or
+    /// multi-WAN is in use.
     #[serde(other)]
     NotTested,
 }

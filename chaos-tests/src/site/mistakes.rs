@@ -43,8 +43,6 @@ enum Change {
 enum Kind {
     /// A planned failover to the standby must be refused.
     Unfit,
-    /// Only an active check finds it, so the Overview shows it after `doctor` has run.
-    Hidden,
     Plain,
 }
 
@@ -73,9 +71,9 @@ const MISTAKES: [Mistake; 28] = [
     ("ipv6-route", Ip(STANDBY, "route del ::/0", "route add ::/0 via 2001:db8:fe::fe"), "{s} has no IPv6 default route", Kind::Unfit),
     ("next-hop", Ip(STANDBY, "route replace default via 10.254.0.253", "route replace default via 10.254.0.254"), "The core router 10.254.0.253 does not answer {s}", Kind::Unfit),
     ("management-route", Ip(STANDBY, "route replace default via 10.255.0.254", "route replace default via 10.254.0.254"), "{s} has no IPv4 default route", Kind::Unfit),
-    ("ipv6-next-hop", Ip(STANDBY, "route replace ::/0 via 2001:db8:fe::999", "route replace ::/0 via 2001:db8:fe::fe"), "The IPv6 router 2001:db8:fe::999 does not answer {s}", Kind::Hidden),
-    ("host-firewall", HostFirewall, "Another firewall on {s} drops forwarded packets", Kind::Hidden),
-    ("half-route", Ip(ROUTER, "route add blackhole 203.0.113.12/30", "route del 203.0.113.12/30"), "does not send 203.0.113.8/29 to the gateway", Kind::Hidden),
+    ("ipv6-next-hop", Ip(STANDBY, "route replace ::/0 via 2001:db8:fe::999", "route replace ::/0 via 2001:db8:fe::fe"), "The IPv6 router 2001:db8:fe::999 does not answer {s}", Kind::Unfit),
+    ("host-firewall", HostFirewall, "Another firewall on {s} drops forwarded packets", Kind::Unfit),
+    ("half-route", Ip(ROUTER, "route add blackhole 203.0.113.12/30", "route del 203.0.113.12/30"), "does not send 203.0.113.8/29 to the gateway", Kind::Plain),
     ("port-number", Toml("interface = \"acc\"", "interface = \"acc\"\nport = 2"), "On {s}, acc (port 2 of g1) leads to port 1", Kind::Unfit),
     ("group-name", Toml("group = \"g1\"", "group = \"g2\""), "No eligible standby for g1", Kind::Unfit),
     ("profile", Toml("profile = \"wan\"", "profile = \"default\""), "different timer profiles", Kind::Plain),
@@ -84,12 +82,12 @@ const MISTAKES: [Mistake; 28] = [
     ("both-off", Stop { standby: true, witness: true }, "The cluster has no leader", Kind::Plain),
     ("still-drained", Drain, "{s} is drained", Kind::Unfit),
     ("disk-full", FillDisk, "{s} has a slow, full or read-only disk", Kind::Unfit),
-    ("pool-route", Ip(ROUTER, "route add blackhole 100.65.0.0/16", "route del 100.65.0.0/16"), "does not send 100.65.0.0/16 to the gateway", Kind::Hidden),
-    ("cgnat-route", Ip(ROUTER, "route del 203.0.113.0/24", "route add 203.0.113.0/24 via 10.254.0.1"), "does not send 203.0.113.8/29 to the gateway", Kind::Hidden),
-    ("prefix-route", Ip(ROUTER, "route add blackhole 2001:db8:6000::/40", "route del 2001:db8:6000::/40"), "does not send 2001:db8:6000::/40 to the gateway", Kind::Hidden),
-    ("route-to-node", Ip(ROUTER, "route add 100.64.0.0/16 via {a}", "route del 100.64.0.0/16"), "sends 100.64.0.0/16 to a node's own address", Kind::Hidden),
-    ("radius", Config("radius.authentication.servers.aaa", r#"{"address": "10.254.0.254", "secret": "nothing listens there"}"#), "The RADIUS server aaa does not answer", Kind::Hidden),
-    ("mail", Config("mail", r#"{"enabled": true, "host": "10.254.0.254", "from": "bng@example.net", "to": ["noc@example.net"]}"#), "n3 cannot send email", Kind::Hidden),
+    ("pool-route", Ip(ROUTER, "route add blackhole 100.65.0.0/16", "route del 100.65.0.0/16"), "does not send 100.65.0.0/16 to the gateway", Kind::Plain),
+    ("cgnat-route", Ip(ROUTER, "route del 203.0.113.0/24", "route add 203.0.113.0/24 via 10.254.0.1"), "does not send 203.0.113.8/29 to the gateway", Kind::Plain),
+    ("prefix-route", Ip(ROUTER, "route add blackhole 2001:db8:6000::/40", "route del 2001:db8:6000::/40"), "does not send 2001:db8:6000::/40 to the gateway", Kind::Plain),
+    ("route-to-node", Ip(ROUTER, "route add 100.64.0.0/16 via {a}", "route del 100.64.0.0/16"), "sends 100.64.0.0/16 to a node's own address", Kind::Plain),
+    ("radius", Config("radius.authentication.servers.aaa", r#"{"address": "10.254.0.254", "secret": "nothing listens there"}"#), "The RADIUS server aaa does not answer", Kind::Plain),
+    ("mail", Config("mail", r#"{"enabled": true, "host": "10.254.0.254", "from": "bng@example.net", "to": ["noc@example.net"]}"#), "n3 cannot send email", Kind::Plain),
 ];
 
 /// Makes each selected mistake, and undoes it.
@@ -117,14 +115,6 @@ fn fill(text: &str, [active, standby]: [NodeName; 2]) -> String {
 
 async fn judge(lab: &Lab, standby: NodeName, cause: &str, kind: Kind) -> Result<String> {
     let made_at = boottime_now();
-    let names_cause = || async {
-        let found = causes(&doctor(lab).await?.problems);
-        ensure!(found.contains(cause), "doctor says: {found}");
-        Ok(())
-    };
-    if kind == Kind::Hidden {
-        names_cause().await?;
-    }
     eventually("the Overview names the cause", NOTICED_WITHIN, || async {
         let shown = causes(&lab.cluster.status().await?.problems);
         ensure!(shown.contains(cause), "it says: {shown}");
@@ -132,9 +122,8 @@ async fn judge(lab: &Lab, standby: NodeName, cause: &str, kind: Kind) -> Result<
     })
     .await?;
     let took_s = boottime_now().since(made_at).as_secs_f64();
-    if kind != Kind::Hidden {
-        names_cause().await?;
-    }
+    let found = causes(&doctor(lab).await?.problems);
+    ensure!(found.contains(cause), "doctor says: {found}");
     if kind == Kind::Unfit {
         let request = FailoverRequest { to: Some(standby.to_string()), force: false };
         let client = lab.cluster.client(WITNESS).with_timeout(NOTICED_WITHIN);

@@ -16,6 +16,9 @@ pub(super) const INTERNET: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0x503, 0xba3e, 0, 0, 0, 2, 0x30)),
 ];
 
+/// The host's addresses, each with its interface.
+type Addresses = [(String, ipnet::IpNet)];
+
 /// Repeats [`check`] until the store stops.
 pub(super) async fn watch(context: NodeContext) {
     while context.store.status().has_changed().is_ok() {
@@ -35,11 +38,13 @@ pub async fn check(context: &NodeContext) {
     let needs_ipv4 = state.pools().next().is_some() && !has_uplinks;
     let needs_ipv6 = state.pools().any(|pool| pool.ipv6.is_some());
     drop(state);
-    let ipv4 = if needs_ipv4 { route_to(context, INTERNET[0]).await } else { None };
+    let addresses = host::addresses();
+    let ipv4 = if needs_ipv4 { route_to(context, &addresses, INTERNET[0]).await } else { None };
     let routes = Routes {
         lacks_ipv4: needs_ipv4 && ipv4.is_none(),
-        lacks_ipv6: needs_ipv6 && route_to(context, INTERNET[1]).await.is_none(),
-        next_hop: ipv4.and_then(|route| next_hop(&route, context.config.core().shared()?)),
+        lacks_ipv6: needs_ipv6 && route_to(context, &addresses, INTERNET[1]).await.is_none(),
+        next_hop: ipv4
+            .and_then(|route| next_hop(&route, &addresses, context.config.core().shared()?)),
     };
     context.eligibility.update_findings(|findings| findings.routes = routes);
     let missing = [("IPv4", routes.lacks_ipv4), ("IPv6", routes.lacks_ipv6)];
@@ -48,16 +53,15 @@ pub async fn check(context: &NodeContext) {
 }
 
 /// Returns the route to an address, unless it leads into the management network, which has no routes to subscribers.
-async fn route_to(context: &NodeContext, address: IpAddr) -> Option<HostRoute> {
-    let own = context.config.raft_addr.ip();
-    let management = host::addresses().into_iter().find(|(_, net)| net.addr() == own);
+async fn route_to(context: &NodeContext, own: &Addresses, address: IpAddr) -> Option<HostRoute> {
+    let management = own.iter().find(|(_, net)| net.addr() == context.config.raft_addr.ip());
     let management =
         management.map(|(name, _)| name).filter(|name| !context.config.core().has(name));
     let route = host::route_to(address).await?;
-    (management.is_none() || route.interface != management).then_some(route)
+    (management.is_none() || route.interface.as_ref() != management).then_some(route)
 }
 
-/// Checks what else a data node needs to forward, and what takes too long to be checked all the time.
+/// Checks what else a data node needs to forward, which takes too long for every [`check`].
 pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
     if !context.has_kernel() || context.dataplane.is_none() {
         return Vec::new();
@@ -65,7 +69,8 @@ pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
     let (name, mut problems) = (&context.config.name, Vec::new());
     let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
     if needs_ipv6
-        && let Some(router) = route_to(context, INTERNET[1]).await.and_then(|route| route.gateway)
+        && let Some(router) =
+            route_to(context, &host::addresses(), INTERNET[1]).await.and_then(|route| route.gateway)
         && host::router_to(INTERNET[1]).await.is_none()
     {
         let cause = format!("The IPv6 router {router} does not answer {name}");
@@ -81,10 +86,9 @@ pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
     problems
 }
 
-fn next_hop(route: &HostRoute, core: &str) -> Option<NextHop> {
+fn next_hop(route: &HostRoute, own: &Addresses, core: &str) -> Option<NextHop> {
     let router = route.gateway.filter(|_| route.interface.as_deref() == Some(core))?;
-    let (_, own) =
-        host::addresses().into_iter().find(|(name, net)| name == core && net.contains(&router))?;
+    let (_, own) = own.iter().find(|(name, net)| name == core && net.contains(&router))?;
     match (router, own.addr()) {
         (IpAddr::V4(router), IpAddr::V4(own)) => Some(NextHop { router, own }),
         _ => None,

@@ -41,7 +41,7 @@ pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldEr
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.
-pub(super) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
+pub(crate) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
     let warning = |(id, rule): (&String, &NatRuleConfig)| {
         let is_source = rule.enabled && matches!(rule.nat_type, NatType::Snat | NatType::Binat);
         let outside = rule.redirect_addr.as_deref().filter(|_| is_source)?;

@@ -1,13 +1,14 @@
-//! The checks on request: all of the background's afresh, and active ones that send packets.
+//! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
 use super::node;
 use crate::switchover::STATUS_TIMEOUT;
 use crate::{mail, view};
 use api::ApiError;
-use api::types::config::LoginOrder;
+use api::types::config::{LoginOrder, MailConfig, RadiusConfig};
 use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
-use futures::future::join_all;
+use futures::future::{join, join_all};
+use gateway::clock;
 use gateway::cluster::ownership;
 use gateway::member::Member;
 use gateway::peer::{RequestError, request};
@@ -20,6 +21,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The same before a failover.
 const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time for the routers to follow a failover, before a missing route is reported.
+const CONVERGENCE: Duration = Duration::from_secs(2);
 /// The user whose login tests a RADIUS server. It must not exist there.
 const RADIUS_USER: &str = "tandem-doctor";
 /// The checks whose failure would cost subscribers something once the node is active.
@@ -92,9 +95,16 @@ impl ActiveCheck {
             }
             Self::ReturnPaths => {
                 found.routes = return_path::check(context).await;
+                if found.routes.iter().any(|route| route_problem(route).is_some()) {
+                    clock::until(Some(clock::now() + CONVERGENCE)).await;
+                    found.routes = return_path::check(context).await;
+                }
                 found.routes.iter().filter_map(route_problem).map(Err).collect()
             }
-            Self::Radius => radius(member).await,
+            Self::Radius => {
+                let (logins, records) = join(radius(member), accounting(member)).await;
+                [logins, records].concat()
+            }
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
         };
@@ -108,11 +118,30 @@ impl ActiveCheck {
     }
 }
 
-/// Repeats the active checks that have failed, so that their problems last as long as the cause.
-pub(super) async fn repeat_failed(member: &Member) {
-    let failed =
-        ActiveCheck::ALL.into_iter().filter(|check| member.context.health.has(check.source()));
-    join_all(failed.map(|check| check.run(member))).await;
+/// Runs the active checks in the background. Those that show in other servers' logs run only while they fail, and once
+/// after a change.
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// The settings that were tested last, and whether this node was active then.
+    radius: Option<(RadiusConfig, bool)>,
+    mail: Option<MailConfig>,
+}
+
+impl Schedule {
+    pub(super) async fn run_due(&mut self, member: &Member) {
+        let (context, settings) = (&member.context, running(&member.context.store.state()));
+        let radius = Some((settings.config.radius.clone(), node::is_active(context)));
+        let mail = Some(settings.config.mail.clone());
+        let is_due = |check: &ActiveCheck| match check {
+            _ if context.health.has(check.source()) => true,
+            ActiveCheck::Forwarding | ActiveCheck::ReturnPaths => true,
+            ActiveCheck::Radius => radius != self.radius,
+            ActiveCheck::Mail => mail != self.mail,
+            ActiveCheck::Nics => false,
+        };
+        join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member))).await;
+        *self = Self { radius, mail };
+    }
 }
 
 /// Handles a [`request::Checks`].
@@ -153,7 +182,7 @@ fn route_problem(route: &CoreRoute) -> Option<Problem> {
             false,
         ),
     };
-    Some(HealthCheck::Routing.warning(cause, next_step).critical_if(is_critical))
+    Some(HealthCheck::Forwarding.warning(cause, next_step).critical_if(is_critical))
 }
 
 async fn radius(member: &Member) -> Vec<Outcome> {
@@ -184,6 +213,25 @@ async fn radius(member: &Member) -> Vec<Outcome> {
         node::is_active(&member.context) && settings.config.radius.login != LoginOrder::Local;
     let is_critical = is_needed && outcomes.iter().all(Result::is_err);
     outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
+}
+
+async fn accounting(member: &Member) -> Vec<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let config = &settings.config.radius.accounting;
+    let servers = config.servers.keys().filter(|_| member.context.config.role == NodeRole::Data);
+    let tests = servers.map(|server| async move {
+        let what = format!("RADIUS accounting server {server}");
+        match member.radius.test_accounting(server).await {
+            Ok(()) => Ok(format!("the {what} answers")),
+            Err(why) if config.status_server => {
+                Err(HealthCheck::Radius.warning(format!("The {what} does not answer {name}"), why))
+            }
+            Err(_) => Ok(format!(
+                "the {what} is down or ignores Status-Server; with radius.accounting.status_server this is a problem"
+            )),
+        }
+    });
+    join_all(tests).await
 }
 
 /// Any member may be the leader, which sends the mail.

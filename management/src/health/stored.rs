@@ -1,5 +1,6 @@
 //! The checks of the replicated state: pools, accounting, backups and certificates.
 
+use crate::config::affected::source_nat_warnings;
 use api::types::problem::{HealthCheck, Problem};
 use gateway::settings::running;
 use model::{SESSIONS_MAX, UnixMs};
@@ -28,6 +29,10 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
             format!("Cause: {error}. See `bngctl s3 status`."),
         ));
     }
+    all.extend(source_nat_warnings(&running(state).config).into_iter().map(|warning| {
+        let cause = "A source NAT rule shares its address with CGNAT";
+        HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
+    }));
     all.extend(crate::mail::problem(state));
     all.extend(crate::acme::problems(state, now.as_secs()));
     all

@@ -150,7 +150,9 @@ impl Answer {
             (Code::AccessRequest, Code::AccessReject | Code::AccessChallenge) => {
                 Some(Self::Reject(Reject::read(attributes)))
             }
-            (Code::AccountingRequest, Code::AccountingResponse) => Some(Self::Recorded),
+            (Code::AccountingRequest | Code::StatusServer, Code::AccountingResponse) => {
+                Some(Self::Recorded)
+            }
             (Code::CoaRequest, Code::CoaAck) | (Code::DisconnectRequest, Code::DisconnectAck) => {
                 Some(Self::Done)
             }

@@ -77,6 +77,12 @@ impl Request {
         Self { code: Code::AccountingRequest, attributes, password: None, age: Some(age) }
     }
 
+    /// Builds a Status-Server request for an accounting server. RFC 5997.
+    #[must_use]
+    pub fn status() -> Self {
+        Self::dynamic(Code::StatusServer, Attributes::default())
+    }
+
     /// Builds a CoA-Request or Disconnect-Request, for a simulated server.
     #[must_use]
     pub fn dynamic(code: Code, attributes: Attributes) -> Self {

@@ -1,13 +1,13 @@
-//! A test login at one RADIUS server, through a client of its own, so that it does not affect subscribers' logins.
+//! Tests of one RADIUS server, through a client of their own, so that they do not affect subscribers' requests.
 
 use super::client::{Client, Purpose};
 use super::nas::{NasRoute, nas_source};
-use super::{Radius, attributes, authentication, login};
+use super::{Radius, accounting, attributes, authentication, login};
 use crate::peer::{PeerRequest, request};
 use crate::settings::settings;
 use crate::subscribers::access::EventCounters;
 use ::radius::{Answer, Credentials, Request};
-use api::types::config::LoginOrder;
+use api::types::config::{LoginOrder, RadiusConfig};
 use api::types::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use model::{AgentIds, Attachment, Authorisation, GroupService};
 use std::sync::Arc;
@@ -31,6 +31,37 @@ fn no_response(counters: &EventCounters) -> String {
 }
 
 impl Radius {
+    fn test_client(
+        &self,
+        purpose: Purpose,
+        client: ::radius::Config,
+        config: &RadiusConfig,
+    ) -> (Client, Arc<EventCounters>) {
+        let client = ::radius::Config {
+            timeout: ATTEMPT_TIMEOUT,
+            attempts: 2,
+            give_up_after: 2 * ATTEMPT_TIMEOUT,
+            status_server: false,
+            ..client
+        };
+        let source = nas_source(config).filter(|_| self.context.has_kernel());
+        let route = source.map(|address| NasRoute { context: self.context.clone(), address });
+        let counters = Arc::new(EventCounters::default());
+        (Client::start(purpose, client, route, counters.clone()), counters)
+    }
+
+    /// Sends Status-Server to an accounting server, which records nothing.
+    ///
+    /// # Errors
+    /// There is no such server, or no valid response.
+    pub async fn test_accounting(&self, server: &str) -> Result<(), String> {
+        let mut config = settings(&self.context.store.state()).radius;
+        config.accounting.servers.retain(|name, _| name == server);
+        let client = accounting(&config).ok_or("there is no such server")?;
+        let (client, counters) = self.test_client(Purpose::Accounting, client, &config);
+        client.send(Request::status()).await.map(drop).map_err(|_| no_response(&counters))
+    }
+
     /// Sends an Access-Request and describes the exchange.
     ///
     /// # Errors
@@ -40,16 +71,7 @@ impl Radius {
         let mut config = settings(&state).radius;
         config.authentication.servers.retain(|name, _| Some(name) == test.server.as_ref());
         let client = authentication(&config).ok_or("there is no such server")?;
-        let client = ::radius::Config {
-            timeout: ATTEMPT_TIMEOUT,
-            attempts: 2,
-            status_server: false,
-            ..client
-        };
-        let source = nas_source(&config).filter(|_| self.context.has_kernel());
-        let route = source.map(|address| NasRoute { context: self.context.clone(), address });
-        let counters = Arc::new(EventCounters::default());
-        let client = Client::start(Purpose::Authentication, client, route, counters.clone());
+        let (client, counters) = self.test_client(Purpose::Authentication, client, &config);
         let names = Authorisation {
             username: test.username.clone(),
             nas_address: config.nas_address(),
