@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
 use api::Client;
+use api::model::Fence;
 use api::model::Secret;
 use api::types::interface::InterfaceDetailList;
 use api::types::operations::{DrainRequest, Drained, RejoinRequest};
@@ -13,6 +14,8 @@ use std::time::Duration;
 
 /// Polling interval while a node drains.
 const POLL: Duration = Duration::from_millis(200);
+/// Limits the wait after a drain, since both members of an older release keep their votes.
+const SETTLE_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Subcommand)]
 pub(crate) enum NodeCommand {
@@ -136,6 +139,20 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
     }
 }
 
+/// Waits until the new active nodes forward, and the vote of a pair has followed the groups.
+async fn wait_settled(client: &Client, done: &Drained) -> Result<(), CliError> {
+    loop {
+        let now = client.cluster().await?.data;
+        let mut moved = now.groups.iter().filter(|group| done.owns.contains(&group.name));
+        let has_vote =
+            now.nodes.len() == 2 && now.nodes.iter().any(|node| node.id == done.id && node.voter);
+        if !has_vote && moved.all(|group| group.fence == Some(Fence::Open)) {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 /// Waits until the node is neither active for a group nor the Raft leader.
 async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Result<(), CliError> {
     let mut left = done.owns.clone();
@@ -157,7 +174,10 @@ async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Resul
         }
     };
     if let Ok(result) = tokio::time::timeout(limit, poll).await {
-        return result;
+        result?;
+        return tokio::time::timeout(SETTLE_MAX, wait_settled(client, done))
+            .await
+            .unwrap_or(Ok(()));
     }
     let name = &done.name;
     Err(CliError::NotYet(if left.is_empty() {

@@ -156,6 +156,12 @@ impl NodeContext {
                 ..Candidate::default()
             };
         };
+        if self.eligibility.is_stopping() {
+            return Candidate {
+                refusal: Some("it is stopping".to_owned()),
+                ..Candidate::default()
+            };
+        }
         let at = *programmed.borrow();
         let verdict = self.local_verdict(group, at);
         if verdict.refusal.is_some() {

@@ -4,6 +4,7 @@ use crate::clock;
 use crate::findings::Findings;
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
@@ -112,12 +113,13 @@ pub struct Eligibility {
     findings: watch::Sender<Findings>,
     /// When a fault or link last changed; initially the process start.
     since: Arc<Mutex<Tick>>,
+    is_stopping: Arc<AtomicBool>,
 }
 
 impl Default for Eligibility {
     fn default() -> Self {
-        let (faults, links, findings) = Default::default();
-        Self { faults, links, findings, since: Arc::new(Mutex::new(clock::now())) }
+        let (faults, links, findings, is_stopping) = Default::default();
+        Self { faults, links, findings, is_stopping, since: Arc::new(Mutex::new(clock::now())) }
     }
 }
 
@@ -159,6 +161,15 @@ impl Eligibility {
         self.record_change(
             self.faults.send_if_modified(|faults| faults.insert(fault, description).is_none()),
         )
+    }
+
+    /// Records that the daemon is stopping, so that it gets no group again.
+    pub fn set_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
     }
 
     /// Records which access interfaces are down.

@@ -408,8 +408,8 @@ impl Daemon {
     async fn hand_over(&self) {
         let Some(member) = self.member.get() else { return };
         let context = &member.context;
+        context.eligibility.set_stopping();
         let open = context.lease.status().borrow().open.clone();
-        let mut has_moved = false;
         for (group, epoch) in open {
             match member.manager.move_away(group, MoveReason::Stopping).await {
                 Ok(moved) => {
@@ -420,7 +420,6 @@ impl Daemon {
                     let _ = tokio::time::timeout(HANDOVER, counters_sent).await;
                     sync::send_list(context, &member.pending_hosts, group, epoch).await;
                     info!(%group, to = %moved.to, "handed over");
-                    has_moved = true;
                 }
                 Err(error) => {
                     warn!(%group, error, "handover failed; closing the fence, the leader will select another active node");
@@ -428,8 +427,8 @@ impl Daemon {
                 }
             }
         }
-        if has_moved && raft_membership::has_one_voter(&context.store.state()) {
-            // The other node stops with this one until the vote has followed the groups.
+        if raft_membership::is_standby_of_pair(context) {
+            // The other node would stop with this one.
             let mut raft = context.store.status();
             let has_no_vote = raft.wait_for(|raft| {
                 let membership = &raft.membership;

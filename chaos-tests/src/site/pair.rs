@@ -27,7 +27,10 @@ pub(super) async fn run(lab: &mut Lab, checks: &mut Checks) {
         checks.note("pair", "the standby can fail", kill_standby(lab).await);
     }
     if checks.failed() == failed {
-        checks.note("pair", "the active node can be stopped", stop_active(lab).await);
+        checks.note("pair", "the active node can be stopped", stop_active(lab, false).await);
+    }
+    if checks.failed() == failed {
+        checks.note("pair", "also right after a failover", stop_active(lab, true).await);
     }
     if checks.failed() == failed {
         checks.note(
@@ -82,8 +85,11 @@ async fn kill_standby(lab: &mut Lab) -> Result<String> {
     Ok(String::new())
 }
 
-async fn stop_active(lab: &mut Lab) -> Result<String> {
+async fn stop_active(lab: &mut Lab, moves_first: bool) -> Result<String> {
     let ([active, _], until) = (roles(lab).await?, boottime_now() + NOTICED_WITHIN);
+    if moves_first {
+        lab.cluster.planned().await?;
+    }
     lab.cluster.signal(active, Signal::SIGTERM)?;
     while lab.cluster.is_running(active) {
         ensure!(boottime_now() < until, "{active} does not stop");

@@ -118,6 +118,17 @@ pub fn has_one_voter(state: &State) -> bool {
     state.nodes().count() == 2 && state.level() >= LEVEL_PORT_RANKING
 }
 
+/// Returns whether this node is in a pair whose other node has all groups. It has no vote then, or is about to lose it.
+#[must_use]
+pub fn is_standby_of_pair(context: &NodeContext) -> bool {
+    let state = context.store.state();
+    let owners: BTreeSet<NodeId> = state.groups().filter_map(|group| group.owner).collect();
+    has_one_voter(&state)
+        && !owners.is_empty()
+        && !owners.contains(&context.me)
+        && context.store.has_leader()
+}
+
 /// Returns the node that renews the leases of all groups.
 fn active_node(context: &NodeContext, state: &State) -> Option<NodeId> {
     let lease = context.lease.status();
