@@ -215,6 +215,7 @@ impl DhcpAccess {
         let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
         let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
         else {
+            self.list_refusal(grant, &host, "no DHCP pool matches the client", state);
             return self.counters.add("dhcp_drop", "no_pool");
         };
         if pool.is_routed() && !self.addresses.contains(&udp.dst) {
@@ -254,7 +255,20 @@ impl DhcpAccess {
             actions = no_quorum::answer(server, actions, session, now, &cfg);
         }
         self.limiter.on_actions(&actions, now);
+        if actions.iter().any(|action| matches!(action, Action::Drop(DropReason::PoolExhausted))) {
+            let exhausted = Refusal::PoolExhausted { pool: pool.name.clone() };
+            let refusal = if state.is_full() { Refusal::ClusterFull } else { exhausted };
+            self.list_refusal(grant, &host, &refusal.to_string(), state);
+        }
         self.act(wire, pool, s_tag, actions, state);
+    }
+
+    /// Lists a client that gets no offer. The cause is logged once for all of them, if at all.
+    fn list_refusal(&self, grant: Option<&Grant>, host: &Attachment, reason: &str, state: &State) {
+        let user = grant
+            .map_or_else(|| host.mac.to_string(), |grant| grant.authorisation.username.clone());
+        let line = HostLine { host, agent: &AgentIds::default() };
+        self.host_logins.checker.refuse(&user, line, reason, state);
     }
 
     /// Lists and logs that a client gets no lease.
@@ -294,6 +308,8 @@ impl DhcpAccess {
                     {
                         // A RADIUS outage must not end an authorised lease.
                         self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
+                    } else if label == "radius_silent" {
+                        self.list_refusal(None, &host, "no RADIUS server answers", state);
                     }
                 }
                 Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {
