@@ -187,11 +187,11 @@ fn a_gap_and_deleted_files_are_not_passed_off_as_complete() {
         command: raft_store::Command::Expire,
     };
     state.apply(Revision(50), &entry);
-    log.writer.ledger.skip_to(&state);
+    log.writer.ledger.skip_to(&state, UnixMs((START_S + 120) * 1000));
     log.write(200, []);
     assert_eq!(
-        [5, 50, 150].map(|s| log.search("100.64.0.7", None, s).complete),
-        [true, false, true]
+        [5, 50, 110, 150].map(|s| log.search("100.64.0.7", None, s).complete),
+        [true, false, false, true]
     );
     assert_eq!([50, 150].map(|s| log.names("100.64.0.7", None, s).len()), [1, 0]);
     (1..=3).for_each(|day| log.write(day * DAY_S, []));

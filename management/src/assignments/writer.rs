@@ -109,9 +109,11 @@ impl Ledger {
     }
 
     /// Skips to `state`. Times come from the state's history, or else are the widest that the gap allows.
-    pub(super) fn skip_to(&mut self, state: &State) {
+    ///
+    /// The gap lasts until `now`, because the state of a forced recovery or a backup may be much older.
+    pub(super) fn skip_to(&mut self, state: &State, now: UnixMs) {
         let from = self.at;
-        (self.at, self.revision) = (from.max(state.time()), state.applied());
+        (self.at, self.revision) = (from.max(now), state.applied());
         self.push(Line::Gap(from, self.at));
         let is_running = |held: &Record| {
             state.session(held.session_id()).is_some_and(|s| s.accounting_id() == held.session)
@@ -293,9 +295,10 @@ async fn follow(context: &NodeContext) -> io::Result<()> {
             feed = store.changes(state.applied()).ok();
         }
         if state.is_some() || !batches.is_empty() {
+            let now = store.now();
             let work = move || {
                 batches.iter().for_each(|batch| writer.ledger.follow(batch));
-                state.iter().for_each(|state| writer.ledger.skip_to(state));
+                state.iter().for_each(|state| writer.ledger.skip_to(state, now));
                 writer.write(&config).map(|()| writer)
             };
             writer = blocking(work).await?;
