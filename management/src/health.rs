@@ -92,10 +92,13 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
 }
 
 async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
+    let mut shortage = node::Shortage::default();
     loop {
         clock::until(Some(clock::now() + INTERVAL)).await;
-        let Some(own) = member.upgrade().map(|member| node::problems(&member)) else { return };
-        context.health.report("node", own);
+        let Some(own) = member.upgrade() else { return };
+        context.health.report("node", node::problems(&own));
+        context.health.report("shortage", shortage.problem(&own));
+        drop(own);
         let Some(all) = check_cluster(member, context).await else { return };
         context.health.set_cluster_problems(all);
     }

@@ -1,15 +1,21 @@
 //! The checks that each node makes of itself.
 
 use api::types::problem::{HealthCheck, Problem};
+use api::types::uplinks::GatewayState;
 use gateway::clock;
 use gateway::cluster::slowness::Cause;
 use gateway::cluster::time::WARN_OFFSET_MS;
 use gateway::context::NodeContext;
 use gateway::eligibility::Fault;
 use gateway::member::Member;
+use model::Tick;
 use std::time::Duration;
 
 const HUNG_AFTER: Duration = Duration::from_secs(5);
+/// The labels under which refusals for lack of capacity are counted.
+const SHORTAGES: [&str; 3] = ["pool_exhausted", "nat_exhausted", "cluster_full"];
+/// Longer than the 64 s after which a DHCP client tries again.
+const SHORTAGE_LASTS: Duration = Duration::from_secs(70);
 
 pub(super) fn is_active(context: &NodeContext) -> bool {
     !context.lease.status().borrow().open.is_empty()
@@ -22,6 +28,7 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     all.extend(reverted_members(context));
     all.extend(radius(member));
     all.extend(neighbors(member));
+    all.extend(uplinks(member));
     all.extend(services(member));
     let name = &context.config.name;
     for cause in Cause::ALL.into_iter().filter(|cause| member.slowness.has(*cause)) {
@@ -119,6 +126,52 @@ fn neighbors(member: &Member) -> Vec<Problem> {
         )
     });
     down.collect()
+}
+
+fn uplinks(member: &Member) -> Vec<Problem> {
+    let (status, is_active) = (member.uplinks.status(&member.context), is_active(&member.context));
+    let (name, next_step) = (&status.node, "See `bngctl uplink status`.");
+    let is_down = |id: &&String| status.gateways[*id].state == GatewayState::Down;
+    let down: Vec<&String> = status.gateways.keys().filter(is_down).collect();
+    let is_cut_off =
+        down.len() == status.gateways.len() || status.groups.values().any(Vec::is_empty);
+    let down = down.iter().map(|id| {
+        let cause = format!("The uplink {id} of {name} is down");
+        HealthCheck::Routing.warning(cause, next_step).critical_if(is_active && is_cut_off)
+    });
+    let refused = status.problem.iter().map(|why| {
+        HealthCheck::Routing.warning(
+            format!("{name} cannot program its uplinks"),
+            format!("Cause: {why}. {next_step}"),
+        )
+    });
+    down.chain(refused).collect()
+}
+
+/// Notices subscribers that are refused for lack of an address, a port block or a session.
+#[derive(Default)]
+pub(super) struct Shortage {
+    refusals: u64,
+    last_at: Option<Tick>,
+}
+
+impl Shortage {
+    pub(super) fn problem(&mut self, member: &Member) -> Option<Problem> {
+        let counts = member.counters.all().into_iter();
+        let refusals =
+            counts.filter(|(_, reason, _)| SHORTAGES.contains(reason)).map(|(.., n)| n).sum();
+        if std::mem::replace(&mut self.refusals, refusals) != refusals {
+            self.last_at = Some(clock::now());
+        }
+        self.last_at.filter(|at| clock::now() < *at + SHORTAGE_LASTS)?;
+        let cause = format!(
+            "{} refuses subscribers for lack of addresses, port blocks or sessions",
+            member.context.config.name
+        );
+        let next_step =
+            "`bngctl subscriber refused` names them and the pool. Enlarge it, or add another.";
+        Some(HealthCheck::Pools.warning(cause, next_step).critical_if(true))
+    }
 }
 
 fn services(member: &Member) -> Vec<Problem> {
