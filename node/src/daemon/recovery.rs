@@ -101,6 +101,7 @@ pub(super) fn recover(
         }
         Err(e) => return Err(DaemonError::Member(e.into())),
     };
+    remove(&config.data_dir.join(REJOIN_FILE))?;
     remove(&marker)?;
     warn!(
         event = "TANDEM-CLUSTER-RECOVERED",

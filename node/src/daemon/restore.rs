@@ -133,9 +133,7 @@ impl Daemon {
         request: &RecoverRequest,
     ) -> Result<Recovering, ApiError> {
         let member = self.member.get();
-        let is_unavailable =
-            self.phase.step().is_some() || recovery::rejoin_reason(&self.config).is_some();
-        if member.is_none() && is_unavailable {
+        if member.is_none() && self.phase.step().is_some() {
             return Err(self.phase.refusal());
         }
         let identity = load_identity(&self.config).map_err(internal)?;
@@ -215,7 +213,7 @@ impl Daemon {
             let name = &self.config.name;
             ApiError::conflict(format!(
                 "no member admitted this node automatically: {why}. Create a token on a member (`bngctl cluster token --name \
-                 {name} --replace`) and pass it with --token"
+                 {name} --replace`) and pass it with --token. If no member is left, run `bngctl cluster recover` here"
             ))
         })
     }

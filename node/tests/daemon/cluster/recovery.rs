@@ -125,6 +125,8 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
 
     // It rejoins with one command, and votes once a new node has joined too.
     let context = trio.daemons[1].bootstrap.clone();
+    let refused = trio.client(1).recover(&recover, &context).await.unwrap_err();
+    assert!(refused.to_string().contains("still running"), "only its last resort: {refused}");
     trio.client(1).rejoin(&RejoinRequest { token: None }, &context).await.unwrap();
     assert!(trio.daemons[1].config.data_dir.join("raft.old").is_dir());
     let membership = || member.context.store.status().borrow().membership.clone();
