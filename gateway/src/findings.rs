@@ -10,12 +10,16 @@ use std::net::Ipv4Addr;
 pub struct Findings {
     /// The evidence of each access port that is probed.
     pub ports: BTreeMap<PortId, Evidence>,
+    /// The access ports on which another data node has ever replied.
+    pub once_confirmed: BTreeSet<PortId>,
     /// The core interface, if neither another data node nor the core router answers on it.
     pub silent_core: Option<String>,
     /// The access ports that lack a VLAN with sessions.
     pub lacking_vlans: BTreeSet<PortId>,
     /// Whether the core router has answered for a while, or has not for a while. `None` in between.
     pub has_router: Option<bool>,
+    /// A host firewall or a silent IPv6 router.
+    pub suspected_fault: Option<String>,
     /// The routes to the Internet.
     pub routes: Routes,
 }

@@ -70,6 +70,11 @@ fn peers(state: &State, me: NodeId) -> impl Iterator<Item = &model::Node> {
     state.nodes().filter(move |node| node.role == NodeRole::Data && node.id != me)
 }
 
+/// Returns how many nodes could reply. One that a forced recovery has left out may have been recovered too.
+fn sought(state: &State, me: NodeId) -> usize {
+    peers(state, me).chain(state.lost_members().filter(|node| node.role == NodeRole::Data)).count()
+}
+
 struct Probes {
     context: NodeContext,
     counters: Arc<EventCounters>,
@@ -104,10 +109,12 @@ impl Probes {
             None => Standing { may_take_over: true, ..Standing::default() },
         };
         // An older release would not reply.
-        let is_probing =
-            state.level() >= LEVEL_PORT_RANKING && peers(&state, context.me).next().is_some();
-        let towards =
-            |node| Standing { is_requester_removed: context.store.is_removed(node), ..standing };
+        let is_probing = state.level() >= LEVEL_PORT_RANKING && sought(&state, context.me) > 0;
+        let towards = |node| Standing {
+            is_requester_removed: context.store.is_removed(node),
+            is_active,
+            ..standing
+        };
         let mut replies = Vec::new();
         for port in &mut self.ports {
             if is_round {
@@ -123,7 +130,9 @@ impl Probes {
         if let Some(continuation) = &mut self.continuation {
             continuation.finish_round(context, &state, (standing, &replies), began_at);
         }
-        if let Some((by, _)) = replies.iter().find(|(_, other)| other.is_requester_removed) {
+        if let Some((by, _)) =
+            replies.iter().find(|(by, reply)| towards(*by).must_leave(context.me, *reply, *by))
+        {
             context.store.report_removed(*by);
         } else if let Some(until) = &mut self.listens_until {
             if context.eligibility.has(Fault::Carrier) {
@@ -144,6 +153,7 @@ impl Probes {
         context.eligibility.update_findings(|findings| {
             findings.silent_core = ports.iter().find(is_silent).map(|port| port.interface.clone());
             findings.ports = ports.iter().filter_map(Port::finding).collect();
+            findings.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
             let access = ports.iter().filter_map(|port| port.access.as_ref());
             let lacking = access.filter(|access| access.doubts.lacking_vlans().next().is_some());
             findings.lacking_vlans = lacking.map(|access| access.port).collect();

@@ -33,6 +33,9 @@ pub struct Reach {
     /// Those of them on which nothing has been heard.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unverified: Ports,
+    /// Those of them on which another data node has ever replied, so that the switch does not isolate the nodes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub once_confirmed: Ports,
     /// The ports without carrier, each with its interface.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub down: BTreeMap<PortId, String>,
@@ -48,6 +51,9 @@ pub struct Reach {
     /// Whether a port lacks a VLAN with sessions. A subscriber could fake that, so it is no reason to start a move.
     #[serde(skip_serializing_if = "Not::not")]
     pub lacks_vlans: bool,
+    /// Another cause for which it may not forward, such as a host firewall. That is not certain, so it starts no move either.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspected_fault: Option<String>,
     /// Whether the core router has answered for a while, or has not for a while. `None` in between.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_router: Option<bool>,
@@ -61,8 +67,13 @@ impl Reach {
         now: Tick,
     ) -> Self {
         let (lacks_ipv4, lacks_ipv6) = (findings.routes.lacks_ipv4, findings.routes.lacks_ipv6);
-        let mut reach =
-            Self { lacks_ipv4, lacks_ipv6, has_router: findings.has_router, ..Self::default() };
+        let mut reach = Self {
+            lacks_ipv4,
+            lacks_ipv6,
+            has_router: findings.has_router,
+            suspected_fault: findings.suspected_fault.clone(),
+            ..Self::default()
+        };
         for AccessConfig { interface, port, .. } in ports {
             let (link, port) = (links.get(interface), PortId(*port));
             let evidence = findings.ports.get(&port).copied();
@@ -78,6 +89,7 @@ impl Reach {
                 reach.lacks_vlans |= findings.lacking_vlans.contains(&port);
                 let is_new = link.is_some_and(|link| now < link.since + STABLE_AFTER);
                 reach.unstable.extend(is_new.then_some(port));
+                reach.once_confirmed.extend(findings.once_confirmed.get(&port));
                 reach.lost.extend((evidence == Some(Evidence::Lost)).then_some(port));
                 reach.unverified.extend((evidence == Some(Evidence::Unverified)).then_some(port));
             }
@@ -90,9 +102,18 @@ impl Reach {
         Self { working: &self.working - &self.unstable, ..self.clone() }
     }
 
+    /// Returns a reach with these ports, which is otherwise like `other`.
+    pub(crate) fn with_routes_of(&self, other: &Self) -> Self {
+        let (lacks_ipv4, lacks_ipv6, lacks_vlans) =
+            (other.lacks_ipv4, other.lacks_ipv6, other.lacks_vlans);
+        let suspected_fault = other.suspected_fault.clone();
+        Self { lacks_ipv4, lacks_ipv6, lacks_vlans, suspected_fault, ..self.clone() }
+    }
+
     /// Returns the working ports that count in a comparison with `other`.
     ///
-    /// If the probes are lost and only the other node hears subscribers, the fault is at this end. If the other node's port is
+    /// If the probes are lost, or fail where they once worked, and only the other node hears subscribers, the fault is at this
+    /// end. If the other node's port is
     /// silent, the switch may be at fault, so a port that has never heard anything is no better.
     fn ports_beside(&self, other: &Self) -> Ports {
         let is_proven = |port| {
@@ -101,14 +122,16 @@ impl Reach {
                 && !other.unverified.contains(port)
         };
         let is_doubtful = |port| {
-            (self.lost.contains(port) && is_proven(port))
+            let is_unheard = self.lost.contains(port)
+                || (self.unverified.contains(port) && other.once_confirmed.contains(port));
+            (is_unheard && is_proven(port))
                 || (self.unverified.contains(port) && other.silent.contains_key(port))
         };
         self.working.iter().filter(|port| !is_doubtful(port)).copied().collect()
     }
 
     /// Returns whether this node serves more of a group than `other`. The IPv4 route and its router count first, then the
-    /// ports, their VLANs and the IPv6 route.
+    /// ports, a suspected fault, the VLANs and the IPv6 route.
     ///
     /// Sessions are counted only if each has a port that the other lacks. It then takes an eighth more, so that logins and
     /// logouts do not move a group back and forth.
@@ -123,6 +146,9 @@ impl Reach {
             other.lacks_ipv4
         } else if self.has_lost_router(other) || other.has_lost_router(self) {
             other.has_lost_router(self)
+        } else if own == others && self.suspected_fault.is_some() != other.suspected_fault.is_some()
+        {
+            other.suspected_fault.is_some()
         } else if own == others && self.lacks_vlans != other.lacks_vlans {
             other.lacks_vlans
         } else if own == others {
@@ -147,6 +173,7 @@ impl Reach {
             (self.lacks_ipv4 && !other.lacks_ipv4)
                 .then(|| "it has no IPv4 default route".to_owned()),
             self.has_lost_router(other).then(|| "the core router does not answer it".to_owned()),
+            self.suspected_fault.clone().filter(|_| other.suspected_fault.is_none()),
             (self.lacks_vlans && !other.lacks_vlans)
                 .then(|| "it lacks VLANs that subscribers use".to_owned()),
             (!deaf.is_empty()).then(|| {

@@ -15,8 +15,8 @@ use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
 use candidates::{
-    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor,
-    verdict_of,
+    Owner, Verdicts, collect_verdicts, last_resort, name_of, no_candidate, pick, refusals,
+    successor, verdict_of,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -64,10 +64,10 @@ pub enum SwitchError {
     #[error("the group's owner changed in the meantime")]
     Superseded,
     /// The target node is not eligible.
-    #[error("node {node} cannot take the group: {why}")]
+    #[error("{node} cannot take the group: {why}")]
     NotEligible {
-        /// The node.
-        node: NodeId,
+        /// The node's name.
+        node: String,
         /// The reason that it gave.
         why: String,
     },
@@ -269,8 +269,8 @@ impl Manager {
             Some(target) => target,
             None => {
                 let target = last_resort(&state, record, &candidates)
-                    .ok_or_else(|| no_candidate(&refusals(&candidates)))?;
-                let why = no_candidate(&refusals(&candidates)).to_string();
+                    .ok_or_else(|| no_candidate(&state, &refusals(&candidates)))?;
+                let why = no_candidate(&state, &refusals(&candidates)).to_string();
                 warn!(event = "TANDEM-OWNER-LAST-RESORT", %group, to = %target, why, "no node is eligible; using the best last-resort candidate");
                 target
             }
@@ -351,6 +351,9 @@ impl Manager {
         }
         let state = self.context.store.state();
         let record = state.group(group).ok_or(SwitchError::UnknownGroup)?.clone();
+        if reason == MoveReason::Preferred && record.owner == to {
+            return Err(SwitchError::Superseded);
+        }
         let mut guard = Some(self.begin_move(group).ok_or(SwitchError::Busy)?);
         let owner = async {
             let owner = record.owner.filter(|_| asks_owner)?;
@@ -368,8 +371,10 @@ impl Manager {
         let target =
             successor(&state, &record, &owner, others, reason).map_err(|refusals| {
                 match (to, refusals.values().next()) {
-                    (Some(node), Some(why)) => SwitchError::NotEligible { node, why: why.clone() },
-                    _ => no_candidate(&refusals),
+                    (Some(node), Some(why)) => {
+                        SwitchError::NotEligible { node: name_of(&state, node), why: why.clone() }
+                    }
+                    _ => no_candidate(&state, &refusals),
                 }
             })?;
         let is_down =

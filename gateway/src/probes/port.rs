@@ -1,8 +1,8 @@
 //! One probed port: its socket, its prober and the hosts that it asks.
 
 use super::doubts::Doubts;
-use super::peers;
 use super::questions::{self, Rotation};
+use super::sought;
 use crate::clock;
 use crate::config::AccessConfig;
 use crate::context::NodeContext;
@@ -152,6 +152,11 @@ impl Port {
         Some((self.access.as_ref()?.port, evidence))
     }
 
+    /// Returns an access port's number if another data node has ever replied on it.
+    pub(super) fn once_confirmed(&self) -> Option<PortId> {
+        self.prober.as_ref()?.1.was_confirmed().then_some(self.access.as_ref()?.port)
+    }
+
     /// Starts or stops probing, as the cluster and the interface now are.
     pub(super) fn prepare(&mut self, context: &NodeContext, state: &State, is_probing: bool) {
         let access = self.group(state).zip(self.access.as_ref()).map(|(g, a)| (g.id, a.port));
@@ -231,7 +236,7 @@ impl Port {
     /// Judges the port, and sends the next probes and questions.
     pub(super) fn round(&mut self, context: &NodeContext, state: &State, standing: Standing) {
         let Some(before) = self.evidence() else { return };
-        let peer_count = peers(state, context.me).count();
+        let peer_count = sought(state, context.me);
         let mut round = Round { mac: self.mac, standing, peers: peer_count, ..Round::default() };
         let questions = match self.group(state) {
             Some(group) => self.access_round(context, state, group, &mut round),

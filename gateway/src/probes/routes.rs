@@ -1,4 +1,4 @@
-//! Checks that a data node has a route to the Internet for each IP version that the pools use.
+//! Checks that a data node has a route to the Internet for each IP version that the pools use, and may forward there.
 
 use crate::clock;
 use crate::context::NodeContext;
@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+const FORWARDING_INTERVAL: Duration = Duration::from_secs(10);
 /// Addresses that stand for the Internet in a route lookup: those of a root name server. Nothing is sent to them.
 pub(super) const INTERNET: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(198, 41, 0, 4)),
@@ -19,16 +20,32 @@ pub(super) const INTERNET: [IpAddr; 2] = [
 /// The host's addresses, each with its interface.
 type Addresses = [(String, ipnet::IpNet)];
 
-/// Repeats [`check`] until the store stops.
+/// Repeats the checks until the store stops.
 pub(super) async fn watch(context: NodeContext) {
-    while context.store.status().has_changed().is_ok() {
-        check(&context).await;
-        clock::until(Some(clock::now() + INTERVAL)).await;
+    let routes = async {
+        while context.store.status().has_changed().is_ok() {
+            check_routes(&context).await;
+            clock::until(Some(clock::now() + INTERVAL)).await;
+        }
+    };
+    let forwarding = async {
+        loop {
+            check_forwarding(&context).await;
+            clock::until(Some(clock::now() + FORWARDING_INTERVAL)).await;
+        }
+    };
+    tokio::select! {
+        () = routes => {}
+        () = forwarding => {}
     }
 }
 
-/// Looks the routes up now, and publishes the result. Does nothing without a kernel data plane.
+/// Runs the checks now, and publishes the results. Does nothing without a kernel data plane.
 pub async fn check(context: &NodeContext) {
+    tokio::join!(check_routes(context), check_forwarding(context));
+}
+
+async fn check_routes(context: &NodeContext) {
     if !context.has_kernel() || context.dataplane.is_none() {
         return;
     }
@@ -61,10 +78,10 @@ async fn route_to(context: &NodeContext, own: &Addresses, address: IpAddr) -> Op
     (management.is_none() || route.interface.as_ref() != management).then_some(route)
 }
 
-/// Checks what else a data node needs to forward, which takes too long for every [`check`].
-pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
+/// Checks the IPv6 router and the host's firewall.
+async fn check_forwarding(context: &NodeContext) {
     if !context.has_kernel() || context.dataplane.is_none() {
-        return Vec::new();
+        return;
     }
     let (name, mut problems) = (&context.config.name, Vec::new());
     let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
@@ -83,7 +100,9 @@ pub async fn check_forwarding(context: &NodeContext) -> Vec<Problem> {
         let next_step = "Docker and ufw add such a chain. Remove it, or set its policy to accept.";
         problems.push(HealthCheck::Routing.warning(cause, next_step));
     }
-    problems
+    let fault = problems.first().map(|problem| problem.cause.clone());
+    context.eligibility.update_findings(|findings| findings.suspected_fault = fault);
+    context.health.report("forwarding", problems);
 }
 
 fn next_hop(route: &HostRoute, own: &Addresses, core: &str) -> Option<NextHop> {

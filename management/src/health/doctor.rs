@@ -65,7 +65,6 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
 /// A check that sends packets, or that nothing but an operator would change.
 #[derive(Clone, Copy)]
 enum ActiveCheck {
-    Forwarding,
     ReturnPaths,
     Radius,
     Mail,
@@ -73,12 +72,10 @@ enum ActiveCheck {
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 5] =
-        [Self::Forwarding, Self::ReturnPaths, Self::Radius, Self::Mail, Self::Nics];
+    const ALL: [Self; 4] = [Self::ReturnPaths, Self::Radius, Self::Mail, Self::Nics];
 
     fn source(self) -> &'static str {
         match self {
-            Self::Forwarding => "forwarding",
             Self::ReturnPaths => "return paths",
             Self::Radius => "RADIUS test",
             Self::Mail => "mail test",
@@ -90,9 +87,6 @@ impl ActiveCheck {
     async fn run(self, member: &Member) -> Diagnosis {
         let (context, mut found) = (&member.context, Diagnosis::default());
         let outcomes = match self {
-            Self::Forwarding => {
-                routes::check_forwarding(context).await.into_iter().map(Err).collect()
-            }
             Self::ReturnPaths => {
                 found.routes = return_path::check(context).await;
                 if found.routes.iter().any(|route| route_problem(route).is_some()) {
@@ -134,7 +128,7 @@ impl Schedule {
         let mail = Some(settings.config.mail.clone());
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
-            ActiveCheck::Forwarding | ActiveCheck::ReturnPaths => true,
+            ActiveCheck::ReturnPaths => true,
             ActiveCheck::Radius => radius != self.radius,
             ActiveCheck::Mail => mail != self.mail,
             ActiveCheck::Nics => false,
@@ -149,9 +143,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     let (context, mut all) = (&member.context, Diagnosis::default());
     routes::check(context).await;
     context.health.report("node", node::problems(member));
-    let active = ActiveCheck::ALL
-        .into_iter()
-        .filter(|check| checks.is_active || matches!(check, ActiveCheck::Forwarding));
+    let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
     for found in join_all(active.map(|check| check.run(member))).await {
         all.notes.extend(found.notes);
         all.routes.extend(found.routes);
@@ -177,7 +169,7 @@ fn route_problem(route: &CoreRoute) -> Option<Problem> {
         }
         ReturnPath::ToOneNode => (
             format!(
-                "The core router sends {network} to a node's own address, which does not fail over"
+                "The core router sends {network} to a node's own address or to another group, so it does not fail over"
             ),
             false,
         ),

@@ -145,6 +145,12 @@ impl Prober {
         self.evidence
     }
 
+    /// Returns whether another data node has ever replied.
+    #[must_use]
+    pub fn was_confirmed(&self) -> bool {
+        self.was_confirmed
+    }
+
     /// Returns the port of another number that replies in place of the right one: a mistake in the cabling or numbering.
     #[must_use]
     pub fn miswired_to(&self) -> Option<Endpoint> {

@@ -37,6 +37,19 @@ pub struct Standing {
     pub may_take_over: bool,
     /// In a reply: the requester has been removed from the cluster, and must not forward.
     pub is_requester_removed: bool,
+    /// Whether it is the active node of a group.
+    pub is_active: bool,
+}
+
+impl Standing {
+    /// Returns whether node `own`, with this standing, must leave the cluster after a `reply` from node `other`.
+    ///
+    /// After a forced recovery on each of them, both say so. The one that is active stays, or else the one with the lower ID.
+    #[must_use]
+    pub fn must_leave(self, own: NodeId, reply: Self, other: NodeId) -> bool {
+        let is_weaker = (!self.is_active, own) > (!reply.is_active, other);
+        reply.is_requester_removed && (!self.is_requester_removed || is_weaker)
+    }
 }
 
 /// The direction of a probe.
@@ -85,7 +98,8 @@ impl Probe {
         out.extend(self.standing.lease_ms.to_be_bytes());
         out.push(
             u8::from(self.standing.may_take_over)
-                | u8::from(self.standing.is_requester_removed) << 1,
+                | u8::from(self.standing.is_requester_removed) << 1
+                | u8::from(self.standing.is_active) << 2,
         );
         let hmac = keyed(key, source, &out).finalize().into_bytes();
         out.extend(&hmac[..HMAC_OCTETS]);
@@ -113,6 +127,7 @@ impl Probe {
             lease_ms,
             may_take_over: flags & 1 != 0,
             is_requester_removed: flags & 2 != 0,
+            is_active: flags & 4 != 0,
         };
         let hmac: [u8; HMAC_OCTETS] = take(rest)?;
         let expected = keyed(key, source, &payload[..FIELDS_OCTETS]);

@@ -82,6 +82,11 @@ impl State {
         self.lost_members.get(&id).map(|node| &**node)
     }
 
+    /// Returns all such former members that have not rejoined.
+    pub fn lost_members(&self) -> impl Iterator<Item = &Node> + '_ {
+        self.lost_members.values().map(|node| &**node)
+    }
+
     /// Returns the groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = &Group> + '_ {
         self.groups.values()

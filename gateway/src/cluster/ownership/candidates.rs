@@ -128,16 +128,8 @@ pub(super) fn successor(
         answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
     {
         let Some((served, reach)) = served.as_ref().zip(answer.reach.as_ref()) else { continue };
-        // The routes of a silent owner are not known.
-        let served = &match owner {
-            Some(_) => served.clone(),
-            None => Reach {
-                lacks_ipv4: reach.lacks_ipv4,
-                lacks_ipv6: reach.lacks_ipv6,
-                lacks_vlans: reach.lacks_vlans,
-                ..served.clone()
-            },
-        };
+        // Of a silent owner, only the ports are assumed.
+        let served = &if owner.is_some() { served.clone() } else { served.with_routes_of(reach) };
         let gains = if is_deaf { reach.clone() } else { reach.stable() };
         let why = if served.serves_more(reach, state, group.id) {
             reach.deficit(served)
@@ -166,9 +158,13 @@ pub(super) fn refusals(answers: &Verdicts) -> Refusals {
     answers.iter().filter_map(|(node, answer)| Some((*node, answer.refusal.clone()?))).collect()
 }
 
-pub(super) fn no_candidate(refusals: &Refusals) -> SwitchError {
+pub(super) fn name_of(state: &State, node: NodeId) -> String {
+    state.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
+}
+
+pub(super) fn no_candidate(state: &State, refusals: &Refusals) -> SwitchError {
     let reasons: Vec<String> =
-        refusals.iter().map(|(node, why)| format!("node {node}: {why}")).collect();
+        refusals.iter().map(|(node, why)| format!("{}: {why}", name_of(state, *node))).collect();
     SwitchError::NoCandidate(if reasons.is_empty() {
         "no node responded".into()
     } else {

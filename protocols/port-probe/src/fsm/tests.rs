@@ -193,3 +193,27 @@ fn forged_and_replayed_replies_confirm_nothing() {
     asker.round(&round, late);
     assert_eq!(asker.evidence(), Unverified);
 }
+
+#[test]
+fn of_two_nodes_that_have_removed_each_other_exactly_one_leaves() {
+    let standing = |is_requester_removed, is_active| Standing {
+        is_requester_removed,
+        is_active,
+        ..Standing::default()
+    };
+    let (low, high) = (NodeId(1), NodeId(2));
+    for (low_is_active, high_is_active) in
+        [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let leaving = |low_removes, high_removes| {
+            let (a, b) =
+                (standing(low_removes, low_is_active), standing(high_removes, high_is_active));
+            (a.must_leave(low, b, high), b.must_leave(high, a, low))
+        };
+        assert_eq!(leaving(false, false), (false, false));
+        assert_eq!(leaving(true, false), (false, true));
+        assert_eq!(leaving(false, true), (true, false));
+        let high_stays = high_is_active && !low_is_active;
+        assert_eq!(leaving(true, true), (high_stays, !high_stays));
+    }
+}

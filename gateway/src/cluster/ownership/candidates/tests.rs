@@ -28,8 +28,8 @@ fn state() -> State {
 }
 
 /// Parses a verdict: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
-/// are lost, `u` if it is unverified, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
-/// forward, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
+/// are lost, `u` if it is unverified, `c` if it was once confirmed, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
+/// forward, `f` a host firewall, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
 fn verdict(text: &str) -> Candidate {
     let digits = text.bytes().filter(u8::is_ascii_digit);
     let all: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
@@ -40,6 +40,8 @@ fn verdict(text: &str) -> Candidate {
         unstable: last('n'),
         lost: last('l'),
         unverified: last('u'),
+        once_confirmed: last('c'),
+        suspected_fault: text.contains('f').then(|| "a firewall".to_owned()),
         silent: last('s').into_iter().map(|port| (port, "acc".to_owned())).collect(),
         lacks_ipv4: text.contains('r'),
         lacks_ipv6: text.contains('v'),
@@ -114,6 +116,10 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         (Some("1"), "1l", Drained, false, "the standby is deaf"),
         (Some("1l"), "1l", Operator, true, "nobody knows which end is"),
         (Some("1"), "1u", Drained, true, "the switch may isolate the nodes"),
+        (Some("1c"), "1u", Drained, false, "it did not before the standby restarted"),
+        (Some("1c"), "12u", BetterFound, true, "which says nothing about another port"),
+        (Some("1"), "1f", Drained, false, "a host firewall on the standby"),
+        (Some("1f"), "1f", Drained, true, "on both"),
         (Some("1r"), "1", BetterFound, true, "the owner has lost its default route"),
         (Some("1r"), "1r", BetterFound, false, "both have"),
         (Some("1r"), "1r", Operator, true, "which does not block maintenance"),
