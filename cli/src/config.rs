@@ -34,6 +34,9 @@ pub(crate) enum ConfigCommand {
         /// An archived version; see `config history`.
         #[arg(long, value_name = "VERSION")]
         version: Option<u64>,
+        /// Read the node's local state, which works without a quorum but may be stale.
+        #[arg(long, conflicts_with = "version")]
+        local: bool,
     },
     /// Describe a configuration key: its meaning, type, limits and default.
     ///
@@ -137,8 +140,8 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
     let client = global.client()?;
     let json = global.json;
     match command {
-        ConfigCommand::Show { path, version } => {
-            show(json, &client, path.as_deref(), version).await
+        ConfigCommand::Show { path, version, local } => {
+            show(json, &client, path.as_deref(), version, local).await
         }
         ConfigCommand::Explain { path } => explain(json, path.as_deref()),
         ConfigCommand::Diff { from, to } => diff(json, &client, from, to).await,
@@ -204,9 +207,11 @@ async fn show(
     client: &Client,
     path: Option<&str>,
     version: Option<u64>,
+    local: bool,
 ) -> Result<(), CliError> {
     let answer = match version {
         Some(version) => client.config_version(version).await?,
+        None if local => client.local_config().await?,
         None => client.config().await?,
     };
     let mut at = &answer.data.config;

@@ -179,7 +179,7 @@ pub(crate) fn parse_id(text: &str) -> Result<SessionId, String> {
     text.parse().map(SessionId).map_err(|_| format!("{text:?} is not a session id"))
 }
 
-fn level(local: bool) -> ReadLevel {
+pub(crate) fn level(local: bool) -> ReadLevel {
     if local { ReadLevel::Local } else { ReadLevel::Linearizable }
 }
 

@@ -40,6 +40,9 @@ pub(crate) enum SubscriberCommand {
         /// Start after this username.
         #[arg(long, value_name = "NAME")]
         after: Option<String>,
+        /// Read the node's local state, which works without a quorum but may be stale.
+        #[arg(long)]
+        local: bool,
     },
     /// Show a customer's settings. For sessions, use `bngctl session show NAME`.
     ///
@@ -208,10 +211,10 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
     let client = global.client()?;
     let json = global.json;
     match command {
-        SubscriberCommand::List { search, state, limit, after } => {
+        SubscriberCommand::List { search, state, limit, after, local } => {
             let query =
                 LocalUserQuery { limit: Some(limit), after, search, state, ..Default::default() };
-            let answer = client.local_users(&query).await?;
+            let answer = client.local_users_at(&query, crate::session::level(local)).await?;
             output::answer(json, &answer, |list| table(&list.users))?;
             output::more(answer.data.next);
             Ok(())

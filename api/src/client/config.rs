@@ -35,6 +35,12 @@ impl Client {
         self.read_config(&[]).await
     }
 
+    /// `GET /api/v1/system/config`, from the node's own state.
+    pub async fn local_config(&self) -> Result<Answer<ConfigView>, ClientError> {
+        let call = Call::new(Method::GET, &["api", "v1", "system", "config"]);
+        self.enveloped(call.level(crate::ReadLevel::Local)).await
+    }
+
     /// `GET /api/v1/system/config/candidate`.
     pub async fn config_candidate(&self) -> Result<Answer<ConfigView>, ClientError> {
         self.read_config(&["candidate"]).await

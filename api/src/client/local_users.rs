@@ -19,9 +19,18 @@ impl Client {
         &self,
         query: &LocalUserQuery,
     ) -> Result<Answer<LocalUserList>, ClientError> {
+        self.local_users_at(query, crate::ReadLevel::default()).await
+    }
+
+    /// The same, with a read level.
+    pub async fn local_users_at(
+        &self,
+        query: &LocalUserQuery,
+        level: crate::ReadLevel,
+    ) -> Result<Answer<LocalUserList>, ClientError> {
         let mut call = Call::new(Method::GET, &USERS);
         call.query = query_of(query);
-        self.enveloped(call).await
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/subscribers/users/{username}`.
