@@ -245,7 +245,7 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
         ]);
     }
     let mut text = output::rows(&table);
-    for g in groups {
+    for g in groups.iter().filter(|_| !output::is_csv()) {
         text += &quorum_notice(g);
         for address in &g.strangers {
             text += &format!(

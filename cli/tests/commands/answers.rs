@@ -166,7 +166,7 @@ async fn cluster_commands_report_their_result_and_wait_for_it() {
         (&["group", "hold", "extend", "south"], "the hold on south now lasts 60 min"),
         (
             &["group", "hold", "end", "south"],
-            "the hold on south has ended; another node can take over",
+            "the hold on south has ended; with a quorum, another node can take over",
         ),
     ];
     for (args, want) in rows {
