@@ -282,7 +282,8 @@ __noinline int flow_touch(const struct tuple *key, struct flow *flow, __u32 stat
 	timeout = flow_timeout(flow, key->protocol);
 	period = timeout / FLOW_SYNCS;
 	phase = key->source_port; /* spreads the flows' updates over the period */
-	is_due = (flow->state & UNSYNCED) || (flow->seen + phase) / period != (tick + phase) / period;
+	is_due = (flow->state & UNSYNCED) || (flow->seen + phase) / period != (tick + phase) / period ||
+		 !is_replicated(flow, key->protocol);
 	flow->state = state;
 	flow->seen = tick;
 	if ((is_due || flow_timeout(flow, key->protocol) != timeout) && !flow_replicate(key, flow))
