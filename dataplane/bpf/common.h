@@ -68,6 +68,10 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 #define TCP_SYN 0x02
 #define TCP_RST 0x04
 
+/* The daemon's tests of the core router's routes. Mirrors src/sys/packet.rs. */
+#define RETURN_PROBE_PROTOCOL 253
+#define RETURN_PROBE_MAGIC 0x544e444d
+
 #define PORT_DNS 53
 #define PORT_NTP 123
 

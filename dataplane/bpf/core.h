@@ -12,10 +12,6 @@ static __always_inline bool is_hairpin_hop(const __u8 *mac)
 	return mac_bits(mac) == bpf_htons(0x0200);
 }
 
-/* Mirrors src/sys/packet.rs. */
-#define RETURN_PROBE_PROTOCOL 253
-#define RETURN_PROBE_MAGIC 0x544e444d
-
 /* Whether this is the daemon's test of the router's routes. It may have a subscriber's address. */
 static __noinline int is_return_probe(struct __sk_buff *skb)
 {

@@ -148,6 +148,23 @@ static __always_inline __u32 receiving_slot(struct xdp_md *ctx)
 	return network ? network->slot : GROUPS_MAX;
 }
 
+/* Whether an IPv4 or IPv6 packet is one that core_ingress consumes. */
+static __always_inline bool is_return_probe_xdp(struct xdp_md *ctx)
+{
+	void *end = (void *)(long)ctx->data_end;
+	struct ethhdr *eth = (void *)(long)ctx->data;
+	struct ipv6hdr *ip6 = (void *)(eth + 1);
+	struct iphdr *ip = (void *)(eth + 1);
+	__be32 *magic4 = (void *)(ip + 1), *magic6 = (void *)(ip6 + 1);
+
+	if ((void *)(magic4 + 1) > end)
+		return false;
+	if (eth->h_proto == bpf_htons(ETH_P_IP))
+		return ip->protocol == RETURN_PROBE_PROTOCOL && *magic4 == bpf_htonl(RETURN_PROBE_MAGIC);
+	return (void *)(magic6 + 1) <= end && ip6->nexthdr == RETURN_PROBE_PROTOCOL &&
+	       *magic6 == bpf_htonl(RETURN_PROBE_MAGIC);
+}
+
 /* Returns XDP_PASS if the frame stays on this node. */
 static __noinline int from_routed_core(struct xdp_md *ctx, __u32 is_relayed)
 {
@@ -157,8 +174,12 @@ static __noinline int from_routed_core(struct xdp_md *ctx, __u32 is_relayed)
 
 	if (!group)
 		return is_relayed ? drop_xdp(DROP_NO_GROUP) : XDP_PASS;
-	if (!fence_open(slot))
-		return is_relayed ? drop_xdp(DROP_FENCE_SHUT) : relay(ctx, slot);
+	if (!fence_open(slot)) {
+		if (is_relayed)
+			return drop_xdp(DROP_FENCE_SHUT);
+		/* A relayed probe would hide that the router sends the network to the wrong node. */
+		return is_return_probe_xdp(ctx) ? XDP_PASS : relay(ctx, slot);
+	}
 	eth = (void *)(long)ctx->data;
 	if ((void *)(eth + 1) <= (void *)(long)ctx->data_end)
 		copy_mac(eth->h_dest, group->vmac);

@@ -108,6 +108,8 @@ pub struct DataplaneConfig {
     pub xdp: dataplane::XdpMode,
     /// Whether the XDP fast path is enabled.
     pub fast: bool,
+    /// Whether to send test packets through the core router.
+    pub test_routes: bool,
     /// Shaping backend.
     pub shaper: Shaper,
     /// Directory of FRR's sockets, if it differs from Debian's default.
@@ -244,6 +246,7 @@ struct RawDataplane {
     #[serde(default)]
     xdp: RawXdp,
     fast_path: Option<bool>,
+    test_routes: Option<bool>,
     #[serde(default)]
     shaper: RawShaper,
     overhead: Option<Spanned<String>>,
@@ -412,6 +415,7 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
         access,
         core,
         fast: raw.fast_path.unwrap_or(true),
+        test_routes: raw.test_routes.unwrap_or(true),
         xdp: match raw.xdp {
             RawXdp::Auto => dataplane::XdpMode::Auto,
             RawXdp::Native => dataplane::XdpMode::Native,

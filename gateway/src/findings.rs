@@ -19,7 +19,11 @@ pub struct Findings {
     /// Whether the core router has answered for a while, or has not for a while. `None` in between.
     pub has_router: Option<bool>,
     /// A host firewall or a silent IPv6 router.
-    pub suspected_fault: Option<String>,
+    pub forwarding_fault: Option<String>,
+    /// Whether every RADIUS authentication server has failed its test.
+    pub lacks_radius: bool,
+    /// Whether the core router has ever returned a test packet, so that it does not filter them all.
+    pub router_returns_probes: bool,
     /// The routes to the Internet.
     pub routes: Routes,
 }

@@ -122,6 +122,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         additional_addresses: gateway::config::AdditionalAddressConfig::Core,
         dataplane: Some(DataplaneConfig {
             simulated: true,
+            test_routes: false,
             access: vec![gateway::config::AccessConfig {
                 interface: "sim0".into(),
                 group: GROUP.into(),

@@ -22,7 +22,7 @@ const PROBE_BUFFER_BYTES: i32 = 1 << 19;
 const MARK_PROBE: u32 = 0xc000_0001;
 /// The IP protocol of the packets that test the core router's routes: for experiments, RFC 3692. The fast path passes them.
 pub const RETURN_PROBE_PROTOCOL: u8 = 253;
-/// The start of their payload, by which `bpf/core.h` keeps them from subscribers.
+/// The start of their payload, by which the data plane keeps them from subscribers.
 pub const RETURN_PROBE_MAGIC: [u8; 4] = *b"TNDM";
 /// Send buffer size.
 const SEND_BUFFER_BYTES: i32 = 4 << 20;

@@ -29,7 +29,9 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
     networks.retain(|_, group| open.contains_key(&group.id));
-    let can_send = context.has_kernel() && settings.config.uplinks.gateways.is_empty();
+    let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
+    let can_send =
+        is_enabled && context.has_kernel() && settings.config.uplinks.gateways.is_empty();
     let tested: Vec<IpNet> = networks.keys().copied().filter(|_| can_send).collect();
     let arrivals = test(context, &tested).await;
     let route = |(network, group): (&IpNet, &&AnnouncedGroup)| {
@@ -59,9 +61,11 @@ async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Opti
     let (mut arrivals, last) =
         join(exchange(context, networks, false), exchange(context, networks, true)).await;
     let has_any = arrivals.values().chain(last.values()).any(Option::is_some);
-    if !has_any && !forwards_probes(context).await {
+    let is_known = context.eligibility.findings().borrow().router_returns_probes;
+    if !has_any && !is_known && !forwards_probes(context).await {
         return BTreeMap::new();
     }
+    context.eligibility.update_findings(|findings| findings.router_returns_probes = true);
     arrivals
         .iter_mut()
         .for_each(|(network, at)| *at = at.and(last.get(network).copied().flatten()));
@@ -75,24 +79,30 @@ async fn forwards_probes(context: &NodeContext) -> bool {
     exchange(context, &own, false).await.values().any(Option::is_some)
 }
 
-/// Returns the frame that tests a network's first or last address. Its payload is `token`.
-fn frame(network: IpNet, is_last: bool, [src, dst]: [MacAddr; 2], token: &[u8]) -> Vec<u8> {
-    let (ethertype, payload) = match network {
-        IpNet::V4(net) => {
-            let (first, last) = (net.network(), net.broadcast());
-            let (src, dst) = if is_last { (first, last) } else { (last, first) };
+/// Returns the source and destination of the probe for a network's first or last address. Routers drop packets in which the
+/// two are equal, so a single address gets its probe from one of `own`, if there is another of its IP version.
+fn addresses(network: IpNet, is_last: bool, own: &[IpAddr]) -> (IpAddr, IpAddr) {
+    let (first, last) = (network.network(), network.broadcast());
+    let (src, dst) = if is_last { (first, last) } else { (last, first) };
+    let is_usable = |own: &&IpAddr| src == dst && **own != dst && own.is_ipv4() == dst.is_ipv4();
+    (own.iter().find(is_usable).copied().unwrap_or(src), dst)
+}
+
+/// Returns a probe's frame. Its payload is `token`.
+fn frame(addresses: (IpAddr, IpAddr), [src, dst]: [MacAddr; 2], token: &[u8]) -> Option<Vec<u8>> {
+    let (ethertype, payload) = match addresses {
+        (IpAddr::V4(src), IpAddr::V4(dst)) => {
             let packet =
                 Ipv4 { src, dst, protocol: RETURN_PROBE_PROTOCOL, ttl: HOP_LIMIT, payload: token };
             (ethertype::IPV4, packet.emit())
         }
-        IpNet::V6(net) => {
-            let (first, last) = (net.network(), net.broadcast());
-            let (src, dst) = if is_last { (first, last) } else { (last, first) };
+        (IpAddr::V6(src), IpAddr::V6(dst)) => {
             let (next_header, hop_limit) = (RETURN_PROBE_PROTOCOL, HOP_LIMIT);
             (ethertype::IPV6, Ipv6 { src, dst, next_header, hop_limit, payload: token }.emit())
         }
+        (IpAddr::V4(_) | IpAddr::V6(_), _) => return None,
     };
-    Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload: &payload }.emit()
+    Some(Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload: &payload }.emit())
 }
 
 /// Returns the destination address and destination MAC of a probe that carries `token`.
@@ -116,10 +126,13 @@ async fn exchange(
         context.config.core().interfaces().filter_map(open).collect();
     let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
     let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
+    let host_addresses = host::addresses();
     let path = |network: &IpNet| {
         let (interface, router) = routers[usize::from(network.addr().is_ipv6())].as_ref()?;
         let socket = sockets.get(interface)?;
-        Some((socket, frame(*network, is_last, [socket.mac()?, *router], token)))
+        let own = host_addresses.iter().filter(|(name, _)| name == interface);
+        let own: Vec<IpAddr> = own.map(|(_, net)| net.addr()).collect();
+        Some((socket, frame(addresses(*network, is_last, &own), [socket.mac()?, *router], token)?))
     };
     let probes: BTreeMap<IpNet, _> =
         networks.iter().filter_map(|net| Some((*net, path(net)?))).collect();

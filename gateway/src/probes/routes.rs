@@ -101,7 +101,7 @@ async fn check_forwarding(context: &NodeContext) {
         problems.push(HealthCheck::Routing.warning(cause, next_step));
     }
     let fault = problems.first().map(|problem| problem.cause.clone());
-    context.eligibility.update_findings(|findings| findings.suspected_fault = fault);
+    context.eligibility.update_findings(|findings| findings.forwarding_fault = fault);
     context.health.report("forwarding", problems);
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
     let api = free(1);
     let dataplane = DataplaneConfig {
         simulated: true,
+        test_routes: false,
         access: vec![AccessConfig {
             interface: "sim0".into(),
             group: GROUP.into(),
