@@ -11,7 +11,7 @@ use crate::eligibility::Fault;
 use crate::lease::{self, LeaseStatus};
 use crate::peer::request::{ExtendHold, ReleaseHold};
 use model::{Epoch, GroupId, NodeId, Revision, Tick, UnixMs};
-use quorum_lease::{HoldGrant, Membership};
+use quorum_lease::{HoldGrant, Membership, Timing};
 use raft_store::{Command, Hold, HoldEnd, HoldRequest, LEVEL_HOLDS, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,6 +50,8 @@ struct Holds {
     renew_at: BTreeMap<GroupId, Tick>,
     /// When this node last had a quorum, on its own clock and in cluster time.
     quorum_at: (Tick, UnixMs),
+    /// Since when there has been a leader during an extension.
+    leader_since: Option<Tick>,
     /// The silent voters that the others do not hear either.
     unheard: watch::Receiver<BTreeSet<NodeId>>,
 }
@@ -59,7 +61,8 @@ pub async fn run(context: NodeContext) {
     let (publish, unheard) = watch::channel(BTreeSet::new());
     let quorum_at = (clock::now(), context.store.now());
     let (seen, renew_at) = Default::default();
-    let holds = Holds { context: context.clone(), seen, renew_at, quorum_at, unheard };
+    let holds =
+        Holds { context: context.clone(), seen, renew_at, quorum_at, leader_since: None, unheard };
     tokio::select! {
         () = holds.run() => {}
         () = unheard::run(&context, &publish) => {}
@@ -90,8 +93,12 @@ impl Holds {
         self.seen = state.holds().map(first_seen).collect();
         self.renew_at.retain(|group, _| lease.open.contains_key(group));
         let has_quorum = self.check_quorum(lease, now);
+        let has_leader = !lease.forced.is_empty() && self.context.store.has_leader();
+        self.leader_since = self.leader_since.or(Some(now)).filter(|_| has_leader);
         if !lease.forced.is_empty() {
-            return end_forced(&self.context, lease).await;
+            let is_overdue =
+                self.leader_since.is_some_and(|at| now >= at + 2 * Timing::WAN.quarantine());
+            return end_forced(&self.context, lease, is_overdue).await;
         }
         if !has_quorum || state.level() < LEVEL_HOLDS {
             return;
@@ -213,8 +220,8 @@ async fn commit(context: &NodeContext, command: Command) -> Result<Revision, Str
     Ok(committed.accepted().map_err(|refusal| refusal.to_string())?.revision)
 }
 
-/// Hands the groups that an operator forced open back to the quorum.
-async fn end_forced(context: &NodeContext, lease: &LeaseStatus) {
+/// Hands the groups that an operator forced open back to the quorum. `is_overdue` says that all voters could promise by now.
+async fn end_forced(context: &NodeContext, lease: &LeaseStatus, is_overdue: bool) {
     if !context.store.has_leader() || context.store.read_index().await.is_err() {
         return;
     }
@@ -223,8 +230,8 @@ async fn end_forced(context: &NodeContext, lease: &LeaseStatus) {
         let is_own =
             state.group(group).is_some_and(|g| (g.owner, g.epoch) == (Some(context.me), epoch));
         let has_other_owner = !is_own && state.group(group).is_none_or(|g| g.epoch >= epoch);
-        // Voters that have just started promise nothing yet, so the fence would close.
-        if !has_other_owner && !has_votes(context, lease) {
+        // Voters that have just started promise nothing yet, so the fence would close. One with an extension of its own never does.
+        if !has_other_owner && !has_votes(context, lease) && !is_overdue {
             continue;
         } else if is_own {
             context.lease.end_hold(group, Revision(0)).await;

@@ -156,6 +156,10 @@ async fn an_operator_lets_the_standby_forward_after_the_other_two_have_failed() 
     let group = trio.client(0).group("g1").await.unwrap().data;
     assert_eq!(group.owner.as_ref(), Some(&survivor.config.name));
     assert_eq!(group.hold.map(|hold| hold.node), group.owner);
+    trio.client(0).end_hold("g1").await.unwrap();
+    eventually("it stops", || survivor.status().open.is_empty().then_some(())).await;
+    trio.client(0).extend_hold("g1", extend).await.unwrap();
+    eventually("it forwards again", || survivor.status().open.get(&trio.group()).copied()).await;
 
     for config in configs {
         restart(&mut trio, config).await;
