@@ -174,7 +174,7 @@ fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
     found
 }
 
-/// Searches the state and this node's log. If that log does not cover the time, the other nodes' are searched too.
+/// Searches the state and every node's log. After a disk was reverted, even a complete one may lack what another has.
 ///
 /// # Errors
 /// The search of the state panicked.
@@ -191,7 +191,7 @@ pub async fn search(
     let mut logs = Vec::from_iter(
         here.inspect_err(|error| tracing::warn!(error, "cannot search the assignment log")).ok(),
     );
-    if query.at.is_some() && !logs.iter().any(|log| log.complete) {
+    if query.at.is_some() {
         let others = state.nodes().filter(|node| node.id != context.me);
         logs.extend(
             join_all(others.map(|node| context.request(node.id, &query, PEER_TIMEOUT)))

@@ -280,7 +280,9 @@ async fn follow(context: &NodeContext) -> io::Result<()> {
             .await;
     }
     let mut writer = blocking(move || Writer::open(&directory)).await?;
-    let is_usable = writer.current.is_some() && writer.ledger.revision <= store.state().applied();
+    // A node's ID is the revision at which it joined. What it wrote before a rejoin may belong to another history.
+    let since_join = Revision(context.me.0)..=store.state().applied();
+    let is_usable = writer.current.is_some() && since_join.contains(&writer.ledger.revision);
     let mut feed = store.changes(writer.ledger.revision).ok().filter(|_| is_usable);
     while config().days > 0 && store.status().has_changed().is_ok() {
         let (config, mut batches) = (config(), Vec::new());
