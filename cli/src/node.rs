@@ -128,7 +128,14 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
         NodeCommand::Rejoin { token, bootstrap } => {
             let request = RejoinRequest { token: token.map(Secret::new) };
             let client = global.bootstrap_client()?;
-            let answer = client.rejoin(&request, &bootstrap.token()?).await?;
+            let answer = match client.rejoin(&request, &bootstrap.token()?).await {
+                Err(error) if error.code() == Some("stopping") => {
+                    output::notice("bngd is restarting to close its store ...");
+                    wait_out_of_service(&client, Duration::from_secs(global.timeout)).await?;
+                    client.rejoin(&request, &bootstrap.token()?).await?
+                }
+                answer => answer?,
+            };
             output::answer(global.json, &answer, |done| {
                 let (cluster, id) = (&done.cluster_id, done.node_id);
                 format!(
@@ -137,6 +144,17 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
             })
         }
     }
+}
+
+async fn wait_out_of_service(client: &Client, limit: Duration) -> Result<(), CliError> {
+    let poll = async {
+        while !client.health().await.is_ok_and(|health| health.data.out_of_service) {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let late =
+        |_| CliError::NotYet("bngd has not restarted; start it, and run this again".to_owned());
+    tokio::time::timeout(limit, poll).await.map_err(late)
 }
 
 /// Waits until the new active nodes forward, and the vote of a pair has followed the groups.

@@ -24,6 +24,9 @@ pub struct Health {
     pub node: String,
     /// Whether it belongs to a cluster.
     pub initialised: bool,
+    /// Whether it is a member that neither serves nor votes until it rejoins.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub out_of_service: bool,
     /// Whether it knows the Raft leader.
     pub has_leader: bool,
     /// Seconds since the daemon started.

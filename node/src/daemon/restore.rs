@@ -93,7 +93,7 @@ impl Daemon {
         })
     }
 
-    /// Returns the names and addresses of the other members whose daemon responds.
+    /// Returns the names and addresses of the other members whose daemon responds and is in service.
     async fn running_members(&self, state: &State) -> Vec<String> {
         let others = state.nodes().filter(|node| node.api_addr != self.config.api_addr);
         let probes = others.map(|node| async move {
@@ -105,7 +105,8 @@ impl Daemon {
                 timeout: HEALTH_TIMEOUT,
             });
             let health = client.ok()?.health().await.ok()?.data;
-            health.initialised.then(|| format!("{} ({})", node.name, node.api_addr))
+            (health.initialised && !health.out_of_service)
+                .then(|| format!("{} ({})", node.name, node.api_addr))
         });
         futures::future::join_all(probes).await.into_iter().flatten().collect()
     }
@@ -183,17 +184,30 @@ impl Daemon {
         token: Option<&Secret>,
     ) -> Result<JoinResponse, ApiError> {
         let _guard = self.starting.lock().await;
-        if self.member.get().is_some_and(|member| digest::differs(&member.context)) {
-            let reason = "its data differed from the leader's";
-            recovery::require_rejoin(&self.config, reason).map_err(internal)?;
+        if let Some(token) = token {
+            JoinTicket::decode(token.expose())
+                .map_err(|e| ApiError::invalid("token", e.to_string()))?;
+        }
+        // After two recoveries, no member that this node knows may be left to tell it.
+        let must_rejoin = |member: &Arc<Member>| {
+            digest::differs(&member.context)
+                || (token.is_some() && !member.context.store.has_leader())
+        };
+        if self.member.get().is_some_and(must_rejoin) {
+            recovery::require_rejoin(&self.config, "an operator has asked it to rejoin")
+                .map_err(internal)?;
             self.restart.notify_one();
-            let message =
-                "bngd restarts to close its store. Run this command again in a few seconds";
-            return Err(ApiError::conflict(message));
+            return Err(ApiError::Stopping);
         }
         if self.out_of_service().is_none() {
-            let message = "this node does not need to rejoin: its store is healthy, or it is not a cluster member";
-            return Err(ApiError::conflict(message));
+            let name = &self.config.name;
+            return Err(self.phase.step().map_or_else(
+                || ApiError::conflict(format!(
+                    "this node does not need to rejoin: its store is healthy, or it is not a cluster member. If it has no leader \
+                     after a forced recovery, pass a token from `bngctl cluster token --name {name} --replace` with --token"
+                )),
+                |_| self.phase.refusal(),
+            ));
         }
         let token = match token {
             Some(token) => token.clone(),

@@ -40,7 +40,7 @@ impl State {
             self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
         if self.level >= LEVEL_PORT_RANKING && self.cluster_id() == Some(&cluster) {
-            self.lost_members = self.nodes.without(&node.id);
+            self.lost_members = self.lost_members.clone().union(self.nodes.without(&node.id));
         } else {
             self.lost_members.clear();
         }

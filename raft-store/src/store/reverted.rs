@@ -19,6 +19,8 @@ const FILE: &str = "acknowledged";
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an only voter waits for an answer. Others need votes anyway, and wait for one election timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long it asks a member that may be starting too. It listens as long for port probes before it forwards.
+const PEER_START_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an only voter waits for a leader to repair it. There is one if the vote has moved since the snapshot.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -69,13 +71,23 @@ pub(super) async fn save(inner: Arc<Inner>, dir: PathBuf) {
 /// Lets a new Raft instance start elections, once no member knows of entries that this node has lost.
 pub(super) async fn enable_elections(inner: Arc<Inner>) {
     let (raft, started) = (inner.raft(), Instant::now());
-    let mut is_reported = false;
+    let (mut is_reported, mut refused_at) = (false, None);
     // Raft has published its log position and members by the time it answers.
     while raft.with_raft_state(|_| ()).await.is_ok() {
         let own = status::status(&raft.metrics().borrow_watched().clone());
-        let Some(by) = inner.reverted_according_to(&own).await else {
-            return raft.runtime_config().elect(true);
+        let by = match inner.ask_members(&own).await {
+            Answer::Reverted(by) => by,
+            Answer::Silence if own.is_only_voter() && started.elapsed() < PEER_START_TIMEOUT => {
+                sleep(inner.timing.heartbeat).await;
+                continue;
+            }
+            Answer::Silence | Answer::Complete => return raft.runtime_config().elect(true),
         };
+        // A leader may have sent more entries while the question was under way.
+        if refused_at.replace(own.last_log) != Some(own.last_log) {
+            sleep(inner.timing.heartbeat).await;
+            continue;
+        }
         if !std::mem::replace(&mut is_reported, true) {
             tracing::error!(event = "TANDEM-LOG-REVERTED", node = %own.node, %by, "this node has lost log entries that it had acknowledged; waiting for a leader to send them again");
         }
@@ -90,9 +102,18 @@ pub(super) async fn enable_elections(inner: Arc<Inner>) {
     }
 }
 
+/// What the other members know of this node's log, from least to most important.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Answer {
+    Complete,
+    Silence,
+    /// This member knows of entries that it lacks.
+    Reverted(NodeId),
+}
+
 impl Inner {
-    /// Asks the other members with a pre-vote, which changes nothing there. Returns one that knows of lost entries.
-    async fn reverted_according_to(&self, own: &RaftStatus) -> Option<NodeId> {
+    /// Asks the other members with a pre-vote, which changes nothing there.
+    async fn ask_members(&self, own: &RaftStatus) -> Answer {
         let limit = if own.is_only_voter() { ANSWER_TIMEOUT } else { Duration::ZERO };
         let limit = limit.max(self.timing.election_max);
         let request = proto::VoteRequest {
@@ -102,13 +123,18 @@ impl Inner {
         };
         let others = own.membership.addresses.iter().filter(|(node, _)| **node != self.node);
         let answers = others.map(|(node, address)| async move {
-            let mut client = self.peers.client(node.0, address, Lane::Control).ok()?;
-            let refusal = within(limit, client.pre_vote(request)).await.err()?;
+            let Ok(mut client) = self.peers.client(node.0, address, Lane::Control) else {
+                return Answer::Silence;
+            };
+            let Err(refusal) = within(limit, client.pre_vote(request)).await else {
+                return Answer::Complete;
+            };
             if refusal.metadata().contains_key(KEY_REMOVED) {
                 self.published.fatal.report_removal(*node);
             }
-            refusal.metadata().contains_key(KEY_REVERTED).then_some(*node)
+            let is_reverted = refusal.metadata().contains_key(KEY_REVERTED);
+            if is_reverted { Answer::Reverted(*node) } else { Answer::Silence }
         });
-        futures::future::join_all(answers).await.into_iter().flatten().next()
+        futures::future::join_all(answers).await.into_iter().max().unwrap_or(Answer::Complete)
     }
 }

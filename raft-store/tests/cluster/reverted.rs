@@ -52,6 +52,7 @@ async fn remedy(store: &Store) -> Remedy {
 async fn pair() -> Cluster {
     let cluster = Cluster::started(2).await;
     cluster.store(1).transfer_leader(ONE).await.unwrap();
+    cluster.write("it leads").await;
     cluster.store(1).demote(TWO).await.unwrap();
     cluster.write("first").await;
     cluster
@@ -141,6 +142,7 @@ async fn a_standby_that_is_reverted_to_when_it_voted_is_repaired() {
     cluster.write("second").await;
     cluster.store(1).promote(TWO).await.unwrap();
     cluster.store(1).transfer_leader(TWO).await.unwrap();
+    cluster.write("the other leads").await;
     cluster.store(2).demote(ONE).await.unwrap();
     cluster.write("paid").await;
     cluster.stop(ONE).await;
