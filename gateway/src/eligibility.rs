@@ -195,7 +195,7 @@ impl Eligibility {
     }
 
     /// Changes the findings, and notifies their subscribers if they differ.
-    pub(crate) fn update_findings(&self, update: impl FnOnce(&mut Findings)) {
+    pub fn update_findings(&self, update: impl FnOnce(&mut Findings)) {
         self.findings.send_if_modified(|findings| {
             let before = findings.clone();
             update(findings);

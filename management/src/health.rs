@@ -92,12 +92,12 @@ pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
 }
 
 async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
-    let mut shortage = node::Shortage::default();
+    let mut logins = node::Logins::default();
     loop {
         clock::until(Some(clock::now() + INTERVAL)).await;
         let Some(own) = member.upgrade() else { return };
         context.health.report("node", node::problems(&own));
-        context.health.report("shortage", shortage.problem(&own));
+        context.health.report("logins", logins.problems(&own));
         drop(own);
         let Some(all) = check_cluster(member, context).await else { return };
         context.health.set_cluster_problems(all);

@@ -6,6 +6,7 @@ use crate::{mail, view};
 use api::ApiError;
 use api::types::config::{LoginOrder, MailConfig, RadiusConfig};
 use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
+use api::types::radius::RadiusServerStatus;
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
 use futures::future::{join, join_all};
 use gateway::clock;
@@ -129,13 +130,23 @@ impl Schedule {
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
             ActiveCheck::ReturnPaths => true,
-            ActiveCheck::Radius => radius != self.radius,
+            ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
             ActiveCheck::Mail => mail != self.mail,
             ActiveCheck::Nics => false,
         };
         join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member))).await;
         *self = Self { radius, mail };
     }
+}
+
+/// Returns whether a server has stopped answering this node's logins, or another node has a problem with one.
+fn is_radius_in_doubt(member: &Member) -> bool {
+    let is_down = |server: &RadiusServerStatus| node::is_authentication(server) && !server.up;
+    let problems = member.context.health.cluster_problems().unwrap_or_default();
+    member.radius.status().iter().any(is_down)
+        || problems
+            .iter()
+            .any(|problem| problem.check == HealthCheck::Radius && problem.node.is_some())
 }
 
 /// Handles a [`request::Checks`].
@@ -156,12 +167,13 @@ type Outcome = Result<String, Problem>;
 
 fn route_problem(route: &CoreRoute) -> Option<Problem> {
     let network = &route.network;
-    let next_step = match route.via {
-        Some(via) => format!(
-            "Route it to {via} on the core router, and let that router accept it as a source."
-        ),
-        None => "Check the core router's import filters, and `bngctl routing status`.".to_owned(),
-    };
+    let check = route.via.map_or_else(
+        || "Check the core router's import filters and `bngctl routing status`".to_owned(),
+        |via| format!("Route it to {via} on the core router"),
+    );
+    let next_step = format!(
+        "{check}, and let its ACLs and uRPF accept it as a source. If they must drop the test packets, set dataplane.test_routes = false in bngd.toml."
+    );
     let (cause, is_critical) = match route.return_path {
         ReturnPath::Works | ReturnPath::NotTested => return None,
         ReturnPath::Missing => {
@@ -188,7 +200,10 @@ async fn radius(member: &Member) -> Vec<Outcome> {
                 username: RADIUS_USER.to_owned(),
                 password,
             };
-            let why = match member.radius.test_login(&test).await {
+            let why = match member.radius.check_login(&test).await {
+                Ok(test) if test.outcome == RadiusTestOutcome::Accepted => {
+                    return Ok(format!("the RADIUS server {server} accepts a user that does not exist; check that this is intended"));
+                }
                 Ok(test) if test.outcome != RadiusTestOutcome::NoResponse => {
                     return Ok(format!("the RADIUS server {server} answers"));
                 }
@@ -201,9 +216,17 @@ async fn radius(member: &Member) -> Vec<Outcome> {
             ))
         });
     let outcomes = join_all(tests).await;
-    let is_needed =
-        node::is_active(&member.context) && settings.config.radius.login != LoginOrder::Local;
-    let is_critical = is_needed && outcomes.iter().all(Result::is_err);
+    // A server may ignore only the test user.
+    let has_answered = |server: &RadiusServerStatus| {
+        node::is_authentication(server) && server.up && !server.untested
+    };
+    let lacks_radius = settings.config.radius.login != LoginOrder::Local
+        && !outcomes.is_empty()
+        && outcomes.iter().all(Result::is_err);
+    member.context.eligibility.update_findings(|findings| findings.lacks_radius = lacks_radius);
+    let is_critical = lacks_radius
+        && node::is_active(&member.context)
+        && !member.radius.status().iter().any(has_answered);
     outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
 }
 

@@ -1,6 +1,7 @@
 //! The checks that each node makes of itself.
 
 use api::types::problem::{HealthCheck, Problem};
+use api::types::radius::RadiusServerStatus;
 use api::types::uplinks::GatewayState;
 use gateway::clock;
 use gateway::cluster::slowness::Cause;
@@ -16,6 +17,8 @@ const HUNG_AFTER: Duration = Duration::from_secs(5);
 const SHORTAGES: [&str; 3] = ["pool_exhausted", "nat_exhausted", "cluster_full"];
 /// Longer than the 64 s after which a DHCP client tries again.
 const SHORTAGE_LASTS: Duration = Duration::from_secs(70);
+/// Long enough for the next test login to end.
+const TIMEOUT_LASTS: Duration = Duration::from_secs(30);
 
 pub(super) fn is_active(context: &NodeContext) -> bool {
     !context.lease.status().borrow().open.is_empty()
@@ -26,7 +29,6 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     let mut all = faults(context);
     all.extend(hung_voter(context));
     all.extend(reverted_members(context));
-    all.extend(radius(member));
     all.extend(neighbors(member));
     all.extend(uplinks(member));
     all.extend(services(member));
@@ -102,17 +104,25 @@ fn reverted_members(context: &NodeContext) -> Vec<Problem> {
     problems.collect()
 }
 
-/// Only an active node sends requests, so only its view is current.
-fn radius(member: &Member) -> Vec<Problem> {
+pub(super) fn is_authentication(server: &RadiusServerStatus) -> bool {
+    server.purpose == "authentication"
+}
+
+/// Only an active node sends requests, so only its view is current. A server counts as down until the next login, so without
+/// `has_failed_logins` the test login decides.
+fn radius(member: &Member, has_failed_logins: bool) -> Vec<Problem> {
     let servers = if is_active(&member.context) { member.radius.status() } else { Vec::new() };
-    let can_log_in = servers.iter().any(|server| server.up && server.purpose == "authentication");
-    let down = servers.iter().filter(|server| !server.up).map(|server| {
+    let can_log_in = servers.iter().any(|server| server.up && is_authentication(server));
+    let down = servers
+        .iter()
+        .filter(|server| !server.up && (has_failed_logins || !is_authentication(server)));
+    let problems = down.map(|server| {
         let (name, purpose) = (&member.context.config.name, &server.purpose);
         let cause = format!("The RADIUS {purpose} server {} does not answer {name}", server.address);
         let next_step = "`bngctl radius test USER` names the cause. Check the server, its list of clients and the secret.";
-        HealthCheck::Radius.warning(cause, next_step).critical_if(purpose == "authentication" && !can_log_in)
+        HealthCheck::Radius.warning(cause, next_step).critical_if(is_authentication(server) && !can_log_in)
     });
-    down.collect()
+    problems.collect()
 }
 
 fn neighbors(member: &Member) -> Vec<Problem> {
@@ -148,29 +158,45 @@ fn uplinks(member: &Member) -> Vec<Problem> {
     down.chain(refused).collect()
 }
 
-/// Notices subscribers that are refused for lack of an address, a port block or a session.
+/// Tells whether some counters have risen lately.
 #[derive(Default)]
-pub(super) struct Shortage {
-    refusals: u64,
-    last_at: Option<Tick>,
+struct Recent {
+    count: u64,
+    risen_at: Option<Tick>,
 }
 
-impl Shortage {
-    pub(super) fn problem(&mut self, member: &Member) -> Option<Problem> {
+impl Recent {
+    fn has_risen(&mut self, member: &Member, labels: &[&str], within: Duration) -> bool {
         let counts = member.counters.all().into_iter();
-        let refusals =
-            counts.filter(|(_, reason, _)| SHORTAGES.contains(reason)).map(|(.., n)| n).sum();
-        if std::mem::replace(&mut self.refusals, refusals) != refusals {
-            self.last_at = Some(clock::now());
+        let count = counts.filter(|(_, label, _)| labels.contains(label)).map(|(.., n)| n).sum();
+        if std::mem::replace(&mut self.count, count) != count {
+            self.risen_at = Some(clock::now());
         }
-        self.last_at.filter(|at| clock::now() < *at + SHORTAGE_LASTS)?;
-        let cause = format!(
-            "{} refuses subscribers for lack of addresses, port blocks or sessions",
-            member.context.config.name
-        );
-        let next_step =
-            "`bngctl subscriber refused` names them and the pool. Enlarge it, or add another.";
-        Some(HealthCheck::Pools.warning(cause, next_step).critical_if(true))
+        self.risen_at.is_some_and(|at| clock::now() < at + within)
+    }
+}
+
+/// The checks that follow from the logins that have failed lately.
+#[derive(Default)]
+pub(super) struct Logins {
+    shortages: Recent,
+    timeouts: Recent,
+}
+
+impl Logins {
+    pub(super) fn problems(&mut self, member: &Member) -> Vec<Problem> {
+        let mut all =
+            radius(member, self.timeouts.has_risen(member, &["radius_silent"], TIMEOUT_LASTS));
+        if self.shortages.has_risen(member, &SHORTAGES, SHORTAGE_LASTS) {
+            let name = &member.context.config.name;
+            let cause = format!(
+                "{name} refuses subscribers for lack of addresses, port blocks or sessions"
+            );
+            let next_step =
+                "`bngctl subscriber refused` names them and the pool. Enlarge it, or add another.";
+            all.push(HealthCheck::Pools.warning(cause, next_step).critical_if(true));
+        }
+        all
     }
 }
 

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Timeout of each of the two attempts. Together they are shorter than a trace may go without a poll.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1400);
+/// The longest first timeout of a health check. The second is twice as long.
+const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 impl PeerRequest for RadiusTestRequest {
     type Response = RadiusTest;
@@ -36,11 +38,12 @@ impl Radius {
         purpose: Purpose,
         client: ::radius::Config,
         config: &RadiusConfig,
+        timeout: Duration,
     ) -> (Client, Arc<EventCounters>) {
         let client = ::radius::Config {
-            timeout: ATTEMPT_TIMEOUT,
+            timeout,
             attempts: 2,
-            give_up_after: 2 * ATTEMPT_TIMEOUT,
+            give_up_after: 2 * timeout,
             status_server: false,
             ..client
         };
@@ -58,7 +61,8 @@ impl Radius {
         let mut config = settings(&self.context.store.state()).radius;
         config.accounting.servers.retain(|name, _| name == server);
         let client = accounting(&config).ok_or("there is no such server")?;
-        let (client, counters) = self.test_client(Purpose::Accounting, client, &config);
+        let (client, counters) =
+            self.test_client(Purpose::Accounting, client, &config, ATTEMPT_TIMEOUT);
         client.send(Request::status()).await.map(drop).map_err(|_| no_response(&counters))
     }
 
@@ -67,11 +71,30 @@ impl Radius {
     /// # Errors
     /// There is no such server.
     pub async fn test_login(&self, test: &RadiusTestRequest) -> Result<RadiusTest, String> {
+        self.log_in(test, ATTEMPT_TIMEOUT).await
+    }
+
+    /// Like [`Self::test_login`], but waits longer for a server that is configured as slow.
+    ///
+    /// # Errors
+    /// There is no such server.
+    pub async fn check_login(&self, test: &RadiusTestRequest) -> Result<RadiusTest, String> {
+        let timeout_s = settings(&self.context.store.state()).radius.authentication.timeout_s;
+        let timeout = Duration::from_secs(timeout_s.into()).min(CHECK_TIMEOUT_MAX);
+        self.log_in(test, timeout.max(ATTEMPT_TIMEOUT)).await
+    }
+
+    async fn log_in(
+        &self,
+        test: &RadiusTestRequest,
+        timeout: Duration,
+    ) -> Result<RadiusTest, String> {
         let state = self.context.store.state();
         let mut config = settings(&state).radius;
         config.authentication.servers.retain(|name, _| Some(name) == test.server.as_ref());
         let client = authentication(&config).ok_or("there is no such server")?;
-        let (client, counters) = self.test_client(Purpose::Authentication, client, &config);
+        let (client, counters) =
+            self.test_client(Purpose::Authentication, client, &config, timeout);
         let names = Authorisation {
             username: test.username.clone(),
             nas_address: config.nas_address(),
