@@ -70,6 +70,13 @@ fn peers(state: &State, me: NodeId) -> impl Iterator<Item = &model::Node> {
     state.nodes().filter(move |node| node.role == NodeRole::Data && node.id != me)
 }
 
+/// Returns the other data nodes that respond on a cluster path.
+fn running_peers(context: &NodeContext, state: &State) -> Vec<NodeId> {
+    let paths = context.lease.paths().statuses(state);
+    let is_running = |node: &&model::Node| paths.iter().any(|path| path.up && path.to == node.name);
+    peers(state, context.me).filter(is_running).map(|node| node.id).collect()
+}
+
 /// Returns how many nodes could reply. One that a forced recovery has left out may have been recovered too.
 fn sought(state: &State, me: NodeId) -> usize {
     peers(state, me).chain(state.lost_members().filter(|node| node.role == NodeRole::Data)).count()

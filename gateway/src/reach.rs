@@ -33,6 +33,9 @@ pub struct Reach {
     /// Those of them on which nothing has been heard.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unverified: Ports,
+    /// Those of them on which the other data nodes reply; for a standby, the active one.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub confirmed: Ports,
     /// Those of them on which another data node has ever replied, so that the switch does not isolate the nodes.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub once_confirmed: Ports,
@@ -51,7 +54,7 @@ pub struct Reach {
     /// Whether a port lacks a VLAN with sessions. A subscriber could fake that, so it is no reason to start a move.
     #[serde(skip_serializing_if = "Not::not")]
     pub lacks_vlans: bool,
-    /// Another cause for which it may not forward, such as a host firewall. That is not certain, so it starts no move either.
+    /// Another cause for which it may not serve, such as a host firewall or RADIUS. That is not certain, so it starts no move either.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspected_fault: Option<String>,
     /// Whether the core router has answered for a while, or has not for a while. `None` in between.
@@ -67,11 +70,12 @@ impl Reach {
         now: Tick,
     ) -> Self {
         let (lacks_ipv4, lacks_ipv6) = (findings.routes.lacks_ipv4, findings.routes.lacks_ipv6);
+        let no_radius = || findings.lacks_radius.then(|| "no RADIUS server answers it".to_owned());
         let mut reach = Self {
             lacks_ipv4,
             lacks_ipv6,
             has_router: findings.has_router,
-            suspected_fault: findings.suspected_fault.clone(),
+            suspected_fault: findings.forwarding_fault.clone().or_else(no_radius),
             ..Self::default()
         };
         for AccessConfig { interface, port, .. } in ports {
@@ -89,6 +93,7 @@ impl Reach {
                 reach.lacks_vlans |= findings.lacking_vlans.contains(&port);
                 let is_new = link.is_some_and(|link| now < link.since + STABLE_AFTER);
                 reach.unstable.extend(is_new.then_some(port));
+                reach.confirmed.extend((evidence == Some(Evidence::Confirmed)).then_some(port));
                 reach.once_confirmed.extend(findings.once_confirmed.get(&port));
                 reach.lost.extend((evidence == Some(Evidence::Lost)).then_some(port));
                 reach.unverified.extend((evidence == Some(Evidence::Unverified)).then_some(port));
@@ -114,7 +119,7 @@ impl Reach {
     ///
     /// If the probes are lost, or fail where they once worked, and only the other node hears subscribers, the fault is at this
     /// end. If the other node's port is
-    /// silent, the switch may be at fault, so a port that has never heard anything is no better.
+    /// silent, the switch may be at fault, so a port that has never heard anything is no better. Nor is one that hears it.
     fn ports_beside(&self, other: &Self) -> Ports {
         let is_proven = |port| {
             other.working.contains(port)
@@ -125,7 +130,8 @@ impl Reach {
             let is_unheard = self.lost.contains(port)
                 || (self.unverified.contains(port) && other.once_confirmed.contains(port));
             (is_unheard && is_proven(port))
-                || (self.unverified.contains(port) && other.silent.contains_key(port))
+                || (other.silent.contains_key(port)
+                    && (self.unverified.contains(port) || self.confirmed.contains(port)))
         };
         self.working.iter().filter(|port| !is_doubtful(port)).copied().collect()
     }

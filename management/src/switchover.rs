@@ -51,9 +51,10 @@ async fn perform(member: &Member, request: request::Failover) -> Result<peer::Fa
             SwitchError::NotEligible { .. } | SwitchError::NoCandidate(_) => {
                 ApiError::NotEligible { message: e.to_string() }
             }
-            SwitchError::Busy | SwitchError::Superseded | SwitchError::Propose(_) => {
-                ApiError::conflict(e.to_string())
-            }
+            SwitchError::Busy
+            | SwitchError::Superseded
+            | SwitchError::Propose(_)
+            | SwitchError::Forwarded(_) => ApiError::conflict(e.to_string()),
         });
     }
     member

@@ -77,6 +77,9 @@ pub enum SwitchError {
     /// The Raft proposal failed or was rejected.
     #[error("the change of owner was not committed: {0}")]
     Propose(String),
+    /// The next leader got the request, and failed.
+    #[error("{0}")]
+    Forwarded(String),
 }
 
 /// Builds the command that assigns a group to a node. Omits the reason while older builds, which cannot decode it, are
@@ -390,7 +393,7 @@ impl Manager {
             // Let the new leader move the group, so that owner and leader are different nodes.
             drop(guard.take());
             let request = request::Failover { group, to: Some(target), reason, force };
-            return self.request_switch(&request).await.map_err(SwitchError::Propose);
+            return self.request_switch(&request).await.map_err(SwitchError::Forwarded);
         }
         hold::release(&self.context, group).await.map_err(SwitchError::Propose)?;
         let seen =

@@ -2,7 +2,7 @@
 
 use super::doubts::Doubts;
 use super::questions::{self, Rotation};
-use super::sought;
+use super::{running_peers, sought};
 use crate::clock;
 use crate::config::AccessConfig;
 use crate::context::NodeContext;
@@ -284,6 +284,10 @@ impl Port {
             return Vec::new();
         };
         let (port, sockets) = (access.port, &access.sockets);
+        let is_required = |node: &NodeId| {
+            if self.is_active { prober.knows(*node) } else { group.owner == Some(*node) }
+        };
+        round.required = running_peers(context, state).into_iter().filter(is_required).collect();
         let learned = sockets.learned_tpids.of(port).or(prober.s_tag());
         let configured = sockets.service_tags.get(&port).copied();
         let (firsts, further) = access.rotation.next(state, group.id);

@@ -1,7 +1,7 @@
 //! The health problems that follow from the probes.
 
-use super::peers;
 use super::port::Port;
+use super::running_peers;
 use crate::clock;
 use crate::context::NodeContext;
 use api::types::problem::{HealthCheck, Problem};
@@ -14,9 +14,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(4);
 const CHECK_SWITCH: &str = "Check the cable, and the VLANs and state of the switch port.";
 
 pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Problem> {
-    let paths = context.lease.paths().statuses(state);
-    let has_peer =
-        peers(state, context.me).any(|node| paths.iter().any(|p| p.up && p.to == node.name));
+    let has_peer = !running_peers(context, state).is_empty();
     let name = &context.config.name;
     let of_port = |port| {
         let unconfirmed = unconfirmed(name, state, port).filter(|_| has_peer);
@@ -86,7 +84,7 @@ fn lost_subscribers(name: &str, port: &Port) -> Option<Problem> {
         let cause = format!("No subscriber answers {name} on {}", describe(port));
         let next_step =
             "The nodes hear each other there. Check the access network behind their switch.";
-        HealthCheck::Ports.warning(cause, next_step)
+        HealthCheck::Ports.warning(cause, next_step).critical_if(true)
     })
 }
 

@@ -52,6 +52,8 @@ pub struct Round {
     pub standing: Standing,
     /// The number of other data nodes.
     pub peers: usize,
+    /// The nodes that must all reply. Otherwise one reply is enough, which two nodes that are cut off together also get.
+    pub required: Vec<NodeId>,
     /// The next few of the VLANs that subscribers use. At least one.
     pub vlans: Vec<Vlans>,
     /// Whether the outer tag is an S-tag, if that is known.
@@ -145,6 +147,12 @@ impl Prober {
         self.evidence
     }
 
+    /// Returns whether this node has ever replied.
+    #[must_use]
+    pub fn knows(&self, node: NodeId) -> bool {
+        self.peers.contains_key(&node)
+    }
+
     /// Returns whether another data node has ever replied.
     #[must_use]
     pub fn was_confirmed(&self) -> bool {
@@ -234,7 +242,9 @@ impl Prober {
         let is_answering = |peer: &&Peer| peer.misses < MISSES_MAX;
         let answering = self.peers.values().filter(is_answering).count();
         let first = self.peers.values().find(|peer| peer.misses == 0).map(|peer| peer.path.mac);
-        self.judge(answering > 0, round.heard_at > Some(self.heard_until));
+        let has_replied = |node| self.peers.get(node).filter(is_answering).is_some();
+        let is_answered = answering > 0 && round.required.iter().all(has_replied);
+        self.judge(is_answered, round.heard_at > Some(self.heard_until));
         self.heard_until = now;
         self.peers.values_mut().for_each(|peer| peer.misses = peer.misses.saturating_add(1));
 

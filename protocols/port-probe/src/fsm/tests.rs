@@ -27,6 +27,8 @@ struct Site {
     is_answered: [bool; 2],
     heard_at: [Option<Tick>; 2],
     broadcasts: usize,
+    /// The nodes that must reply to the active one.
+    required: Vec<NodeId>,
 }
 
 impl Site {
@@ -39,6 +41,7 @@ impl Site {
             is_answered: [true; 2],
             heard_at: [None; 2],
             broadcasts: 0,
+            required: Vec::new(),
         }
     }
 
@@ -62,6 +65,7 @@ impl Site {
                 let round = Round {
                     mac: mac(node),
                     peers: 1,
+                    required: self.required.iter().copied().filter(|_| node == 0).collect(),
                     vlans: self.vlans.clone(),
                     heard_at: self.heard_at[node],
                     expects_answer: node == 0 || self.probers[node].is_core(),
@@ -216,4 +220,14 @@ fn of_two_nodes_that_have_removed_each_other_exactly_one_leaves() {
         let high_stays = high_is_active && !low_is_active;
         assert_eq!(leaving(true, true), (high_stays, !high_stays));
     }
+}
+
+#[test]
+fn a_reply_does_not_confirm_the_port_while_a_required_node_is_missing() {
+    let mut site = Site::new([1, 1]);
+    assert_eq!(site.run(1_000), [Confirmed; 2]);
+    (site.required, site.is_answered) = (vec![NodeId(2), NodeId(3)], [false; 2]);
+    assert_eq!(site.run(1_400), [Silent, Confirmed], "the two are cut off together");
+    site.is_answered = [true; 2];
+    assert_eq!(site.run(1_400), [Heard, Confirmed], "the third node is");
 }

@@ -28,7 +28,7 @@ fn state() -> State {
 }
 
 /// Parses a verdict: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
-/// are lost, `u` if it is unverified, `c` if it was once confirmed, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
+/// are lost, `u` if it is unverified, `C` if it is confirmed, `c` if it once was, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
 /// forward, `f` a host firewall, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
 fn verdict(text: &str) -> Candidate {
     let digits = text.bytes().filter(u8::is_ascii_digit);
@@ -40,6 +40,7 @@ fn verdict(text: &str) -> Candidate {
         unstable: last('n'),
         lost: last('l'),
         unverified: last('u'),
+        confirmed: last('C'),
         once_confirmed: last('c'),
         suspected_fault: text.contains('f').then(|| "a firewall".to_owned()),
         silent: last('s').into_iter().map(|port| (port, "acc".to_owned())).collect(),
@@ -110,6 +111,7 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         (Some("12d"), "1", Drained, false, "also for a drain"),
         (Some("1s"), "1l", BetterFound, true, "the owner is deaf"),
         (Some("12s"), "12l", BetterFound, true, "on one port"),
+        (Some("1s"), "1C", BetterFound, false, "it is cut off together with the owner"),
         (Some("1s"), "1s", BetterFound, false, "both are"),
         (Some("1s"), "1u", BetterFound, false, "a switch that boots passes nothing yet"),
         (Some("1"), "12u", BetterFound, true, "but carrier is better than none"),
