@@ -8,10 +8,14 @@ use crate::lab::topology::TARGET;
 use anyhow::Result;
 use dataplane::boottime_now;
 use model::Tick;
+use nix::sys::socket::{setsockopt, sockopt};
 use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::net::UdpSocket;
+
+/// Holds the probes of a stall of the host. The default holds 250, and the rest would count as lost by the gateway.
+const RECEIVE_BUFFER_BYTES: usize = 32 << 20;
 
 struct Core {
     plan: Plan,
@@ -23,6 +27,7 @@ struct Core {
 /// Runs until the subscribers stop.
 pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
     let socket = UdpSocket::bind(SocketAddrV4::new(TARGET, TARGET_PORT)).await?;
+    setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
     let mut core = Core { plan, shared, socket, seq: vec![0; plan.total()] };
     let mut pacer = Pacer::new(&plan);
     let mut load_pace = LoadPace::default();
