@@ -225,6 +225,28 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	return hand_off(eth, HANDOFF_STACK, mark);
 }
 
+/*
+ * When a control frame last came from a subscriber, or any frame while the fence is shut. For the port probes. The lower
+ * half is indexed by access port, the upper half, for control frames, by the port's low four bits and the outer VLAN.
+ */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << 17);
+	__type(key, __u32);
+	__type(value, __u64);
+} heard_at SEC(".maps");
+
+/* A time is rewritten only after this long, or all CPUs would contend for it. */
+#define HEARD_RESOLUTION_NS 1000000
+
+static __always_inline void note_heard(__u32 index, __u64 now)
+{
+	__u64 *at_ns = bpf_map_lookup_elem(&heard_at, &index);
+
+	if (at_ns && now > *at_ns + HEARD_RESOLUTION_NS)
+		*at_ns = now;
+}
+
 /* Polices, decapsulates and forwards a packet that passed anti-spoofing. */
 static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet, bool is_steered)
 {
@@ -235,8 +257,11 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 	__u64 now = packet->now;
 	int result;
 
-	if (!fence_open_at(session->slot, now))
+	if (!fence_open_at(session->slot, now)) {
+		/* A standby cannot ask a PPPoE subscriber, but a switch that has lost the active node floods its traffic. */
+		note_heard(session->port, now);
 		return drop_xdp(DROP_FENCE_SHUT);
+	}
 	if (session->flags & F_BLOCK)
 		return drop_xdp(DROP_DISALLOWED);
 	if (!counters)

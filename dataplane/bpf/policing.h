@@ -141,28 +141,6 @@ struct {
 	__type(value, struct policed_line);
 } policed_lines SEC(".maps");
 
-/*
- * When a control frame last came from a subscriber, also while the fence is shut. For the port probes. The lower half is
- * indexed by access port, the upper half by the port's low four bits and the outer VLAN.
- */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1 << 17);
-	__type(key, __u32);
-	__type(value, __u64);
-} heard_at SEC(".maps");
-
-/* A time is rewritten only after this long, or all CPUs would contend for it. */
-#define HEARD_RESOLUTION_NS 1000000
-
-static __always_inline void note_heard(__u32 index, __u64 now)
-{
-	__u64 *at_ns = bpf_map_lookup_elem(&heard_at, &index);
-
-	if (at_ns && now > *at_ns + HEARD_RESOLUTION_NS)
-		*at_ns = now;
-}
-
 static __always_inline __u32 kind_of_ipv6(struct ipv6hdr *ip, void *end)
 {
 	return (void *)(ip + 1) <= end && ip->nexthdr == IPPROTO_UDP ? CONTROL_DHCPV6 : CONTROL_ND;

@@ -2,7 +2,7 @@
 
 use crate::frame::{Encap, arp_request, read_udp, source_mac, udp, udp6};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, CORE_ADDRESS, GATEWAY, GROUP, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER,
+    ADDRESS, CLIENT_MAC, CORE_ADDRESS, GATEWAY, GROUP, Lab, NODE_ADDRESS, PORT, ROUTER_MAC, SERVER,
     Setup, VMAC, drain, drain_udp, receive, run_nft_optional, session, vlans,
 };
 use dataplane::{PacketSocket, boottime_now};
@@ -258,5 +258,18 @@ fn each_of_the_four_hooks_checks_the_fence() {
         setsockopt(&socket, sockopt::Mark, &SUBSCRIBER_MARK).unwrap();
         shut("core, out", &|| send(SERVER)).await;
         assert_eq!(drain_udp(&lab.core), []);
+    });
+}
+
+#[test]
+fn a_standby_hears_the_data_of_a_session() {
+    run_nft_optional("heard", Setup::default(), async |lab: &mut Lab| {
+        let encap = Encap::pppoe(7);
+        lab.put(session(encap)).await;
+        assert_eq!(lab.dp().heard_at(PORT, None), None);
+        let packet = udp((ADDRESS, 4000), (SERVER, 53), 1, 20);
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
+        lab.wait_dropped("fence_shut", 0, 1).await;
+        assert!(lab.dp().heard_at(PORT, None).is_some());
     });
 }
