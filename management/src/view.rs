@@ -22,6 +22,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// Longer than the heartbeat interval of every timer profile.
+const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
 type Statuses = BTreeMap<NodeId, Status>;
 
 /// Returns the sessions that match `query`.
@@ -244,11 +247,14 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let has_failed = |id: &NodeId| statuses.get(id).is_some_and(|s| s.store_failure.is_some());
     // With its own store failed, this node hears no heartbeats.
     let is_silent = !member.context.store.has_leader() && !has_failed(&raft.node);
-    // That takes ten election timeouts, so a leader that is missing together with a majority counts as lost at once.
+    // That takes ten election timeouts, so without a majority, a leader that is missing or unconfirmed counts as lost at once.
     let has_majority =
         gateway::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
-    let is_lost =
-        is_silent || (!has_majority && raft.leader.is_some_and(|id| !statuses.contains_key(&id)));
+    let is_unconfirmed = |id: NodeId| match id == raft.node {
+        true => !raft.leads_within(CONFIRMED_WITHIN),
+        false => !statuses.contains_key(&id),
+    };
+    let is_lost = is_silent || (!has_majority && raft.leader.is_some_and(is_unconfirmed));
     raft.leader.take_if(|id| is_lost || has_failed(id));
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let applied = state.applied().0;
