@@ -9,7 +9,7 @@ use model::{NodeId, Revision};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +21,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long it asks a member that may be starting too. It listens as long for port probes before it forwards.
 const PEER_START_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an only voter waits for a leader to repair it. There is one if the vote has moved since the snapshot.
+/// How long a node of a pair waits for a leader to repair it. There is one if the vote has moved since the snapshot.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Store {
@@ -91,7 +91,9 @@ pub(super) async fn enable_elections(inner: Arc<Inner>) {
         if !std::mem::replace(&mut is_reported, true) {
             tracing::error!(event = "TANDEM-LOG-REVERTED", node = %own.node, %by, "this node has lost log entries that it had acknowledged; waiting for a leader to send them again");
         }
-        if own.is_only_voter() && started.elapsed() >= REPAIR_TIMEOUT {
+        // If this node was the voter of a pair, no leader can come, whatever its own log says.
+        let is_alone = own.membership.addresses.len() == 2 && !inner.has_had_heartbeat();
+        if (own.is_only_voter() || is_alone) && started.elapsed() >= REPAIR_TIMEOUT {
             let reason = format!(
                 "the disk of this node was reverted, and node {by} has newer data. Run `bngctl cluster recover` there, \
                  then `bngctl node rejoin` here"
@@ -112,6 +114,10 @@ enum Answer {
 }
 
 impl Inner {
+    fn has_had_heartbeat(&self) -> bool {
+        self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
     /// Asks the other members with a pre-vote, which changes nothing there.
     async fn ask_members(&self, own: &RaftStatus) -> Answer {
         let limit = if own.is_only_voter() { ANSWER_TIMEOUT } else { Duration::ZERO };

@@ -153,3 +153,19 @@ async fn a_standby_that_is_reverted_to_when_it_voted_is_repaired() {
     eventually("nothing is lost", || has(cluster.store(1), "paid")).await;
     assert_eq!(cluster.store(1).failure(), None);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_voter_that_is_reverted_to_when_it_was_the_standby_does_not_wait_for_ever() {
+    let mut cluster = pair().await;
+    cluster.take_image(TWO).await;
+    cluster.write("second").await;
+    cluster.store(1).promote(TWO).await.unwrap();
+    cluster.store(1).transfer_leader(TWO).await.unwrap();
+    cluster.write("the other leads").await;
+    cluster.store(2).demote(ONE).await.unwrap();
+    cluster.write("paid").await;
+    cluster.stop(TWO).await;
+    cluster.revert(TWO);
+    cluster.start(TWO).await;
+    assert_eq!(remedy(cluster.store(2)).await, Remedy::Rejoin);
+}
