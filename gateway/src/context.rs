@@ -117,7 +117,12 @@ impl NodeContext {
     pub fn reach(&self, group: &Group) -> Reach {
         let ports = self.access_ports().filter(|port| port.group == group.name);
         let (links, findings) = (self.eligibility.links(), self.eligibility.findings());
-        Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now())
+        let mut reach = Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now());
+        if group.owner != Some(self.me) && self.lease.status().borrow().is_announcing {
+            let why = "it has just started or stalled, and would forward only in a few seconds";
+            reach.suspected_fault.get_or_insert_with(|| why.to_owned());
+        }
+        reach
     }
 
     /// Returns this node's eligibility for a group, provided that its kernel catches up.

@@ -359,6 +359,7 @@ impl Actor {
             silent: self.holder.silent_voters(now).collect(),
             holds: self.holder.holds().collect(),
             forced: self.holder.forced_holds().collect(),
+            is_announcing: !self.holder.is_announced(now),
             hold_ended_at: self.hold_ended_at,
             quarantined: self.voter.quarantined_until() > now,
             settled: self.holder.settled_at().is_some_and(|at| at <= now),

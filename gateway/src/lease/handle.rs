@@ -76,6 +76,8 @@ pub struct LeaseStatus {
     pub holds: BTreeMap<GroupId, Tick>,
     /// The groups with a hold that an operator forced, each with its epoch.
     pub forced: BTreeMap<GroupId, Epoch>,
+    /// Whether a takeover would have to wait, because another node may not yet know that it must not continue.
+    pub is_announcing: bool,
     /// When this node last gave up a hold.
     pub hold_ended_at: Option<Tick>,
     /// The voter has just started and does not respond yet.

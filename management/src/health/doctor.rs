@@ -152,7 +152,12 @@ fn is_radius_in_doubt(member: &Member) -> bool {
 /// Handles a [`request::Checks`].
 pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diagnosis {
     let (context, mut all) = (&member.context, Diagnosis::default());
-    routes::check(context).await;
+    let mut lease = context.lease.status();
+    // Otherwise the failover that follows would be refused.
+    let announced =
+        async { lease.wait_for(|lease| checks.is_active || !lease.is_announcing).await.is_ok() };
+    let _ = join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, announced))
+        .await;
     context.health.report("node", node::problems(member));
     let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
     for found in join_all(active.map(|check| check.run(member))).await {

@@ -285,7 +285,7 @@ impl Holder {
         // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
-        let is_announced = self.continuation.is_none_or(|own| own.may_open(&self.timing, now));
+        let is_announced = self.is_announced(now);
         let mut events = Vec::new();
         for &(group, epoch, answer) in results {
             let Some(held) = self.held.get_mut(&group) else { continue };

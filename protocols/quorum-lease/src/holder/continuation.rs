@@ -66,6 +66,12 @@ impl Holder {
         self.continuation.get_or_insert_default();
     }
 
+    /// Returns whether a closed fence would open, given a lease. Without continuation it always would.
+    #[must_use]
+    pub fn is_announced(&self, now: Tick) -> bool {
+        self.continuation.is_none_or(|own| own.may_open(&self.timing, now))
+    }
+
     /// Advances the open fences if the other data nodes are silent, and moves them back if they are not.
     pub fn on_probe_round(&mut self, round: ProbeRound, now: Tick) -> Vec<Event> {
         let (timing, ProbeRound { began_at, ended_at, is_announced, others }) =
