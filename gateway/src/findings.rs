@@ -1,6 +1,6 @@
 //! The results of the port probes and of the check of the routes.
 
-use model::PortId;
+use model::{NodeId, PortId};
 use port_probe::Evidence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,6 +12,8 @@ pub struct Findings {
     pub ports: BTreeMap<PortId, Evidence>,
     /// The access ports on which another data node has ever replied.
     pub once_confirmed: BTreeSet<PortId>,
+    /// The other nodes that have replied in the last round, and said that they are active.
+    pub active_peers: BTreeSet<NodeId>,
     /// The core interface, if neither another data node nor the core router answers on it.
     pub silent_core: Option<String>,
     /// The access ports that lack a VLAN with sessions.

@@ -21,7 +21,7 @@ use model::{NodeId, NodeRole, PortId, Tick};
 use port::Port;
 use port_probe::{Evidence, ROUND, Standing};
 use raft_store::{LEVEL_PORT_RANKING, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
@@ -56,6 +56,7 @@ pub(crate) fn start(
         listens_until: listens.then(|| clock::now() + LISTEN_TIME),
         context: context.clone(),
         counters,
+        active_peers: BTreeSet::new(),
         ports: access.chain(core).collect(),
         continuation: continues.then(|| Continuation::new(context.config.profile.lease_timing())),
     };
@@ -86,6 +87,8 @@ struct Probes {
     context: NodeContext,
     counters: Arc<EventCounters>,
     ports: Vec<Port>,
+    /// The active nodes that have replied since the last round.
+    active_peers: BTreeSet<NodeId>,
     continuation: Option<Continuation>,
     /// Set while this node has [`Fault::Listening`].
     listens_until: Option<Tick>,
@@ -149,8 +152,11 @@ impl Probes {
                 self.listens_until = None;
             }
         }
+        self.active_peers
+            .extend(replies.iter().filter(|(_, reply)| reply.is_active).map(|(node, _)| *node));
         if is_round {
             self.publish(&state);
+            self.active_peers.clear();
         }
     }
 
@@ -160,6 +166,7 @@ impl Probes {
         context.eligibility.update_findings(|findings| {
             findings.silent_core = ports.iter().find(is_silent).map(|port| port.interface.clone());
             findings.ports = ports.iter().filter_map(Port::finding).collect();
+            findings.active_peers.clone_from(&self.active_peers);
             findings.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
             let access = ports.iter().filter_map(|port| port.access.as_ref());
             let lacking = access.filter(|access| access.doubts.lacking_vlans().next().is_some());

@@ -290,6 +290,14 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
     }
     let state = context.store.state();
     let record = state.group(*group).ok_or("no such group")?;
+    let is_heard =
+        |owner: &NodeId| context.eligibility.findings().borrow().active_peers.contains(owner);
+    let owner = record.owner.filter(is_heard).and_then(|owner| state.node(owner));
+    if let Some(name) = owner.filter(|_| !lease.forced.contains_key(group)).map(|node| &node.name) {
+        return Err(format!(
+            "{name} answers port probes, so it is only cut off and may be forwarding. Run this there, or stop bngd there first"
+        ));
+    }
     let verdict = context.candidate(*group, record.revision).await;
     // A node that was serving is not refused for a passing fault, such as a link that is down.
     let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);

@@ -14,7 +14,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(4);
 const CHECK_SWITCH: &str = "Check the cable, and the VLANs and state of the switch port.";
 
 pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Problem> {
-    let has_peer = !running_peers(context, state).is_empty();
+    let running = running_peers(context, state);
+    let has_peer = !running.is_empty();
     let name = &context.config.name;
     let of_port = |port| {
         let unconfirmed = unconfirmed(name, state, port).filter(|_| has_peer);
@@ -24,7 +25,18 @@ pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Pr
             .or_else(|| lost_subscribers(name, port))
             .or_else(|| router(name, port))
     };
-    ports.iter().filter(|port| port.has_carrier).filter_map(of_port).collect()
+    let heard = context.eligibility.findings().borrow().active_peers.clone();
+    let cut_off =
+        heard.iter().filter(|node| !running.contains(node)).filter_map(|node| state.node(*node));
+    let cut_off = cut_off.map(|node| {
+        let cause = format!(
+            "{name} hears {} only on its ports: that node runs, and may be forwarding",
+            node.name
+        );
+        HealthCheck::Redundancy
+            .warning(cause, "Repair the cluster paths; see `bngctl cluster paths`.")
+    });
+    ports.iter().filter(|port| port.has_carrier).filter_map(of_port).chain(cut_off).collect()
 }
 
 fn describe(port: &Port) -> String {
