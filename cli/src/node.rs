@@ -205,7 +205,7 @@ async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Resul
     } else {
         let groups = left.join(", ");
         format!(
-            "{name} is drained but still active for {groups}: no other node is eligible; see `bngctl group show`"
+            "{name} is drained but still active for {groups}: no other node is eligible, or serves as much; see `bngctl status`"
         )
     }))
 }

@@ -45,6 +45,9 @@ pub struct Reach {
     /// The ports with carrier whose subscribers get no service, each with the access or core interface that is silent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub silent: BTreeMap<PortId, String>,
+    /// Whether it is the core interface.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_core_silent: bool,
     /// Whether the node has no IPv4 default route.
     #[serde(skip_serializing_if = "Not::not")]
     pub lacks_ipv4: bool,
@@ -75,6 +78,7 @@ impl Reach {
             lacks_ipv4,
             lacks_ipv6,
             has_router: findings.has_router,
+            is_core_silent: findings.silent_core.is_some(),
             suspected_fault: findings.forwarding_fault.clone().or_else(no_radius),
             ..Self::default()
         };
@@ -118,8 +122,8 @@ impl Reach {
     /// Returns the working ports that count in a comparison with `other`.
     ///
     /// If the probes are lost, or fail where they once worked, and only the other node hears subscribers, the fault is at this
-    /// end. If the other node's port is
-    /// silent, the switch may be at fault, so a port that has never heard anything is no better. Nor is one that hears it.
+    /// end. If the other node's access port is silent, the switch may be at fault, so a port that has never heard anything is
+    /// no better. Nor is one that hears that node.
     fn ports_beside(&self, other: &Self) -> Ports {
         let is_proven = |port| {
             other.working.contains(port)
@@ -131,6 +135,7 @@ impl Reach {
                 || (self.unverified.contains(port) && other.once_confirmed.contains(port));
             (is_unheard && is_proven(port))
                 || (other.silent.contains_key(port)
+                    && !other.is_core_silent
                     && (self.unverified.contains(port) || self.confirmed.contains(port)))
         };
         self.working.iter().filter(|port| !is_doubtful(port)).copied().collect()

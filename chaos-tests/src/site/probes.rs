@@ -24,8 +24,9 @@ pub(super) async fn run(lab: &mut Lab, checks: &mut Checks) {
     checks.note(
         "probes",
         "the group leaves a node that the router does not answer",
-        lost_router(lab).await,
+        leaves_core(lab, "arp daddr ip 10.254.0.254 drop").await,
     );
+    checks.note("probes", "a silent core port moves the group", leaves_core(lab, "drop").await);
     checks.note(
         "probes",
         "a VLAN that the active node lacks is blamed on it",
@@ -63,13 +64,14 @@ async fn with_rule(
     checked.and(healthy(lab).await)
 }
 
-async fn lost_router(lab: &Lab) -> Result<String> {
+/// Checks that the group moves while the switch applies `rule` to the active node's core port.
+async fn leaves_core(lab: &Lab, rule: &str) -> Result<String> {
     let [active, standby] = roles(lab).await?;
     let moved = eventually("the group moves", NOTICED_WITHIN, || async {
         ensure!(lab.cluster.owner().await? == standby, "not yet");
         Ok(())
     });
-    with_rule(lab, &format!("core-{active}"), "arp daddr ip 10.254.0.254 drop", moved).await
+    with_rule(lab, &format!("core-{active}"), rule, moved).await
 }
 
 async fn lost_vlan(lab: &Lab) -> Result<String> {

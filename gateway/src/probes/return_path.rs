@@ -30,8 +30,13 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let mut networks = announced.networks(&settings.config);
     networks.retain(|_, group| open.contains_key(&group.id));
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
-    let can_send =
-        is_enabled && context.has_kernel() && settings.config.uplinks.gateways.is_empty();
+    // The probes already name that cause.
+    let findings = context.eligibility.findings().borrow().clone();
+    let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
+    let can_send = is_enabled
+        && has_router
+        && context.has_kernel()
+        && settings.config.uplinks.gateways.is_empty();
     let tested: Vec<IpNet> = networks.keys().copied().filter(|_| can_send).collect();
     let arrivals = test(context, &tested).await;
     let route = |(network, group): (&IpNet, &&AnnouncedGroup)| {

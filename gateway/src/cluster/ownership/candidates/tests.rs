@@ -29,7 +29,7 @@ fn state() -> State {
 
 /// Parses a verdict: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
 /// are lost, `u` if it is unverified, `C` if it is confirmed, `c` if it once was, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
-/// forward, `f` a host firewall, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
+/// forward, `o` that the silence is the core's, `f` a host firewall, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
 fn verdict(text: &str) -> Candidate {
     let digits = text.bytes().filter(u8::is_ascii_digit);
     let all: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
@@ -44,6 +44,7 @@ fn verdict(text: &str) -> Candidate {
         once_confirmed: last('c'),
         suspected_fault: text.contains('f').then(|| "a firewall".to_owned()),
         silent: last('s').into_iter().map(|port| (port, "acc".to_owned())).collect(),
+        is_core_silent: text.contains('o'),
         lacks_ipv4: text.contains('r'),
         lacks_ipv6: text.contains('v'),
         ..Reach::default()
@@ -112,6 +113,8 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         (Some("1s"), "1l", BetterFound, true, "the owner is deaf"),
         (Some("12s"), "12l", BetterFound, true, "on one port"),
         (Some("1s"), "1C", BetterFound, false, "it is cut off together with the owner"),
+        (Some("1so"), "1C", BetterFound, true, "the owner's core port is silent"),
+        (Some("1so"), "1u", BetterFound, true, "also where the switch isolates the nodes"),
         (Some("1s"), "1s", BetterFound, false, "both are"),
         (Some("1s"), "1u", BetterFound, false, "a switch that boots passes nothing yet"),
         (Some("1"), "12u", BetterFound, true, "but carrier is better than none"),
