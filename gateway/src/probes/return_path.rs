@@ -166,5 +166,8 @@ async fn exchange(
         };
         let _ = tokio::time::timeout(TIMEOUT, receive).await;
     }
+    // Closing a packet socket waits for an RCU grace period, which would delay Raft's heartbeats on this thread.
+    drop(probes);
+    tokio::task::spawn_blocking(move || drop(sockets));
     arrivals
 }
