@@ -143,6 +143,9 @@ impl Captured {
             return;
         }
         let Ok(packet) = Ipv4::parse(frame.payload) else { return };
+        if packet.protocol == dataplane::RETURN_PROBE_PROTOCOL {
+            return;
+        }
         let (src, dst) = (packet.src, packet.dst);
         if received.outgoing {
             self.to_public += u64::from(is_in(PUBLIC_NET, dst));

@@ -236,7 +236,7 @@ impl Guest {
         format!(
             "node = {{ name = \"{node}\", data_dir = \"/tmp/data\", disk_slow_ms = 60000 }}\n\
              cluster = {{ address = \"{address}\", additional_addresses = [], profile = \"{profile}\" }}\n\
-             [dataplane]\ncore = \"{core}\"\nxdp = \"{xdp}\"\nshaper = \"{shaper}\"\n\
+             [dataplane]\ncore = \"{core}\"\nxdp = \"{xdp}\"\nshaper = \"{shaper}\"\ntest_routes = false\n\
              access = [{{ interface = \"{access}\", group = \"{GROUP}\" }}]\n"
         )
     }
