@@ -294,7 +294,7 @@ impl Journal {
     /// This node's name.
     fn node(&self) -> String {
         let state = self.store.state();
-        state.node(self.me).map_or_else(|| self.me.to_string(), |node| node.name.clone())
+        state.node_name(self.me)
     }
 
     /// Returns the operation that appends an audit record.

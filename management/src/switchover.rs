@@ -127,7 +127,7 @@ pub async fn check_dispensable(
         clock::until(Some(next)).await;
     }
     let state = context.store.state();
-    let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    let name = |id: &NodeId| state.node_name(*id);
     Err(ApiError::conflict(format!(
         "{} is down or cannot replicate: without {} the cluster would have no quorum. Restore that first, or {alternative}",
         down.iter().map(name).collect::<Vec<_>>().join(", "),

@@ -256,7 +256,7 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     };
     let is_lost = is_silent || (!has_majority && raft.leader.is_some_and(is_unconfirmed));
     raft.leader.take_if(|id| is_lost || has_failed(id));
-    let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    let name = |id: NodeId| state.node_name(id);
     let applied = state.applied().0;
     let nodes = state
         .nodes()
@@ -383,8 +383,5 @@ fn hold(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Optio
         (hold.request.node, end_s.saturating_sub(member.context.store.now().as_secs()))
     });
     let (id, remaining_s) = reported.or(logged)?;
-    Some(GroupHold {
-        node: state.node(id).map_or_else(|| id.to_string(), |node| node.name.clone()),
-        remaining_s,
-    })
+    Some(GroupHold { node: state.node_name(id), remaining_s })
 }

@@ -15,8 +15,8 @@ use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
 use candidates::{
-    Owner, Verdicts, collect_verdicts, last_resort, name_of, no_candidate, pick, refusals,
-    successor, verdict_of,
+    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor,
+    verdict_of,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -375,7 +375,7 @@ impl Manager {
             successor(&state, &record, &owner, others, reason).map_err(|refusals| {
                 match (to, refusals.values().next()) {
                     (Some(node), Some(why)) => {
-                        SwitchError::NotEligible { node: name_of(&state, node), why: why.clone() }
+                        SwitchError::NotEligible { node: state.node_name(node), why: why.clone() }
                     }
                     _ => no_candidate(&state, &refusals),
                 }

@@ -303,7 +303,7 @@ impl Timekeeper {
     /// Logs members whose wall clock has become wrong or correct again.
     fn log_member_clocks(&mut self, state: &State, clocks: &BTreeMap<NodeId, i64>, offset: i64) {
         for (id, clock) in clocks {
-            let name = state.node(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
+            let name = state.node_name(*id);
             let offset_s = clock.saturating_sub(offset) / 1000;
             if clock.abs_diff(offset) < WARN_OFFSET_MS.unsigned_abs() {
                 if self.wrong_clocks.remove(id) {

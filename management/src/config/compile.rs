@@ -20,7 +20,7 @@ pub(super) fn group_configs(state: &State) -> BTreeMap<String, GroupConfig> {
 }
 
 fn group_config(state: &State, group: &Group) -> GroupConfig {
-    let name = |id| state.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
+    let name = |id| state.node_name(id);
     GroupConfig {
         vrid: group.vrid,
         core_address: format!("{}/{}", group.core_address, group.core_prefix_len),

@@ -64,6 +64,12 @@ impl State {
         self.nodes.get(&id).map(|node| &**node)
     }
 
+    /// Returns a member's name, or the ID of a node that is not a member.
+    #[must_use]
+    pub fn node_name(&self, id: NodeId) -> String {
+        self.node(id).map_or_else(|| id.to_string(), |node| node.name.clone())
+    }
+
     /// Returns whether a member is drained for maintenance.
     #[must_use]
     pub fn is_drained(&self, id: NodeId) -> bool {

@@ -158,13 +158,9 @@ pub(super) fn refusals(answers: &Verdicts) -> Refusals {
     answers.iter().filter_map(|(node, answer)| Some((*node, answer.refusal.clone()?))).collect()
 }
 
-pub(super) fn name_of(state: &State, node: NodeId) -> String {
-    state.node(node).map_or_else(|| format!("node {node}"), |node| node.name.clone())
-}
-
 pub(super) fn no_candidate(state: &State, refusals: &Refusals) -> SwitchError {
     let reasons: Vec<String> =
-        refusals.iter().map(|(node, why)| format!("{}: {why}", name_of(state, *node))).collect();
+        refusals.iter().map(|(node, why)| format!("{}: {why}", state.node_name(*node))).collect();
     SwitchError::NoCandidate(if reasons.is_empty() {
         "no node responded".into()
     } else {
