@@ -184,10 +184,10 @@ impl Daemon {
         token: Option<&Secret>,
     ) -> Result<JoinResponse, ApiError> {
         let _guard = self.starting.lock().await;
-        if let Some(token) = token {
-            JoinTicket::decode(token.expose())
-                .map_err(|e| ApiError::invalid("token", e.to_string()))?;
-        }
+        let decode = |token: &str| {
+            JoinTicket::decode(token).map_err(|e| ApiError::invalid("token", e.to_string()))
+        };
+        let ticket = token.map(|token| decode(token.expose())).transpose()?;
         // After two recoveries, no member that this node knows may be left to tell it.
         let must_rejoin = |member: &Arc<Member>| {
             digest::differs(&member.context)
@@ -209,12 +209,10 @@ impl Daemon {
                 |_| self.phase.refusal(),
             ));
         }
-        let token = match token {
-            Some(token) => token.clone(),
-            None => Secret::new(self.request_rejoin_token().await?),
+        let ticket = match ticket {
+            Some(ticket) => ticket,
+            None => decode(&self.request_rejoin_token().await?)?,
         };
-        let ticket = JoinTicket::decode(token.expose())
-            .map_err(|e| ApiError::invalid("token", e.to_string()))?;
         let joined = self.join_with_ticket(ticket).await?;
         info!(event = "TANDEM-NODE-REJOINED", node = %joined.node_id, "rejoined with a new store");
         Ok(joined)
@@ -270,7 +268,7 @@ async fn check_open_store(
     let majority = |set: &std::collections::BTreeSet<NodeId>| {
         2 * set.iter().filter(|id| responding.contains_key(id)).count() > set.len()
     };
-    let name = |id: &NodeId| state.node(*id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    let name = |id: &NodeId| state.node_name(*id);
     if raft.membership.voters.iter().all(majority) {
         let names: Vec<_> = responding.keys().map(name).collect();
         return Err(ApiError::conflict(format!(
