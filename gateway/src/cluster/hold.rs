@@ -310,7 +310,11 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
     if !context.lease.force_hold(*group, record.epoch, until).await {
         return Err("another node is running and renews its lease for the group".to_owned());
     }
-    warn!(event = "TANDEM-HOLD-EXTENDED", %group, duration_s, by, "an operator lets this node forward without a quorum");
+    if *duration_s == 0 {
+        info!(event = "TANDEM-HOLD-ENDED", %group, by, "an operator ended forwarding without a quorum");
+    } else {
+        warn!(event = "TANDEM-HOLD-EXTENDED", %group, duration_s, by, "an operator lets this node forward without a quorum");
+    }
     Ok(())
 }
 
