@@ -9,7 +9,7 @@ use crate::settings::running;
 use api::types::problem::{CoreRoute, ReturnPath};
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
-use futures::future::{join, join_all, select_all};
+use futures::future::{join_all, select_all};
 use ipnet::IpNet;
 use model::{MacAddr, Vlans};
 use std::collections::BTreeMap;
@@ -63,25 +63,26 @@ async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Opti
     if networks.is_empty() {
         return BTreeMap::new();
     }
-    let (mut arrivals, last) =
-        join(exchange(context, networks, false), exchange(context, networks, true)).await;
-    let has_any = arrivals.values().chain(last.values()).any(Option::is_some);
+    let arrivals = exchange(context, networks).await;
+    let has_any = arrivals.values().any(Option::is_some);
     let is_known = context.eligibility.findings().borrow().router_returns_probes;
     if !has_any && !is_known && !forwards_probes(context).await {
         return BTreeMap::new();
     }
     context.eligibility.update_findings(|findings| findings.router_returns_probes = true);
-    arrivals
-        .iter_mut()
-        .for_each(|(network, at)| *at = at.and(last.get(network).copied().flatten()));
-    arrivals
+    let of_network = |network: &IpNet| {
+        let (first, last) =
+            (arrivals.get(&network.network())?, arrivals.get(&network.broadcast())?);
+        Some((*network, first.and(*last)))
+    };
+    networks.iter().filter_map(of_network).collect()
 }
 
 /// Returns whether the router returns a probe for this node's own address. Its filters may drop all of them.
 async fn forwards_probes(context: &NodeContext) -> bool {
     let own = host::addresses().into_iter().filter(|(name, _)| context.config.core().has(name));
     let own: Vec<IpNet> = own.map(|(_, net)| net.addr().into()).collect();
-    exchange(context, &own, false).await.values().any(Option::is_some)
+    exchange(context, &own).await.values().any(Option::is_some)
 }
 
 /// Returns the source and destination of the probe for a network's first or last address. Routers drop packets in which the
@@ -120,31 +121,29 @@ fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
     (payload == token).then_some((to, frame.dst))
 }
 
-/// Returns the MAC address at which each network's probe came back. Networks without a known router are left out.
-async fn exchange(
-    context: &NodeContext,
-    networks: &[IpNet],
-    is_last: bool,
-) -> BTreeMap<IpNet, Option<MacAddr>> {
+/// Probes the first and last address of each network, and returns the MAC address at which each probe came back. Networks
+/// without a known router are left out.
+async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr, Option<MacAddr>> {
     let open = |name: &str| Some((name.to_owned(), PacketSocket::open_return_probes(name).ok()?));
     let sockets: BTreeMap<String, PacketSocket> =
         context.config.core().interfaces().filter_map(open).collect();
     let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
     let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
     let host_addresses = host::addresses();
-    let path = |network: &IpNet| {
+    let probe = |(network, is_last): (&IpNet, bool)| {
         let (interface, router) = routers[usize::from(network.addr().is_ipv6())].as_ref()?;
         let socket = sockets.get(interface)?;
         let own = host_addresses.iter().filter(|(name, _)| name == interface);
         let own: Vec<IpAddr> = own.map(|(_, net)| net.addr()).collect();
-        Some((socket, frame(addresses(*network, is_last, &own), [socket.mac()?, *router], token)?))
+        let (src, dst) = addresses(*network, is_last, &own);
+        Some((dst, (socket, frame((src, dst), [socket.mac()?, *router], token)?)))
     };
-    let probes: BTreeMap<IpNet, _> =
-        networks.iter().filter_map(|net| Some((*net, path(net)?))).collect();
-    let mut arrivals: BTreeMap<IpNet, _> = probes.keys().map(|network| (*network, None)).collect();
+    let ends = networks.iter().flat_map(|network| [(network, false), (network, true)]);
+    let probes: BTreeMap<IpAddr, _> = ends.filter_map(probe).collect();
+    let mut arrivals: BTreeMap<IpAddr, _> = probes.keys().map(|dst| (*dst, None)).collect();
     for _ in 0..ATTEMPTS {
         for (socket, frame) in
-            probes.iter().filter(|(net, _)| arrivals[net].is_none()).map(|(_, probe)| probe)
+            probes.iter().filter(|(dst, _)| arrivals[*dst].is_none()).map(|(_, probe)| probe)
         {
             let _ = socket.send(frame);
         }
@@ -158,10 +157,7 @@ async fn exchange(
                     })
                 });
                 let Some((to, mac)) = select_all(reads).await.0 else { continue };
-                arrivals
-                    .iter_mut()
-                    .filter(|(net, _)| to == if is_last { net.broadcast() } else { net.network() })
-                    .for_each(|(_, at)| *at = Some(mac));
+                arrivals.entry(to).and_modify(|at| *at = Some(mac));
             }
         };
         let _ = tokio::time::timeout(TIMEOUT, receive).await;
