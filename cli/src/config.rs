@@ -211,8 +211,7 @@ async fn show(
 ) -> Result<(), CliError> {
     let answer = match version {
         Some(version) => client.config_version(version).await?,
-        None if local => client.local_config().await?,
-        None => client.config().await?,
+        None => client.config_at(crate::session::level(local)).await?,
     };
     let mut at = &answer.data.config;
     if let Some(path) = path {

@@ -1,6 +1,7 @@
 //! Client calls for the configuration.
 
 use super::{Answer, Call, Client, ClientError};
+use crate::ReadLevel;
 use crate::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
@@ -35,10 +36,10 @@ impl Client {
         self.read_config(&[]).await
     }
 
-    /// `GET /api/v1/system/config`, from the node's own state.
-    pub async fn local_config(&self) -> Result<Answer<ConfigView>, ClientError> {
+    /// `GET /api/v1/system/config`, with a read level.
+    pub async fn config_at(&self, level: ReadLevel) -> Result<Answer<ConfigView>, ClientError> {
         let call = Call::new(Method::GET, &["api", "v1", "system", "config"]);
-        self.enveloped(call.level(crate::ReadLevel::Local)).await
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/system/config/candidate`.

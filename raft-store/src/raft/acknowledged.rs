@@ -12,12 +12,12 @@ use openraft::raft::AppendEntriesRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What this node knows of the members' logs.
+/// How far each member has stored the committed log, as far as this node knows.
 #[derive(Debug, Default)]
-pub(crate) struct Acknowledged(Mutex<Known>);
+pub(crate) struct Acknowledged(Mutex<Logs>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct Logs {
     /// For each member, the last committed entry that it has stored.
     indexes: BTreeMap<u64, u64>,
     /// The members that have shown a shorter log since this node last had a leader.
@@ -27,41 +27,41 @@ struct Known {
 }
 
 impl Acknowledged {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn logs(&self) -> MutexGuard<'_, Logs> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn indexes(&self) -> BTreeMap<u64, u64> {
-        self.known().indexes.clone()
+        self.logs().indexes.clone()
     }
 
     /// Records a leader's view. From now on that leader repairs the reverted members.
     pub(crate) fn record(&self, indexes: impl IntoIterator<Item = (u64, u64)>) {
-        let mut known = self.known();
-        known.reverted.clear();
+        let mut logs = self.logs();
+        logs.reverted.clear();
         for (node, index) in indexes {
-            let highest = known.indexes.entry(node).or_default();
+            let highest = logs.indexes.entry(node).or_default();
             *highest = index.max(*highest);
         }
     }
 
     /// Returns whether `node`, whose log ends at `last`, has lost entries.
     pub(crate) fn is_reverted(&self, node: NodeId, last: Option<LogId>) -> bool {
-        let mut known = self.known();
+        let mut logs = self.logs();
         let last = last.map_or(0, |id| id.index);
-        let is_reverted = known.indexes.get(&node.0).is_some_and(|index| last < *index);
+        let is_reverted = logs.indexes.get(&node.0).is_some_and(|index| last < *index);
         if is_reverted {
-            known.reverted.insert(node);
+            logs.reverted.insert(node);
         }
         is_reverted
     }
 
     pub(crate) fn reverted(&self) -> BTreeSet<NodeId> {
-        self.known().reverted.clone()
+        self.logs().reverted.clone()
     }
 
     pub(super) fn set_applied(&self, id: Option<LogId>) {
-        self.known().applied = id;
+        self.logs().applied = id;
     }
 }
 
@@ -90,7 +90,7 @@ impl Published {
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<(), String> {
-        let applied = self.acknowledged.known().applied;
+        let applied = self.acknowledged.logs().applied;
         let (Some(applied), Some(commit)) = (applied, request.leader_commit) else { return Ok(()) };
         let sent = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
         let mut committed = sent.filter(|id| id.index <= commit.index).chain([commit]);

@@ -104,7 +104,7 @@ pub(super) async fn enable_elections(inner: Arc<Inner>) {
     }
 }
 
-/// What the other members know of this node's log, from least to most important.
+/// Another member's verdict on this node's log, from least to most important.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Answer {
     Complete,

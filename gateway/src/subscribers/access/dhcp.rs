@@ -273,12 +273,8 @@ impl DhcpAccess {
 
     /// Lists and logs that a client gets no lease.
     fn log_refusal(&self, user: &str, host: &Attachment, reason: &str, state: &State) {
-        if self.host_logins.checker.refuse(
-            user,
-            HostLine { host, agent: &AgentIds::default() },
-            reason,
-            state,
-        ) {
+        let line = HostLine { host, agent: &AgentIds::default() };
+        if self.host_logins.checker.refuse(user, line, reason, state) {
             let (mac, line) = (host.mac, host.line());
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, refusal = reason, "no session for an authenticated subscriber");
         }
@@ -309,7 +305,7 @@ impl DhcpAccess {
                         // A RADIUS outage must not end an authorised lease.
                         self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
                     } else if label == "radius_silent" {
-                        self.list_refusal(None, &host, "no RADIUS server answers", state);
+                        self.list_refusal(None, &host, api::refusal::RADIUS_TIMEOUT, state);
                     }
                 }
                 Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {
