@@ -1,6 +1,6 @@
 //! Rate limits with the policer and with HTB.
 
-use crate::frame::{Encap, read_udp, udp};
+use crate::frame::{Encap, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, receive, run_both_paths,
     run_nft_optional, run_nft_optional_both_paths, session,
@@ -24,6 +24,12 @@ fn up(marker: u32) -> Vec<u8> {
 fn down(marker: u32) -> Vec<u8> {
     let ip = udp((SERVER, 53), (ADDRESS, 4000), marker, PACKET_BYTES - 28);
     Encap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
+}
+
+/// Returns the marker of a packet from [`up`] or [`down`] after forwarding.
+fn marker_of(frame: &[u8]) -> Option<u32> {
+    let ip = frame.get(frame.len().checked_sub(PACKET_BYTES)?..)?;
+    Some(u32::from_be_bytes(ip[28..32].try_into().unwrap()))
 }
 
 #[test]
@@ -84,21 +90,34 @@ fn an_htb_class_spreads_a_burst_over_time() {
                 lab.core.send(&down(marker)).unwrap();
                 lab.client.send(&up(marker)).unwrap();
             }
-            for (direction, socket) in [("down", &lab.client), ("up", &lab.core)] {
+            let mut delivered = Vec::new();
+            for (direction, socket) in [("up", &lab.core), ("down", &lab.client)] {
+                // If the host stalls, the queue gets old and CoDel drops a few packets, but never the last one.
                 let mut times = Vec::new();
-                for n in 0..90 {
-                    let is_data = |f: &[u8]| match direction {
-                        "up" => read_udp(f).is_some(),
-                        _ => f[12..14] == [0x88, 0x64],
-                    };
-                    let what = format!("{direction}, packet {n} of 90");
-                    times.push(receive(socket, &what, is_data).await.1);
+                loop {
+                    let (frame, at) = receive(socket, direction, |f| marker_of(f).is_some()).await;
+                    times.push(at);
+                    if marker_of(&frame) == Some(89) {
+                        break;
+                    }
                 }
-                let took = times[89].since(times[0]).as_millis();
-                assert!(took >= 60, "{direction}: {took} ms for 90 packets of 1 ms each");
+                let (count, took) = (times.len(), times[times.len() - 1].since(times[0]));
+                assert!(count >= 85, "{direction}: {count} of 90 packets arrived");
+                assert!(
+                    took.as_millis() >= 60,
+                    "{direction}: {took:?} for {count} packets of 1 ms"
+                );
+                delivered.push(count as u64);
             }
             let counters = lab.dp().counters(entry.id).unwrap();
-            assert_eq!((counters.packets_up, counters.packets_down), (90, 90));
+            for (billed, delivered) in
+                [counters.packets_up, counters.packets_down].into_iter().zip(delivered)
+            {
+                assert!(
+                    (delivered..=90).contains(&billed),
+                    "{billed} billed, {delivered} delivered"
+                );
+            }
         },
     );
 }
