@@ -1,7 +1,7 @@
 //! Chaos test: seeded random faults while subscribers connect and disconnect and API requests go to random nodes.
 //!
 //! Each round injects a fault, holds it, heals it, and requires a healthy cluster with traffic on every session within
-//! [`RECOVERY_MAX`], not counting host stalls. Checked throughout: one active node and silent standbys
+//! [`RECOVERY_MAX`], plus host stalls and daemon starts. Checked throughout: one active node and silent standbys
 //! ([`crate::lab::wire`]), unique addresses and monotonic epochs and revisions ([`check`]), linearizable exactly-once
 //! writes ([`registers`], [`history`]), timely lease expiry ([`lease_expiry`]), complete event delivery ([`listeners`]), and
 //! no daemon exit. A fault that takes the majority away must not stop traffic at all ([`quorum`]).
@@ -34,10 +34,13 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use registers::Registers;
 use report::{Faults, Timeline};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Time allowed from healing a fault until all sessions carry traffic.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(5);
+/// Added for each daemon that a repair starts. An unoptimised one needs seconds of CPU time, which it shares with the lab.
+const START_MAX: Duration = Duration::from_secs(5);
 /// Subscribers of each kind.
 const EACH: usize = 60;
 /// Subscribers of each kind that stay connected; the others churn.
@@ -50,8 +53,8 @@ const LEASE: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// Writes start up to this long before a fault, so that they are in flight when it hits.
 const IN_FLIGHT_MS: u64 = 5;
-/// Polling interval during recovery.
-const POLL: Duration = Duration::from_millis(25);
+/// Polling interval during recovery. A status request takes CPU time on every node.
+const POLL: Duration = Duration::from_millis(100);
 
 /// Command-line options of the chaos run.
 #[derive(Clone, Debug, clap::Args)]
@@ -72,7 +75,10 @@ pub struct ChaosArgs {
 
 struct Run {
     lab: Lab,
+    /// Draws the faults.
     rng: Pcg64,
+    /// Draws the workload. The number of draws depends on timing, and must not change a seed's faults.
+    workload_rng: Pcg64,
     checker: Checker,
     registers: Registers,
     lease_expiry: LeaseExpiry,
@@ -113,6 +119,7 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
     let mut run = Run {
         lab,
         rng: Pcg64::seed_from_u64(seed),
+        workload_rng: Pcg64::seed_from_u64(!seed),
         checker,
         registers,
         lease_expiry: LeaseExpiry::new(2 * EACH - ABANDONING..2 * EACH, LEASE)?,
@@ -178,21 +185,31 @@ impl Run {
     async fn hold_and_heal(&mut self, mut injected: Vec<Injected>, mark: &Mark) -> Result<()> {
         let length = Duration::from_millis(self.rng.random_range(500..3000));
         self.run_workload(length).await;
-        let extra = injected.iter().map(|s| s.nemesis.kind().extra_recovery()).sum();
+        let extra: Duration = injected.iter().map(|s| s.nemesis.kind().extra_recovery()).sum();
+        let starts = self.start_count();
         // Heal in reverse order, except for faults that need the others healed first.
         injected.reverse();
         injected.sort_by_key(|s| s.nemesis.heals_last());
         for one in injected {
             let (nemesis, kind) = (one.nemesis, one.nemesis.kind());
             if nemesis.heals_last() {
-                self.quorum(extra).await?;
+                self.quorum(extra + self.start_time(starts)).await?;
             }
             let acted = one.heal(&mut self.lab).await.with_context(|| format!("heal {nemesis}"))?;
             self.faults.count(kind, acted);
             let shown = if acted { "" } else { " (no effect observed)" };
             self.timeline.note(&format!("heal {nemesis}{shown}"));
         }
-        self.recover(extra, mark).await
+        self.recover(extra + self.start_time(starts), mark).await
+    }
+
+    fn start_count(&self) -> usize {
+        self.lab.cluster.starts().iter().map(|count| count.load(Ordering::Acquire)).sum()
+    }
+
+    /// Returns the time allowed for the daemons that were started since [`Self::start_count`] returned `before`.
+    fn start_time(&self, before: usize) -> Duration {
+        (before..self.start_count()).map(|_| START_MAX).sum()
     }
 
     /// Waits for a healthy cluster after the last fault was healed, and checks it. Allows `extra` beyond
@@ -226,7 +243,7 @@ impl Run {
                 && injected.iter().all(|s| s.nemesis.goes_with(nemesis))
             {
                 self.timeline.note(&format!("inject {nemesis}"));
-                self.registers.burst(&self.lab, &mut self.rng);
+                self.registers.burst(&self.lab, &mut self.workload_rng);
                 pause(Duration::from_millis(self.rng.random_range(0..IN_FLIGHT_MS))).await;
                 let one = nemesis.inject(&mut self.lab).await;
                 injected.push(one.with_context(|| format!("inject {nemesis}"))?);
@@ -280,8 +297,8 @@ impl Run {
         if boottime_now().since(begun.0) <= RECOVERY_MAX + stalled {
             return Ok(());
         }
-        let (within, stalled) = (RECOVERY_MAX.as_secs(), stalled.as_millis());
-        Err(error.context(format!("timeout after {within} s; host stalled for {stalled} ms")))
+        Err(error
+            .context(format!("not recovered in time; host stalled for {} ms", stalled.as_millis())))
     }
 
     async fn is_healthy(&self, healed: model::Tick) -> Result<()> {
@@ -315,22 +332,22 @@ impl Run {
     async fn run_workload(&mut self, time: Duration) {
         let until = boottime_now() + time;
         while boottime_now() < until {
-            pause(Duration::from_millis(self.rng.random_range(5..30))).await;
+            pause(Duration::from_millis(self.workload_rng.random_range(5..30))).await;
             let churn = self.churner();
-            if self.rng.random_bool(0.5) {
+            if self.workload_rng.random_bool(0.5) {
                 self.lab.subscribers.disconnect(churn);
             } else {
                 self.lab.subscribers.connect(churn);
             }
-            if self.rng.random_bool(0.7) {
-                self.registers.spawn(&self.lab, &mut self.rng);
+            if self.workload_rng.random_bool(0.7) {
+                self.registers.spawn(&self.lab, &mut self.workload_rng);
             }
         }
     }
 
     fn churner(&mut self) -> usize {
-        let kind = if self.rng.random_bool(0.5) { 0 } else { EACH };
-        kind + self.rng.random_range(STAY..EACH - ABANDONING)
+        let kind = if self.workload_rng.random_bool(0.5) { 0 } else { EACH };
+        kind + self.workload_rng.random_range(STAY..EACH - ABANDONING)
     }
 
     fn stable_subscribers() -> impl Iterator<Item = usize> {

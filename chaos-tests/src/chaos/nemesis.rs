@@ -30,8 +30,6 @@ const STOP_MAX: Duration = Duration::from_secs(4);
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
 /// The longest that a node waits before it reopens a store that has failed repeatedly.
 const REOPEN_MAX: Duration = Duration::from_secs(8);
-/// Added when two daemons start at once on the same CPUs.
-const SECOND_START: Duration = Duration::from_secs(5);
 /// Wall clock offsets in seconds; 0 restores real time.
 const STEPS_S: [i64; 5] = [-3 * 3600, 3 * 3600, 86_400, -600, 0];
 
@@ -107,9 +105,6 @@ impl FaultKind {
 
     /// Returns how much longer than usual the cluster may take to be healthy after this fault.
     pub(super) fn extra_recovery(self) -> Duration {
-        if self == Self::StandbyAndWitness {
-            return SECOND_START;
-        }
         if matches!(self, Self::DiskFull | Self::DisksFull) { REOPEN_MAX } else { Duration::ZERO }
     }
 

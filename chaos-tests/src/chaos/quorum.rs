@@ -18,7 +18,7 @@ impl Run {
         mark: &Mark,
     ) -> Result<()> {
         self.timeline.note(&format!("inject {fault}"));
-        self.registers.burst(&self.lab, &mut self.rng);
+        self.registers.burst(&self.lab, &mut self.workload_rng);
         let (injected_at, stalled_before) = (boottime_now(), self.stalls.total());
         let injected = fault.inject(&mut self.lab.cluster).await;
         let mut outstanding = injected.with_context(|| format!("inject {fault}"))?;
@@ -28,11 +28,12 @@ impl Run {
         let forwarded = self.wait_for_traffic().await;
         // A fence that a host stall has closed may stay closed until the majority is back.
         let is_excused = self.stalls.total().saturating_sub(stalled_before) >= lease / 2;
+        let starts = self.start_count();
         outstanding.heal(&mut self.lab.cluster).await.with_context(|| format!("heal {fault}"))?;
         self.faults.count(kind, outstanding.acted);
         let shown = if outstanding.acted { "" } else { " (no effect observed)" };
         self.timeline.note(&format!("heal {fault}{shown}"));
-        let extra = kind.extra_recovery();
+        let extra = kind.extra_recovery() + self.start_time(starts);
         self.lease_expiry.allow_delay(boottime_now().since(injected_at) + extra);
         self.recover(extra, mark).await?;
         if !is_excused {

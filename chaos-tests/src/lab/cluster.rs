@@ -327,7 +327,8 @@ impl Cluster {
                 missing.push(format!("the fence of {} is not open", group.name));
             }
             for node in group.nodes.iter().filter(|n| !n.eligible) {
-                missing.push(format!("{} is not eligible for {}", node.name, group.name));
+                let why = node.reason.as_deref().unwrap_or_default();
+                missing.push(format!("{} is not eligible for {}: {why}", node.name, group.name));
             }
         }
         missing
