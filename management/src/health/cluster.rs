@@ -69,7 +69,15 @@ fn outage(status: &ClusterStatus, group: &GroupStatus) -> Option<Problem> {
             false => "No data node is reachable: check their power and links.".to_owned(),
         }
     });
-    let cause = format!("Outage in {}: no node is forwarding", group.name);
+    // Without a leader, this node may be the one that is cut off.
+    let cause =
+        match group.owner.as_ref().filter(|_| group.fence.is_none() && status.leader.is_none()) {
+            Some(owner) => format!(
+                "Possible outage in {}: this node cannot reach {owner}, which was active",
+                group.name
+            ),
+            None => format!("Outage in {}: no node is forwarding", group.name),
+        };
     (group.fence != Some(Fence::Open))
         .then(|| HealthCheck::Forwarding.warning(cause, next_step.trim_end()).critical_if(true))
 }
@@ -238,6 +246,11 @@ mod tests {
         assert!(
             stopped.contains("critical: Outage in g") && stopped.contains("hold extend g`"),
             "{stopped}"
+        );
+        let cut_off = found(&[&lost[..], &[("/groups/0/fence", Value::Null)]].concat()).join("\n");
+        assert!(
+            cut_off.contains("critical: Possible outage in g: this node cannot reach n1"),
+            "{cut_off}"
         );
         let hold = ("/groups/0/hold", json!({ "node": "n1", "remaining_s": 580 }));
         let alone = found(
