@@ -2,8 +2,8 @@
 
 use crate::cluster::events::connect_pppoe;
 use crate::support::trio::{Machine, Trio, client, config, eventually, join};
-use api::types::LoginRequest;
 use api::types::operations::{RecoverRequest, RejoinRequest};
+use api::types::{JoinTokenRequest, LoginRequest};
 use gateway::member::Member;
 use model::{Epoch, NodeRole, Revision, Secret, SessionId};
 use node::daemon::DaemonError;
@@ -127,6 +127,11 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let context = trio.daemons[1].bootstrap.clone();
     let refused = trio.client(1).recover(&recover, &context).await.unwrap_err();
     assert!(refused.to_string().contains("still running"), "only its last resort: {refused}");
+    let garbled = RejoinRequest { token: Some(Secret::new("not a token")) };
+    assert_eq!(
+        trio.client(1).rejoin(&garbled, &context).await.unwrap_err().code(),
+        Some("invalid")
+    );
     trio.client(1).rejoin(&RejoinRequest { token: None }, &context).await.unwrap();
     assert!(trio.daemons[1].config.data_dir.join("raft.old").is_dir());
     let membership = || member.context.store.status().borrow().membership.clone();
@@ -185,6 +190,15 @@ async fn a_cluster_that_stops_at_an_entry_at_each_start_is_recovered_up_to_the_o
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_a_damaged_store_rejoins_under_a_new_id() {
+    rejoin_after_damage(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_damaged_store_rejoins_with_a_token() {
+    rejoin_after_damage(true).await;
+}
+
+async fn rejoin_after_damage(has_token: bool) {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
     let ids = connect_pppoe(&trio, 1..5).await;
@@ -203,7 +217,16 @@ async fn a_node_with_a_damaged_store_rejoins_under_a_new_id() {
     assert!(health.initialised && !health.has_leader);
     assert_eq!(trio.client(2).cluster().await.unwrap_err().code(), Some("out_of_service"));
 
-    let joined = trio.client(2).rejoin(&RejoinRequest::default(), &context).await.unwrap().data;
+    let mut request = RejoinRequest::default();
+    if has_token {
+        let replace = JoinTokenRequest {
+            name: Some("n2".to_owned()),
+            replace: true,
+            ..JoinTokenRequest::default()
+        };
+        request.token = Some(trio.client(0).join_token(&replace).await.unwrap().data.token);
+    }
+    let joined = trio.client(2).rejoin(&request, &context).await.unwrap().data;
     assert_ne!(joined.node_id, old);
     trio.all_vote().await;
     let state = first.context.store.state();

@@ -34,6 +34,18 @@ fn second_pool_serves_overflow_and_its_reservations() {
 }
 
 #[test]
+fn a_client_that_gets_no_address_is_listed_as_refused() {
+    let mut fixture = Fixture::new(2);
+    fixture.take_over();
+    assert!(client(&mut fixture, 10).address().is_some());
+    assert_eq!(client(&mut fixture, 11).address(), None);
+    let refused = fixture.counters.refused.list();
+    let [one] = &refused[..] else { panic!("{refused:?}") };
+    assert_eq!(one.username, MacAddr([2, 0, 0, 0, 0, 11]).to_string());
+    assert!(one.reason.ends_with("has no free address"), "{}", one.reason);
+}
+
+#[test]
 fn proxy_arp_answers_only_known_subscribers() {
     let mut fixture = Fixture::new(10);
     let [ours, theirs] = [10, 11].map(|last| client(&mut fixture, last).address().expect("bound"));
