@@ -65,7 +65,10 @@ pub async fn run(context: NodeContext) {
             up_since.clear();
         }
         let Some(step) = next_step(&desired, only_voter, &status) else { continue };
-        if step.changes_voters(&status) && !is_settled(&context, &voters, &status).await {
+        if step.changes_voters(&status)
+            && !(is_settled(&context, &voters, &status).await
+                && active_nodes_follow(&context, &state).await)
+        {
             continue;
         }
         let result = match step {
@@ -150,6 +153,15 @@ async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftSta
     };
     has_passed(Timing::WAN)
         || (has_passed(context.config.profile.lease_timing()) && are_profiles_equal.await)
+}
+
+/// Returns whether every node that renews a lease can learn of new voters. One that does not would have to stop forwarding.
+async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
+    let lease = context.lease.status().borrow().clone();
+    let renewed = state.groups().filter(|group| lease.has_promised(group.id, group.epoch));
+    let owners: BTreeSet<NodeId> = renewed.filter_map(|group| group.owner).collect();
+    let up = ownership::statuses(context, owners.iter().copied().collect(), STATUS_TIMEOUT).await;
+    owners.iter().all(|id| up.get(id).is_some_and(|status| status.store_failure.is_none()))
 }
 
 /// Returns the next change. `only_voter` is the node that should vote in a pair.
