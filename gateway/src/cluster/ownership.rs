@@ -4,6 +4,7 @@
 //! selects a good owner.
 
 mod candidates;
+mod lease_feed;
 mod outage_reports;
 mod placement;
 mod preference;
@@ -15,22 +16,22 @@ use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
 use crate::peer::{self, request};
 use candidates::{
-    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, pick, refusals, successor,
-    verdict_of,
+    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, no_successor, pick, refusals,
+    successor, verdict_of,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use model::{Epoch, Group, GroupId, MoveReason, Node, NodeId, NodeRole, Revision, Tick};
 use placement::TransferLimiter;
 use quorum_lease::Timing;
-use raft_store::{Change, Command, RaftStatus, Role, State};
+use raft_store::{Command, RaftStatus, Role, State};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{debug, info, warn};
 
+pub use lease_feed::{feed_lease, follow};
 pub use outage_reports::report_gaps;
 
 /// How often the leader checks ownership when no event wakes it.
@@ -112,6 +113,8 @@ pub struct Manager {
     voters: Arc<Mutex<VoterWatch>>,
     /// A leadership transfer is in progress.
     transferring: Arc<AtomicBool>,
+    /// Read-locked while this node asks for a move, since the leadership may come here to perform it.
+    requesting: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Manager {
@@ -124,6 +127,7 @@ impl Manager {
             moving: Arc::default(),
             voters: Arc::default(),
             transferring: Arc::default(),
+            requesting: Arc::default(),
         }
     }
 
@@ -357,7 +361,7 @@ impl Manager {
         if reason == MoveReason::Preferred && record.owner == to {
             return Err(SwitchError::Superseded);
         }
-        let mut guard = Some(self.begin_move(group).ok_or(SwitchError::Busy)?);
+        let guard = self.begin_move(group).ok_or(SwitchError::Busy)?;
         let owner = async {
             let owner = record.owner.filter(|_| asks_owner)?;
             // If it has just failed, its takeover must not wait for this.
@@ -371,15 +375,22 @@ impl Manager {
         let (owner, others) = tokio::join!(owner, self.candidates(&state, &record, is_target));
         let unknown = if force { Owner::Overruled } else { Owner::Unknown };
         let owner = owner.map_or(unknown, |verdict| Owner::Verdict(Box::new(verdict)));
-        let target =
-            successor(&state, &record, &owner, others, reason).map_err(|refusals| {
-                match (to, refusals.values().next()) {
-                    (Some(node), Some(why)) => {
-                        SwitchError::NotEligible { node: state.node_name(node), why: why.clone() }
-                    }
-                    _ => no_candidate(&state, &refusals),
+        let unheard =
+            others.iter().find(|(_, verdict)| verdict.reach.is_none()).map(|(node, _)| *node);
+        let target = match successor(&state, &record, &owner, others, reason) {
+            Ok(target) => target,
+            Err(refusals) => {
+                drop(guard);
+                if let Some(node) =
+                    unheard.filter(|_| reason == MoveReason::BetterFound && asks_owner)
+                    && self.transfer_towards(node).await
+                {
+                    let request = request::Failover { group, to, reason, force };
+                    return self.request_switch(&request).await.map_err(SwitchError::Forwarded);
                 }
-            })?;
+                return Err(no_successor(&state, to, &refusals));
+            }
+        };
         let is_down =
             owner.verdict().is_some_and(|o| o.impaired && (!o.last_resort || o.reaches_nobody()));
         let is_urgent = reason == MoveReason::BetterFound && (is_down || owner.verdict().is_none());
@@ -391,7 +402,7 @@ impl Manager {
             && self.transfer_before_owning(&state, &record).await
         {
             // Let the new leader move the group, so that owner and leader are different nodes.
-            drop(guard.take());
+            drop(guard);
             let request = request::Failover { group, to: Some(target), reason, force };
             return self.request_switch(&request).await.map_err(SwitchError::Forwarded);
         }
@@ -439,6 +450,7 @@ impl Manager {
         group: GroupId,
         reason: MoveReason,
     ) -> Result<peer::Failover, String> {
+        let _requesting = self.requesting.read().await;
         if self.context.store.status().borrow().leader == Some(self.context.me) {
             return self.switch(group, None, reason).await.map_err(|e| e.to_string());
         }
@@ -484,84 +496,6 @@ struct MoveGuard {
 impl Drop for MoveGuard {
     fn drop(&mut self) {
         self.set.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.group);
-    }
-}
-
-/// Acquires and releases quorum leases on a data node as ownership changes are committed.
-///
-/// Ownership recorded before startup is ignored. The promises to a restarted node may have expired, so only a new log
-/// entry makes it an owner.
-pub async fn follow(context: NodeContext, timing: Timing) {
-    let mut from = context.store.state().applied();
-    loop {
-        let Ok(mut feed) = context.store.changes(from) else {
-            from = context.store.state().applied();
-            continue;
-        };
-        while let Ok(batch) = feed.next().await {
-            from = batch.revision;
-            for change in &batch.changes {
-                if let Change::OwnerChanged { group, owner, epoch, previous } = change {
-                    if *owner == context.me {
-                        context.lease.acquire(*group, *epoch);
-                    } else if *previous == Some(context.me) {
-                        context.lease.hand_over(*group, timing.renew).await;
-                    }
-                } else if let Change::GroupChanged(group) = change
-                    && context.store.state().group(*group).and_then(|g| g.owner) != Some(context.me)
-                {
-                    // The group was deleted (and possibly recreated with the same ID), or its owner was removed.
-                    context.lease.release(*group);
-                }
-            }
-            // Lease renewals share this thread and must not wait behind a long backlog.
-            tokio::task::yield_now().await;
-        }
-        if context.store.status().has_changed().is_err() {
-            return;
-        }
-    }
-}
-
-/// Forwards membership and group changes to the lease thread.
-pub async fn feed_lease(context: NodeContext) {
-    let mut raft = context.store.status();
-    let mut applied = context.store.applied();
-    let mut committed = quorum_lease::Membership::default();
-    let mut published = None;
-    loop {
-        let status = raft.borrow_and_update().clone();
-        applied.borrow_and_update();
-        let state = context.store.state();
-        let groups: BTreeSet<GroupId> = state.groups().map(|g| g.id).collect();
-        let peers: BTreeMap<NodeId, SocketAddr> =
-            state.nodes().filter(|n| n.id != context.me).map(|n| (n.id, n.lease_addr)).collect();
-        let newest = &status.membership;
-        // Equal indexes count too: a new cluster's first membership is entry 0.
-        if status.committed >= newest.log_index && newest.log_index >= committed.log_index {
-            committed = crate::lease::membership(newest);
-        }
-        // This runs for every log entry, and few entries change these values.
-        let current = (
-            groups,
-            peers,
-            newest.log_index,
-            committed.clone(),
-            crate::lease::reports_terms(&state),
-        );
-        if published.as_ref() != Some(&current) {
-            context.lease.set_groups(current.0.clone());
-            context.lease.set_peers(current.1.clone());
-            context.lease.set_membership(current.2, current.3.clone());
-            if current.4 {
-                context.lease.report_terms();
-            }
-            published = Some(current);
-        }
-        tokio::select! {
-            r = raft.changed() => if r.is_err() { return },
-            r = applied.changed() => if r.is_err() { return },
-        }
     }
 }
 

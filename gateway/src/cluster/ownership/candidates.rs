@@ -158,6 +158,16 @@ pub(super) fn refusals(answers: &Verdicts) -> Refusals {
     answers.iter().filter_map(|(node, answer)| Some((*node, answer.refusal.clone()?))).collect()
 }
 
+/// Returns the error of a planned move to the node `to`, or to any node.
+pub(super) fn no_successor(state: &State, to: Option<NodeId>, refusals: &Refusals) -> SwitchError {
+    match to.zip(refusals.values().next()) {
+        Some((node, why)) => {
+            SwitchError::NotEligible { node: state.node_name(node), why: why.clone() }
+        }
+        None => no_candidate(state, refusals),
+    }
+}
+
 pub(super) fn no_candidate(state: &State, refusals: &Refusals) -> SwitchError {
     let reasons: Vec<String> =
         refusals.iter().map(|(node, why)| format!("{}: {why}", state.node_name(*node))).collect();

@@ -4,9 +4,11 @@
 
 use super::Manager;
 use crate::clock;
+use crate::cluster::hold::unheard::hears;
 use crate::cluster::raft_membership::has_one_voter;
 use crate::eligibility::Fault;
 use crate::peer::request;
+use futures::future::join_all;
 use model::{Epoch, Group, GroupId, NodeId, NodeRole, Tick};
 use platform::Bug;
 use raft_store::{RaftStatus, State};
@@ -22,6 +24,8 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 const QUIET: Duration = Duration::from_secs(60);
 /// Maximum replication lag of a transfer target, in log entries.
 const LAG_MAX: u64 = 100;
+/// Timeout for a voter to say whether it reaches another node.
+const HEARS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Manager {
     /// Transfers leadership away from this node if it owns a group, is drained or has a disk fault.
@@ -34,7 +38,10 @@ impl Manager {
             return;
         }
         // Let a running takeover, switchover or transfer finish first. The next check follows shortly.
-        if !self.moving().is_empty() || self.transferring.load(Ordering::Acquire) {
+        if !self.moving().is_empty()
+            || self.transferring.load(Ordering::Acquire)
+            || self.requesting.try_write().is_err()
+        {
             return;
         }
         let mut targets = targets(status, &state, &owners);
@@ -61,6 +68,18 @@ impl Manager {
         self.transfer_leadership(targets).await
     }
 
+    /// Transfers leadership to a voter that reaches `node`, if this one does not. Returns whether that succeeded.
+    pub(super) async fn transfer_towards(&self, node: NodeId) -> bool {
+        let (context, request) = (&self.context, request::Hears { node });
+        let status = context.store.status().borrow().clone();
+        let mut others = targets(&status, &context.store.state(), &BTreeSet::new());
+        others.retain(|other| *other != node);
+        let requests = others.iter().map(|other| context.request(*other, &request, HEARS_TIMEOUT));
+        let (is_heard, responses) = tokio::join!(hears(context, &request), join_all(requests));
+        let hearing = others.iter().zip(responses).filter(|(_, heard)| matches!(heard, Ok(true)));
+        !is_heard && self.transfer_leadership(hearing.map(|(other, _)| *other).collect()).await
+    }
+
     /// Transfers leadership to the first healthy node of `targets`. Returns whether that succeeded.
     pub(super) async fn transfer_leadership(&self, targets: Vec<NodeId>) -> bool {
         if self.transferring.swap(true, Ordering::AcqRel) {
@@ -72,7 +91,7 @@ impl Manager {
             let moved = self.context.store.transfer_leader(to).await;
             let took_ms = clock::now().since(started).as_millis();
             match &moved {
-                Ok(()) => info!(%to, took_ms, "moved the Raft leadership off a group owner"),
+                Ok(()) => info!(%to, took_ms, "transferred the Raft leadership"),
                 Err(error) => warn!(%to, took_ms, %error, "leadership transfer failed"),
             }
             is_moved = moved.is_ok();

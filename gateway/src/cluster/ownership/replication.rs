@@ -5,7 +5,7 @@
 
 use super::{Manager, QUORUM_FRESH, statuses};
 use crate::clock;
-use crate::peer::request::{Failover, Hears};
+use crate::peer::request::Failover;
 use futures::future::join_all;
 use model::{Group, MoveReason, NodeId, Tick};
 use platform::Bug;
@@ -70,13 +70,7 @@ async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) 
     let is_renewed = context.lease.status().borrow().has_promised(group.id, group.epoch);
     if state.hold(group.id).is_some() {
         // Only the node itself can give up its hold, so it needs a leader that it can reach.
-        for node in state.nodes().map(|node| node.id).filter(|id| ![from, context.me].contains(id))
-        {
-            if context.request(node, &Hears { node: from }, POLL_INTERVAL).await.unwrap_or(false) {
-                manager.transfer_leadership(vec![node]).await;
-                return;
-            }
-        }
+        manager.transfer_towards(from).await;
     } else if is_renewed {
         let request =
             Failover { group: group.id, to: None, reason: MoveReason::BetterFound, force: false };
