@@ -173,7 +173,8 @@ impl Reference {
         let is_same = |now: Arc<Process>| std::ptr::eq(Arc::as_ptr(&now), process.as_ptr());
         let may_forward = cluster.machine(*node).process().is_some_and(is_same)
             && *epoch == record.epoch
-            && !exceptions::no_quorum(view, *node, has_hold);
+            && !exceptions::no_quorum(view, *node, has_hold)
+            && !exceptions::missed_voter_change(cluster, view, *node);
         let has_stopped = may_forward && forwarding.is_none() && !view.switches(*node).is_empty();
         if !may_forward {
             self.incumbents.remove(&group);
@@ -213,7 +214,9 @@ impl Reference {
         };
         let admits =
             |node| self.writes.get(&node).is_some_and(|(_, at)| cluster.now < *at + WRITE_RECENT);
-        if possible.iter().any(is_better) && !exceptions::cut_off_node(view, active) {
+        let is_excepted = exceptions::cut_off_node(view, active)
+            || exceptions::unproven_port(cluster, view, group, active);
+        if possible.iter().any(is_better) && !is_excepted {
             Some(if served.is_empty() { Shortfall::NobodyServed } else { Shortfall::SomeUnserved })
         } else if possible.iter().any(|set| set.len() == Switch::ALL.len())
             && !active.is_some_and(admits)

@@ -11,7 +11,7 @@ pub(super) struct SiteView {
     running: BTreeSet<Node>,
     /// The nodes that know each other's core address.
     on_core: BTreeSet<Node>,
-    membership: Membership,
+    pub(super) membership: Membership,
     /// Every set of healthy voters that can all reach each other and form a majority.
     majorities: Vec<BTreeSet<Node>>,
 }
