@@ -21,6 +21,8 @@ use tokio::sync::watch;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum kernel lag of a last-resort candidate, in Raft log entries: a few seconds on a busy cluster.
 const LAG_MAX: u64 = 5_000;
+/// A voter that answers no renewal for this long counts as cut off, although its connection has not timed out yet.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Ineligibility reason of a data node whose data plane failed to open.
 const NO_DATAPLANE: &str =
@@ -29,6 +31,8 @@ const NO_DATAPLANE: &str =
 const UNSETTLED: &str = "it learned the members less than a lease ago";
 /// Ineligibility reason of a node whose kernel did not catch up in time.
 const KERNEL_BEHIND: &str = "the kernel is not programmed up to the group's revision";
+/// Ineligibility reason of a node that too few voters answer.
+const NO_MAJORITY: &str = "it reaches no majority of the voters; see `bngctl cluster paths`";
 /// Ineligibility reason of a drained node, which remains a last resort.
 const DRAINED: &str = "it is drained (`bngctl node undrain` ends that)";
 
@@ -125,6 +129,23 @@ impl NodeContext {
         reach
     }
 
+    /// Returns the reason if the cluster has a leader, but this node could not get a quorum lease. With four or more voters the
+    /// leader may go on hearing such a node, and would not replace it.
+    pub(crate) fn missing_votes(&self) -> Option<String> {
+        let silent = {
+            let lease = self.lease.status();
+            let lease = lease.borrow();
+            lease.open.is_empty().then(|| lease.silent.clone())?
+        };
+        let voters = lease::membership(&self.store.status().borrow().membership);
+        let answers = |node| {
+            let is_silent =
+                silent.get(&node).is_some_and(|since| clock::now() >= *since + SILENCE_MAX);
+            node == self.me || (self.lease.paths().is_connected(node) && !is_silent)
+        };
+        (self.store.has_leader() && !voters.has_quorum(answers)).then(|| NO_MAJORITY.to_owned())
+    }
+
     /// Returns this node's eligibility for a group, provided that its kernel catches up.
     pub(crate) fn local_verdict(&self, group: GroupId, programmed: Revision) -> Candidate {
         let state = self.store.state();
@@ -134,8 +155,10 @@ impl NodeContext {
         // An older leader would not compare the ports, and move the group back and forth.
         let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
         let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
+        let missing_votes = self.missing_votes();
         let refusal =
             (self.eligibility.refusal().or_else(|| reach.refusal()).or_else(carrier_loss))
+                .or_else(|| missing_votes.clone())
                 .or_else(|| state.is_drained(self.me).then(|| DRAINED.to_owned()));
         Candidate {
             programmed,
@@ -144,7 +167,7 @@ impl NodeContext {
                 && (!has_no_port || !reach.silent.is_empty())
                 && self.eligibility.last_resort(),
             eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
-            impaired: has_no_port || self.eligibility.is_impaired(),
+            impaired: has_no_port || missing_votes.is_some() || self.eligibility.is_impaired(),
             refusal,
             reach: Some(reach),
         }
@@ -221,7 +244,8 @@ impl NodeContext {
             no_quorum_since: *self.no_quorum_since.borrow(),
             ineligible: (self.eligibility.refusal())
                 .or_else(|| self.is_drained().then(|| DRAINED.to_owned()))
-                .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned())),
+                .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned()))
+                .or_else(|| self.missing_votes()),
             bytes: self
                 .config
                 .dataplane

@@ -66,6 +66,9 @@ fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shor
     if let Some(why) = context.eligibility.refusal().or_else(|| reach.refusal()) {
         return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
     }
+    if let Some(why) = context.missing_votes() {
+        return Some(Shortfall { why, is_total: true, due: Tick::ZERO, may_be_normal: false });
+    }
     if let Some(why) = reach.silence() {
         return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
     }
@@ -105,6 +108,16 @@ fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
     held.filter_map(|group| Some((group.id, shortfall(context, &state, group)?))).collect()
 }
 
+/// Returns whether this node renews a lease that does not open its fence, which becomes a shortfall if it lasts.
+fn is_fenced(context: &NodeContext) -> bool {
+    let lease = context.lease.status();
+    let lease = lease.borrow();
+    lease
+        .promises
+        .iter()
+        .any(|(group, (to, _))| *to == context.me && !lease.open.contains_key(group))
+}
+
 async fn request_moves(context: &NodeContext, manager: &Manager) {
     let (mut faults, mut links) = (context.eligibility.subscribe(), context.eligibility.links());
     let (mut lease, mut findings) = (context.lease.status(), context.eligibility.findings());
@@ -123,8 +136,8 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
             }
         });
         join_all(requests).await;
-        let retry_at =
-            clock::now() + if all.iter().any(|(_, one)| one.is_total) { RETRY_MIN } else { delay };
+        let is_urgent = all.iter().any(|(_, one)| one.is_total) || is_fenced(context);
+        let retry_at = clock::now() + if is_urgent { RETRY_MIN } else { delay };
         let wake =
             all.iter().map(|(_, one)| one.due).filter(|due| *due > now).fold(retry_at, Tick::min);
         delay = tokio::select! {

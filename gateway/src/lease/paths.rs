@@ -42,6 +42,11 @@ impl Paths {
         all
     }
 
+    /// Returns whether the lease connection to a member is open on some path.
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        self.peers.borrow().get(&node).is_some_and(|peer| peer.paths.iter().any(|one| one.is_up))
+    }
+
     /// Returns this node's additional addresses.
     #[must_use]
     pub fn own_addresses(&self) -> Vec<IpAddr> {
