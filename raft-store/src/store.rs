@@ -322,6 +322,12 @@ impl Store {
         self.inner.admin(AdminOp::TransferLeader(to)).await.into()
     }
 
+    /// Returns whether this node's votes and heartbeats reach `node`. They have their own connection, which may still be
+    /// waiting for a TCP retransmission when the others work again.
+    pub async fn can_ask_for_vote(&self, node: NodeId) -> bool {
+        self.inner.level_of(node, Lane::Control).await.is_some()
+    }
+
     /// Adds a learner, which replicates the log but does not vote.
     ///
     /// # Errors

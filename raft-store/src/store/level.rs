@@ -4,7 +4,7 @@ use super::{Committed, Inner, ProposeError};
 use crate::command::{Command, CommandError, LEVEL_CUSTOMERS, LEVEL_SUPPORTED, Refusal, Reply};
 use crate::net::{Lane, within};
 use crate::raft::wire::proto;
-use model::{Revision, Subscriber};
+use model::{NodeId, Revision, Subscriber};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -65,15 +65,18 @@ impl Inner {
         }
     }
 
+    /// Asks a member for the highest level that it supports.
+    pub(super) async fn level_of(&self, node: NodeId, lane: Lane) -> Option<u32> {
+        let mut client = self.client(node, lane).ok()?;
+        let response = within(RESPONSE_TIMEOUT, client.level(proto::LevelRequest {})).await;
+        response.ok().map(|reply| reply.level)
+    }
+
     /// Returns the highest level that all members support, or `None` if one does not respond.
     ///
     /// An older build that joins later stops, like a member that missed the upgrade.
     async fn common_level(&self) -> Option<u32> {
-        let responses = self.others().into_iter().map(|node| async move {
-            let mut client = self.client(node, Lane::Forward).ok()?;
-            let response = within(RESPONSE_TIMEOUT, client.level(proto::LevelRequest {})).await;
-            response.ok().map(|reply| reply.level)
-        });
+        let responses = self.others().into_iter().map(|node| self.level_of(node, Lane::Forward));
         let responses = futures::future::join_all(responses).await;
         responses.into_iter().try_fold(supported(), |least, level| Some(least.min(level?)))
     }

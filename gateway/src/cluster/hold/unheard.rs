@@ -26,10 +26,7 @@ pub(super) async fn run(context: &NodeContext, unheard: &watch::Sender<BTreeSet<
             voters.difference(&silent).copied().filter(|node| *node != context.me).collect();
         let mut found = BTreeSet::new();
         for &node in &silent {
-            let request = Hears { node };
-            let requests =
-                others.iter().map(|other| context.request(*other, &request, 2 * TIMEOUT));
-            let is_heard = join_all(requests).await.into_iter().any(|heard| heard.unwrap_or(false));
+            let is_heard = !hearing(context, &others, node).await.is_empty();
             found.extend((!is_heard || Bug::HoldWhileOthersHear.is_planted()).then_some(node));
         }
         unheard.send_replace(found);
@@ -40,8 +37,23 @@ pub(super) async fn run(context: &NodeContext, unheard: &watch::Sender<BTreeSet<
     }
 }
 
+/// Returns those of `asked` that hear `node`, in the same order.
+pub(crate) async fn hearing(context: &NodeContext, asked: &[NodeId], node: NodeId) -> Vec<NodeId> {
+    let responses = join_all(asked.iter().map(|other| ask(context, *other, node))).await;
+    let pairs = asked.iter().zip(responses);
+    pairs.filter(|(_, hears)| *hears == Some(true)).map(|(other, _)| *other).collect()
+}
+
+/// Asks a member whether it hears `node`. Returns `None` if it does not respond, or is too old for the request.
+pub(crate) async fn ask(context: &NodeContext, member: NodeId, node: NodeId) -> Option<bool> {
+    context.request(member, &Hears { node }, 2 * TIMEOUT).await.ok()
+}
+
 /// Handles a [`Hears`].
 pub(crate) async fn hears(context: &NodeContext, request: &Hears) -> bool {
-    let status = context.request(request.node, &Status, TIMEOUT).await;
-    status.is_ok_and(|status| status.store_failure.is_none()) && context.store.failure().is_none()
+    let votes = tokio::time::timeout(TIMEOUT, context.store.can_ask_for_vote(request.node));
+    let (status, votes) = tokio::join!(context.request(request.node, &Status, TIMEOUT), votes);
+    votes == Ok(true)
+        && status.is_ok_and(|status| status.store_failure.is_none())
+        && context.store.failure().is_none()
 }

@@ -4,11 +4,10 @@
 
 use super::Manager;
 use crate::clock;
-use crate::cluster::hold::unheard::hears;
+use crate::cluster::hold::unheard;
 use crate::cluster::raft_membership::has_one_voter;
 use crate::eligibility::Fault;
 use crate::peer::request;
-use futures::future::join_all;
 use model::{Epoch, Group, GroupId, NodeId, NodeRole, Tick};
 use platform::Bug;
 use raft_store::{RaftStatus, State};
@@ -24,8 +23,6 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 const QUIET: Duration = Duration::from_secs(60);
 /// Maximum replication lag of a transfer target, in log entries.
 const LAG_MAX: u64 = 100;
-/// Timeout for a voter to say whether it reaches another node.
-const HEARS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Manager {
     /// Transfers leadership away from this node if it owns a group, is drained or has a disk fault.
@@ -74,10 +71,11 @@ impl Manager {
         let status = context.store.status().borrow().clone();
         let mut others = targets(&status, &context.store.state(), &BTreeSet::new());
         others.retain(|other| *other != node);
-        let requests = others.iter().map(|other| context.request(*other, &request, HEARS_TIMEOUT));
-        let (is_heard, responses) = tokio::join!(hears(context, &request), join_all(requests));
-        let hearing = others.iter().zip(responses).filter(|(_, heard)| matches!(heard, Ok(true)));
-        !is_heard && self.transfer_leadership(hearing.map(|(other, _)| *other).collect()).await
+        let (is_heard, hearing) = tokio::join!(
+            unheard::hears(context, &request),
+            unheard::hearing(context, &others, node)
+        );
+        !is_heard && self.transfer_leadership(hearing).await
     }
 
     /// Transfers leadership to the first healthy node of `targets`. Returns whether that succeeded.
@@ -100,13 +98,15 @@ impl Manager {
         is_moved
     }
 
-    /// Returns the first node that responds and has a working store and disk. Any other would give leadership back, or
-    /// leave the cluster without a leader until the next election.
+    /// Returns the first node that has a working store and disk, and can ask this one for its vote. Any other would give
+    /// leadership back, or leave the cluster without a leader until the next election.
     async fn first_healthy(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
+        let context = &self.context;
         for node in nodes {
-            let status = self.context.request(node, &request::Status, self.timing.lease).await;
-            let is_healthy =
-                status.is_ok_and(|status| !status.disk_fault && status.store_failure.is_none());
+            let status = context.request(node, &request::Status, self.timing.lease).await;
+            let is_healthy = status
+                .is_ok_and(|status| !status.disk_fault && status.store_failure.is_none())
+                && unheard::ask(context, node, context.me).await != Some(false);
             if is_healthy || Bug::TransferToUnhealthy.is_planted() {
                 return Some(node);
             }
