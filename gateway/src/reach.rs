@@ -170,6 +170,17 @@ impl Reach {
         }
     }
 
+    /// Returns whether no node could serve more of the group's subscribers.
+    pub(crate) fn is_complete(&self, state: &State, group: GroupId) -> bool {
+        let lacks = self.lacks_ipv4 || self.lacks_ipv6 || self.lacks_vlans;
+        let is_suspect = self.suspected_fault.is_some() || self.has_router == Some(false);
+        let has_doubts = !self.lost.is_empty() || !self.unverified.is_empty();
+        let has_ports = self.down.is_empty()
+            && self.silent.is_empty()
+            && state.ports_in_use(group).all(|port| self.working.contains(&port));
+        has_ports && !lacks && !is_suspect && !has_doubts
+    }
+
     /// Returns whether the core router answers only `other`.
     fn has_lost_router(&self, other: &Self) -> bool {
         (self.has_router, other.has_router) == (Some(false), Some(true))

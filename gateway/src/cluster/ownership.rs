@@ -435,10 +435,10 @@ impl Manager {
     ) -> Verdicts {
         let nodes: Vec<NodeId> =
             state.nodes().filter(|node| is_included(node)).map(|node| node.id).collect();
-        let requests = nodes.into_iter().map(|node| async move {
-            (node, verdict_of(self.context.query_candidate(node, group.id, group.revision).await))
-        });
-        collect_verdicts(requests.collect()).await
+        let ask = |node| async move {
+            verdict_of(self.context.query_candidate(node, group.id, group.revision).await)
+        };
+        collect_verdicts(state, group, &nodes, ask).await
     }
 
     /// Requests that the leader move one of this node's groups to a better node.

@@ -22,17 +22,22 @@ pub(super) fn verdict_of(response: Result<Candidate, RequestError>) -> Candidate
     })
 }
 
-/// Collects responses. After the first eligible one, the remaining nodes get only a short grace period.
-///
-/// A dead owner never responds, and its timeout would dominate the failover time.
-pub(super) async fn collect_verdicts<F>(requests: Vec<F>) -> Verdicts
-where
-    F: Future<Output = (NodeId, Candidate)>,
-{
-    use futures::StreamExt as _;
+/// Collects responses. After the first eligible one, the remaining nodes get only a short grace period, since the timeout
+/// of a dead node would dominate the failover time. The owner gets none if [`pick`] would not take it anyway.
+pub(super) async fn collect_verdicts<F: Future<Output = Candidate>>(
+    state: &State,
+    group: &Group,
+    nodes: &[NodeId],
+    ask: impl Fn(NodeId) -> F,
+) -> Verdicts {
+    use futures::{FutureExt as _, StreamExt as _};
     const GRACE: Duration = Duration::from_millis(3);
     let mut answers = Verdicts::new();
-    let mut pending: futures::stream::FuturesUnordered<F> = requests.into_iter().collect();
+    let request = |node: &NodeId| {
+        let node = *node;
+        ask(node).map(move |answer| (node, answer))
+    };
+    let mut pending: futures::stream::FuturesUnordered<_> = nodes.iter().map(request).collect();
     let mut stop_at = None;
     loop {
         let next = tokio::select! {
@@ -44,6 +49,14 @@ where
             stop_at = Some(clock::now() + GRACE);
         }
         answers.insert(node, answer);
+        let is_settled = |node: &NodeId| answers.contains_key(node) || Some(*node) == group.owner;
+        let is_complete = |answer: &Candidate| {
+            answer.refusal.is_none()
+                && answer.reach.as_ref().is_some_and(|reach| reach.is_complete(state, group.id))
+        };
+        if nodes.iter().all(is_settled) && answers.values().any(is_complete) {
+            return answers;
+        }
     }
 }
 

@@ -148,3 +148,29 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         assert_eq!(got.is_ok(), moves, "forced to {standby}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_waits_for_the_owner_only_if_it_could_serve_more() {
+    // verdict of node 2, delay of node 3 in ms, the nodes whose verdicts count. Owner 1 responds after 2 ms.
+    let rows: [(&str, u64, &[u64]); 7] = [
+        ("1C", 0, &[2, 3]),
+        ("1C", 1, &[2, 3]),
+        ("1C", 50, &[1, 2]),
+        ("12s", 0, &[1, 2, 3]),
+        ("1l", 0, &[1, 2, 3]),
+        ("1v", 0, &[1, 2, 3]),
+        ("1d", 0, &[1, 2, 3]),
+    ];
+    let state = state();
+    for (second, third_ms, want) in rows {
+        let ask = |node: NodeId| async move {
+            let (ms, text) =
+                [(2, "1"), (0, second), (third_ms, "x")][usize::try_from(node.0).unwrap() - 1];
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            verdict(text)
+        };
+        let group = owned_by(&state, Some(1));
+        let answers = collect_verdicts(&state, &group, &[1, 2, 3].map(NodeId), ask).await;
+        assert_eq!(Vec::from_iter(answers.keys().map(|node| node.0)), want, "{second} {third_ms}");
+    }
+}
