@@ -271,6 +271,8 @@ fn to_outcome(result: ChangeResult) -> AdminOutcome {
 /// Completes a voter change that a leader failure interrupted. Otherwise the joint configuration would need two
 /// majorities indefinitely.
 pub(super) async fn run(inner: Arc<Inner>) {
+    // Of a series of failed attempts, only the first is logged.
+    let mut is_first = true;
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
@@ -282,15 +284,18 @@ pub(super) async fn run(inner: Arc<Inner>) {
         };
         // If the lock is held, the change is still in progress.
         if joint && let Ok(_guard) = inner.admin_lock.try_lock() {
-            tracing::warn!("completing an interrupted voter change");
             let change = ChangeMembers::AddVoters(BTreeMap::new());
             let raft = inner.raft();
-            let finish = raft.change_membership(change, true);
-            match timeout(CHANGE_TIMEOUT, finish).await.map(to_outcome) {
-                Ok(AdminOutcome::Done) => {}
-                Ok(outcome) => tracing::warn!(?outcome, "cannot complete the voter change"),
-                Err(_) => tracing::warn!("the voter change timed out"),
+            let finish = timeout(CHANGE_TIMEOUT, raft.change_membership(change, true));
+            match finish.await.map_or(AdminOutcome::Timeout, to_outcome) {
+                AdminOutcome::Done => tracing::info!("completed an interrupted voter change"),
+                outcome if is_first => {
+                    tracing::warn!(?outcome, "cannot complete an interrupted voter change yet");
+                }
+                _ => {}
             }
+            is_first = false;
         }
+        is_first |= !joint;
     }
 }
