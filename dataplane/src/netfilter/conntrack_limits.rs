@@ -1,5 +1,6 @@
 //! Sizes the conntrack table and sets its timeouts. When the table is full, new tracked connections fail.
 
+use crate::sys::memory;
 use std::fs;
 use std::io;
 use tracing::{debug, info};
@@ -34,15 +35,12 @@ pub(crate) fn tune(exactly: Option<u32>) {
 
 /// Returns the configured number of flows, or else what this host has memory for.
 pub(crate) fn flows_max(configured: Option<u32>) -> u64 {
-    let by_memory = || flows_for(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
-    configured.map_or_else(by_memory, u64::from)
+    configured.map_or_else(|| flows_for(memory::total_bytes()), u64::from)
 }
 
-/// Returns the table size for a host with this `/proc/meminfo`.
-fn flows_for(meminfo: &str) -> u64 {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kib = total.and_then(|rest| rest.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    (kib.unwrap_or(0) * 1024 / MEMORY_PART / FLOW_BYTES).min(FLOWS_MAX)
+/// Returns the table size for a host with this much RAM.
+fn flows_for(memory_bytes: u64) -> u64 {
+    (memory_bytes / MEMORY_PART / FLOW_BYTES).min(FLOWS_MAX)
 }
 
 /// Sets a sysctl if `is_worse` holds for its current value.
@@ -80,13 +78,6 @@ mod tests {
 
     #[test]
     fn the_table_takes_an_eighth_of_ram_up_to_the_maximum() {
-        let rows = [
-            ("MemTotal:       8388608 kB\nMemFree: 1 kB\n", 3_355_443),
-            ("MemTotal:  1073741824 kB\n", FLOWS_MAX),
-            ("", 0),
-        ];
-        for (meminfo, want) in rows {
-            assert_eq!(flows_for(meminfo), want, "{meminfo:?}");
-        }
+        assert_eq!([8 << 30, 1 << 40, 0].map(flows_for), [3_355_443, FLOWS_MAX, 0]);
     }
 }
