@@ -12,6 +12,14 @@ use std::time::Duration;
 const SEEDS_DEFAULT: u64 = 100;
 /// This many consecutive seeds include every scenario. A time limit does not cut them off.
 const SEEDS_MIN: u64 = 20;
+/// Seeds with rare faults, which `cargo xtask test` would not reach.
+const REGRESSION_SEEDS: [u64; 5] = [
+    979,  // The active node has lost links, and the leader does not reach the standby.
+    2655, // The same.
+    2053, // The voters change while the active node is cut off from Raft.
+    6449, // Of five voters, the active node reaches the leader but no majority.
+    8315, // Leadership is due to move to a node whose connection for votes has stalled.
+];
 /// One seed in this many runs twice, and must send the same packets both times.
 const REPEAT_EVERY: u64 = 101;
 /// CPU time after which a seed counts as a livelock.
@@ -42,11 +50,15 @@ pub(crate) struct Options {
     /// Test the simulation itself: plant each bug in turn, and fail unless it is found.
     #[arg(long, conflicts_with_all = ["from", "seeds", "minutes", "bug"])]
     bugs: bool,
+    /// Seeds that run before the others.
+    #[arg(skip)]
+    first: &'static [u64],
 }
 
 impl Options {
+    /// Returns the options of `cargo xtask test`.
     pub(crate) fn for_minutes(minutes: u64) -> Self {
-        Self { minutes: Some(minutes), ..Self::default() }
+        Self { minutes: Some(minutes), first: &REGRESSION_SEEDS, ..Self::default() }
     }
 
     fn replay_command(&self, seed: u64) -> String {
@@ -180,6 +192,7 @@ impl Simulator {
         let is_in_time =
             |n: &u64| *n < SEEDS_MIN || limit.is_none_or(|limit| started.elapsed() < limit);
         let seeds = (0..count).take_while(is_in_time).map(|n| options.from.wrapping_add(n));
+        let seeds = options.first.iter().copied().chain(seeds);
         let (mut summary, mut printed_at) = (Summary::default(), started);
         in_parallel(
             seeds,
