@@ -73,9 +73,8 @@ fn peers(state: &State, me: NodeId) -> impl Iterator<Item = &model::Node> {
 
 /// Returns the other data nodes that respond on a cluster path.
 fn running_peers(context: &NodeContext, state: &State) -> Vec<NodeId> {
-    let paths = context.lease.paths().statuses(state);
-    let is_running = |node: &&model::Node| paths.iter().any(|path| path.up && path.to == node.name);
-    peers(state, context.me).filter(is_running).map(|node| node.id).collect()
+    let others = peers(state, context.me).map(|node| node.id);
+    others.filter(|node| context.lease.paths().is_connected(*node)).collect()
 }
 
 /// Returns how many nodes could reply. One that a forced recovery has left out may have been recovered too.

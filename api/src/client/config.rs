@@ -33,7 +33,7 @@ impl Client {
 
     /// `GET /api/v1/system/config`.
     pub async fn config(&self) -> Result<Answer<ConfigView>, ClientError> {
-        self.read_config(&[]).await
+        self.config_at(ReadLevel::default()).await
     }
 
     /// `GET /api/v1/system/config`, with a read level.
