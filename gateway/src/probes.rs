@@ -96,7 +96,7 @@ struct Probes {
 impl Probes {
     async fn run(mut self) {
         let interval = self.continuation.as_ref().map_or(POLL_INTERVAL, Continuation::interval);
-        let mut round_at = Tick::ZERO;
+        let (mut round_at, mut lacks_carrier) = (Tick::ZERO, false);
         while self.context.store.status().has_changed().is_ok() {
             let began_at = clock::now();
             let is_round = began_at >= round_at;
@@ -104,7 +104,24 @@ impl Probes {
                 round_at = began_at + ROUND;
             }
             self.poll(is_round, began_at);
-            clock::until(Some((began_at + interval).min(round_at))).await;
+            self.pause((began_at + interval).min(round_at), &mut lacks_carrier).await;
+        }
+    }
+
+    /// Waits, and asks for the core router if the carrier returns meanwhile. The kernel has lost its own request, and would
+    /// drop all uploads until it repeats it after a second.
+    async fn pause(&self, until: Tick, lacks_carrier: &mut bool) {
+        let mut faults = self.context.eligibility.subscribe();
+        loop {
+            let has_fault = self.context.eligibility.has(Fault::Carrier);
+            if std::mem::replace(lacks_carrier, has_fault) && !has_fault {
+                self.ports.iter().for_each(|port| port.ask_router(&self.context));
+            }
+            tokio::select! {
+                biased;
+                () = clock::until(Some(until)) => return,
+                Ok(()) = faults.changed() => {}
+            }
         }
     }
 

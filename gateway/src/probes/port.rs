@@ -233,6 +233,14 @@ impl Port {
         prober.requests(self.mac, standing, clock::now()).iter().for_each(|f| self.socket.send(f));
     }
 
+    /// Sends an ARP request for the router, if this is the core port.
+    pub(super) fn ask_router(&self, context: &NodeContext) {
+        let hop = context.eligibility.findings().borrow().routes.next_hop;
+        if let Some((mac, hop)) = self.socket.mac().zip(hop).filter(|_| self.is_core()) {
+            self.socket.send(&questions::to_router(mac, hop));
+        }
+    }
+
     /// Judges the port, and sends the next probes and questions.
     pub(super) fn round(&mut self, context: &NodeContext, state: &State, standing: Standing) {
         let Some(before) = self.evidence() else { return };
