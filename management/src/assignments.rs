@@ -14,7 +14,8 @@ mod tests;
 mod writer;
 
 pub use record::Resource;
-pub use search::{search, search_here};
+pub use search::{search, search_alone, search_here};
+pub use writer::Writer;
 
 use gateway::context::NodeContext;
 use std::path::PathBuf;

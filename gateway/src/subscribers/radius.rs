@@ -7,16 +7,18 @@
 //! | Session-Timeout | the Raft state machine, as for leases |
 //! | CoA and Disconnect-Request | the data node that receives it |
 
+pub mod accept;
 mod accounting;
 mod attributes;
 mod checkpoints;
 mod client;
 mod coa;
 mod daily_usage;
+pub mod dynamic;
 mod fallback;
 mod login;
 mod nas;
-mod quota;
+pub mod quota;
 mod sender;
 mod sessions;
 mod socket;
@@ -33,7 +35,7 @@ use crate::subscribers::proposer::LogClient;
 use crate::supervisor;
 use ::radius::{AttributeId, Config, Server};
 use api::types::config::{RadiusConfig, RadiusServerConfig};
-pub use attributes::usage;
+pub use attributes::{from_log as accounting_record, usage};
 use client::{Client, Purpose};
 use model::{Collection, Revision};
 pub(crate) use nas::{nas_group, nas_source};

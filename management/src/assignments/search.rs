@@ -200,12 +200,25 @@ pub async fn search(
                 .flatten(),
         );
     }
+    Ok(merge(logs, in_state?, &state))
+}
+
+/// Like [`search`], for a node without peers whose log is in `directory`. Blocks.
+///
+/// # Errors
+/// A file cannot be read.
+pub fn search_alone(directory: &Path, state: &State, query: Query) -> io::Result<NatHolders> {
+    let log = search_files(directory, query, state.time())?;
+    Ok(merge(vec![log], search_state(state, query), state))
+}
+
+fn merge(mut logs: Vec<NatHolders>, in_state: Vec<NatHolder>, state: &State) -> NatHolders {
     // A complete log has the exact times.
     logs.sort_by_key(|log| !log.complete);
     let (complete, logged_since) =
         (logs.iter().any(|log| log.complete), logs.iter().filter_map(|log| log.logged_since).min());
     let mut holders: Vec<NatHolder> = Vec::new();
-    for new in logs.into_iter().flat_map(|log| log.holders).chain(in_state?) {
+    for new in logs.into_iter().flat_map(|log| log.holders).chain(in_state) {
         match holders
             .iter_mut()
             .find(|known| (known.id, &known.assigned) == (new.id, &new.assigned))
@@ -224,5 +237,5 @@ pub async fn search(
         .sort_by_key(|holder| std::cmp::Reverse((holder.until.is_none(), holder.until, holder.id)));
     holders.truncate(NatHolders::MAX);
     let known_since = state.nat_history_since().map(UnixMs::as_secs).filter(|_| !complete);
-    Ok(NatHolders { count: holders.len(), holders, known_since, logged_since, complete })
+    NatHolders { count: holders.len(), holders, known_since, logged_since, complete }
 }

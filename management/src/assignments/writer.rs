@@ -138,7 +138,7 @@ impl Ledger {
 }
 
 /// The log of one node.
-pub(super) struct Writer {
+pub struct Writer {
     directory: PathBuf,
     pub(super) ledger: Ledger,
     /// The newest file, and the bytes of events in it.
@@ -148,7 +148,10 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Reads the newest file, up to its last mark.
-    pub(super) fn open(directory: &Path) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// The directory or the file cannot be read.
+    pub fn open(directory: &Path) -> io::Result<Self> {
         let mut this = Self {
             directory: directory.to_owned(),
             ledger: Ledger::default(),
@@ -181,8 +184,16 @@ impl Writer {
         Ok(this)
     }
 
+    /// Notes the assignments of an entry, for the next write.
+    pub fn follow(&mut self, batch: &ChangeBatch) {
+        self.ledger.follow(batch);
+    }
+
     /// Writes what the ledger has, starts a new file if one is due, and applies the limits. Blocks.
-    pub(super) fn write(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// A file cannot be written or removed.
+    pub fn write(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
         let Ledger { at, revision, .. } = self.ledger;
         let has_events = !self.ledger.unwritten.is_empty();
         if !has_events && at.0 < self.marked_at.0 + MARK_INTERVAL_MS {
@@ -299,7 +310,7 @@ async fn follow(context: &NodeContext) -> io::Result<()> {
         if state.is_some() || !batches.is_empty() {
             let now = store.now();
             let work = move || {
-                batches.iter().for_each(|batch| writer.ledger.follow(batch));
+                batches.iter().for_each(|batch| writer.follow(batch));
                 state.iter().for_each(|state| writer.ledger.skip_to(state, now));
                 writer.write(&config).map(|()| writer)
             };

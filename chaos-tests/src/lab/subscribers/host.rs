@@ -163,6 +163,15 @@ impl Host {
         Self { suffix, ..self }
     }
 
+    /// Sets the PPP user name, until [`Host::vanish`].
+    #[must_use]
+    pub fn with_username(mut self, username: String) -> Self {
+        if let Kind::Pppoe { cfg, .. } = &mut self.kind {
+            cfg.username = username;
+        }
+        self
+    }
+
     /// Sets the accepted PPP authentication protocols; no effect on a DHCP subscriber.
     #[must_use]
     pub fn with_auth(mut self, auth: Vec<ppp::AuthProtocol>) -> Self {

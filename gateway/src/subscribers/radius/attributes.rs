@@ -89,7 +89,8 @@ pub(super) fn record(session: &Session, at: UnixMs, status: Status) -> Option<Re
 }
 
 /// Converts an accounting record from the Raft log.
-pub(super) fn from_log(record: &AccountingRecord) -> Option<Record> {
+#[must_use]
+pub fn from_log(record: &AccountingRecord) -> Option<Record> {
     let status = match record.end {
         None => Status::Start,
         Some(end) => {

@@ -2,17 +2,14 @@
 //! through the Raft log.
 
 use super::socket::{RECEIVE_BYTES_MAX, Socket};
-use super::{Radius, attributes};
+use super::{Radius, dynamic};
 use crate::clock;
 use crate::settings::scan;
-use ::radius::coa::{Action, Command, Config, ErrorCause, Selector, Sender, Server, Token};
-use ::radius::{BadValue, Limits, Nas, RateLimit, attr};
-use api::types::config::{CoaSenderConfig, RadiusConfig};
+use ::radius::coa::{Action, Command, ErrorCause, Selector, Server, Token};
+use api::types::config::RadiusConfig;
 use api::types::trace::Direction;
-use model::{
-    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionId, SessionKind, Terms,
-};
-use raft_store::{ChangeTerms, Command as Change, ProposeError, Refusal, State};
+use model::{DownReason, Session};
+use raft_store::{Command as Change, ProposeError, Refusal, State};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,23 +47,6 @@ pub(super) async fn run(radius: Arc<Radius>) {
     }
 }
 
-fn engine_config(config: &RadiusConfig, state: &State) -> Config {
-    let sender = |sender: &CoaSenderConfig| {
-        Some(Sender { address: sender.host()?, secret: sender.secret.clone() })
-    };
-    let nas = Nas {
-        address: config.nas_address(),
-        address_v6: None,
-        identifier: config.nas_identifier(state.cluster_id()),
-    };
-    let senders = config.coa.senders.values().filter_map(sender).collect();
-    Config {
-        needs_timestamp: config.coa.require_timestamp,
-        table: super::table::mappings(config),
-        ..Config::new(nas, senders)
-    }
-}
-
 /// Returns the IPv4 addresses of all nodes, and the one that a request was sent to.
 fn node_addresses(state: &State, local_ip: Option<IpAddr>) -> Vec<Ipv4Addr> {
     let all = state.nodes().map(|node| node.raft_addr.ip()).chain(local_ip);
@@ -79,7 +59,7 @@ fn node_addresses(state: &State, local_ip: Option<IpAddr>) -> Vec<Ipv4Addr> {
 impl Radius {
     async fn serve(self: &Arc<Self>, socket: &Socket, config: &RadiusConfig) {
         let store = &self.context.store;
-        let mut cfg = engine_config(config, &store.state());
+        let mut cfg = dynamic::server_config(config, &store.state());
         let mut server = Server::new();
         let mut buffer = vec![0; RECEIVE_BYTES_MAX];
         let (done, mut outcomes) = mpsc::channel(::radius::coa::IN_PROGRESS_MAX);
@@ -153,7 +133,9 @@ impl Radius {
             }
             Command::Change(selector, limits) => {
                 let session = select_session(state.clone(), selector).await?;
-                ("change", self.change(&session, *limits, &state)?)
+                let (change, unknown) = dynamic::command(&session, *limits, &state);
+                unknown.iter().for_each(|problem| self.log_unusable(problem, &session.username));
+                ("change", change?)
             }
         };
         let committed = store.propose(change).await.map_err(|error| unavailable(&error))?;
@@ -169,39 +151,6 @@ impl Radius {
             }
         }
     }
-
-    /// Returns the command for a CoA-Request.
-    fn change(
-        &self,
-        session: &Session,
-        mut limits: Limits,
-        state: &State,
-    ) -> Result<Change, ErrorCause> {
-        let unknown = super::login::resolve_names(&mut limits, state);
-        unknown.iter().for_each(|problem| self.log_unusable(problem, &session.username));
-        // A running session cannot get another address, mask or router.
-        if limits.pool.as_ref().is_some_and(|pool| *pool != session.pool)
-            || limits.dhcp != DhcpSettings::default()
-        {
-            return Err(ErrorCause::UnsupportedAttribute);
-        }
-        if unknown.iter().any(|problem| problem.why == BadValue::NoPlan) {
-            return Err(ErrorCause::InvalidAttributeValue);
-        }
-        let unknown = unknown.iter().filter(|problem| problem.attribute == attr::FILTER_ID).count();
-        let filters =
-            session.authorisation.as_deref().map_or(&[][..], |given| &given.terms.filters);
-        // Any name replaces the session's filters, which is how billing systems lift a block.
-        let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };
-        if filters.is_empty()
-            && unknown > 0
-            && unknown == limits.filters.len()
-            && limits == only_filters
-        {
-            return Err(ErrorCause::InvalidAttributeValue);
-        }
-        change(session, limits, state)
-    }
 }
 
 fn unavailable(error: &ProposeError) -> ErrorCause {
@@ -209,77 +158,11 @@ fn unavailable(error: &ProposeError) -> ErrorCause {
     ErrorCause::ResourcesUnavailable
 }
 
-fn change(session: &Session, limits: Limits, state: &State) -> Result<Change, ErrorCause> {
-    let RateLimit { down_bps, up_bps } = limits.rate;
-    let mut terms = attributes::terms(limits);
-    // A session without an authorisation cannot store a burst, nor can an older cluster. The rates still apply.
-    terms
-        .burst
-        .take_if(|_| session.authorisation.is_none() || state.level() < raft_store::LEVEL_PLANS);
-    let current = session.authorisation.as_deref().map(|given| &given.terms);
-    // A timeout cannot be removed, so 0 replaces it by the longest one, or by the pool's lease time.
-    let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
-    let lease_s = state.pool(&session.pool).filter(|_| is_lease).map(|pool| pool.lease_s);
-    if terms.session_timeout_s == Some(0) {
-        terms.session_timeout_s =
-            current.and_then(|terms| terms.session_timeout_s).map(|_| lease_s.unwrap_or(u32::MAX));
-    }
-    if terms.idle_timeout_s == Some(0) {
-        terms.idle_timeout_s = current.and_then(|terms| terms.idle_timeout_s).map(|_| u32::MAX);
-    }
-    if current.is_some() {
-        return Ok(Change::ChangeTerms(ChangeTerms {
-            session: session.id,
-            down_bps,
-            up_bps,
-            terms,
-        }));
-    }
-    // A session without an authorisation has only its rates.
-    let rate = Rate {
-        down_bps: down_bps.unwrap_or(session.rate.down_bps),
-        up_bps: up_bps.unwrap_or(session.rate.up_bps),
-    };
-    (terms == Terms::default())
-        .then_some(Change::SetRate { session: session.id, rate })
-        .ok_or(ErrorCause::InvalidRequest)
-}
-
 /// Finds the single session that matches. A full scan runs on a blocking thread.
 async fn select_session(state: Arc<State>, selector: Selector) -> Result<Arc<Session>, ErrorCause> {
     if selector.session_id.is_some() || selector.ipv4.is_some() {
-        return find(&state, &selector);
+        return dynamic::find(&state, &selector);
     }
-    let found = scan(move || find(&state, &selector)).await;
+    let found = scan(move || dynamic::find(&state, &selector)).await;
     found.map_err(|_| ErrorCause::ResourcesUnavailable)?
-}
-
-/// Sessions that the servers know take precedence over those without an authorisation.
-fn find(state: &State, selector: &Selector) -> Result<Arc<Session>, ErrorCause> {
-    let fits = |session: &&Arc<Session>| {
-        let (identity, addresses) = attributes::of_session(session).unwrap_or_else(|| {
-            let username = session.username.clone();
-            attributes::known_as(session, &Authorisation { username, ..Authorisation::default() })
-        });
-        selector.matches(&identity, &addresses)
-    };
-    let mut found: Vec<_> = if let Some(id) = &selector.session_id {
-        SessionId::of_accounting_id(id)
-            .and_then(|id| state.session(id))
-            .into_iter()
-            .filter(fits)
-            .collect()
-    } else if let Some(address) = selector.ipv4 {
-        state.session_by_address(address).into_iter().filter(fits).collect()
-    } else {
-        state.sessions().filter(fits).collect()
-    };
-    if found.iter().any(|session| session.authorisation.is_some()) {
-        found.retain(|session| session.authorisation.is_some());
-    }
-    match found[..] {
-        [session] => Ok(Arc::clone(session)),
-        [] => Err(ErrorCause::SessionContextNotFound),
-        _ => Err(ErrorCause::MultipleSessionSelectionUnsupported),
-    }
 }

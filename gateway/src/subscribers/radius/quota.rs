@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// Returns the operations for those sessions of `group` whose quota has run out or has begun again. `usage` returns a
 /// session's counters.
-pub(super) fn check(
+pub fn check(
     state: &State,
     group: GroupId,
     config: &Configuration,

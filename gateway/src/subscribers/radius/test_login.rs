@@ -2,7 +2,7 @@
 
 use super::client::{Client, Purpose};
 use super::nas::{NasRoute, nas_source};
-use super::{Radius, accounting, attributes, authentication, login};
+use super::{Radius, accounting, attributes, authentication, accept};
 use crate::peer::{PeerRequest, request};
 use crate::settings::settings;
 use crate::subscribers::access::EventCounters;
@@ -114,7 +114,7 @@ impl Radius {
         let (outcome, mut remarks) =
             match client.send(Request::access(&identity, Credentials::Pap { password })).await {
                 Ok(Answer::Accept(mut accept)) => {
-                    let unknown = login::resolve_names(&mut accept.limits, &state);
+                    let unknown = accept::resolve_names(&mut accept.limits, &state);
                     let problems =
                         accept.problems.iter().chain(&unknown).map(|problem| format!("{problem}."));
                     let accepted = ["The server accepted the login.".to_owned()];
