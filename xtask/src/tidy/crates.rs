@@ -58,6 +58,19 @@ const UPPER_LAYERS: &[(&str, &[&str])] = &[
     ("fuzz", &["model", "raft-store"]),
     ("chaos-tests", &["model", "dataplane", "testbed", "raft-store", "api"]),
     ("sim", &["model", "platform", "dataplane", "raft-store", "gateway", "chaos-tests"]),
+    (
+        "reference",
+        &[
+            "model",
+            "platform",
+            "dataplane",
+            "raft-store",
+            "api",
+            "gateway",
+            "management",
+            "chaos-tests",
+        ],
+    ),
 ];
 
 /// Reads the workspace from `cargo metadata`.

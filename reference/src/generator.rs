@@ -1,0 +1,124 @@
+//! Draws the sequence of a seed.
+
+use crate::manual::Manual;
+use crate::step::{
+    Attributes, Customer, Event, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
+    Spelling, Standing, Step, Vendor, is_dhcp,
+};
+use rand::{Rng as _, SeedableRng as _};
+use rand_pcg::Pcg64;
+
+/// All steps together end before a DHCP client renews by itself.
+const STEPS: usize = 40;
+
+pub(crate) fn sequence(seed: u64) -> Sequence {
+    let mut dice = Dice(Pcg64::seed_from_u64(seed));
+    let restricts_rejected = dice.0.random();
+    // Half of the seeds have two subscribers, so that more happens to each.
+    let all: Vec<usize> = match dice.0.random() {
+        true => (0..SUBSCRIBERS).collect(),
+        false => vec![dice.0.random_range(0..SUBSCRIBERS), dice.0.random_range(0..SUBSCRIBERS)],
+    };
+    let (mut manual, mut steps) = (Manual::new(restricts_rejected), Vec::new());
+    while steps.len() < STEPS {
+        let step = dice.step(&all);
+        if manual.allows(step) {
+            manual.apply(step);
+            steps.push(step);
+        }
+    }
+    Sequence { restricts_rejected, steps }
+}
+
+struct Dice(Pcg64);
+
+impl Dice {
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.0.random_range(0..all.len())]
+    }
+
+    /// Returns one of `all` in a third of the draws.
+    fn maybe<T: Copy>(&mut self, all: &[T]) -> Option<T> {
+        self.0.random_ratio(1, 3).then(|| self.pick(all))
+    }
+
+    fn rates(&mut self) -> Rates {
+        [self.0.random_range(11..200), self.0.random_range(11..200)]
+    }
+
+    fn route(&mut self) -> Option<usize> {
+        self.0.random_ratio(1, 3).then(|| self.0.random_range(0..NETWORKS.len()))
+    }
+
+    fn step(&mut self, subscribers: &[usize]) -> Step {
+        match self.0.random_range(0..30) {
+            0 => Step::Takeover,
+            1 => {
+                Step::EditPlan(self.pick(&Plan::ALL), self.rates().map(|mbps| self.maybe(&[mbps])))
+            }
+            2 => Step::EditPools(self.rates(), self.maybe(&[Plan::Gold, Plan::Half])),
+            _ => {
+                let subscriber = self.pick(subscribers);
+                Step::Subscriber(subscriber, self.event(is_dhcp(subscriber)))
+            }
+        }
+    }
+
+    fn event(&mut self, is_dhcp: bool) -> Event {
+        match self.0.random_range(0..40) {
+            0 => Event::Billing(None),
+            1..5 => Event::Billing(Some(Attributes {
+                pool: self.maybe(&Pool::ALL),
+                route: self.route(),
+                has_timeout: is_dhcp && self.0.random_ratio(3, 4),
+                ..self.attributes()
+            })),
+            5..12 if is_dhcp => Event::Connect(Spelling::Exact),
+            5..12 => Event::Connect(self.pick(&[
+                Spelling::Exact,
+                Spelling::Capitals,
+                Spelling::TrailingSpace,
+            ])),
+            12 => Event::Logout,
+            13..20 => Event::Renew,
+            20..26 => {
+                let has_timeout = !is_dhcp && self.0.random_ratio(1, 8);
+                Event::Coa(Attributes { has_timeout, ..self.attributes() })
+            }
+            26 => Event::DisconnectRequest,
+            27 => Event::IdleTimeout,
+            28..33 => Event::Packet,
+            33..36 => Event::Traffic,
+            36 => Event::OperatorRates(self.rates()),
+            _ => Event::EditCustomer(self.customer()),
+        }
+    }
+
+    fn attributes(&mut self) -> Attributes {
+        let vendors =
+            [Vendor::Tandem, Vendor::Mikrotik, Vendor::Cisco, Vendor::Huawei, Vendor::AccelPpp];
+        let has_both = self.0.random_ratio(1, 4);
+        Attributes {
+            vendor: self.pick(&vendors),
+            rates: self.rates().map(|mbps| if has_both { Some(mbps) } else { self.maybe(&[mbps]) }),
+            plan: self.maybe(&Plan::ALL),
+            filter: self.maybe(&[Filter::Debtors, Filter::Debtors, Filter::Other]),
+            ..Attributes::default()
+        }
+    }
+
+    fn customer(&mut self) -> Customer {
+        let rates = self.rates();
+        Customer {
+            standing: self.pick(&[
+                Standing::Active,
+                Standing::Active,
+                Standing::Restricted,
+                Standing::Suspended,
+            ]),
+            plan: self.maybe(&[Plan::Gold, Plan::Half, Plan::Small, Plan::Small]),
+            rates: self.maybe(&[rates]),
+            route: self.route(),
+        }
+    }
+}

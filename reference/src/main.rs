@@ -1,0 +1,91 @@
+//! Compares the product with a plain model of the manual, on seeded sequences. See `docs/internals/reference-model.md`.
+
+mod compare;
+mod generator;
+mod manual;
+mod product;
+mod step;
+
+use clap::Parser;
+use serde_json::json;
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const PROGRESS_SEEDS: u64 = 500;
+
+#[derive(Parser)]
+struct Args {
+    /// The first seed.
+    #[arg(long, value_name = "S", default_value_t = 0)]
+    from: u64,
+    /// Number of seeds.
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    seeds: u64,
+    /// Number of differences that are shrunk and printed.
+    #[arg(long, value_name = "N", default_value_t = 5)]
+    show: u64,
+    /// Print only the result to standard output. It is the last line in any case.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Args {
+    fn print(&self, text: &str) {
+        // A closed pipe must not end the run.
+        let _ = match self.json {
+            true => writeln!(std::io::stderr(), "{text}"),
+            false => writeln!(std::io::stdout(), "{text}"),
+        };
+    }
+}
+
+#[derive(Default)]
+struct Counts {
+    started: AtomicU64,
+    steps: AtomicU64,
+    differences: AtomicU64,
+}
+
+/// Plays seeds until none is left.
+fn work(args: &Args, counts: &Counts) {
+    loop {
+        let n = counts.started.fetch_add(1, Ordering::Relaxed);
+        if n >= args.seeds {
+            return;
+        }
+        if n > 0 && n.is_multiple_of(PROGRESS_SEEDS) {
+            args.print(&format!(
+                "{n} seeds, {} differences",
+                counts.differences.load(Ordering::Relaxed)
+            ));
+        }
+        let seed = args.from.wrapping_add(n);
+        let mut sequence = generator::sequence(seed);
+        counts.steps.fetch_add(sequence.steps.len() as u64, Ordering::Relaxed);
+        if let Err(difference) = compare::play(&sequence)
+            && counts.differences.fetch_add(1, Ordering::Relaxed) < args.show
+        {
+            let difference = compare::shrink(&mut sequence, difference);
+            let policy = if sequence.restricts_rejected { "restrict" } else { "refuse" };
+            let steps: Vec<String> =
+                sequence.steps.iter().map(|step| format!("  {step:?}")).collect();
+            args.print(&format!(
+                "seed {seed}, on_reject {policy}:\n{}\n  {difference:#}",
+                steps.join("\n")
+            ));
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let (args, counts) = (Args::parse(), Counts::default());
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| work(&args, &counts));
+        }
+    });
+    let (steps, differences) = (counts.steps.into_inner(), counts.differences.into_inner());
+    println!("{}", json!({"seeds": args.seeds, "steps": steps, "differences": differences}));
+    if differences == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

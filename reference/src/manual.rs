@@ -1,0 +1,317 @@
+//! The manual's rules, as plainly as possible. This file uses nothing of the product.
+
+use crate::step::{
+    Account, Attributes, Customer, Event, Filter, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES,
+    RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE, TOP_UP_S,
+    TRAFFIC_BYTES, Vendor, is_dhcp,
+};
+
+#[derive(Clone, Default)]
+struct Session {
+    /// Sessions are numbered in the order in which they start.
+    number: u32,
+    pool: Pool,
+    is_rejected: bool,
+    /// Whether it has the customer's name. A rejected login has not, unless the name is its MAC address.
+    is_named: bool,
+    /// The server's last answer.
+    reply: Attributes,
+    /// What the answers and CoA-Requests have set so far.
+    rates: SomeRates,
+    plan: Option<Plan>,
+    filter: Option<Filter>,
+    operator_rates: Option<Rates>,
+    seconds_left: Option<u32>,
+    bytes: u64,
+}
+
+/// A DHCP lease whose session has ended.
+#[derive(Clone, Copy)]
+struct Lease {
+    pool: Pool,
+    was_disconnected: bool,
+}
+
+#[derive(Clone, Default)]
+struct Subscriber {
+    /// What the server would answer now.
+    reply: Attributes,
+    is_rejected: bool,
+    customer: Customer,
+    session: Option<Session>,
+    lease: Option<Lease>,
+    used_bytes: u64,
+    account: Account,
+}
+
+pub(crate) struct Manual {
+    restricts_rejected: bool,
+    subscribers: [Subscriber; SUBSCRIBERS],
+    plans: [SomeRates; Plan::ALL.len()],
+    pool_rates: Rates,
+    pool_plan: Option<Plan>,
+    /// The subscriber to which each network is routed.
+    pub(crate) holders: [Option<usize>; NETWORKS.len()],
+    sessions: u32,
+}
+
+impl Manual {
+    pub(crate) fn new(restricts_rejected: bool) -> Self {
+        Self {
+            restricts_rejected,
+            subscribers: Default::default(),
+            plans: Plan::FIRST_RATES,
+            pool_rates: POOL_RATES,
+            pool_plan: None,
+            holders: Default::default(),
+            sessions: 0,
+        }
+    }
+
+    /// Returns whether a step can happen now. A renewal that gets no answer is left out, since the client would repeat it
+    /// at random times.
+    pub(crate) fn allows(&self, step: Step) -> bool {
+        let Step::Subscriber(i, event) = step else { return true };
+        let Subscriber { session, lease, is_rejected, .. } = &self.subscribers[i];
+        let has_lease = is_dhcp(i) && (session.is_some() || lease.is_some());
+        match event {
+            Event::Billing(_) | Event::EditCustomer(_) => true,
+            Event::Connect(_) => {
+                !has_lease && (session.is_none() || (self.admits(i) && !is_rejected))
+            }
+            Event::Renew => has_lease && self.admits(i),
+            Event::Packet => lease.is_some(),
+            Event::Traffic => session.as_ref().is_some_and(|session| session.is_named),
+            Event::Coa(change) => {
+                session.is_some()
+                    && change != Attributes { vendor: change.vendor, ..Attributes::default() }
+            }
+            Event::Logout
+            | Event::DisconnectRequest
+            | Event::IdleTimeout
+            | Event::OperatorRates(_) => session.is_some(),
+        }
+    }
+
+    pub(crate) fn apply(&mut self, step: Step) {
+        match step {
+            Step::Subscriber(i, event) => self.on_event(i, event),
+            Step::EditPlan(plan, rates) => self.plans[plan as usize] = rates,
+            Step::EditPools(rates, plan) => (self.pool_rates, self.pool_plan) = (rates, plan),
+            Step::Takeover => {}
+        }
+        self.route(None);
+        let mut expired = Vec::new();
+        for (i, subscriber) in self.subscribers.iter_mut().enumerate() {
+            if let Some(Session { seconds_left: Some(left), number, .. }) = &mut subscriber.session
+            {
+                *left = left.saturating_sub(STEP_S);
+                expired.extend((*left == 0).then_some((*number, i)));
+            }
+        }
+        expired.into_iter().for_each(|(_, i)| self.cut_off(i, false));
+    }
+
+    fn on_event(&mut self, i: usize, event: Event) {
+        let subscriber = &mut self.subscribers[i];
+        match (event, &mut subscriber.session) {
+            (Event::Billing(reply), _) => {
+                (subscriber.reply, subscriber.is_rejected) =
+                    (reply.unwrap_or_default(), reply.is_none());
+            }
+            (Event::EditCustomer(customer), session) => {
+                subscriber.customer = customer;
+                let is_named = session.as_ref().is_some_and(|session| session.is_named);
+                if is_named && customer.standing == Standing::Suspended {
+                    self.cut_off(i, true);
+                } else if subscriber.lease.is_some_and(|lease| lease.was_disconnected) {
+                    self.restore(i);
+                }
+            }
+            (Event::Connect(_), _) | (Event::Renew, None) => {
+                self.stop_accounting(i);
+                self.login(i, None);
+            }
+            (Event::Renew, Some(_)) => self.renew(i),
+            (Event::Logout, _) => self.end(i),
+            (Event::DisconnectRequest, _) => self.cut_off(i, true),
+            (Event::IdleTimeout, _) => self.cut_off(i, false),
+            (Event::Packet, _) => self.restore(i),
+            (Event::Coa(change), Some(session)) => session.change(change),
+            (Event::OperatorRates(rates), Some(session)) => session.operator_rates = Some(rates),
+            (Event::Traffic, Some(session)) => {
+                session.bytes += TRAFFIC_BYTES;
+                subscriber.used_bytes += TRAFFIC_BYTES;
+            }
+            (Event::Coa(_) | Event::OperatorRates(_) | Event::Traffic, None) => {}
+        }
+    }
+
+    /// Returns whether a login would give a session now.
+    fn admits(&self, i: usize) -> bool {
+        let Subscriber { customer, is_rejected, .. } = self.subscribers[i];
+        // After a reject, nothing says which customer the renamed client is.
+        let is_suspended =
+            customer.standing == Standing::Suspended && !(i == RENAMED && is_rejected);
+        !is_suspended && (!is_rejected || self.restricts_rejected)
+    }
+
+    /// Starts a session if the subscriber is admitted, in the pool of its lease if it keeps that.
+    fn login(&mut self, i: usize, lease: Option<Pool>) {
+        if !self.admits(i) {
+            return;
+        }
+        self.sessions += 1;
+        let subscriber = &mut self.subscribers[i];
+        let Subscriber { reply, is_rejected, .. } = *subscriber;
+        subscriber.lease = None;
+        subscriber.account.starts += u32::from(is_dhcp(i) || !is_rejected);
+        subscriber.session = Some(Session {
+            number: self.sessions,
+            pool: lease.or(reply.pool).unwrap_or_default(),
+            is_rejected,
+            is_named: !is_rejected || (is_dhcp(i) && i != RENAMED),
+            reply,
+            rates: reply.rates,
+            plan: reply.plan,
+            filter: reply.filter,
+            ..Session::default()
+        });
+        self.route(Some(i));
+    }
+
+    /// The server's new answer applies. It ends what a CoA or an operator has set, as far as it differs from the last.
+    fn renew(&mut self, i: usize) {
+        let Subscriber { session: Some(session), reply, is_rejected, .. } =
+            &mut self.subscribers[i]
+        else {
+            return;
+        };
+        if !session.reply.has_timeout && !session.is_rejected {
+            return;
+        }
+        if !*is_rejected && (!session.is_named || session.pool != reply.pool.unwrap_or_default()) {
+            self.end(i);
+            return self.login(i, None);
+        }
+        if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
+            (session.rates, session.plan, session.operator_rates) = (reply.rates, reply.plan, None);
+        }
+        if reply.filter != session.reply.filter {
+            session.filter = reply.filter;
+        }
+        (session.reply, session.is_rejected) = (*reply, *is_rejected);
+    }
+
+    /// Gives a DHCP client a session for its lease, unless it is to have an address of another pool.
+    fn restore(&mut self, i: usize) {
+        let Subscriber { lease: Some(lease), reply, is_rejected, .. } = self.subscribers[i] else {
+            return;
+        };
+        if is_rejected || lease.pool == reply.pool.unwrap_or_default() {
+            self.login(i, Some(lease.pool));
+        }
+    }
+
+    /// The gateway ends a session. A PPPoE router dials again, and a DHCP client keeps its lease.
+    fn cut_off(&mut self, i: usize, was_disconnected: bool) {
+        let pool = self.subscribers[i].session.as_ref().map(|session| session.pool);
+        self.end(i);
+        if is_dhcp(i) {
+            self.subscribers[i].lease = pool.map(|pool| Lease { pool, was_disconnected });
+        } else {
+            self.login(i, None);
+        }
+        if was_disconnected {
+            self.restore(i);
+        }
+    }
+
+    fn end(&mut self, i: usize) {
+        self.stop_accounting(i);
+        self.route(None);
+    }
+
+    fn stop_accounting(&mut self, i: usize) {
+        let Subscriber { session, account, .. } = &mut self.subscribers[i];
+        if let Some(session) = session.take().filter(|session| is_dhcp(i) || !session.is_rejected) {
+            account.stops += 1;
+            account.bytes += session.bytes;
+        }
+    }
+
+    /// A network stays with the session that has it. Otherwise it goes to a `new` session that asks for it, or to the oldest.
+    fn route(&mut self, new: Option<usize>) {
+        for (network, holder) in self.holders.iter_mut().enumerate() {
+            let claim = |i: usize| {
+                let Subscriber { session, customer, .. } = &self.subscribers[i];
+                let session = session.as_ref()?;
+                let routes = [session.reply.route, customer.route.filter(|_| session.is_named)];
+                routes.contains(&Some(network)).then_some((session.number, i))
+            };
+            let oldest = (0..SUBSCRIBERS).filter_map(claim).min();
+            *holder = holder.and_then(claim).or(new.and_then(claim)).or(oldest).map(|(_, i)| i);
+        }
+    }
+
+    pub(crate) fn account(&self, i: usize) -> Account {
+        self.subscribers[i].account
+    }
+
+    pub(crate) fn service(&self, i: usize) -> Option<Service> {
+        let Subscriber { session, customer, used_bytes, .. } = &self.subscribers[i];
+        let session = session.as_ref()?;
+        let customer = if session.is_named { *customer } else { Customer::default() };
+        let plan = session.plan.or(customer.plan).or(self.pool_plan);
+        let is_throttled =
+            plan == Some(Plan::Small) && session.is_named && *used_bytes >= QUOTA_BYTES;
+        let rate = |direction: usize| {
+            let candidates = [
+                is_throttled.then_some(THROTTLE[direction]),
+                session.operator_rates.map(|rates| rates[direction]),
+                session.rates[direction],
+                customer.rates.filter(|_| session.plan.is_none()).map(|rates| rates[direction]),
+                plan.and_then(|plan| self.plans[plan as usize][direction]),
+            ];
+            candidates.into_iter().flatten().next().unwrap_or(self.pool_rates[direction])
+        };
+        let restrictions = [
+            (session.is_rejected, "reject"),
+            (customer.standing == Standing::Restricted, "customer"),
+            (session.filter == Some(Filter::Debtors), "filter"),
+            (plan == Some(Plan::Blocked), "plan"),
+            (session.pool == Pool::Restricted, "pool"),
+        ];
+        let routes = NETWORKS.iter().zip(self.holders).filter(|(_, holder)| *holder == Some(i));
+        Some(Service {
+            pool: session.pool.name(i),
+            rates: [rate(0), rate(1)],
+            plan: plan.map(|plan| plan.name().to_owned()),
+            restricted_by: restrictions
+                .into_iter()
+                .find_map(|(applies, why)| applies.then_some(why)),
+            routes: routes.map(|(network, _)| (*network).to_owned()).collect(),
+        })
+    }
+}
+
+impl Session {
+    /// Applies a CoA-Request.
+    fn change(&mut self, change: Attributes) {
+        if change.plan.is_some() {
+            (self.plan, self.rates) = (change.plan, [None; 2]);
+        }
+        if change.plan.is_some() || change.rates != [None; 2] {
+            self.operator_rates = None;
+        }
+        self.rates = [0, 1].map(|direction| change.rates[direction].or(self.rates[direction]));
+        let has_filter_id = change.vendor == Vendor::AccelPpp
+            && (change.plan.is_some() || change.rates.iter().all(Option::is_some));
+        if change.filter.is_some() || has_filter_id {
+            self.filter = change.filter;
+        }
+        if change.has_timeout {
+            self.seconds_left = Some(TOP_UP_S);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The provider's RADIUS server, and the real RADIUS engines that talk to it in signed datagrams.
+
+use crate::step::{
+    Account, Attributes, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S, Vendor, is_dhcp,
+};
+use anyhow::{Context as _, Result, bail};
+use chaos_tests::lab::cluster::user_name;
+use chaos_tests::lab::subscribers::{index_of, mac_of};
+use gateway::settings::running;
+use gateway::subscribers::access::{LoginOutcome, LoginRequest};
+use gateway::subscribers::radius::{accept, dynamic};
+use model::{Secret, Tick, UnixMs};
+use radius::server::Received;
+use radius::{
+    Action, Answer, Client, Code, Config, Event, Record, Request, Server, Status, Token, attr, coa,
+};
+use raft_store::State;
+use std::net::{Ipv4Addr, SocketAddr};
+
+pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
+pub(super) const SECRET: &str = "shared with the server";
+/// A DHCP client's Session-Timeout.
+pub(super) const LEASE_S: u32 = 7200;
+
+pub(super) struct Billing {
+    /// The answer for each subscriber. `None` is a reject.
+    pub(super) replies: [Option<Attributes>; SUBSCRIBERS],
+    pub(super) accounts: [Account; SUBSCRIBERS],
+    logins: Client,
+    /// The server's own client, for CoA.
+    changes: Client,
+    coa: coa::Server,
+}
+
+fn server() -> SocketAddr {
+    (ADDRESS, 1812).into()
+}
+
+/// Sends a request, and passes it the response that `respond` gives.
+fn exchange(
+    client: &mut Client,
+    request: Request,
+    now: Tick,
+    respond: impl FnOnce(&[u8]) -> Result<Vec<u8>>,
+) -> Result<Answer> {
+    let sent = client.step(Event::Submit { token: Token(0), request, random: [7; 16] }, now);
+    let [Action::Send { socket, payload, .. }] = &sent[..] else { bail!("not sent: {sent:?}") };
+    let response = Event::Datagram { socket: *socket, from: server(), octets: &respond(payload)? };
+    match client.step(response, now).pop() {
+        Some(Action::Answered { answer, .. }) => Ok(answer),
+        other => bail!("no answer: {other:?}"),
+    }
+}
+
+impl Billing {
+    pub(super) fn new() -> Self {
+        let server = Server { address: server(), secret: Secret::new(SECRET) };
+        let client = || Client::new(Config::authentication(vec![server.clone()]));
+        Self {
+            replies: [Some(Attributes::default()); SUBSCRIBERS],
+            accounts: Default::default(),
+            logins: client(),
+            changes: client(),
+            coa: coa::Server::new(),
+        }
+    }
+
+    pub(super) fn login(
+        &mut self,
+        login: &LoginRequest,
+        state: &State,
+        now: Tick,
+    ) -> Result<LoginOutcome> {
+        let i = index_of(login.attachment.mac).context("an unknown host")?;
+        let mut attributes = self.replies[i].map(|reply| encode(reply, i)).unwrap_or_default();
+        let code = if self.replies[i].is_some() { Code::AccessAccept } else { Code::AccessReject };
+        if i == RENAMED && code == Code::AccessAccept {
+            attributes.push(attr::USER_NAME, &user_name(i));
+        }
+        let secret = Secret::new(SECRET);
+        let respond = |request: &[u8]| {
+            Ok(Received::open(request, &secret)?.answer(code, &attributes, &secret)?)
+        };
+        Ok(match exchange(&mut self.logins, accept::request(login, state), now, respond)? {
+            Answer::Accept(accept) => accept::outcome(*accept, login, state).0,
+            _ => LoginOutcome::Rejected { message: String::new() },
+        })
+    }
+
+    /// Sends a CoA-Request, or without attributes a Disconnect-Request. `perform` executes what the gateway has read.
+    pub(super) fn send(
+        &mut self,
+        (i, change): (usize, Option<Attributes>),
+        state: &State,
+        (now, wall): (Tick, UnixMs),
+        perform: impl FnOnce(coa::Command) -> Result<(), coa::ErrorCause>,
+    ) -> Result<()> {
+        let mut attributes = change.map(|change| encode(change, i)).unwrap_or_default();
+        attributes.push(attr::CALLING_STATION_ID, &mac_of(i).to_string());
+        let code = if change.is_some() { Code::CoaRequest } else { Code::DisconnectRequest };
+        let (cfg, coa) =
+            (dynamic::server_config(&running(state).config.radius, state), &mut self.coa);
+        let respond = |request: &[u8]| {
+            let action = coa.on_datagram(server(), request, now, wall, &cfg);
+            let coa::Action::Perform { token, command } = action else {
+                bail!("not read: {action:?}")
+            };
+            match coa.on_outcome(token, perform(command)) {
+                Some(coa::Action::Reply { payload, .. }) => Ok(payload),
+                other => bail!("no response: {other:?}"),
+            }
+        };
+        exchange(&mut self.changes, Request::dynamic(code, attributes), now, respond).map(drop)
+    }
+
+    pub(super) fn record(&mut self, record: &Record) -> Result<()> {
+        let i = index_of(record.identity.calling_station.parse()?).context("an unknown host")?;
+        if let Status::Stop(usage, _) = record.status {
+            self.accounts[i].stops += 1;
+            self.accounts[i].bytes += usage.output_octets;
+        } else {
+            self.accounts[i].starts += 1;
+        }
+        Ok(())
+    }
+}
+
+/// Writes attributes as their vendor does.
+fn encode(given: Attributes, i: usize) -> radius::Attributes {
+    let mut all = radius::Attributes::default();
+    encode_rates(given, &mut all);
+    let (plan, filter, pool) = match given.vendor {
+        Vendor::Tandem => ((attr::TANDEM_PLAN, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, "")),
+        Vendor::Mikrotik => {
+            ((attr::MIKROTIK_GROUP, ""), (attr::MIKROTIK_ADDRESS_LIST, ""), (attr::FRAMED_POOL, ""))
+        }
+        Vendor::Cisco => (
+            (attr::CISCO_AVPAIR, "ip:sub-qos-policy-out="),
+            (attr::CISCO_AVPAIR, "ip:inacl="),
+            (attr::CISCO_AVPAIR, "ip:addr-pool="),
+        ),
+        Vendor::Huawei => {
+            ((attr::HUAWEI_QOS_PROFILE_NAME, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, ""))
+        }
+        Vendor::AccelPpp => ((attr::FILTER_ID, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, "")),
+    };
+    let filter_name = |filter| if filter == Filter::Debtors { "debtors" } else { "other" };
+    let texts = [
+        (plan, given.plan.map(|plan| plan.name().to_owned())),
+        (filter, given.filter.map(|filter| filter_name(filter).to_owned())),
+        (pool, given.pool.map(|pool| pool.name(i))),
+        ((attr::FRAMED_ROUTE, ""), given.route.map(|route| NETWORKS[route].to_owned())),
+    ];
+    for ((attribute, prefix), text) in texts {
+        all.push_some(attribute, text.map(|text| format!("{prefix}{text}")).as_ref());
+    }
+    let timeout_s = if is_dhcp(i) { LEASE_S } else { TOP_UP_S };
+    all.push_some(attr::SESSION_TIMEOUT, given.has_timeout.then_some(&timeout_s));
+    all
+}
+
+fn encode_rates(Attributes { vendor, rates, .. }: Attributes, all: &mut radius::Attributes) {
+    let (pair, unit) = match (vendor, rates) {
+        (Vendor::Mikrotik, [Some(down), Some(up)]) => {
+            return all.push(attr::MIKROTIK_RATE_LIMIT, &format!("{up}M/{down}M"));
+        }
+        (Vendor::Cisco, [Some(down), Some(up)]) => {
+            return all.push(attr::CISCO_ACCOUNT_INFO, &format!("QU;{up}000000;D;{down}000000"));
+        }
+        (Vendor::AccelPpp, [Some(down), Some(up)]) => {
+            return all.push(attr::FILTER_ID, &format!("{down}000/{up}000"));
+        }
+        (Vendor::AccelPpp, _) => {
+            ([attr::PPPD_DOWNSTREAM_SPEED_LIMIT, attr::PPPD_UPSTREAM_SPEED_LIMIT], 1000)
+        }
+        (Vendor::Huawei, _) => {
+            ([attr::HUAWEI_OUTPUT_AVERAGE_RATE, attr::HUAWEI_INPUT_AVERAGE_RATE], 1_000_000)
+        }
+        _ => ([attr::WISPR_BANDWIDTH_MAX_DOWN, attr::WISPR_BANDWIDTH_MAX_UP], 1_000_000),
+    };
+    for (attribute, mbps) in pair.into_iter().zip(rates) {
+        all.push_some(attribute, mbps.map(|mbps| mbps * unit).as_ref());
+    }
+}

@@ -1,0 +1,146 @@
+//! The cluster's configuration and customers, as commands.
+
+use super::billing::{ADDRESS, LEASE_S, SECRET};
+use crate::step::{
+    Customer, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES, RENAMED, Rates, SomeRates, Standing,
+    THROTTLE, is_dhcp,
+};
+use anyhow::Result;
+use api::types::Configuration;
+use chaos_tests::lab::cluster::user_name;
+use chaos_tests::lab::subscribers::mac_of;
+use gateway::settings::{RUNNING, document};
+use model::{
+    ClusterId, Collection, Epoch, Group, GroupId, GroupService, NatPool, Node, NodeId, NodeRole,
+    Placement, PoolOptions, Rate, Revision, Secret, Subscriber, UnixMs,
+};
+use raft_store::{Bootstrap, Command, DocumentBatch, Expect, LEVEL_SUPPORTED};
+use serde_json::{Map, Value, json};
+use std::net::Ipv4Addr;
+
+pub(super) const GROUP: GroupId = GroupId(1);
+pub(super) const NODE: NodeId = NodeId(1);
+
+pub(super) fn rate([down, up]: Rates) -> Rate {
+    Rate { down_bps: u64::from(down) * 1_000_000, up_bps: u64::from(up) * 1_000_000 }
+}
+
+pub(super) fn group() -> Group {
+    Group {
+        id: GROUP,
+        name: "g1".to_owned(),
+        vrid: 1,
+        core_address: Ipv4Addr::new(192, 0, 2, 1),
+        core_prefix_len: 24,
+        preferred: Vec::new(),
+        placement: Placement::default(),
+        ac_name: "bng".to_owned(),
+        services: vec![GroupService::Pppoe, GroupService::Dhcp],
+        owner: None,
+        epoch: Epoch(0),
+        revision: Revision(0),
+    }
+}
+
+pub(super) fn bootstrap() -> Result<Command> {
+    let address = "192.0.2.2:1".parse()?;
+    let (id, name, role) = (NODE, "n1".to_owned(), NodeRole::Data);
+    Ok(Command::Bootstrap(Box::new(Bootstrap {
+        level: LEVEL_SUPPORTED,
+        cluster_id: ClusterId("reference".to_owned()),
+        nodes: vec![Node {
+            id,
+            name,
+            role,
+            raft_addr: address,
+            lease_addr: address,
+            api_addr: address,
+        }],
+        groups: vec![group()],
+        pools: pools(POOL_RATES, None)?,
+        subscribers: Vec::new(),
+        api_users: Vec::new(),
+        jwt_secret: Secret::new("unused"),
+        cookie_key: [1; 32],
+    })))
+}
+
+/// Returns the pools. Each has one address for each of its two subscribers, so that addresses are reused and none may leak.
+pub(super) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>> {
+    let kinds = [0, 2].into_iter().flat_map(|i| Pool::ALL.map(|kind| (i, kind)));
+    let pool = |(n, (i, kind)): (u8, (usize, Pool))| {
+        let public = format!("198.51.100.{n}-198.51.100.{n}").parse()?;
+        Ok(model::Pool {
+            name: kind.name(i),
+            group: GROUP,
+            service: if is_dhcp(i) { GroupService::Dhcp } else { GroupService::Pppoe },
+            range: format!("100.64.{n}.10-100.64.{n}.11").parse()?,
+            prefix_len: 24,
+            gateway: Ipv4Addr::new(100, 64, n, 1),
+            dns: Vec::new(),
+            lease_s: LEASE_S,
+            nat: (kind == Pool::Usual).then_some(NatPool {
+                public,
+                ports_per_block: 16_384,
+                extra_blocks: 0,
+            }),
+            rate: rate(rates),
+            reservations: Default::default(),
+            ipv6: None,
+            relays: Default::default(),
+            options: PoolOptions {
+                plan: plan.map(|plan| plan.name().to_owned()),
+                is_on_request: kind == Pool::OnRequest,
+                is_restricted: kind == Pool::Restricted,
+                ..PoolOptions::default()
+            },
+        })
+    };
+    (1..).zip(kinds).map(pool).collect()
+}
+
+/// Returns the commit of the configuration.
+pub(super) fn commit(
+    restricts_rejected: bool,
+    rates: &[SomeRates],
+    now: UnixMs,
+) -> Result<Command> {
+    let plan = |(plan, rates): (Plan, &SomeRates)| {
+        let [down, up] = rates.map(|rate| rate.map(|mbps| format!("{mbps}M")));
+        let [slow_down, slow_up] = THROTTLE.map(|mbps| format!("{mbps}M"));
+        let quota = json!({"volume": format!("{QUOTA_BYTES}B"), "rate_down": slow_down, "rate_up": slow_up});
+        let (quota, restricted) = ((plan == Plan::Small).then_some(quota), plan == Plan::Blocked);
+        (
+            plan.name().to_owned(),
+            json!({"rate_down": down, "rate_up": up, "quota": quota, "restricted": restricted}),
+        )
+    };
+    let plans: Map<String, Value> = Plan::ALL.into_iter().zip(rates).map(plan).collect();
+    let servers = json!({"aaa": {"address": ADDRESS, "secret": SECRET}});
+    let radius = json!({
+        "login": "radius", "dhcp": "mac", "retry_s": LEASE_S,
+        "on_reject": if restricts_rejected { "restrict" } else { "refuse" },
+        "authentication": {"servers": servers}, "accounting": {"servers": servers}, "coa": {"senders": servers},
+    });
+    let config =
+        json!({"radius": radius, "plans": plans, "walled_garden": {"filters": ["debtors"]}});
+    let plans = serde_json::from_value::<Configuration>(config.clone())?.plans_at(now);
+    let put = document::put(Collection::Config, RUNNING, &json!({"config": config}), Expect::Any);
+    Ok(Command::Documents(DocumentBatch { ops: vec![put], also: vec![Command::PutPlans(plans)] }))
+}
+
+pub(super) fn customer(i: usize, customer: Customer) -> Result<Subscriber> {
+    Ok(Subscriber {
+        username: if is_dhcp(i) && i != RENAMED { mac_of(i).to_string() } else { user_name(i) },
+        is_suspended: customer.standing == Standing::Suspended,
+        is_restricted: customer.standing == Standing::Restricted,
+        plan: customer.plan.map(Plan::name).unwrap_or_default().to_owned(),
+        rate: customer.rates.map(rate),
+        routes: customer
+            .route
+            .iter()
+            .map(|route| NETWORKS[*route].parse())
+            .collect::<Result<_, _>>()?,
+        ..Subscriber::default()
+    })
+}
