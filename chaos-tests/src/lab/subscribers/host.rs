@@ -550,6 +550,8 @@ impl Host {
     }
 
     fn came_up(&mut self, address: Ipv4Addr) {
+        // After a NAK, a DHCP client starts again by itself.
+        self.reconnect_at = None;
         if self.address.replace(address) != Some(address) {
             self.events.push(HostEvent::Up(address));
         }
