@@ -417,9 +417,15 @@ const CHANGEABLE: &[AttributeId] = &[
     attr::FRAMED_PROTOCOL,
 ];
 
+/// The value of Cisco-AVPair with which a CoA-Request ends a session.
+const CISCO_LOGOFF: &[u8] = b"subscriber:command=account-logoff";
+
 /// Parses the command. A request is executed completely or not at all (§2.2).
 fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Command, ErrorCause> {
-    let is_disconnect = code == Code::DisconnectRequest;
+    let is_logoff = |id, octets: &[u8]| id == attr::CISCO_AVPAIR && octets == CISCO_LOGOFF;
+    let is_disconnect = code == Code::DisconnectRequest
+        || attributes.iter().any(|(id, octets)| is_logoff(id, octets));
+    let attributes = &attributes.filtered(|id, octets| !is_logoff(id, octets));
     let others = if is_disconnect { INFORMATIONAL } else { CHANGEABLE };
     let is_known = |id| {
         COMMON.contains(&id)

@@ -211,7 +211,7 @@ pub enum BadValue {
     #[error("there is no firewall alias of this name")]
     NoAlias,
     /// A pool attribute names no pool.
-    #[error("there is no pool of this name")]
+    #[error("there is no pool of this name for the subscriber's group and service")]
     NoPool,
     /// A plan attribute names no plan.
     #[error("there is no plan of this name")]
@@ -219,6 +219,9 @@ pub enum BadValue {
     /// Mikrotik-Rate-Limit has a priority or a guaranteed rate. Its other fields are used.
     #[error("its priority and guaranteed rates have no effect here")]
     Priority,
+    /// A service has a parameter to which its plan gives no meaning.
+    #[error("the plan has no meaning for parameter {0}; see `parameters` of the plan")]
+    Parameter(usize),
     /// The attribute is not supported.
     #[error("has no effect here")]
     NoEffect,

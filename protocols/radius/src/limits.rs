@@ -4,7 +4,7 @@ use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
 use crate::error::{BadValue, Problem};
 use crate::rates::{self, RateLimit};
-use crate::table;
+use crate::table::{self, Meaning};
 use model::{Burst, DhcpSettings, Quota, parse_rate};
 
 /// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
@@ -19,7 +19,7 @@ pub struct Limits {
     pub session_timeout_s: Option<u32>,
     /// Idle-Timeout in seconds; 0 is no limit.
     pub idle_timeout_s: Option<u32>,
-    /// Acct-Interim-Interval in seconds, [`INTERIM_S_MIN`] at least.
+    /// Acct-Interim-Interval in seconds: [`INTERIM_S_MIN`] at least, or 0 for no updates.
     pub interim_s: Option<u32>,
     /// Filter-Id values, in order.
     pub filters: Vec<String>,
@@ -27,6 +27,8 @@ pub struct Limits {
     pub lists: Vec<(AttributeId, String)>,
     /// Names that may be that of a plan, the preferred one first.
     pub plans: Vec<(AttributeId, String)>,
+    /// Those of them that are services with parameters, each with its values.
+    pub parameters: Vec<(String, Vec<String>)>,
     /// The burst that belongs to the rates.
     pub burst: Option<Burst>,
     /// Limits on the session's traffic.
@@ -109,6 +111,32 @@ impl Limits {
         problems
     }
 
+    /// Takes the rates from the parameters of the plan, after [`Limits::resolve`]. `meanings` are those of its positions.
+    pub fn read_parameters(&mut self, meanings: &[Meaning]) -> Vec<Problem> {
+        let (services, attribute) =
+            (std::mem::take(&mut self.parameters), attr::ERX_SERVICE_ACTIVATE);
+        let Some((name, values)) = services.iter().find(|(name, _)| Some(&**name) == self.plan())
+        else {
+            return Vec::new();
+        };
+        let mut problems = Vec::new();
+        for (at, value) in values.iter().enumerate() {
+            let rate = match meanings.get(at) {
+                None => Err(BadValue::Parameter(at + 1)),
+                Some(Meaning::Ignore) => continue,
+                Some(meaning) => table::row(attribute, "", *meaning).rate(value),
+            };
+            match rate {
+                Ok(rate) => self.rate = self.rate.or(rate),
+                Err(why) => {
+                    let value = format!("{:?}", format!("{name}({})", values.join(",")));
+                    problems.push(Problem { attribute, value, why });
+                }
+            }
+        }
+        problems
+    }
+
     /// Takes Juniper's policy names for rates if they are written like `20M`.
     fn policy_names_as_rates(&mut self) {
         self.plans.retain(|(attribute, name)| {
@@ -125,7 +153,9 @@ impl Limits {
 
 fn interim(reader: &mut Reader<'_>) -> Option<u32> {
     let value = reader.one(attr::ACCT_INTERIM_INTERVAL)?;
-    if value < INTERIM_S_MIN {
+    if value == 0 {
+        return Some(0);
+    } else if value < INTERIM_S_MIN {
         let why = BadValue::Range { value, min: INTERIM_S_MIN, max: u32::MAX };
         reader.report(attr::ACCT_INTERIM_INTERVAL, why);
     }

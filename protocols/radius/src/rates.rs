@@ -116,7 +116,7 @@ pub(crate) fn plausible(bps: u64) -> Result<u64, BadValue> {
 
 /// Splits a Mikrotik-Rate-Limit into its fields: rates, burst rates, burst thresholds, burst times, priority and
 /// guaranteed rates.
-fn mikrotik_fields(text: &str) -> Vec<String> {
+pub(crate) fn mikrotik_fields(text: &str) -> Vec<String> {
     let mut fields: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         // Allow spaces before units and around the slash. A word that starts with a digit begins the next field.

@@ -7,7 +7,7 @@ use crate::attributes::{AttributeId, Attributes, Reader, Value as _};
 use crate::dictionary::{ValueType, attr, definition, describe};
 use crate::error::{BadValue, Problem};
 use crate::limits::Limits;
-use crate::rates::{RateLimit, plausible};
+use crate::rates::{RateLimit, mikrotik_fields, plausible};
 use model::{DhcpSettings, Quota, parse_rate};
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
@@ -54,7 +54,7 @@ pub struct Mapping {
     pub factor: u64,
 }
 
-const fn row(attribute: AttributeId, prefix: &'static str, meaning: Meaning) -> Mapping {
+pub(crate) const fn row(attribute: AttributeId, prefix: &'static str, meaning: Meaning) -> Mapping {
     Mapping { attribute, prefix: Cow::Borrowed(prefix), meaning, factor: 1 }
 }
 
@@ -74,7 +74,9 @@ static BUILT_IN: &[Mapping] = &[
     row(attr::CISCO_AVPAIR, "subscriber:sa=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "ip:sub-qos-policy-out=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "subscriber:sub-qos-policy-out=", Meaning::Plan),
+    row(attr::CISCO_AVPAIR, "sub-qos-policy-out=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "ip:sub-qos-policy-in=", Meaning::Plan),
+    row(attr::CISCO_AVPAIR, "sub-qos-policy-in=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "subscriber:sub-qos-policy-in=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "subscriber:command=activate-service", Meaning::Ignore),
     row(attr::CISCO_AVPAIR, "ip:inacl=", Meaning::Filter),
@@ -163,6 +165,7 @@ fn mikrotik_quota(reader: &mut Reader<'_>) -> Option<Quota> {
 impl Mapping {
     /// Returns the value without the row's prefix, if the row applies to it.
     fn value<'a>(&self, id: AttributeId, octets: &'a [u8]) -> Option<&'a [u8]> {
+        let octets = if id == attr::ERX_SERVICE_ACTIVATE { untagged(octets) } else { octets };
         octets.strip_prefix(self.prefix.as_bytes()).filter(|_| id == self.attribute)
     }
 
@@ -185,7 +188,12 @@ impl Mapping {
             Meaning::RateDown | Meaning::RateUp | Meaning::RateDownUp | Meaning::RateUpDown => {
                 limits.rate = limits.rate.or(self.rate(&self.text(octets)?)?);
             }
-            Meaning::Plan => limits.plans.push((self.attribute, self.name(octets)?)),
+            Meaning::Plan => {
+                let name = self.name(octets)?;
+                let values = self.parameters(octets);
+                limits.parameters.extend(values.map(|values| (name.clone(), values)));
+                limits.plans.push((self.attribute, name));
+            }
             Meaning::Filter => limits.lists.push((self.attribute, self.name(octets)?)),
             Meaning::Pool => _ = limits.pool.get_or_insert(self.name(octets)?),
             Meaning::Quota => {
@@ -224,12 +232,12 @@ impl Mapping {
 
     /// Returns a name without the tag of RFC 2868 and without a service's parameters. An integer is a name too.
     fn name(&self, octets: &[u8]) -> Result<String, BadValue> {
-        if definition(self.attribute).is_some_and(|row| row.value == ValueType::Integer) {
+        let is_integer = definition(self.attribute)
+            .map_or(matches!(octets, [0, 0, _, _]), |row| row.value == ValueType::Integer);
+        if is_integer {
             return self.text(octets);
         }
-        let untagged =
-            octets.split_first().filter(|(tag, _)| **tag < 0x20).map_or(octets, |(_, rest)| rest);
-        let text = String::read(untagged)?;
+        let text = String::read(untagged(octets))?;
         let has_parameters = self.attribute == attr::ERX_SERVICE_ACTIVATE;
         Ok(text
             .split_once('(')
@@ -238,7 +246,18 @@ impl Mapping {
             .to_owned())
     }
 
-    fn rate(&self, text: &str) -> Result<RateLimit, BadValue> {
+    /// Returns the parameters of a service, as in `internet(50M,10M)`.
+    fn parameters(&self, octets: &[u8]) -> Option<Vec<String>> {
+        let text =
+            str::from_utf8(octets).ok().filter(|_| self.attribute == attr::ERX_SERVICE_ACTIVATE)?;
+        let list = text.split_once('(')?.1.trim_end().trim_end_matches(')');
+        (!list.is_empty()).then(|| list.split(',').map(|value| value.trim().to_owned()).collect())
+    }
+
+    pub(crate) fn rate(&self, text: &str) -> Result<RateLimit, BadValue> {
+        // A burst may follow the rates.
+        let fields = (self.attribute == attr::MIKROTIK_RATE_LIMIT).then(|| mikrotik_fields(text));
+        let text = fields.iter().flatten().next().map_or(text, String::as_str);
         let bps = |text: &str| match text.trim().parse::<u64>() {
             Ok(number) => {
                 Ok(parse_rate(&format!("{}bit", plausible(number.saturating_mul(self.factor))?))?)
@@ -254,6 +273,11 @@ impl Mapping {
             up_bps: Some(bps(up)?).filter(|_| self.meaning != Meaning::RateDown),
         })
     }
+}
+
+/// Returns a text without the tag of RFC 2868.
+fn untagged(octets: &[u8]) -> &[u8] {
+    octets.split_first().filter(|(tag, _)| **tag < 0x20).map_or(octets, |(_, rest)| rest)
 }
 
 /// Reads an IPv4 address in binary or as text.

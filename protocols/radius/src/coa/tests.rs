@@ -209,3 +209,17 @@ fn selector_matches_only_if_all_attributes_match() {
         assert_eq!(selector.matches(&identity, &addresses), want, "{selector:?}");
     }
 }
+
+#[test]
+fn ciscos_logoff_ends_the_session_and_gets_a_coa_ack() {
+    let mut server = Server::new();
+    let octets = request(Code::CoaRequest, &[SESSION, (attr::CISCO_AVPAIR, CISCO_LOGOFF)], "first");
+    let action = server.on_datagram(from(10), &octets, Tick::ZERO, WALL, &config());
+    let Action::Perform { token, command: Command::Disconnect(_) } = action else {
+        panic!("{action:?}")
+    };
+    assert_eq!(
+        reply(&server.on_outcome(token, Ok(())).unwrap(), &octets, "first"),
+        (Code::CoaAck, None)
+    );
+}

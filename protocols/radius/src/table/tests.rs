@@ -124,3 +124,44 @@ fn a_netmask_is_an_address_or_a_length() {
     assert_eq!(len("DHCP-Mask", [0, 0, 0, 24]), Some(24));
     assert_eq!(len("Framed-IP-Netmask", [255, 0, 255, 0]), None);
 }
+
+#[test]
+fn a_services_parameter_is_a_rate_or_is_reported() {
+    let (down, up, both) = (Meaning::RateDown, Meaning::RateUp, Meaning::RateDownUp);
+    // value, meanings, Mbit/s down and up, problems
+    type Row<'a> = (&'a [u8], &'a [Meaning], [Option<u64>; 2], usize);
+    let rows: [Row<'_>; 5] = [
+        (b"\x01gold(110000k)", &[both], [Some(110); 2], 0),
+        (b"gold(20M, 5000000, voice)", &[down, up, Meaning::Ignore], [Some(20), Some(5)], 0),
+        (b"\x02gold(20M,5M)", &[down], [Some(20), None], 1),
+        (b"gold(fast)", &[both], [None; 2], 1),
+        (b"gold()", &[], [None; 2], 0),
+    ];
+    for (value, meanings, mbps, count) in rows {
+        let (mut limits, _) = read(&[("ERX-Service-Activate", value)], &[]);
+        let problems = limits.read_parameters(meanings);
+        let rates = [limits.rate.down_bps, limits.rate.up_bps].map(|bps| Some(bps? / 1_000_000));
+        assert_eq!((rates, problems.len()), (mbps, count), "{}", value.escape_ascii());
+    }
+}
+
+#[test]
+fn a_mapping_reads_tagged_texts_integers_and_rates_with_a_burst() {
+    let mapped = |name, prefix, meaning| Mapping {
+        factor: 1000,
+        ..row(AttributeId::parse(name).unwrap(), prefix, meaning)
+    };
+    let table = [
+        mapped("ERX-Service-Activate", "block-", Meaning::Filter),
+        mapped("26.64999.7", "", Meaning::Filter),
+        mapped("Mikrotik-Rate-Limit", "", Meaning::RateUpDown),
+    ];
+    let rows: [(&str, &[u8]); 3] = [
+        ("ERX-Service-Activate", b"\x01block-late"),
+        ("26.64999.7", &[0, 0, 0, 1]),
+        ("Mikrotik-Rate-Limit", b"1000/2000 3000/4000 500/500 8/8"),
+    ];
+    let (limits, _) = read(&rows, &table);
+    assert_eq!(limits.filters, ["late", "1"]);
+    assert_eq!(limits.rate, RateLimit { down_bps: Some(2_000_000), up_bps: Some(1_000_000) });
+}
