@@ -79,6 +79,6 @@ pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{
     AuthorisationInfo, Disconnected, Ipv6Info, NatBlockInfo, RateChanged, RateRequest, SessionType,
     SubscriberDetail, SubscriberList, SubscriberOrder, SubscriberQuery, SubscriberSummary,
-    SubscriberTotals, TypeFilter,
+    SubscriberTotals, TermSources, TypeFilter,
 };
 pub use system::{Health, HealthStatus, Version};

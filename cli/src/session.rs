@@ -429,8 +429,13 @@ fn show(s: &SubscriberDetail) -> String {
         all.push(("host name", name.clone()));
     }
     let quota = s.over_quota.then(|| "used up".to_owned());
+    let rate_source = s.sources.as_ref().map(|sources| sources.rates());
+    let plan_source = s.sources.as_ref().and_then(|sources| sources.plan.clone());
+    all.extend(s.warnings.iter().map(|warning| ("warning", warning.clone())));
     let line = [
+        ("rate from", &rate_source),
         ("plan", &s.plan),
+        ("plan from", &plan_source),
         ("quota", &quota),
         ("restricted by", &s.restricted),
         ("circuit id", &s.circuit_id),

@@ -51,7 +51,7 @@ pub(crate) enum SubscriberCommand {
         /// Username.
         name: String,
     },
-    /// Add or update a customer. A plan and routes apply at once, the rest from the next login.
+    /// Add or update a customer. A plan, rates and routes apply at once, the rest from the next login.
     ///
     /// Settings that are not given are kept. The password of a new PPPoE user is prompted
     /// for, or read as the first line of standard input.
@@ -305,7 +305,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     let answer = client.put_local_user(&args.name, &request).await?;
     output::answer(json, &answer, |user| {
         format!(
-            "{}\n\nA plan and routes apply at once, other changes from the next login.",
+            "{}\n\nA plan, rates and routes apply at once, other changes from the next login.",
             show(user)
         )
     })

@@ -54,7 +54,7 @@ impl Params {
         match self.done.as_deref()? {
             "disconnect" => Some("Session disconnected. Most routers reconnect within a minute."),
             "saved" => Some(
-                "Saved. The plan, routes and state apply at once, the rest from the next login.",
+                "Saved. The plan, rates, routes and state apply at once, the rest from the next login.",
             ),
             "rate" => Some("Rate changed."),
             "state" | "ban" | "allowed" => Some("Done."),

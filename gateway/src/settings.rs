@@ -8,7 +8,6 @@ mod running;
 mod scan;
 pub mod users;
 
-pub(crate) use firewall::session_networks;
 pub use firewall::{cluster_access, wanted_firewall};
 pub use running::{RUNNING, Running, replaced, running, settings, unreadable, version, watch};
 pub use scan::scan;

@@ -127,7 +127,7 @@ pub fn list(
     (all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect(), total)
 }
 
-/// Returns the sessions whose login name or accounting name is in `names`.
+/// Returns the sessions of the customers with these names, which need not have a record yet.
 pub async fn session_ids(
     state: &Arc<State>,
     names: BTreeSet<String>,
@@ -136,9 +136,18 @@ pub async fn session_ids(
         return Ok(Vec::new());
     }
     let state = Arc::clone(state);
-    let matches =
-        move |s: &&Arc<Session>| names.contains(&s.username) || names.contains(s.account());
-    scan(move || state.sessions().filter(matches).map(|s| s.id).collect()).await
+    let spellings = raft_store::CustomerNames::from_iter(&names);
+    scan(move || {
+        let matches = |s: &&Arc<Session>| {
+            let is_other =
+                || state.customer_of(s).is_some_and(|user| !names.contains(&user.username));
+            names.contains(&s.username)
+                || names.contains(s.account())
+                || (spellings.may_own(s) && !is_other())
+        };
+        state.sessions().filter(matches).map(|s| s.id).collect()
+    })
+    .await
 }
 
 /// Returns the operation that applies `change` to a batch user's login; `None` for other customers.

@@ -1,6 +1,7 @@
 //! Conversion of the replicated state to API types.
 
 mod search;
+mod terms;
 
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,
@@ -192,6 +193,8 @@ pub fn subscriber(
         plan: s.policy.plan.clone(),
         restricted: s.policy.restriction.map(|why| why.label().to_owned()),
         over_quota: s.policy.is_over_quota,
+        sources: terms::sources(state, s),
+        warnings: terms::warnings(state, s),
         vlan_inner: s.attachment.vlans.inner,
         pppoe_session_id: sid,
         lease_expires_at: lease,
@@ -201,7 +204,7 @@ pub fn subscriber(
         router_mac: Some(s.station().mac).filter(|mac| *mac != s.attachment.mac),
         nat: s.nat.map(NatBlockInfo::from),
         extra_blocks: s.extra_blocks.iter().map(|extra| extra.block.into()).collect(),
-        authorisation: s.authorisation.as_deref().map(authorisation),
+        authorisation: s.current_authorisation().as_deref().map(authorisation),
         ipv6: s.ipv6.as_deref().map(ipv6),
         created_revision: s.created,
         modified_revision: s.modified,

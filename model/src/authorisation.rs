@@ -18,7 +18,7 @@ pub struct Authorisation {
     pub nas_identifier: String,
     /// Whether accounting Start and Stop records are sent.
     pub is_accounted: bool,
-    /// Attributes that a CoA request may change.
+    /// The terms of the last Access-Accept. Below cluster level 11, a CoA changes them.
     pub terms: Terms,
     /// DNS servers; override the pool's.
     pub dns: Vec<Ipv4Addr>,
@@ -66,6 +66,8 @@ pub enum LoginResult {
     Rejected,
     /// No server responded: the session has provisional attributes.
     Unanswered,
+    /// Access-Accept with a rate, plan or pool that cannot be honoured: the session is in the walled garden.
+    Unusable,
 }
 
 impl Authorisation {
@@ -91,7 +93,7 @@ impl Authorisation {
     }
 }
 
-/// Timeouts, plan, quota, filters and Class of a session. In an update, `None` or an empty list keeps the current value.
+/// Rates, timeouts, plan, quota, filters and Class of a session. In an update, `None` or an empty list keeps the current value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// Session-Timeout in seconds from the session's start. For a DHCP client, the lease time.
@@ -108,10 +110,25 @@ pub struct Terms {
     pub plan: Option<String>,
     /// Limits on the traffic since the session's start.
     pub quota: Option<Quota>,
-    /// The burst that came with the session's own rates.
+    /// The burst that came with the rates.
     pub burst: Option<Burst>,
     /// How the session was admitted.
     pub result: LoginResult,
+    /// Download rate.
+    #[serde(default)]
+    pub down_bps: Option<u64>,
+    /// Upload rate.
+    #[serde(default)]
+    pub up_bps: Option<u64>,
+    /// Whether an update replaces the filters although it has none.
+    #[serde(default)]
+    pub clears_filters: bool,
+    /// Name of the pool that was asked for.
+    #[serde(default)]
+    pub pool: Option<String>,
+    /// Describes each rate, plan or pool that could not be honoured.
+    #[serde(default)]
+    pub unusable: Vec<String>,
 }
 
 impl Terms {
@@ -130,7 +147,48 @@ impl Terms {
             || self.result != LoginResult::Accepted
     }
 
-    /// Applies the values that are set in `change`.
+    /// Whether they have an attribute that release 0.3.0 cannot store.
+    #[must_use]
+    pub fn needs_level_11(&self) -> bool {
+        self.has_rate()
+            || self.clears_filters
+            || self.pool.is_some()
+            || !self.unusable.is_empty()
+            || self.result == LoginResult::Unusable
+    }
+
+    /// Whether they have a rate for either direction.
+    #[must_use]
+    pub fn has_rate(&self) -> bool {
+        self.down_bps.or(self.up_bps).is_some()
+    }
+
+    pub(crate) fn sets_filters(&self) -> bool {
+        self.clears_filters || !self.filters.is_empty()
+    }
+
+    /// Whether the rates, the burst and the plan are the same.
+    #[must_use]
+    pub fn has_same_rates(&self, other: &Self) -> bool {
+        (self.down_bps, self.up_bps, self.burst, &self.plan)
+            == (other.down_bps, other.up_bps, other.burst, &other.plan)
+    }
+
+    /// Removes the values in which the Access-Accept `new` differs from `old`. The server has then spoken more recently.
+    pub fn forget_changed(&mut self, old: &Self, new: &Self) {
+        if !old.has_same_rates(new) {
+            (self.down_bps, self.up_bps, self.burst, self.plan) = Default::default();
+        }
+        if old.filters != new.filters {
+            (self.filters, self.clears_filters) = Default::default();
+        }
+        self.class.retain(|_| old.class == new.class);
+        self.quota.take_if(|_| old.quota != new.quota);
+        self.idle_timeout_s.take_if(|_| old.idle_timeout_s != new.idle_timeout_s);
+        self.interim_s.take_if(|_| old.interim_s != new.interim_s);
+    }
+
+    /// Applies the values that a CoA has set. A plan replaces the rates, and both replace the burst.
     pub fn change(&mut self, change: &Self) {
         let Self {
             session_timeout_s,
@@ -141,17 +199,24 @@ impl Terms {
             plan,
             quota,
             burst,
-            result,
+            down_bps,
+            up_bps,
+            clears_filters,
+            result: _,
+            pool: _,
+            unusable: _,
         } = change;
+        let keeps_rates = plan.is_none();
+        self.burst = burst.or(self.burst.filter(|_| keeps_rates && !change.has_rate()));
+        self.down_bps = down_bps.or(self.down_bps.filter(|_| keeps_rates));
+        self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates));
         self.plan = plan.clone().or(self.plan.take());
         self.quota = quota.or(self.quota);
-        self.burst = burst.or(self.burst);
-        self.result = *result;
         self.session_timeout_s = session_timeout_s.or(self.session_timeout_s);
         self.idle_timeout_s = idle_timeout_s.or(self.idle_timeout_s);
         self.interim_s = interim_s.or(self.interim_s);
-        if !filters.is_empty() {
-            self.filters.clone_from(filters);
+        if change.sets_filters() {
+            (self.filters, self.clears_filters) = (filters.clone(), *clears_filters);
         }
         if !class.is_empty() {
             self.class.clone_from(class);

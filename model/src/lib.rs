@@ -22,6 +22,7 @@ mod relay;
 mod reservation;
 mod secret;
 mod takeover;
+mod terms;
 mod time;
 mod vlans;
 
@@ -51,5 +52,6 @@ pub use relay::Relay;
 pub use reservation::{DhcpClient, Reservation, ReservationKey, relay_sub_option};
 pub use secret::{Secret, SecretOctets};
 pub use takeover::{FenceGap, MoveReason};
+pub use terms::{Resolved, Source, Sources, fold_name};
 pub use time::{Tick, UnixMs};
 pub use vlans::{ParseVlansError, VlanSet};

@@ -1,6 +1,6 @@
 //! Service plans, and the policy that they give a session.
 
-use crate::{Ipv4Net, Rate, Session, VlanSet};
+use crate::{Ipv4Net, Rate, Terms, VlanSet};
 use serde::{Deserialize, Serialize};
 
 /// Peak rates that a subscriber may use for a limited time after a pause. A peak of 0 is no burst.
@@ -156,6 +156,8 @@ pub enum Restriction {
     Pool,
     /// It has used up its quota.
     Quota,
+    /// RADIUS has given a rate, plan or pool that cannot be honoured.
+    Unusable,
 }
 
 impl Restriction {
@@ -169,15 +171,25 @@ impl Restriction {
             Self::Plan => "plan",
             Self::Pool => "pool",
             Self::Quota => "quota",
+            Self::Unusable => "unusable",
         }
     }
 }
 
-/// The policy of a session. The first two fields are inputs; the state machine derives the others and the session's rate.
+/// The policy of a session. The first five fields are inputs; the state machine derives the others and the session's rate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionPolicy {
-    /// Rates that RADIUS or an operator set for this session. They override a plan's.
+    /// Rates that an operator has set for this session, or below cluster level 11 RADIUS.
     pub own_rate: Option<Rate>,
+    /// What CoA-Requests have changed, apart from the Session-Timeout.
+    #[serde(default)]
+    pub coa: Option<Box<Terms>>,
+    /// The download that preceded the quota from RADIUS, and does not count towards it.
+    #[serde(default)]
+    pub before_quota_down_bytes: u64,
+    /// The same for the upload.
+    #[serde(default)]
+    pub before_quota_up_bytes: u64,
     /// Whether its quota is used up, as the active node has found.
     pub is_over_quota: bool,
     /// The plan in effect.
@@ -190,17 +202,7 @@ pub struct SessionPolicy {
     pub routes: Vec<Ipv4Net>,
     /// Why it is in the walled garden, if it is.
     pub restriction: Option<Restriction>,
-}
-
-impl Session {
-    /// Returns its filters from RADIUS and from its plan.
-    pub fn filters(&self) -> impl Iterator<Item = &String> + '_ {
-        self.authorisation.iter().flat_map(|given| &given.terms.filters).chain(&self.policy.filters)
-    }
-
-    /// Returns the networks routed to it, from RADIUS and from its customer record.
-    pub fn routes(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
-        let framed = self.authorisation.iter().flat_map(|given| &given.routes);
-        framed.chain(&self.policy.routes).copied()
-    }
+    /// The networks that should be routed to it, but that another session has.
+    #[serde(default)]
+    pub withheld_routes: Vec<Ipv4Net>,
 }

@@ -1,4 +1,4 @@
-//! Bugs that the simulation plants in the product's code, to prove that it finds them.
+//! Bugs that the simulation and the reference model plant in the product's code, to prove that they find them.
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,31 @@ pub enum Bug {
     RevertedLogIgnored,
     /// An owner assumes that every voter has its own timer profile.
     ProfilesAssumedEqual,
+    /// The Access-Accept of a DHCP renewal is ignored, unless it follows a reject.
+    RenewalIgnoresReply,
+    /// A DHCP client stays in its pool although RADIUS names another.
+    PoolNeverChanges,
+    /// A Filter-Id that is a plan or a rate leaves the filters.
+    FilterIdKeepsBlock,
+    /// A CoA lifts the restriction of a rejected session.
+    CoaLiftsReject,
+    /// A rate for one direction fixes the other too.
+    OneWayRate,
+    /// Two sessions have the same routed network.
+    RouteGivenTwice,
+    /// A DHCP customer stays offline after its suspension is lifted.
+    EnableIgnored,
+    /// A packet does not restore the session of a DHCP client.
+    PacketIgnored,
+    /// A customer is found only by the exact spelling of its name.
+    ExactSpelling,
+    /// The Session-Timeout of a CoA counts from the start of the session.
+    TimeoutFromStart,
+}
+
+#[cfg(feature = "simulation")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
 impl Bug {
@@ -50,6 +75,16 @@ impl Bug {
     #[inline]
     #[must_use]
     pub fn is_planted(self) -> bool {
+        #[cfg(feature = "simulation")]
+        if PLANTED.get() == Some(self) {
+            return true;
+        }
         crate::simulated().is_some_and(|host| host.bug() == Some(self))
+    }
+
+    /// Plants this bug in the calling thread, for code that runs without a simulated machine.
+    #[cfg(feature = "simulation")]
+    pub fn plant(self) {
+        PLANTED.set(Some(self));
     }
 }

@@ -342,6 +342,7 @@ impl Command {
             Self::PutSubscribers(all) if all.iter().any(convert::is_level_9_subscriber) => {
                 LEVEL_PLANS
             }
+            Self::ChangeTerms(change) if change.terms.needs_level_11() => LEVEL_SOURCES,
             Self::ChangeTerms(change) if change.terms.needs_level_9() => LEVEL_PLANS,
             Self::AddPortBlock(_) => LEVEL_EXTRA_BLOCKS,
             Self::PutPool(pool) if pool.nat.as_ref().is_some_and(|nat| nat.extra_blocks > 0) => {

@@ -26,9 +26,9 @@ pub use command::{
     LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_LEASE_LIMITS, LEVEL_LEASE_POLICY,
     LEVEL_LEASE_TERMS, LEVEL_LOCAL_CA, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS,
     LEVEL_PLANS, LEVEL_POLICY, LEVEL_PORT_RANKING, LEVEL_PREFERRED, LEVEL_RESERVATIONS,
-    LEVEL_ROUTED, LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant,
-    LeaseIpv6, OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId, SessionBatch,
-    SessionLimits, SessionOp, StaticEdit,
+    LEVEL_ROUTED, LEVEL_SOURCES, LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit,
+    LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp, PutStatic, Refusal, Reply, RequestId,
+    SessionBatch, SessionLimits, SessionOp, StaticEdit,
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{
@@ -41,9 +41,9 @@ pub use net::{AdditionalAddresses, FROM_LOST_MEMBER, NetworkPath};
 pub use raft::feed::{ChangeFeed, Lagged};
 pub use raft::logged_holds::LoggedHolds;
 pub use state::{
-    AccountingKey, AccountingRecord, DayUsage, Document, Hold, InvariantViolation, Ipv6Usage,
-    JoinToken, LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX,
-    Section, SessionEnd, SnapshotError, State, Takeover, UsageMark, hash_name,
+    AccountingKey, AccountingRecord, CustomerNames, DayUsage, Document, Hold, InvariantViolation,
+    Ipv6Usage, JoinToken, KeptLease, LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession,
+    PoolUsage, SID_MAX, Section, SessionEnd, SnapshotError, State, Takeover, UsageMark, hash_name,
 };
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,

@@ -5,6 +5,7 @@
 mod accounting;
 mod allocation;
 mod apply;
+mod authorisation;
 mod clients;
 mod config;
 mod documents;
@@ -13,10 +14,12 @@ mod extra_blocks;
 mod holds;
 mod invariants;
 mod ipv6;
+mod kept_leases;
 mod lease_policy;
 mod limits;
 mod matching;
 mod members;
+mod names;
 mod nat;
 mod nat_log;
 mod past_sessions;
@@ -28,6 +31,7 @@ mod ranges;
 mod read;
 mod recovery;
 mod reservations;
+mod routes;
 mod session;
 mod snapshot;
 mod subscribers;
@@ -42,17 +46,20 @@ use clients::Clients;
 use documents::Documents;
 use imbl::{OrdMap, OrdSet};
 use ipv6::Ipv6Space;
+use kept_leases::KeptLeases;
 use lease_policy::LeasePolicies;
 use model::{
     ApiUser, Attachment, BanScope, ClusterId, Epoch, Group, GroupId, GroupService, Ipv4Net,
     Ipv6Net, Node, NodeId, NodeRole, PlanSet, PortId, Revision, Secret, Session, SessionId,
     SessionKind, Subscriber, UnixMs, Vlans,
 };
+use names::Spellings;
 use nat::NatSpace;
 use nat_log::NatLog;
 use past_sessions::PastSessions;
 use pool::PoolState;
 use ranges::RangeSet;
+use routes::RouteClaims;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -64,7 +71,9 @@ pub use documents::Document;
 pub use holds::Hold;
 pub use invariants::InvariantViolation;
 pub use ipv6::{Ipv6Usage, hash_name};
+pub use kept_leases::KeptLease;
 pub use lease_policy::{LeaseHolder, LeasePolicy};
+pub use names::CustomerNames;
 pub use nat::NatUsage;
 pub use nat_log::NatRecord;
 pub use past_sessions::PastSession;
@@ -144,6 +153,7 @@ pub struct State {
     removed_groups: OrdMap<GroupId, Epoch>,
     holds: OrdMap<GroupId, Hold>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
+    customer_spellings: Spellings,
     api_users: OrdMap<String, Arc<ApiUser>>,
     clients: Clients,
     documents: Documents,
@@ -184,6 +194,10 @@ pub struct State {
     by_user: OrdSet<(String, SessionId)>,
     /// PPPoE sessions by accounting user name.
     by_account: OrdSet<(String, SessionId)>,
+    /// The spellings of those two names.
+    login_spellings: Spellings,
+    route_claims: RouteClaims,
+    kept_leases: KeptLeases,
     by_client: OrdSet<(ClientKey, SessionId)>,
     by_nat: OrdMap<(Ipv4Addr, u16), SessionId>,
     /// Sessions with a lease or session timeout, by expiry time.
@@ -239,6 +253,7 @@ impl State {
             && !self.reservations_by_address.contains_key(&address)
             && !self.declined.contains_key(&address)
             && !self.gateways.contains_key(&address)
+            && self.kept_lease(address).is_none()
     }
 
     /// Updates the address's entry in its pool's free set. Call this after any change to its availability.
@@ -278,6 +293,7 @@ impl State {
                 self.by_sid.insert((group, pppoe.sid), id);
                 self.by_user.insert((session.username.clone(), id));
                 self.index_account(&session);
+                self.index_spellings(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
                     free.remove(pppoe.sid.into());
                 }
@@ -300,6 +316,8 @@ impl State {
         }
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
+        self.route_claims.insert(&session);
+        self.supersede_leases(&session);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
         self.refresh_address(address);
@@ -318,6 +336,7 @@ impl State {
                 self.by_sid.remove(&(group, pppoe.sid));
                 self.by_user.remove(&(session.username.clone(), id));
                 self.unindex_account(&session);
+                self.index_spellings(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
                     free.insert(pppoe.sid.into());
                 }
@@ -346,18 +365,21 @@ impl State {
         }
         self.release_ipv6(&session);
         self.unindex_nas_port(&session);
+        self.route_claims.remove(&session);
         self.lease_policies.unindex_session(&session);
         self.refresh_address(address);
         Some(session)
     }
 
-    /// Replaces a session with its new version. Of the indexed fields, only the expiry time, the IPv6 state, the DHCP
-    /// client identifier and a static subscriber's attachment may differ.
+    /// Replaces a session with its new version. Of the indexed fields, only the expiry time, the IPv6 state, the
+    /// routes, the DHCP client identifier and a static subscriber's attachment may differ.
     fn replace(&mut self, session: &Arc<Session>) {
         let Session { id, group, attachment, .. } = **session;
         let new_end = session.ends_at();
         self.lease_policies.index_session(session);
         let Some(old) = self.sessions.insert(id, Arc::clone(session)) else { return };
+        self.route_claims.remove(&old);
+        self.route_claims.insert(session);
         if old.ipv6 != session.ipv6 {
             self.release_ipv6(&old);
             self.hold_ipv6(session);

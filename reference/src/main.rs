@@ -1,5 +1,6 @@
 //! Compares the product with a plain model of the manual, on seeded sequences. See `docs/internals/reference-model.md`.
 
+mod bugs;
 mod compare;
 mod generator;
 mod manual;
@@ -28,6 +29,9 @@ struct Args {
     /// Print only the result to standard output. It is the last line in any case.
     #[arg(long)]
     json: bool,
+    /// Test the model itself: plant each bug in turn, and fail unless it is found.
+    #[arg(long, conflicts_with_all = ["from", "seeds", "show"])]
+    bugs: bool,
 }
 
 impl Args {
@@ -78,8 +82,26 @@ fn work(args: &Args, counts: &Counts) {
     }
 }
 
+fn find_bugs(args: &Args) -> ExitCode {
+    let mut found = 0;
+    for (name, bug) in bugs::ALL {
+        let seed = bugs::find(bug);
+        args.print(
+            &seed.map_or(format!("{name}: not found"), |seed| {
+                format!("{name}: found by seed {seed}")
+            }),
+        );
+        found += usize::from(seed.is_some());
+    }
+    println!("{}", json!({"bugs_found": found}));
+    if found == bugs::ALL.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn main() -> ExitCode {
     let (args, counts) = (Args::parse(), Counts::default());
+    if args.bugs {
+        return find_bugs(&args);
+    }
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| work(&args, &counts));

@@ -20,7 +20,7 @@ struct Session {
     rates: SomeRates,
     plan: Option<Plan>,
     filter: Option<Filter>,
-    operator_rates: Option<Rates>,
+    operator_rates: SomeRates,
     seconds_left: Option<u32>,
     bytes: u64,
 }
@@ -29,6 +29,7 @@ struct Session {
 #[derive(Clone, Copy)]
 struct Lease {
     pool: Pool,
+    is_named: bool,
     was_disconnected: bool,
 }
 
@@ -124,7 +125,10 @@ impl Manual {
                 let is_named = session.as_ref().is_some_and(|session| session.is_named);
                 if is_named && customer.standing == Standing::Suspended {
                     self.cut_off(i, true);
-                } else if subscriber.lease.is_some_and(|lease| lease.was_disconnected) {
+                } else if subscriber
+                    .lease
+                    .is_some_and(|lease| lease.was_disconnected && lease.is_named)
+                {
                     self.restore(i);
                 }
             }
@@ -138,7 +142,9 @@ impl Manual {
             (Event::IdleTimeout, _) => self.cut_off(i, false),
             (Event::Packet, _) => self.restore(i),
             (Event::Coa(change), Some(session)) => session.change(change),
-            (Event::OperatorRates(rates), Some(session)) => session.operator_rates = Some(rates),
+            (Event::OperatorRates(rates), Some(session)) => {
+                session.operator_rates = rates.map(Some)
+            }
             (Event::Traffic, Some(session)) => {
                 session.bytes += TRAFFIC_BYTES;
                 subscriber.used_bytes += TRAFFIC_BYTES;
@@ -195,7 +201,8 @@ impl Manual {
             return self.login(i, None);
         }
         if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
-            (session.rates, session.plan, session.operator_rates) = (reply.rates, reply.plan, None);
+            (session.rates, session.plan, session.operator_rates) =
+                (reply.rates, reply.plan, [None; 2]);
         }
         if reply.filter != session.reply.filter {
             session.filter = reply.filter;
@@ -205,20 +212,27 @@ impl Manual {
 
     /// Gives a DHCP client a session for its lease, unless it is to have an address of another pool.
     fn restore(&mut self, i: usize) {
-        let Subscriber { lease: Some(lease), reply, is_rejected, .. } = self.subscribers[i] else {
+        let Subscriber { lease: Some(lease), reply, is_rejected, customer, .. } =
+            self.subscribers[i]
+        else {
             return;
         };
-        if is_rejected || lease.pool == reply.pool.unwrap_or_default() {
+        let is_suspended = lease.is_named && customer.standing == Standing::Suspended;
+        if !is_suspended && (is_rejected || lease.pool == reply.pool.unwrap_or_default()) {
             self.login(i, Some(lease.pool));
         }
     }
 
     /// The gateway ends a session. A PPPoE router dials again, and a DHCP client keeps its lease.
     fn cut_off(&mut self, i: usize, was_disconnected: bool) {
-        let pool = self.subscribers[i].session.as_ref().map(|session| session.pool);
+        let session = self.subscribers[i].session.clone();
         self.end(i);
         if is_dhcp(i) {
-            self.subscribers[i].lease = pool.map(|pool| Lease { pool, was_disconnected });
+            self.subscribers[i].lease = session.map(|Session { pool, is_named, .. }| Lease {
+                pool,
+                is_named,
+                was_disconnected,
+            });
         } else {
             self.login(i, None);
         }
@@ -268,7 +282,7 @@ impl Manual {
         let rate = |direction: usize| {
             let candidates = [
                 is_throttled.then_some(THROTTLE[direction]),
-                session.operator_rates.map(|rates| rates[direction]),
+                session.operator_rates[direction],
                 session.rates[direction],
                 customer.rates.filter(|_| session.plan.is_none()).map(|rates| rates[direction]),
                 plan.and_then(|plan| self.plans[plan as usize][direction]),
@@ -299,12 +313,12 @@ impl Session {
     /// Applies a CoA-Request.
     fn change(&mut self, change: Attributes) {
         if change.plan.is_some() {
-            (self.plan, self.rates) = (change.plan, [None; 2]);
+            (self.plan, self.rates, self.operator_rates) = (change.plan, [None; 2], [None; 2]);
         }
-        if change.plan.is_some() || change.rates != [None; 2] {
-            self.operator_rates = None;
+        for direction in (0..2).filter(|direction| change.rates[*direction].is_some()) {
+            (self.rates[direction], self.operator_rates[direction]) =
+                (change.rates[direction], None);
         }
-        self.rates = [0, 1].map(|direction| change.rates[direction].or(self.rates[direction]));
         let has_filter_id = change.vendor == Vendor::AccelPpp
             && (change.plan.is_some() || change.rates.iter().all(Option::is_some));
         if change.filter.is_some() || has_filter_id {

@@ -166,6 +166,7 @@ impl Product {
     }
 
     fn send_dynamic(&mut self, i: usize, change: Option<crate::step::Attributes>) -> Result<()> {
+        let usage = self.session(i).map(|session| self.usage(session.id)).unwrap_or_default();
         let (state, wall, mut command) = (&self.state, self.wall(), None);
         self.billing.send((i, change), state, (self.now, wall), |request| {
             command = Some(match request {
@@ -174,7 +175,8 @@ impl Product {
                     reason: DownReason::AdminReset,
                 },
                 coa::Command::Change(selector, limits) => {
-                    dynamic::command(&*dynamic::find(state, &selector)?, *limits, state).0?
+                    let session = dynamic::find(state, &selector)?;
+                    dynamic::command(&session, *limits, (usage, wall), state).0?
                 }
             });
             Ok(())

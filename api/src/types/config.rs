@@ -71,7 +71,9 @@ pub use ntp::{TimeConfig, TimeSourceConfig, network};
 pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleConfig};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
-pub use plan::{BurstConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig};
+pub use plan::{
+    BurstConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig, ServiceParameter,
+};
 pub use plugins::{
     LoggingPluginConfig, PluginsConfig, ReputationPluginConfig, WebhookPluginConfig,
 };
@@ -86,7 +88,7 @@ pub use proxy::{
 };
 pub use radius::{
     AccountingConfig, AuthenticationConfig, CoaConfig, CoaSenderConfig, DhcpLogin, LoginOrder,
-    OnQuota, OnReject, OnTimeout, RadiusConfig, RadiusServerConfig, RadiusSource,
+    OnQuota, OnReject, OnTimeout, OnUnusable, RadiusConfig, RadiusServerConfig, RadiusSource,
 };
 pub use radius_formats::{AttributeConfig, AttributeMeaning, RadiusFormats, TemplateValues};
 pub use relay::RelayConfig;

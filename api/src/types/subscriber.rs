@@ -266,6 +266,31 @@ pub struct Ipv6Info {
     pub link_local: Option<Ipv6Addr>,
 }
 
+/// The sources of a session's terms: `quota`, `session` (set for this session), `coa`, `radius`, `customer`, `plan` or `pool`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TermSources {
+    /// The source of the download rate.
+    pub rate_down: String,
+    /// The source of the upload rate.
+    pub rate_up: String,
+    /// Who has named the plan, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+}
+
+impl TermSources {
+    /// Returns the source of both rates, or of each.
+    #[must_use]
+    pub fn rates(&self) -> String {
+        let Self { rate_down, rate_up, .. } = self;
+        if rate_down == rate_up {
+            rate_down.clone()
+        } else {
+            format!("{rate_down} down, {rate_up} up")
+        }
+    }
+}
+
 /// Details of one session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubscriberDetail {
@@ -364,12 +389,19 @@ pub struct SubscriberDetail {
     /// The plan in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
-    /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool` or `quota`.
+    /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool`, `quota` or
+    /// `unusable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restricted: Option<String>,
     /// Whether its quota is used up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub over_quota: bool,
+    /// Where the rates and the plan come from. Absent below cluster level 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sources: Option<TermSources>,
+    /// What the session should have but has not, and settings that have no effect on it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Authorisation attributes, if the session is accounted or was authorised by RADIUS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorisation: Option<AuthorisationInfo>,

@@ -37,7 +37,7 @@ rate     unlimited down, 1.5G up
 address  -
 pool     -
 
-A plan and routes apply at once, other changes from the next login.",
+A plan, rates and routes apply at once, other changes from the next login.",
     );
     site.ok(&["subscriber", "set", "u2", "--pool", "res"]);
     assert_output(

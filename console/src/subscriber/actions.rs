@@ -79,7 +79,7 @@ pub(super) async fn disconnect(
     finish(&user, &customer_name(&name), "disconnect", sent, done).await
 }
 
-/// Stores the rate in the customer record, for future sessions. The other fields stay unchanged.
+/// Stores the rate in the customer record. The other fields stay unchanged.
 async fn store_rate(user: &User, name: &str, rate: RateRequest) -> Result<(), RequestError> {
     let path = format!("/api/v1/subscribers/users/{}", url_encode(name));
     let customer = user.get::<LocalUser>(&path).await?;

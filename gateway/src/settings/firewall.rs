@@ -3,12 +3,11 @@
 use super::running::{RUNNING, running, unreadable};
 use api::ApiError;
 use api::types::firewall::FirewallConfig;
-use model::firewall::{ClusterAccess, Firewall, IpNet, NamedSet};
-use model::{Collection, Session};
+use model::Collection;
+use model::firewall::{ClusterAccess, Firewall, NamedSet};
 use raft_store::State;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 /// Always reachable on members, to prevent lockout.
 const SSH_PORT: u16 = 22;
@@ -48,15 +47,6 @@ fn stored_section(state: &State) -> serde_json::Result<FirewallConfig> {
     Ok(serde_json::from_slice::<Stored>(&document.value)?.config.firewall)
 }
 
-/// Returns all that is routed to a session: its address, its routed networks and its IPv6 prefixes.
-pub(crate) fn session_networks(session: &Session) -> impl Iterator<Item = IpNet> + '_ {
-    let ipv4 = session.routes().map(|net| (IpAddr::from(net.address()), net.prefix_len()));
-    let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-    let networks = ipv4.chain(ipv6.map(|net| (net.address().into(), net.prefix_len())));
-    let networks = networks.filter_map(|(address, len)| IpNet::new(address, len).ok());
-    std::iter::once(IpAddr::from(session.address).into()).chain(networks)
-}
-
 /// Adds each subscriber to the enabled aliases named by its filters. RFC 2865 §5.11.
 fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, config: &FirewallConfig, state: &State) {
     for session in state.sessions() {
@@ -64,7 +54,7 @@ fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, config: &FirewallConfi
             if let Some(NamedSet::Networks(members)) = sets.get_mut(filter)
                 && config.aliases.get(filter).is_some_and(|alias| alias.enabled)
             {
-                members.extend(session_networks(session));
+                members.extend(session.networks());
             }
         }
     }
@@ -81,42 +71,4 @@ pub fn cluster_access(state: &State) -> ClusterAccess {
         access.ports.insert(node.api_addr.port());
     }
     access
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use model::{Attachment, Authorisation, DhcpSession, SessionKind};
-
-    #[test]
-    fn a_filter_covers_the_networks_routed_to_a_session() {
-        let routes = vec!["198.51.100.8/29".parse().unwrap()];
-        let session = Session {
-            id: model::SessionId(1),
-            group: model::GroupId(1),
-            attachment: Attachment::UNKNOWN,
-            kind: SessionKind::Dhcp(DhcpSession {
-                client_id: Vec::new(),
-                hostname: String::new(),
-                relay_info: Vec::new(),
-                expires_at: model::UnixMs(0),
-                router: None,
-                disallowed: false,
-            }),
-            username: String::new(),
-            address: [100, 64, 0, 9].into(),
-            pool: String::new(),
-            rate: model::Rate::default(),
-            nat: None,
-            extra_blocks: Vec::new(),
-            authorisation: Some(Box::new(Authorisation { routes, ..Authorisation::default() })),
-            ipv6: None,
-            started_at: model::UnixMs(0),
-            created: model::Revision(1),
-            modified: model::Revision(1),
-            policy: Default::default(),
-        };
-        let networks: Vec<String> = session_networks(&session).map(|net| net.to_string()).collect();
-        assert_eq!(networks, ["100.64.0.9/32", "198.51.100.8/29"]);
-    }
 }

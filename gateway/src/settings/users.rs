@@ -14,7 +14,7 @@ const DAY_S: u64 = 86_400;
 /// Returns whether the customer with this username or MAC address is suspended.
 #[must_use]
 pub fn is_suspended(state: &State, name: &str) -> bool {
-    state.subscriber_by_login(name).is_some_and(|user| user.is_suspended)
+    state.customer(name).is_some_and(|user| user.is_suspended)
 }
 
 /// A batch-created user, stored under its username.

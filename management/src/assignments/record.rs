@@ -24,22 +24,9 @@ impl Resource {
     /// Returns all that a session has, its IPv4 address first.
     #[must_use]
     pub fn all_of(session: &Session) -> Vec<Self> {
-        let ipv6 = session
-            .ipv6
-            .iter()
-            .flat_map(|ipv6| ipv6.networks())
-            .map(|net| (net.address().into(), net.prefix_len()));
-        let routes = session.routes().map(|net| (net.address().into(), net.prefix_len()));
-        let networks = ipv6
-            .chain(routes)
-            .filter_map(|(address, len)| IpNet::new(address, len).ok())
-            .map(Self::Network);
+        let mut networks = session.networks().map(Self::Network);
         let blocks = session.port_blocks().map(|(block, _)| Self::Ports(block));
-        [Self::Network(IpAddr::V4(session.address).into())]
-            .into_iter()
-            .chain(blocks)
-            .chain(networks)
-            .collect()
+        networks.next().into_iter().chain(blocks).chain(networks).collect()
     }
 
     /// Whether it includes this address and port. `None` matches any port.
@@ -148,6 +135,12 @@ impl Record {
             address: session.address,
             resources,
         }
+    }
+
+    /// Whether another record has the same user, host and line.
+    pub(super) fn has_same_holder(&self, other: &Self) -> bool {
+        (&self.username, self.mac, &self.line, &self.circuit_id, &self.remote_id)
+            == (&other.username, other.mac, &other.line, &other.circuit_id, &other.remote_id)
     }
 
     pub(super) fn session_id(&self) -> SessionId {

@@ -82,6 +82,8 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("oauth", 9),
     ("plugins", 9),
     ("proxy", 9),
+    ("plans.*.parameters", 11),
+    ("radius.on_unusable", 11),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

@@ -2,7 +2,7 @@
 
 use super::field::{Field, message};
 use super::{CommandError, proto};
-use crate::state::{AccountingKey, AccountingRecord, SessionEnd};
+use crate::state::{AccountingKey, AccountingRecord, KeptLease, SessionEnd};
 use model::{Authorisation, Ipv4Net, SessionId, Terms, Usage};
 
 /// Progress of queued accounting records and of running sessions' counters.
@@ -55,7 +55,11 @@ message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
     station_ids, dhcp,
 });
-message!(Terms = Terms, "terms" { session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, });
+message!(Terms = Terms, "terms" {
+    session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,
+    clears_filters, pool, unusable,
+});
+message!(KeptLease = SnapshotKeptLease, "snapshot_kept_lease" { session, reason, });
 message!(Usage = Usage, "usage" { octets_up, packets_up, octets_down, packets_down, });
 message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, });
 message!(AccountingUpdate = AccountingUpdate, "accounting_update" { delivered, counted, day, checkpoints, });

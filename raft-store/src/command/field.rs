@@ -222,8 +222,8 @@ enumeration! {
         Operator, NoOwner, OwnerLost, GivenUp, Drained, Stopping, BetterFound, Preferred
     }
     NodeRole { Data, Witness }
-    LoginResult { Accepted, Rejected, Unanswered }
-    Restriction { Reject, Customer, Filter, Plan, Pool, Quota }
+    LoginResult { Accepted, Rejected, Unanswered, Unusable }
+    Restriction { Reject, Customer, Filter, Plan, Pool, Quota, Unusable }
 }
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {

@@ -3,7 +3,7 @@
 //! Each constant is the minimum level for one feature. The leader raises the level once all members are upgraded.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 10;
+pub const LEVEL_SUPPORTED: u32 = 11;
 
 /// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;
@@ -109,3 +109,6 @@ pub const LEVEL_LEASE_TERMS: u32 = 10;
 
 /// Level at which the leader compares the nodes' access ports, so that a node with a failed port can be eligible.
 pub const LEVEL_PORT_RANKING: u32 = 10;
+
+/// Level at which the sources of a session's terms are stored apart, and a DHCP lease outlives its session.
+pub const LEVEL_SOURCES: u32 = 11;

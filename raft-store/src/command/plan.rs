@@ -37,7 +37,8 @@ optional_message!(PoolOptions, "pool_options" {
 });
 optional_message!(SessionPolicy, "session_policy" {
     own_rate = own_rate, is_over_quota = over_quota, plan = plan, burst = burst, filters = filters, routes = routes,
-    restriction = restriction
+    restriction = restriction, coa = coa, before_quota_down_bytes = before_quota_down_bytes,
+    before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes
 });
 
 impl Field<String> for model::Ipv4Range {

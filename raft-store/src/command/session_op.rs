@@ -31,6 +31,14 @@ impl SessionBatch {
             SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
             | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
+            | SessionOp::Reauthorise { authorisation: auth, .. }
+                if auth.terms.needs_level_11() =>
+            {
+                LEVEL_SOURCES
+            }
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
                 if auth.needs_level_9() =>
             {
                 LEVEL_PLANS

@@ -60,14 +60,22 @@ fn session_size(session: &Session) -> usize {
         }
         SessionKind::Static(_) => 0,
     };
+    let of_terms = |terms: &model::Terms| {
+        let texts = terms
+            .filters
+            .iter()
+            .chain(&terms.unusable)
+            .map(|text| size_of::<String>() + text.len());
+        texts
+            .chain(terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len()))
+            .sum::<usize>()
+    };
+    let coa = session.policy.coa.as_deref().map_or(0, |coa| size_of_val(coa) + of_terms(coa));
     let auth = session.authorisation.as_deref().map_or(0, |auth| {
-        let terms = &auth.terms;
-        let filters = terms.filters.iter().map(|text| size_of::<String>() + text.len());
-        let class = terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len());
         size_of_val(auth)
             + auth.username.len()
             + auth.nas_identifier.len()
-            + filters.chain(class).sum::<usize>()
+            + of_terms(&auth.terms)
             + size_of_val(auth.dns.as_slice())
             + size_of_val(auth.routes.as_slice())
             + size_of_val(auth.dns_v6.as_slice())
@@ -75,7 +83,7 @@ fn session_size(session: &Session) -> usize {
     let ipv6 = session.ipv6.as_deref().map_or(0, |ipv6| {
         size_of_val(ipv6) + ipv6.pool.len() + ipv6.lease.as_ref().map_or(0, |l| l.duid.len())
     });
-    size_of::<Session>() + session.username.len() + session.pool.len() + kind + auth + ipv6
+    size_of::<Session>() + session.username.len() + session.pool.len() + kind + auth + coa + ipv6
 }
 
 /// The writing side of the change feed.

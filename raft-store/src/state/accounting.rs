@@ -4,11 +4,10 @@
 //! session from its record. One node at a time sends them to the servers, and an
 //! [`AccountingUpdate`](crate::AccountingUpdate) removes them.
 
-use super::apply::Effects;
 use super::config::invalid;
 use super::{PastSession, State, evict_oldest};
 use crate::command::{
-    AccountingUpdate, ChangeTerms, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, Refusal, proto,
+    AccountingUpdate, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, Refusal, proto,
 };
 use imbl::{OrdMap, OrdSet};
 use model::{Authorisation, DownReason, NodeId, Session, SessionId, UnixMs, Usage};
@@ -198,36 +197,6 @@ impl State {
         }
         self.store_checkpoints(checkpoints);
         self.age_usage();
-        Ok(())
-    }
-
-    pub(super) fn change_terms(
-        &mut self,
-        change: &ChangeTerms,
-        effects: &mut Effects,
-    ) -> Result<(), Refusal> {
-        let session = self.session(change.session).map(Arc::clone);
-        let session = session.ok_or(Refusal::UnknownSession)?;
-        let mut new = Session::clone(&session);
-        // A session without authorisation attributes has no terms to change.
-        let auth = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
-        let has_rate = change.down_bps.or(change.up_bps).is_some();
-        // New rates or a new plan replace the session's own rates, and the burst that came with them.
-        if has_rate || change.terms.plan.is_some() {
-            (auth.terms.burst, new.policy.own_rate) = (None, None);
-        }
-        auth.terms.change(&change.terms);
-        check_authorisation(Some(&**auth))?;
-        if has_rate {
-            let old = session.policy.own_rate.unwrap_or(session.rate);
-            let down_bps = change.down_bps.unwrap_or(old.down_bps);
-            let rate = model::Rate { down_bps, up_bps: change.up_bps.unwrap_or(old.up_bps) };
-            Self::set_own_rate(self.level, &mut new, rate);
-        }
-        self.derive_policy(&mut new);
-        if new != *session {
-            self.store_version(new, effects);
-        }
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use super::State;
 use super::pool::PoolState;
 use super::session::NewSession;
-use crate::command::{LEVEL_BLOCK_REUSE, LEVEL_SPREAD_BLOCKS, Refusal};
+use crate::command::{LEVEL_BLOCK_REUSE, LEVEL_SOURCES, LEVEL_SPREAD_BLOCKS, Refusal};
 use model::{
     DhcpClient, GroupId, GroupService, NatBlock, Pool, PoolSelection, Session, SessionId,
     Subscriber,
@@ -68,9 +68,13 @@ impl State {
             fits.then(|| (Arc::clone(&pool.pool), session.address))
         };
         let next = |pool: &&PoolState| Some((Arc::clone(&pool.pool), pool.next_free(&|_| false)?));
+        let has_block = |pool: &&&PoolState| {
+            self.level >= LEVEL_SOURCES && self.check_blocks(&pool.pool, request.replaced).is_ok()
+        };
         request
             .predecessor
             .and_then(reuse_address)
+            .or_else(|| pools.iter().filter(has_block).find_map(next))
             .or_else(|| pools.iter().find_map(next))
             .or_else(|| request.replaced.iter().find_map(|session| reuse_address(session)))
             .ok_or_else(|| Refusal::PoolExhausted { pool: first.pool.name.clone() })
@@ -174,6 +178,13 @@ impl State {
         let log = Some(&self.nat_log).filter(|_| self.level >= LEVEL_BLOCK_REUSE);
         let space = self.nat.get_mut(&pool.nat.as_ref()?.public.first)?;
         space.allocate(start, self.time, |block| log?.released_at(block))
+    }
+
+    /// Returns whether a pool has an address, and with CGNAT a port block, for another session.
+    #[must_use]
+    pub fn has_room(&self, pool: &Pool) -> bool {
+        self.free_address(&pool.name, None, &|_| false).is_some()
+            && self.check_blocks(pool, &[]).is_ok()
     }
 
     /// Refuses if no CGNAT port block would be free for a session in this pool.

@@ -33,6 +33,7 @@ impl Effects {
         self.changes.extend(part.changes);
         self.touched.extend(part.touched);
         self.outdated.is_all |= part.outdated.is_all;
+        self.outdated.sessions.extend(part.outdated.sessions);
         self.outdated.customers.extend(part.outdated.customers);
     }
 

@@ -243,7 +243,9 @@ impl State {
         trial.attach_pool(pool, old.as_ref())?;
         *self = trial;
         if let Some(old) = old {
-            effects.outdated.is_all |= old.pool.options != pool.options;
+            let has_new_rate =
+                old.pool.rate != pool.rate && self.level >= crate::command::LEVEL_SOURCES;
+            effects.outdated.is_all |= old.pool.options != pool.options || has_new_rate;
             effects.touch(old.pool.group);
         }
         effects.touch(pool.group);
@@ -264,6 +266,7 @@ impl State {
         }
         effects.touch(pool.pool.group);
         self.detach_pool(name);
+        self.forget_leases_of_pool(name);
         effects.push(Change::PoolChanged(name.to_owned()));
         Ok(())
     }
@@ -378,6 +381,7 @@ impl State {
         let reservations_by_address =
             self.reservations_by_address.range(all.clone()).map(|(address, _)| *address);
         let declined = self.declined.range(all.clone()).map(|(address, _)| *address);
+        let held = held.chain(self.kept_leases.addresses_in(all.clone()));
         let gateways = self.gateways.range(all).map(|(address, _)| *address);
         held.chain(fixed).chain(reservations_by_address).chain(declined).chain(gateways).collect()
     }

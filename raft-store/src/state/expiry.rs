@@ -61,7 +61,7 @@ impl State {
         self.refresh_address(address);
     }
 
-    /// Ends expired sessions, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next `Expire`.
+    /// Ends expired sessions, leases, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next `Expire`.
     pub(super) fn expire(&mut self, effects: &mut Effects) {
         let now = self.time;
         for _ in 0..EXPIRE_MAX {
@@ -79,6 +79,13 @@ impl State {
             self.declined_by_end.remove(&(at, address));
             self.declined.remove(&address);
             self.refresh_address(address);
+        }
+        for _ in 0..EXPIRE_MAX {
+            let Some((_, address)) = self.kept_leases.first_end().filter(|(at, _)| *at <= now)
+            else {
+                break;
+            };
+            self.forget_lease(address);
         }
         if self.remove_expired_tokens() {
             effects.push(Change::ClusterChanged);

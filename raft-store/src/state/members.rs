@@ -258,10 +258,14 @@ impl State {
     /// apply it, and the node then stops.
     pub(super) fn raise_level(&mut self, level: u32, effects: &mut Effects) {
         if level > self.level {
-            if (self.level + 1..=level).contains(&crate::command::LEVEL_PLANS) {
+            let added = self.level + 1..=level;
+            if added.contains(&crate::command::LEVEL_PLANS) {
                 self.mark_own_rates();
             }
             self.level = level;
+            if added.contains(&crate::command::LEVEL_SOURCES) {
+                self.separate_sources();
+            }
             effects.push(Change::ClusterChanged);
         }
     }

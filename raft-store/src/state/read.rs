@@ -358,13 +358,14 @@ impl State {
         self.join_tokens.get(hash).copied()
     }
 
-    /// Returns when the next session, address quarantine or join token expires. An earlier `Expire` has no effect.
+    /// Returns when the next session, lease, address quarantine or join token expires. An earlier `Expire` has no effect.
     #[must_use]
     pub fn next_expiry(&self) -> Option<UnixMs> {
         let session = self.by_end.get_min().map(|&(at, _)| at);
         let quarantine = self.declined_by_end.get_min().map(|&(at, _)| at);
         let token = self.join_tokens.values().map(|token| token.expires_at).min();
-        session.into_iter().chain(quarantine).chain(token).min()
+        let lease = self.kept_leases.first_end().map(|(at, _)| at);
+        session.into_iter().chain(lease).chain(quarantine).chain(token).min()
     }
 
     /// Returns an address to offer: `wanted` if it is free, or else the one that `apply` would allocate.

@@ -312,7 +312,9 @@ impl State {
         if draft.interface_id.is_some() && ipv6.is_none() {
             return Err(Refusal::UnknownPool);
         }
-        let own_rate = draft.rate.or_else(|| self.reserved_rate(address));
+        let has_radius_rate = draft.authorisation.is_some_and(|given| given.terms.has_rate());
+        let own_rate =
+            draft.rate.or_else(|| self.reserved_rate(address).filter(|_| !has_radius_rate));
         let rate = own_rate.or_else(|| user.and_then(|user| user.rate)).unwrap_or(pool.rate);
         for old in draft.replaced {
             self.take_down(old.id, DownReason::Replaced, effects);
@@ -344,6 +346,7 @@ impl State {
         self.derive_policy(&mut session);
         let session = Arc::new(session);
         self.attach(Arc::clone(&session));
+        self.note_routes(&session, effects);
         self.queue_start(&session);
         effects.touch(session.group);
         effects.push(Change::SessionUp(Arc::clone(&session)));
@@ -377,7 +380,7 @@ impl State {
     }
 
     /// Stores the next version of a session. Of the indexed fields, `edit` may change only the expiry time, the IPv6
-    /// state, the DHCP client identifier and a static subscriber's attachment.
+    /// state, the routes, the DHCP client identifier and a static subscriber's attachment.
     pub(super) fn change(
         &mut self,
         session: &Arc<Session>,
@@ -395,7 +398,11 @@ impl State {
         debug_assert!(new.modified <= effects.revision, "a session's revision decreased");
         new.modified = effects.revision;
         let new = Arc::new(new);
+        let old = self.session(new.id).filter(|old| !old.routes().eq(new.routes())).cloned();
         self.replace(&new);
+        old.iter()
+            .flat_map(|old| [old, &new])
+            .for_each(|version| self.note_routes(version, effects));
         effects.touch(new.group);
         effects.push(Change::SessionChanged(Arc::clone(&new)));
         OpReply::Session(new)
@@ -403,6 +410,8 @@ impl State {
 
     pub(super) fn take_down(&mut self, id: SessionId, reason: DownReason, effects: &mut Effects) {
         if let Some(session) = self.detach(id) {
+            self.note_routes(&session, effects);
+            self.keep_lease(&session, reason);
             self.queue_stop(&session, reason);
             effects.touch(session.group);
             effects.push(Change::SessionDown { session, reason });

@@ -48,6 +48,7 @@ const TAKEOVERS: u32 = 153;
 const HOLDS: u32 = 190;
 const PLANS: u32 = 191;
 const LOST_MEMBERS: u32 = 192;
+const KEPT_LEASES: u32 = 193;
 
 /// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,6 +166,7 @@ impl State {
             (TAKEOVERS, records(self.takeovers(), Into::<proto::SnapshotTakeover>::into)),
             (HOLDS, records(self.holds(), Into::<proto::SnapshotHold>::into)),
             (PLANS, records(plans.into_iter(), proto::PlanSet::from)),
+            (KEPT_LEASES, records(self.kept_leases(), proto::SnapshotKeptLease::from)),
         ]
         .into_iter()
         .peekable();
@@ -265,6 +267,7 @@ impl State {
             return contradiction(format!("{address} is the fixed address of two subscribers"));
         }
         self.move_fixed_prefix(None, Some(&user));
+        self.customer_spellings.insert(&user.username);
         self.subscribers.insert(user.username.clone(), Arc::new(user));
         Ok(())
     }
@@ -523,6 +526,9 @@ impl Loader {
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
             HOLDS => state.load_hold(read::<proto::SnapshotHold, _>(kind, bytes)?),
             PLANS => state.plans = Arc::new(read::<proto::PlanSet, _>(kind, bytes)?),
+            KEPT_LEASES => {
+                state.kept_leases.insert(read::<proto::SnapshotKeptLease, _>(kind, bytes)?)
+            }
             _ => return Err(SnapshotError::UnknownSection(kind)),
         }
         Ok(())

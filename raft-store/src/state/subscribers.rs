@@ -91,6 +91,7 @@ impl State {
         self.reserve(username, old, subscriber.address);
         let old = self.subscribers.insert(username.clone(), Arc::new(new));
         self.move_fixed_prefix(old.as_deref(), Some(subscriber));
+        self.customer_spellings.insert(username);
         self.note_customer(old.as_deref(), Some(subscriber), effects);
         effects.push(Change::SubscriberChanged(username.clone()));
         Ok(())
@@ -130,6 +131,7 @@ impl State {
         let old = self.subscribers.remove(username).ok_or(Refusal::UnknownSubscriber)?;
         self.reserve(username, old.address, None);
         self.move_fixed_prefix(Some(&old), None);
+        self.customer_spellings.remove(username);
         self.note_customer(Some(&old), None, effects);
         effects.push(Change::SubscriberChanged(username.to_owned()));
         Ok(())

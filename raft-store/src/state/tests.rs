@@ -25,5 +25,6 @@ mod reservations;
 mod routed;
 mod sessions;
 mod snapshots;
+mod sources;
 mod takeovers;
 mod usage;

@@ -9,6 +9,7 @@
 use super::State;
 use super::accounting::AccountingRecord;
 use super::config::invalid;
+use super::names::Spellings;
 use crate::command::{AccountingUpdate, CommandError, DayNote, LEVEL_CHECKPOINTS, Refusal, proto};
 use imbl::{OrdMap, OrdSet};
 use model::{Session, SessionId, UnixMs, Usage};
@@ -92,6 +93,7 @@ impl UsageMark {
 pub(super) struct UsageLedger {
     users: OrdMap<Arc<str>, Arc<[DayUsage]>>,
     by_last_day: OrdSet<(u32, Arc<str>)>,
+    spellings: Spellings,
     pub(super) marks: OrdMap<SessionId, UsageMark>,
     pub(super) checkpoints: OrdMap<SessionId, Usage>,
 }
@@ -134,6 +136,7 @@ impl UsageLedger {
             let Some(oldest) = oldest.cloned() else { return };
             self.by_last_day.remove(&oldest);
             self.users.remove(&oldest.1);
+            self.spellings.remove(&oldest.1);
         }
     }
 
@@ -154,12 +157,14 @@ impl UsageLedger {
             before.map(|before| self.by_last_day.remove(&(before, Arc::clone(&name))));
             self.by_last_day.insert((last, Arc::clone(&name)));
         }
+        self.spellings.insert(&name);
         self.users.insert(name, days);
         if self.users.len() > DayUsage::USERS_MAX
             && let Some((day, name)) = self.by_last_day.get_min().cloned()
         {
             self.by_last_day.remove(&(day, Arc::clone(&name)));
             self.users.remove(&name);
+            self.spellings.remove(&name);
         }
     }
 
@@ -249,6 +254,14 @@ impl State {
     #[must_use]
     pub fn usage_of(&self, username: &str) -> &[DayUsage] {
         self.usage.users.get(username).map(|days| &**days).unwrap_or_default()
+    }
+
+    /// Returns the daily usage under all spellings of a [folded](model::fold_name) name.
+    pub fn usage_in_any_spelling<'a>(
+        &'a self,
+        folded: &'a str,
+    ) -> impl Iterator<Item = &'a DayUsage> {
+        self.usage.spellings.of(folded).flat_map(|name| self.usage_of(name))
     }
 
     /// Returns the daily usage of the subscribers after the pagination cursor `username`, in name order.

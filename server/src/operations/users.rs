@@ -194,8 +194,8 @@ pub async fn show_local_user(
 
 /// Create or replace a local user
 ///
-/// Omitted rates, address and pool are cleared; other omitted fields are kept. A plan, routes and the state apply at
-/// once, the rest from the next login. For an active session's rate, use `PUT /api/v1/subscribers/{id}/rate`.
+/// Omitted rates, address and pool are cleared; other omitted fields are kept. A plan, rates, routes and the state apply
+/// at once, the rest from the next login. For one session's rate, use `PUT /api/v1/subscribers/{id}/rate`.
 #[utoipa::path(
     put, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),

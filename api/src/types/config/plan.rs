@@ -43,6 +43,24 @@ pub struct PlanConfig {
     /// Other rates at certain times, by name. The first in name order that is active applies.
     #[serde(skip_serializing_if = "is_default")]
     pub schedules: BTreeMap<String, RateScheduleConfig>,
+    /// The meaning of each parameter when RADIUS activates the plan as a service, as in `internet(50M,10M)`.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 8)]
+    pub parameters: Vec<ServiceParameter>,
+}
+
+/// The meaning of a service's parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceParameter {
+    /// The rate of both directions.
+    Rate,
+    /// The download rate.
+    RateDown,
+    /// The upload rate.
+    RateUp,
+    /// Nothing.
+    Ignore,
 }
 
 /// A burst. A subscriber earns it back by staying below the plan's rate.

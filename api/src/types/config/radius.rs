@@ -62,6 +62,10 @@ pub struct RadiusConfig {
     /// When a session has used up a volume that RADIUS set: `disconnect` it, or `restrict` it.
     #[serde(skip_serializing_if = "super::is_default")]
     pub on_quota: OnQuota,
+    /// When an Access-Accept has a rate, plan or pool that cannot be honoured: treat it as a `reject`, `restrict` the session,
+    /// or `ignore` the attribute. If absent, it is ignored, except that a PPPoE subscriber without its pool is refused.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_unusable: Option<OnUnusable>,
     /// Authentication servers.
     #[serde(skip_serializing_if = "super::is_default")]
     pub authentication: AuthenticationConfig,
@@ -117,6 +121,18 @@ pub enum OnQuota {
     Disconnect,
     /// It is put in the walled garden.
     Restrict,
+}
+
+/// The treatment of an Access-Accept with a rate, plan or pool that cannot be honoured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnUnusable {
+    /// `radius.on_reject` applies.
+    Reject,
+    /// The subscriber gets a session in the walled garden.
+    Restrict,
+    /// The subscriber gets what it would without the attribute.
+    Ignore,
 }
 
 /// Authentication order for subscribers.

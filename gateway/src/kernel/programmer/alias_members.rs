@@ -1,6 +1,5 @@
 //! Tracks which subscribers are members of the installed firewall aliases.
 
-use crate::settings::session_networks;
 use model::{Revision, Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,5 +63,5 @@ fn hash(items: impl Iterator<Item = impl Hash>) -> u64 {
 /// Returns `None` for a subscriber without filters.
 fn digest(session: &Session) -> Option<Digest> {
     session.filters().next()?;
-    Some(Digest { filters: hash(session.filters()), addresses: hash(session_networks(session)) })
+    Some(Digest { filters: hash(session.filters()), addresses: hash(session.networks()) })
 }

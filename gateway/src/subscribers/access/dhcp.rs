@@ -10,7 +10,7 @@ mod reconnect;
 mod settings;
 
 pub(super) use forcerenew::ForceRenew;
-use grants::{address_problem, has_moved, ops, reauthorisation, replaced_session};
+use grants::{address_problem, needs_new_session, ops, reauthorisation, replaced_session};
 use lease_limits::LeaseLimiter;
 pub(super) use reconnect::Reconnects;
 pub(super) use settings::lease_s;
@@ -71,7 +71,7 @@ struct LeaseView<'a> {
     pool: &'a str,
     /// The address that RADIUS assigned to the client.
     assigned: Option<Ipv4Addr>,
-    /// The static address of the client's customer record.
+    /// The static address of the client's customer record, or that of its lease without a session.
     fixed: Option<Ipv4Addr>,
     /// A session that is being ended and must be ignored.
     ending: Option<SessionId>,
@@ -194,24 +194,11 @@ impl DhcpAccess {
     ) {
         let origin = Origin::of(udp.payload);
         let host = Attachment { mac: origin.chaddr, ..from };
-        let mut sessions = state.sessions_by_attachment(wire.group, &host);
-        let session = sessions.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
-        // A client that was authorised on a different access line gets a new session.
-        let moved = session.filter(|session| grant.is_some() && has_moved(session, udp.payload));
-        if let Some(moved) = moved {
-            let (session, reason) = (moved.id, DownReason::Replaced);
-            wire.propose(Pending::Nothing, SessionOp::Down { session, reason });
-        }
-        let session = session.filter(|_| moved.is_none());
+        let (session, ending) = continuing_session(wire, &host, grant, udp.payload, state);
         // The customer record applies only to clients without an existing session.
         let user =
             session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
-        let known = pool_choice::ClientContext {
-            host,
-            grant,
-            session: session.map(|session| &**session),
-            user,
-        };
+        let known = pool_choice::ClientContext { host, grant, session, user };
         let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
         let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
         else {
@@ -233,14 +220,16 @@ impl DhcpAccess {
                 .for_each(|op| wire.propose(Pending::Nothing, op));
         }
         let fixed = user.and_then(|user| state.fixed_address(pool, user));
-        let ending = moved.map(|session| session.id);
+        let fixed = fixed.or_else(|| reconnect::kept_address(pool, host, state));
+        let pool = pool_choice::former(pool, &origin, udp.dst, state)
+            .filter(|_| session.is_none())
+            .unwrap_or(pool);
         let view =
             LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
         if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
             return;
         }
-        let mut client =
-            session.map(|session| settings::Client::from(&**session)).unwrap_or_default();
+        let mut client = session.map(settings::Client::from).unwrap_or_default();
         client.authorisation = grant.map(|grant| &grant.authorisation).or(client.authorisation);
         client.address = assigned.or(client.address);
         let cfg = self.config(pool, client, state);
@@ -432,6 +421,28 @@ impl DhcpAccess {
     pub(super) fn deadline(&self) -> Option<Tick> {
         let servers = self.servers.values().filter_map(Server::deadline);
         servers.chain(self.reconnects.deadline()).chain(self.renewals.deadline()).min()
+    }
+}
+
+/// Returns a client's session if it goes on. Otherwise ends it, and returns its ID.
+fn continuing_session<'a>(
+    wire: &mut Wire,
+    host: &Attachment,
+    grant: Option<&Grant>,
+    payload: &[u8],
+    state: &'a State,
+) -> (Option<&'a Session>, Option<SessionId>) {
+    let mut sessions = state.sessions_by_attachment(wire.group, host);
+    let session = sessions.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
+    match session.zip(grant) {
+        Some((session, grant)) if needs_new_session(session, grant, payload, state) => {
+            wire.propose(
+                Pending::Nothing,
+                SessionOp::Down { session: session.id, reason: DownReason::Replaced },
+            );
+            (None, Some(session.id))
+        }
+        _ => (session.map(|session| &**session), None),
     }
 }
 

@@ -5,7 +5,7 @@ mod no_quorum;
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::events::EventCounters;
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
-use super::login::{LoginId, LoginOutcome, LoginRequest};
+use super::login::{LoginId, LoginOutcome, LoginRequest, log_withheld_routes};
 use super::pppoe::PppoeAccess;
 use super::statics::StaticAccess;
 use super::unconfirmed::UnconfirmedLogins;
@@ -309,7 +309,12 @@ impl Engine {
         let Ok(arp) = Arp::parse(payload) else { return };
         // Ignore probes, which have no sender address (RFC 5227 §2.1.1), and proxies, which speak for another host.
         if !arp.sender_ip.is_unspecified() && arp.sender_mac == from.mac {
-            self.statics.on_source(&mut self.wire, arp.sender_ip, from, state, now, wall);
+            self.on_unknown(
+                &[UnknownSource { address: arp.sender_ip, attachment: from }],
+                state,
+                now,
+                wall,
+            );
         }
     }
 
@@ -321,8 +326,15 @@ impl Engine {
         now: Tick,
         wall: UnixMs,
     ) {
-        for UnknownSource { address, attachment } in sources {
-            self.statics.on_source(&mut self.wire, *address, *attachment, state, now, wall);
+        for &UnknownSource { address, attachment } in sources {
+            let wire = &mut self.wire;
+            if !self
+                .dhcp
+                .as_mut()
+                .is_some_and(|dhcp| dhcp.on_source(wire, (address, attachment), state, now))
+            {
+                self.statics.on_source(wire, address, attachment, state, now, wall);
+            }
         }
     }
 
@@ -390,18 +402,22 @@ impl Engine {
 
     /// Handles committed changes: sessions that started, were disconnected or were replaced, and IPv6 changes.
     pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
+        if let Some(dhcp) = &mut self.dhcp {
+            let names = batch.changes.iter().filter_map(|change| {
+                if let Change::SubscriberChanged(name) = change { Some(name) } else { None }
+            });
+            dhcp.on_customers_changed(&self.wire, &names.collect(), state, now);
+        }
         for change in &batch.changes {
             self.on_ipv6_change(change, state, now);
             if let Some(dhcp) = &mut self.dhcp {
                 dhcp.limiter.on_change(change);
             }
-            if let (Change::SubscriberChanged(_), Some(dhcp)) = (change, &mut self.dhcp) {
-                dhcp.reconnects.on_users_changed(state, now);
-            }
             if let Change::SessionUp(session) = change
                 && session.group == self.wire.group
             {
                 self.pending_hosts.forget(session.group, session.address);
+                log_withheld_routes(session, state);
                 if let Some(pppoe) = &mut self.pppoe {
                     pppoe.on_up(session);
                 }

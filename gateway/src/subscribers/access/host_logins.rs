@@ -263,7 +263,14 @@ impl HostLogins {
         let service = GroupService::Dhcp;
         let line = agent.clone();
         let auth = AuthState::Pending(id, Box::new(newest), Box::new(names.clone()));
-        let request = LoginRequest { credentials, attachment: host, service, agent, names };
+        let request = LoginRequest {
+            credentials,
+            attachment: host,
+            group: wire.group,
+            service,
+            agent,
+            names,
+        };
         wire.output.push(Output::Login { id, request: Box::new(request) });
         self.requests.insert(id, host);
         self.insert(host, CacheEntry { agent: line, auth, until: now + REQUEST_TTL });

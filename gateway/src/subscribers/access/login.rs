@@ -67,6 +67,8 @@ pub struct LoginRequest {
     pub credentials: Credentials,
     /// Where it is attached.
     pub attachment: Attachment,
+    /// The group that serves it.
+    pub group: GroupId,
     /// The access type.
     pub service: GroupService,
     /// The circuit ID and remote ID of its access line.
@@ -96,9 +98,11 @@ pub struct Grant {
     pub message: String,
     /// The attributes stored in the session.
     pub authorisation: Authorisation,
-    /// Download rate.
+    /// Whether the server has returned a User-Name.
+    pub is_named: bool,
+    /// Download rate that becomes the session's own. From cluster level 11 the authorisation has the server's rates.
     pub down_bps: Option<u64>,
-    /// Upload rate.
+    /// The same for the upload.
     pub up_bps: Option<u64>,
     /// The assigned address.
     pub address: Option<Ipv4Addr>,
@@ -246,6 +250,15 @@ pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
     }
 }
 
+/// Logs the networks that a new session does not get.
+pub(super) fn log_withheld_routes(session: &Session, state: &State) {
+    for network in &session.policy.withheld_routes {
+        let (user, holder) =
+            (session.account(), state.session_by_route(*network).map(Session::account));
+        warn!(event = "TANDEM-ROUTE-TAKEN", user, %network, holder, "the network is routed to another session; this one gets it when that ends");
+    }
+}
+
 /// Chooses between local and RADIUS authentication, and records refusals.
 pub(super) struct LoginChecker {
     cfg: RadiusConfig,
@@ -368,7 +381,8 @@ impl LoginChecker {
         }
         let id = self.next_id(sid);
         let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
-        let request = LoginRequest { credentials, attachment, service, agent, names };
+        let request =
+            LoginRequest { credentials, attachment, group: self.group, service, agent, names };
         let LoginRequest { credentials, names, .. } = request.clone();
         login.pending =
             Some(Box::new(PendingRequest { id, credentials, names, is_new: known.is_none() }));

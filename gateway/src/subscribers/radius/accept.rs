@@ -3,15 +3,21 @@
 use super::attributes;
 use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
-use ::radius::{Accept, BadValue, FramedIp, Limits, Names, Problem, Request, attr};
-use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request};
+use ::radius::{Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, Request, attr};
+use api::types::config::{OnUnusable, ServiceParameter};
+use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, LoginResult};
+use platform::Bug;
 use ppp::Credentials;
-use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, State};
+use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, LEVEL_SOURCES, State};
+
+/// Maximum number of attributes that a session lists as not honoured.
+const UNUSABLE_MAX: usize = 4;
+const ETHERNET_MTU: u32 = 1500;
 
 /// Returns the Access-Request of a login.
 #[must_use]
 pub fn request(login: &LoginRequest, state: &State) -> Request {
-    let LoginRequest { credentials, attachment, service, agent, names } = login.clone();
+    let LoginRequest { credentials, attachment, service, agent, names, .. } = login.clone();
     // There is no session ID yet. Use the credentials' username, because a server may have replaced the accounting name.
     let names = Authorisation { username: credentials.username().to_owned(), ..names };
     let mut identity = attributes::identity(&names, attachment, service, &agent, String::new());
@@ -28,34 +34,93 @@ pub fn outcome(
 ) -> (LoginOutcome, Vec<Problem>) {
     let mut problems = std::mem::take(&mut accept.problems);
     problems.extend(resolve_names(&mut accept.limits, state));
-    let pool = accept.pool.as_ref().filter(|name| state.pool(name).is_none());
-    problems.extend(pool.map(|name| Problem {
-        attribute: attr::FRAMED_POOL,
-        value: format!("{name:?}"),
-        why: BadValue::NoPool,
-    }));
-    let is_dhcp = login.service == GroupService::Dhcp;
-    problems.extend(accept.limits.dhcp.prefix_len.filter(|_| !is_dhcp).map(|len| Problem {
-        attribute: attr::FRAMED_IP_NETMASK,
-        value: format!("/{len}"),
-        why: BadValue::NoEffect,
-    }));
+    problems.extend(unfit(&accept, login, state));
     if state.level() < LEVEL_DNS_V6 {
         accept.dns_v6.clear();
     }
+    let has_rates = accept.limits.rate.down_bps.and(accept.limits.rate.up_bps).is_some();
+    let unusable =
+        problems.iter().filter(|problem| is_unusable(problem, has_rates)).take(UNUSABLE_MAX);
+    let unusable: Vec<String> = unusable
+        .map(|Problem { attribute, value, why }| format!("{attribute} {value}: {why}"))
+        .collect();
     let mut grant = grant(accept, login.names.clone());
-    grant.authorisation.dhcp.take_if(|_| !is_dhcp);
+    grant.authorisation.dhcp.take_if(|_| login.service != GroupService::Dhcp);
     if state.level() < LEVEL_PLANS {
         grant.authorisation = grant.authorisation.without_level_9();
+    }
+    if state.level() >= LEVEL_SOURCES {
+        let (config, terms) = (&running(state).config.radius, &mut grant.authorisation.terms);
+        if !Bug::OneWayRate.is_planted() {
+            (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
+        }
+        terms.pool.clone_from(&grant.pool);
+        match config.on_unusable.zip(unusable.first()) {
+            None => {}
+            Some((OnUnusable::Reject, problem)) => {
+                return (LoginOutcome::Rejected { message: problem.clone() }, problems);
+            }
+            Some((treatment, _)) => {
+                grant
+                    .pool
+                    .take_if(|_| problems.iter().any(|problem| problem.why == BadValue::NoPool));
+                if treatment == OnUnusable::Restrict {
+                    terms.result = LoginResult::Unusable;
+                    terms.session_timeout_s =
+                        terms.session_timeout_s.into_iter().chain([config.retry_s()]).min();
+                }
+            }
+        }
+        terms.unusable = unusable;
     }
     (LoginOutcome::Accepted(Box::new(grant)), problems)
 }
 
-/// Interprets the names of filters and plans by the configuration, and returns those that mean nothing.
+/// Returns the attributes that do not fit the login's group or service.
+fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
+    let fits = |name: &&String| {
+        state
+            .pool(name)
+            .is_some_and(|pool| (pool.group, pool.service) == (login.group, login.service))
+    };
+    let is_dhcp = login.service == GroupService::Dhcp;
+    let pool = accept.pool.as_ref().filter(|name| !fits(name)).map(|name| format!("{name:?}"));
+    let mask = accept.limits.dhcp.prefix_len.filter(|_| !is_dhcp).map(|len| format!("/{len}"));
+    let mtu = accept.mtu.filter(|mtu| is_dhcp && *mtu < ETHERNET_MTU).map(|mtu| mtu.to_string());
+    let all = [
+        (attr::FRAMED_POOL, pool, BadValue::NoPool),
+        (attr::FRAMED_IP_NETMASK, mask, BadValue::NoEffect),
+        (attr::FRAMED_MTU, mtu, BadValue::NoEffect),
+    ];
+    all.into_iter()
+        .filter_map(|(attribute, value, why)| Some(Problem { attribute, value: value?, why }))
+        .collect()
+}
+
+/// Returns whether a problem leaves the session without a rate, plan or pool that the server has meant it to have.
+fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
+    let is_rate =
+        matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_) | BadValue::Parameter(_));
+    matches!(problem.why, BadValue::NoPlan | BadValue::NoPool) || (is_rate && !has_rates)
+}
+
+/// Interprets the names of filters and plans and a service's parameters by the configuration. Returns those that mean nothing.
 pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> {
-    let running = running(state);
+    let config = &running(state).config;
     let is_plan = |name: &str| state.plans().get(name).is_some();
-    limits.resolve(Names { is_filter: &|name| running.config.is_filter(name), is_plan: &is_plan })
+    let mut problems =
+        limits.resolve(Names { is_filter: &|name| config.is_filter(name), is_plan: &is_plan });
+    let meaning = |parameter: &ServiceParameter| match parameter {
+        ServiceParameter::Rate => Meaning::RateDownUp,
+        ServiceParameter::RateDown => Meaning::RateDown,
+        ServiceParameter::RateUp => Meaning::RateUp,
+        ServiceParameter::Ignore => Meaning::Ignore,
+    };
+    let plan = limits.plan().and_then(|name| config.plans.get(name));
+    let meanings: Vec<Meaning> =
+        plan.iter().flat_map(|plan| &plan.parameters).map(meaning).collect();
+    problems.extend(limits.read_parameters(&meanings));
+    problems
 }
 
 /// Converts PPP credentials to RADIUS credentials.
@@ -97,11 +162,13 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
         timeout_s.take_if(|seconds| *seconds == 0);
     }
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
+    let is_named = accept.username.is_some();
     let username = accept.username.unwrap_or_else(|| names.username.clone());
     let (dns, dns_v6) = (accept.dns, accept.dns_v6);
     Grant {
         message: accept.ms_chap2_success.unwrap_or(accept.message),
         authorisation: Authorisation { username, terms, dns, routes, dns_v6, dhcp, ..names },
+        is_named,
         down_bps: rate.down_bps,
         up_bps: rate.up_bps,
         address: match accept.address {

@@ -84,7 +84,9 @@ pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Ide
 /// Returns an accounting record for a session, or `None` if it has no authorisation.
 pub(super) fn record(session: &Session, at: UnixMs, status: Status) -> Option<Record> {
     let (identity, addresses) = of_session(session)?;
-    let class = session.authorisation.as_deref()?.terms.class.clone();
+    let class = session
+        .term(|terms| (!terms.class.is_empty()).then(|| terms.class.clone()))
+        .unwrap_or_default();
     Some(Record { identity, class, addresses, started_at: session.started_at, at, status })
 }
 

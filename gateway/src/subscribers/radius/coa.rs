@@ -133,7 +133,9 @@ impl Radius {
             }
             Command::Change(selector, limits) => {
                 let session = select_session(state.clone(), selector).await?;
-                let (change, unknown) = dynamic::command(&session, *limits, &state);
+                let usage = super::usage(self.traffic.known(session.id));
+                let (change, unknown) =
+                    dynamic::command(&session, *limits, (usage, store.now()), &state);
                 unknown.iter().for_each(|problem| self.log_unusable(problem, &session.username));
                 ("change", change?)
             }

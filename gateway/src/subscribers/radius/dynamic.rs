@@ -4,8 +4,11 @@ use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
 use api::types::config::{CoaSenderConfig, RadiusConfig};
-use model::{Authorisation, DhcpSettings, Rate, Session, SessionId, SessionKind, Terms};
-use raft_store::{ChangeTerms, Command as Change, State};
+use model::{
+    Authorisation, DhcpSettings, Rate, Session, SessionId, SessionKind, Terms, UnixMs, Usage,
+};
+use platform::Bug;
+use raft_store::{ChangeTerms, Command as Change, LEVEL_PLANS, LEVEL_SOURCES, State};
 use std::sync::Arc;
 
 /// Returns the settings of the CoA server.
@@ -27,28 +30,51 @@ pub fn server_config(config: &RadiusConfig, state: &State) -> Config {
     }
 }
 
-/// Returns the command for a CoA-Request, and the names in it that mean nothing.
+/// Returns the command for a CoA-Request, and the names in it that mean nothing. The session has counted `usage` by `now`.
 pub fn command(
     session: &Session,
     mut limits: Limits,
+    (usage, now): (Usage, UnixMs),
     state: &State,
 ) -> (Result<Change, ErrorCause>, Vec<Problem>) {
+    let has_filter_id = !limits.filters.is_empty() && !Bug::FilterIdKeepsBlock.is_planted();
     let unknown = accept::resolve_names(&mut limits, state);
-    (check(session, &limits, &unknown).and_then(|()| change(session, limits, state)), unknown)
+    if let Err(cause) = check(session, &limits, usage, &unknown) {
+        return (Err(cause), unknown);
+    }
+    let rate = limits.rate;
+    let mut terms = attributes::terms(limits);
+    // A Filter-Id replaces the filters, whatever it means.
+    terms.clears_filters = has_filter_id
+        && terms.filters.is_empty()
+        && session.authorisation.is_some()
+        && state.level() >= LEVEL_SOURCES;
+    convert_timeouts(&mut terms, session, now, state);
+    (change(session, rate, terms, state), unknown)
 }
 
-fn check(session: &Session, limits: &Limits, unknown: &[Problem]) -> Result<(), ErrorCause> {
+fn check(
+    session: &Session,
+    limits: &Limits,
+    usage: Usage,
+    unknown: &[Problem],
+) -> Result<(), ErrorCause> {
     // A running session cannot get another address, mask or router.
     if limits.pool.as_ref().is_some_and(|pool| *pool != session.pool)
         || limits.dhcp != DhcpSettings::default()
     {
         return Err(ErrorCause::UnsupportedAttribute);
     }
-    if unknown.iter().any(|problem| problem.why == BadValue::NoPlan) {
+    // A volume counts from the session's start, and one that is used up already was meant to count from now.
+    let is_used_up =
+        limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
+    let is_unusable =
+        |problem: &Problem| !matches!(problem.why, BadValue::NoAlias | BadValue::Parameter(_));
+    if is_used_up || unknown.iter().any(is_unusable) {
         return Err(ErrorCause::InvalidAttributeValue);
     }
     let unknown = unknown.iter().filter(|problem| problem.attribute == attr::FILTER_ID).count();
-    let filters = session.authorisation.as_deref().map_or(&[][..], |given| &given.terms.filters);
+    let filters = session.radius_filters();
     // Any name replaces the session's filters, which is how billing systems lift a block.
     let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };
     if filters.is_empty()
@@ -61,40 +87,49 @@ fn check(session: &Session, limits: &Limits, unknown: &[Problem]) -> Result<(), 
     Ok(())
 }
 
-fn change(session: &Session, limits: Limits, state: &State) -> Result<Change, ErrorCause> {
-    let RateLimit { down_bps, up_bps } = limits.rate;
-    let mut terms = attributes::terms(limits);
-    // A session without an authorisation cannot store a burst, nor can an older cluster. The rates still apply.
-    terms
-        .burst
-        .take_if(|_| session.authorisation.is_none() || state.level() < raft_store::LEVEL_PLANS);
-    let current = session.authorisation.as_deref().map(|given| &given.terms);
-    // A timeout cannot be removed, so 0 replaces it by the longest one, or by the pool's lease time.
+/// Converts a CoA's timeouts, which count from `now` and may be 0, to the stored form.
+fn convert_timeouts(terms: &mut Terms, session: &Session, now: UnixMs, state: &State) {
     let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
     let lease_s = state.pool(&session.pool).filter(|_| is_lease).map(|pool| pool.lease_s);
-    if terms.session_timeout_s == Some(0) {
-        terms.session_timeout_s =
-            current.and_then(|terms| terms.session_timeout_s).map(|_| lease_s.unwrap_or(u32::MAX));
-    }
-    if terms.idle_timeout_s == Some(0) {
-        terms.idle_timeout_s = current.and_then(|terms| terms.idle_timeout_s).map(|_| u32::MAX);
-    }
-    if current.is_some() {
-        return Ok(Change::ChangeTerms(ChangeTerms {
-            session: session.id,
-            down_bps,
-            up_bps,
-            terms,
-        }));
-    }
-    // A session without an authorisation has only its rates.
-    let rate = Rate {
-        down_bps: down_bps.unwrap_or(session.rate.down_bps),
-        up_bps: up_bps.unwrap_or(session.rate.up_bps),
+    let online_s = now.0.saturating_sub(session.started_at.0).div_ceil(1000);
+    terms.session_timeout_s = match terms.session_timeout_s {
+        // A timeout cannot be removed, so 0 replaces it by the longest one, or by the pool's lease time.
+        Some(0) => {
+            session.term(|terms| terms.session_timeout_s).map(|_| lease_s.unwrap_or(u32::MAX))
+        }
+        Some(left_s) if !is_lease && !Bug::TimeoutFromStart.is_planted() => {
+            Some(u32::try_from(online_s + u64::from(left_s)).unwrap_or(u32::MAX))
+        }
+        other => other,
     };
-    (terms == Terms::default())
-        .then_some(Change::SetRate { session: session.id, rate })
-        .ok_or(ErrorCause::InvalidRequest)
+    if terms.idle_timeout_s == Some(0) {
+        terms.idle_timeout_s = session.term(|terms| terms.idle_timeout_s).map(|_| u32::MAX);
+    }
+}
+
+fn change(
+    session: &Session,
+    rate: RateLimit,
+    mut terms: Terms,
+    state: &State,
+) -> Result<Change, ErrorCause> {
+    let RateLimit { down_bps, up_bps } = rate;
+    // A session without an authorisation cannot store a burst, nor can an older cluster. The rates still apply.
+    terms.burst.take_if(|_| session.authorisation.is_none() || state.level() < LEVEL_PLANS);
+    match &session.authorisation {
+        // An older build takes the result from the CoA.
+        Some(given) if state.level() < LEVEL_SOURCES => terms.result = given.terms.result,
+        Some(_) => {}
+        // Such a session has only its rates.
+        None if terms != Terms::default() => return Err(ErrorCause::InvalidRequest),
+        None if state.level() < LEVEL_SOURCES => {
+            let Rate { down_bps: down, up_bps: up } = session.rate;
+            let rate = Rate { down_bps: down_bps.unwrap_or(down), up_bps: up_bps.unwrap_or(up) };
+            return Ok(Change::SetRate { session: session.id, rate });
+        }
+        None => {}
+    }
+    Ok(Change::ChangeTerms(ChangeTerms { session: session.id, down_bps, up_bps, terms }))
 }
 
 /// Finds the single session that matches. Those that the servers know take precedence over those without an authorisation.

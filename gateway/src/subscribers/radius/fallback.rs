@@ -114,7 +114,7 @@ impl Radius {
 /// Returns what a session was granted, apart from its IPv4 address, for a new one with the identifiers `names`.
 fn last_grant(last: &Session, names: &Authorisation) -> Grant {
     let Authorisation { username, terms, dns, routes, dns_v6, dhcp, .. } =
-        last.authorisation.as_deref().cloned().unwrap_or_default();
+        *last.current_authorisation().unwrap_or_default();
     Grant {
         authorisation: Authorisation {
             username,

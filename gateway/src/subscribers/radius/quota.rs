@@ -1,13 +1,20 @@
 //! Compares sessions' traffic with their quotas, on the active node.
 //!
-//! A RADIUS quota counts from the session's start. A plan's quota counts a customer's booked daily usage in the period,
-//! plus what its running sessions have used since they were last booked.
+//! A RADIUS quota counts from the session's start, or from the authentication that has changed it. A plan's quota counts a
+//! customer's booked daily usage in the period, plus what its running sessions have used since they were last booked.
 
 use api::types::Configuration;
 use api::types::config::OnQuota;
 use model::{DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
 use raft_store::{SessionOp, State};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+/// Returns the name under which a session's traffic counts towards a plan's quota.
+fn name<'a>(state: &State, session: &'a Session) -> Cow<'a, str> {
+    let (account, folded) = (session.account(), model::fold_name(session.account()));
+    if folded != account && state.is_ambiguous(account) { account.into() } else { folded }
+}
 
 /// Returns the operations for those sessions of `group` whose quota has run out or has begun again. `usage` returns a
 /// session's counters.
@@ -24,27 +31,32 @@ pub fn check(
     let quotas: BTreeMap<&String, (Quota, u32)> = quotas.collect();
     let of_plan = |session: &Session| quotas.get(session.policy.plan.as_ref()?).copied();
     // Download and upload of each customer.
-    let mut used: BTreeMap<&str, [u64; 2]> = BTreeMap::new();
+    let mut used: BTreeMap<Cow<'_, str>, [u64; 2]> = BTreeMap::new();
     for session in state.sessions_of(group) {
         let Some((_, first_day)) = of_plan(session) else { continue };
-        let days = state.usage_of(session.account()).iter().filter(|day| day.day >= first_day);
         let add = |[down, up]: [u64; 2], day: &raft_store::DayUsage| {
             [down.saturating_add(day.octets_down), up.saturating_add(day.octets_up)]
         };
-        let sum = used.entry(session.account()).or_insert_with(|| days.fold([0; 2], add));
+        let sum = used.entry(name(state, session)).or_insert_with_key(|name| {
+            let is_counted = |day: &&raft_store::DayUsage| day.day >= first_day;
+            match state.is_ambiguous(name) {
+                true => state.usage_of(name).iter().filter(is_counted).fold([0; 2], add),
+                false => state.usage_in_any_spelling(name).filter(is_counted).fold([0; 2], add),
+            }
+        });
         *sum = add(*sum, &state.usage_mark(session).since(usage(session.id), now, 0));
     }
     let op = |session: &Session| {
-        let own = session.authorisation.as_ref().and_then(|given| given.terms.quota);
-        let is_own_used_up = own.is_some_and(|quota| {
+        let is_own_used_up = session.term(|terms| terms.quota).is_some_and(|quota| {
             let Usage { octets_down, octets_up, .. } = usage(session.id);
-            quota.is_used_up(octets_down, octets_up)
+            let down = octets_down.saturating_sub(session.policy.before_quota_down_bytes);
+            quota.is_used_up(down, octets_up.saturating_sub(session.policy.before_quota_up_bytes))
         });
         if is_own_used_up && config.radius.on_quota == OnQuota::Disconnect {
             return Some(SessionOp::Down { session: session.id, reason: DownReason::QuotaUsedUp });
         }
         let customer =
-            of_plan(session).and_then(|(quota, _)| Some((quota, used.get(session.account())?)));
+            of_plan(session).and_then(|(quota, _)| Some((quota, used.get(&name(state, session))?)));
         let is_used_up = is_own_used_up
             || customer.is_some_and(|(quota, [down, up])| quota.is_used_up(*down, *up));
         (is_used_up != session.policy.is_over_quota)

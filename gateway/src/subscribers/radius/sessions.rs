@@ -124,8 +124,7 @@ pub(super) fn due(
     window: Window,
 ) -> impl Iterator<Item = &Arc<Session>> + '_ {
     state.sessions_of(group).filter(move |session| {
-        let terms = session.authorisation.as_ref().map(|authorisation| &authorisation.terms);
-        let interval_s = terms.and_then(|terms| terms.interim_s).unwrap_or(default_s);
+        let interval_s = session.term(|terms| terms.interim_s).unwrap_or(default_s);
         session.is_accounted() && is_due(session.id, session.started_at, interval_s, window)
     })
 }
@@ -222,7 +221,7 @@ impl Radius {
         activity: &mut BTreeMap<SessionId, LastActivity>,
     ) -> Vec<SessionBatch> {
         let now = clock::now();
-        let limit = |session: &Session| session.authorisation.as_ref()?.terms.idle_timeout_s;
+        let limit = |session: &Session| session.term(|terms| terms.idle_timeout_s);
         activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
         let mut idle = Vec::new();
         for (&group, &epoch) in owned {

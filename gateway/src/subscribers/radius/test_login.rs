@@ -2,7 +2,7 @@
 
 use super::client::{Client, Purpose};
 use super::nas::{NasRoute, nas_source};
-use super::{Radius, accounting, attributes, authentication, accept};
+use super::{Radius, accept, accounting, attributes, authentication};
 use crate::peer::{PeerRequest, request};
 use crate::settings::settings;
 use crate::subscribers::access::EventCounters;

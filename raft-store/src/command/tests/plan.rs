@@ -95,6 +95,7 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         filters: names("kids"),
         routes,
         restriction: Some(Restriction::Quota),
+        ..SessionPolicy::default()
     };
     assert_frozen(
         vec![("with_plans.session".to_owned(), policy)],

@@ -7,9 +7,10 @@ use dhcp::wire::{Message, code};
 use dhcp::{ClientKey, Commit};
 use model::{
     AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
-    SessionKind,
+    SessionKind, fold_name,
 };
-use raft_store::{LEVEL_ACCESS, LeaseGrant, SessionOp, State};
+use platform::Bug;
+use raft_store::{LEVEL_ACCESS, LEVEL_SOURCES, LeaseGrant, SessionOp, State};
 use std::net::Ipv4Addr;
 
 pub(super) fn ops(
@@ -34,16 +35,15 @@ pub(super) fn ops(
                 pool: Some(pool.name.clone()),
                 rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)).or_else(
                     || {
-                        // The rate of a plan is derived again.
-                        let policy = &login?.policy;
-                        policy
-                            .own_rate
-                            .or(login.filter(|_| policy.plan.is_none()).map(|session| session.rate))
+                        // Other rates are derived again.
+                        let Session { policy, rate, .. } = login?;
+                        let is_fixed = policy.plan.is_none() && state.level() < LEVEL_SOURCES;
+                        policy.own_rate.or(is_fixed.then_some(*rate))
                     },
                 ),
                 authorisation: grant
                     .map(|grant| Box::new(grant.authorisation.clone()))
-                    .or_else(|| login?.authorisation.clone()),
+                    .or_else(|| login?.current_authorisation()),
                 // Only a pool with IPv6 says that its routers forward it.
                 ipv6: grant
                     .filter(|_| router.is_none() || pool.ipv6.is_some())
@@ -78,8 +78,20 @@ fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
     })
 }
 
+/// Returns whether a client that has just been authorised cannot keep its session.
+pub(super) fn needs_new_session(
+    session: &Session,
+    grant: &Grant,
+    payload: &[u8],
+    state: &State,
+) -> bool {
+    has_moved(session, payload)
+        || is_renamed(session, grant, state)
+        || super::pool_choice::needs_other_pool(session, grant, state)
+}
+
 /// Returns whether a message comes from a different access line than the client's session.
-pub(super) fn has_moved(session: &Session, payload: &[u8]) -> bool {
+fn has_moved(session: &Session, payload: &[u8]) -> bool {
     let message = Message::decode(payload).ok();
     let relay_info = message.as_ref().and_then(|message| message.options.get(code::RELAY_INFO));
     session.agent_ids().is_other_line(&AgentIds::of_relay_info(relay_info.unwrap_or_default()))
@@ -131,14 +143,26 @@ pub(super) fn address_problem(
     })
 }
 
-/// Returns the operation that moves a session into or out of a provisional admission.
+/// Returns whether the server has named another customer than that of a client's session.
+fn is_renamed(session: &Session, grant: &Grant, state: &State) -> bool {
+    let is_other = fold_name(session.account()) != fold_name(&grant.authorisation.username);
+    state.level() >= LEVEL_SOURCES && grant.is_named && is_other && session.authorisation.is_some()
+}
+
+/// Returns the operation that stores the server's answer for a running session, if it differs from the last.
 pub(super) fn reauthorisation(
     session: &Session,
     grant: &Grant,
     state: &State,
 ) -> Option<SessionOp> {
-    let has_changed =
-        session.authorisation.as_ref()?.terms.result != grant.authorisation.terms.result;
+    let (old, new) = (session.authorisation.as_deref()?, &grant.authorisation);
+    // An older build would lose the changes by CoA.
+    let has_changed = if state.level() < LEVEL_SOURCES || Bug::RenewalIgnoresReply.is_planted() {
+        old.terms.result != new.terms.result
+    } else {
+        (&old.terms, &old.dns, &old.routes, &old.dns_v6, old.dhcp)
+            != (&new.terms, &new.dns, &new.routes, &new.dns_v6, new.dhcp)
+    };
     has_changed.then(|| SessionOp::Reauthorise {
         session: session.id,
         rate: grant.rate(session.group, GroupService::Dhcp, state),

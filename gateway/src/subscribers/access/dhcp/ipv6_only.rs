@@ -108,8 +108,12 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if reconnect::has_lease(session, reason, state) {
-            return self.reconnects.add(session, state, now);
+        if reason == DownReason::AdminReset && reconnect::has_lease(session, state) {
+            return self.reconnects.add(session, now);
+        }
+        // Its next packet needs a new answer, for example for another volume.
+        if state.kept_lease(session.address).is_some() {
+            self.host_logins.forget(wire, session.attachment);
         }
         // If the lease was revoked early, send FORCERENEW so that the client gets a new one.
         if reason == DownReason::Expired && session.ends_at().is_some_and(|at| at > state.time()) {
@@ -173,7 +177,7 @@ impl DhcpAccess {
         let reserved = state.reserved_address(wire.group, None, &client);
         let is_reserved =
             |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
-        let has_free = |pool: &&Pool| state.free_address(&pool.name, None, &|_| false).is_some();
+        let has_free = |pool: &&Pool| state.has_room(pool);
         // The host may be between OFFER and REQUEST. With another address, its lease would replace this session.
         let offered = |pool: &Pool| {
             let offered = self.servers.get(&pool.name)?.offered_to(from);

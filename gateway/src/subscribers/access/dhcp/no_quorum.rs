@@ -5,7 +5,6 @@
 use dhcp::wire::{Message, MessageType};
 use dhcp::{Action, Commit, Outcome, PoolConfig, Server};
 use model::{Session, Tick, UnixMs};
-use std::sync::Arc;
 
 /// The shortest rest of a lease that is acknowledged, in seconds. Clients renew after half of it.
 const REST_S_MIN: u32 = 60;
@@ -14,7 +13,7 @@ const REST_S_MIN: u32 = 60;
 /// and `None` changes nothing. Returns `None` if the client must get no answer.
 pub(super) fn limit_lease(
     cfg: PoolConfig,
-    session: Option<&Arc<Session>>,
+    session: Option<&Session>,
     time: Option<UnixMs>,
 ) -> Option<PoolConfig> {
     let Some(time) = time else { return Some(cfg) };
@@ -27,7 +26,7 @@ pub(super) fn limit_lease(
 pub(super) fn answer(
     server: &mut Server,
     actions: Vec<Action>,
-    session: Option<&Arc<Session>>,
+    session: Option<&Session>,
     now: Tick,
     cfg: &PoolConfig,
 ) -> Vec<Action> {

@@ -1,11 +1,15 @@
 //! DHCP pool selection.
 
 use crate::subscribers::access::login::Grant;
+use dhcp::Origin;
 use dhcp::wire::{Message, MessageType, code};
 use model::{
-    Attachment, DhcpClient, GroupId, GroupService, Pool, PoolSelection, Session, Subscriber,
+    Attachment, DhcpClient, GroupId, GroupService, LoginResult, Pool, PoolSelection, Session,
+    Subscriber,
 };
-use raft_store::State;
+use platform::Bug;
+use raft_store::{LEVEL_SOURCES, State};
+use std::net::Ipv4Addr;
 
 /// A client's line, RADIUS reply, session and customer record, which together select its pool.
 #[derive(Clone, Copy)]
@@ -43,6 +47,34 @@ pub(super) fn candidates<'a>(
     lists.into_iter().find(|pools| !pools.is_empty()).unwrap_or_default()
 }
 
+/// Returns whether the server's new answer puts a client into another pool than that of its session.
+pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) -> bool {
+    let Some(old) = session.authorisation.as_ref().map(|given| &given.terms) else { return false };
+    let (new, user) = (&grant.authorisation.terms, state.subscriber_by_login(&session.username));
+    // Otherwise a client whose relay agent does not fit the pool would lose its address at every renewal.
+    let has_changed = (old.result, &old.pool, &old.plan) != (new.result, &new.pool, &new.plan);
+    let is_fixed = grant.address.or(user.and_then(|user| user.address)).is_some()
+        || state.reserved_for(session.address).is_some();
+    if state.level() < LEVEL_SOURCES
+        || !has_changed
+        || is_fixed
+        || new.result != LoginResult::Accepted
+    {
+        return false;
+    }
+    let own = state.pool(&session.pool).map(|pool| &pool.options);
+    let is_named = grant.pool.is_some()
+        || state
+            .named_pool((session.group, GroupService::Dhcp), Some(&grant.authorisation), user)
+            .is_some()
+        || own.is_some_and(|own| own.is_on_request || own.is_restricted);
+    let client =
+        ClientContext { host: session.attachment, grant: Some(grant), session: None, user };
+    let pools = candidates(state, session.group, client);
+    let is_elsewhere = !pools.is_empty() && pools.iter().all(|pool| pool.name != session.pool);
+    is_named && is_elsewhere && !Bug::PoolNeverChanges.is_planted()
+}
+
 /// Returns the pool that handles a client's message, among those that `fits` accepts.
 pub(super) fn for_client<'a>(
     state: &'a State,
@@ -56,13 +88,15 @@ pub(super) fn for_client<'a>(
         |pool: &&'a Pool| (pool.group, pool.service) == (group, GroupService::Dhcp) && fits(pool);
     let pools = || candidates(state, group, known).into_iter().filter(fits).collect::<Vec<_>>();
     let own = session.and_then(|session| state.pool(&session.pool));
+    let kept = state.kept_lease_of(group, host).and_then(|lease| state.pool(&lease.session.pool));
+    let own = own.or_else(|| kept.filter(|kept| pools().iter().any(|pool| pool.name == kept.name)));
     let named = || {
         let pools =
             grant?.pool.as_ref().filter(|name| state.pool(name).is_some()).map(|_| pools())?;
         own.filter(|own| pools.iter().any(|pool| pool.name == own.name))
             .or_else(|| choose(state, &pools, payload))
     };
-    let of_address = |address: Option<std::net::Ipv4Addr>| state.ipoe_pool_of(address?);
+    let of_address = |address: Option<Ipv4Addr>| state.ipoe_pool_of(address?);
     let preferred = of_address(grant.and_then(|grant| grant.address))
         .or_else(named)
         .or_else(|| reserved(state, group, host, payload))
@@ -75,8 +109,19 @@ pub(super) fn for_client<'a>(
     })
 }
 
-/// Chooses among `pools`: by server identifier, then by requested address, then the first with a
-/// free address.
+/// Returns the pool with whose gateway a client renews, if it is to use another one. Only that pool's server can send the NAK.
+pub(super) fn former<'a>(
+    new: &Pool,
+    origin: &Origin,
+    to: Ipv4Addr,
+    state: &'a State,
+) -> Option<&'a Pool> {
+    let is_former = |pool: &&Pool| pool.group == new.group && pool.own_gateway() == Some(to);
+    state.ipoe_pool_of(origin.ciaddr).filter(is_former).filter(|_| new.own_gateway() != Some(to))
+}
+
+/// Chooses among `pools`: by server identifier, then by requested address, then the first with
+/// room for a session.
 fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a Pool> {
     let first = *pools.first()?;
     // Leave malformed messages to the pool's server, which counts them.
@@ -93,7 +138,7 @@ fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a P
     let server = options.ipv4(code::SERVER_ID).ok().flatten();
     let is_server = |pool: &Pool| server.is_some() && pool.own_gateway() == server;
     let by_server_id = || find(&|pool| is_server(pool) && holds(pool)).or_else(|| find(&is_server));
-    let has_free = |pool: &Pool| state.free_address(&pool.name, None, &|_| false).is_some();
+    let has_free = |pool: &Pool| state.has_room(pool);
     let by_address = || {
         let is_in_subnet = |pool: &Pool| pool.network().is_some_and(|net| net.contains(requested));
         let pool = find(&holds).or_else(|| find(&is_in_subnet))?;

@@ -1,93 +1,134 @@
-//! Automatic reconnection of IPoE sessions after a disconnect by an operator or a RADIUS server.
+//! Gives a DHCP client a new session after its last has ended without the client knowing.
 //!
-//! A DHCP client does not notice the disconnect and would be offline until its next renewal. It is therefore
-//! reauthorised after a short delay and keeps its leases. A client that is suspended, rejected or assigned another
-//! address stays offline until it sends DHCP again.
+//! The client would be offline until its next renewal. It is authorised again and keeps its leases: shortly after a
+//! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
+//! assigned another address stays offline.
 
+use super::pool_choice::needs_other_pool;
 use super::{Admission, DhcpAccess, Grant};
-use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
-use model::{DhcpClient, DownReason, Ipv6Request, Ipv6Use, Session, SessionKind, Tick};
-use raft_store::{LeaseGrant, SessionOp, State};
-use std::collections::VecDeque;
+use model::{
+    Attachment, DhcpClient, DownReason, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
+    SessionKind, Tick,
+};
+use platform::Bug;
+use raft_store::{CustomerNames, LeaseGrant, SessionOp, State};
+use std::collections::{BTreeSet, VecDeque};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Delay before reconnecting, which gives the operator time to delete the pool.
+/// Delay before reconnecting, which gives the operator time to delete the pool. Also the least time between two attempts.
 const RECONNECT_DELAY: Duration = Duration::from_secs(3);
-
-/// Maximum number of suspended clients whose leases are remembered.
-const SUSPENDED_MAX: usize = 10_000;
 
 /// Ended sessions whose clients still hold their leases.
 #[derive(Default)]
 pub(in crate::subscribers::access) struct Reconnects {
-    /// Sessions to reconnect, with their due times.
-    due: VecDeque<(Tick, Arc<Session>)>,
-    /// Sessions of suspended customers, to reconnect when the suspension is lifted.
-    suspended: VecDeque<Arc<Session>>,
+    /// The end of each delay, and whether the session is then reconnected.
+    delays: VecDeque<(Tick, Arc<Session>, bool)>,
+    /// The sessions whose packets start no attempt now.
+    delayed: BTreeSet<SessionId>,
 }
 
 impl Reconnects {
-    pub(super) fn add(&mut self, session: &Arc<Session>, state: &State, now: Tick) {
-        if !is_suspended(state, &session.username) {
-            return self.due.push_back((now + RECONNECT_DELAY, Arc::clone(session)));
-        }
-        if self.suspended.len() >= SUSPENDED_MAX {
-            self.suspended.pop_front();
-        }
-        self.suspended.push_back(Arc::clone(session));
+    pub(super) fn add(&mut self, session: &Arc<Session>, now: Tick) {
+        self.delay(session, true, now);
     }
 
-    /// Rechecks the suspended sessions after a customer record changed.
-    pub(in crate::subscribers::access) fn on_users_changed(&mut self, state: &State, now: Tick) {
-        for session in std::mem::take(&mut self.suspended) {
-            self.add(&session, state, now);
-        }
+    fn delay(&mut self, session: &Arc<Session>, is_due_then: bool, now: Tick) {
+        self.delayed.insert(session.id);
+        self.delays.push_back((now + RECONNECT_DELAY, Arc::clone(session), is_due_then));
     }
 
     pub(super) fn deadline(&self) -> Option<Tick> {
-        self.due.front().map(|(at, _)| *at)
-    }
-
-    fn next(&mut self, now: Tick) -> Option<Arc<Session>> {
-        self.due.pop_front_if(|(at, _)| *at <= now).map(|(_, session)| session)
+        self.delays.front().map(|(at, ..)| *at)
     }
 }
 
 /// Returns whether the client of an ended session still holds a usable lease.
-pub(super) fn has_lease(session: &Session, reason: DownReason, state: &State) -> bool {
+pub(super) fn has_lease(session: &Session, state: &State) -> bool {
     let SessionKind::Dhcp(lease) = &session.kind else { return false };
     let client = DhcpClient::of(session);
     let matches_reservation = client.as_ref().is_some_and(|client| {
         let reserved = state.reserved_address(session.group, None, client);
         reserved.is_none_or(|address| address == session.address)
     });
-    reason == DownReason::AdminReset
-        && !session.waits_for_dhcp()
+    !session.waits_for_dhcp()
         && lease.expires_at > state.time()
         && state.session_by_address(session.address).is_none()
         && matches_reservation
         && !state.is_reserved_for_other(session.address, client.as_ref())
 }
 
+/// Returns the address in `pool` for which a host without a session still has a lease.
+pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
+    let session = &state.kept_lease_of(pool.group, host)?.session;
+    (pool.contains(session.address) && has_lease(session, state)).then_some(session.address)
+}
+
 impl DhcpAccess {
     /// Reconnects the sessions that are due.
     pub(super) fn reconnect_due(&mut self, wire: &mut Wire, state: &State, now: Tick) {
-        while let Some(session) = self.reconnects.next(now) {
-            if has_lease(&session, DownReason::AdminReset, state)
-                && !is_suspended(state, &session.username)
-            {
+        while let Some((_, session, is_due)) =
+            self.reconnects.delays.pop_front_if(|(at, ..)| *at <= now)
+        {
+            self.reconnects.delayed.remove(&session.id);
+            if is_due && has_lease(&session, state) {
+                self.host_logins.forget(wire, session.attachment);
                 self.reauthorise(wire, &session, state, now);
+            }
+        }
+    }
+
+    /// Handles a packet from an address without a session. Returns whether its sender has a lease for it.
+    pub(in crate::subscribers::access) fn on_source(
+        &mut self,
+        wire: &mut Wire,
+        (address, from): (Ipv4Addr, Attachment),
+        state: &State,
+        now: Tick,
+    ) -> bool {
+        let kept = state.kept_lease(address).map(|lease| &lease.session);
+        let Some(session) =
+            kept.filter(|session| session.group == wire.group && session.station() == from)
+        else {
+            return false;
+        };
+        let is_paused = self.is_stopped
+            || wire.quorum.is_lost()
+            || self.reconnects.delayed.contains(&session.id);
+        if !is_paused && has_lease(session, state) && !Bug::PacketIgnored.is_planted() {
+            self.reconnects.delay(session, false, now);
+            self.reauthorise(wire, session, state, now);
+        }
+        true
+    }
+
+    /// Reconnects the disconnected clients of customers whose records have changed.
+    pub(in crate::subscribers::access) fn on_customers_changed(
+        &mut self,
+        wire: &Wire,
+        names: &CustomerNames,
+        state: &State,
+        now: Tick,
+    ) {
+        if names.is_empty() || Bug::EnableIgnored.is_planted() {
+            return;
+        }
+        for lease in state.kept_leases().filter(|lease| lease.reason == DownReason::AdminReset) {
+            if lease.session.group == wire.group && names.may_own(&lease.session) {
+                self.reconnects.add(&lease.session, now);
             }
         }
     }
 
     /// Reauthorises the client of an ended session.
     fn reauthorise(&mut self, wire: &mut Wire, session: &Arc<Session>, state: &State, now: Tick) {
+        if state.customer_of(session).is_some_and(|customer| customer.is_suspended) {
+            return;
+        }
         let from = session.attachment;
-        self.host_logins.forget(wire, from);
         let s_tag = from.vlans.has_service_tag();
         let pending_login =
             PendingLogin { from, s_tag, trigger: Trigger::Ended(Arc::clone(session)) };
@@ -100,7 +141,8 @@ impl DhcpAccess {
         }
     }
 
-    /// Proposes the successor of an ended session, with the client's existing leases.
+    /// Proposes the successor of an ended session, with the client's existing leases. Without an answer from RADIUS it has the
+    /// last one, unless that volume is used up.
     pub(super) fn propose_reconnect(
         &self,
         wire: &mut Wire,
@@ -111,12 +153,21 @@ impl DhcpAccess {
         let SessionKind::Dhcp(lease) = &previous.kind else { return };
         let (until, now) = (lease.expires_at.as_secs(), state.time().as_secs());
         let is_other = |address| address != previous.address;
-        // RADIUS may have assigned another address, or the client may have reconnected by itself.
-        if grant.and_then(|grant| grant.address).is_some_and(is_other)
-            || state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some()
+        let is_used_up = state
+            .kept_lease(previous.address)
+            .is_some_and(|lease| lease.reason == DownReason::QuotaUsedUp);
+        // The client may have reconnected by itself.
+        if state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some()
+            || (is_used_up && grant.is_none())
         {
             return;
         }
+        if grant.is_some_and(|grant| {
+            grant.address.is_some_and(is_other) || needs_other_pool(previous, grant, state)
+        }) {
+            return self.force_renew(wire, previous, state);
+        }
+        let last = previous.current_authorisation().filter(|_| grant.is_none());
         let Some(pool) = state.pool(&previous.pool) else { return };
         let old_ipv6 = previous.ipv6.as_deref();
         let same_ipv6 = old_ipv6.map(|old_ipv6| Ipv6Request {
@@ -133,8 +184,11 @@ impl DhcpAccess {
             address: Some(previous.address),
             lease_s: u32::try_from(until.saturating_sub(now).max(1)).unwrap_or(u32::MAX),
             pool: Some(previous.pool.clone()),
-            rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
-            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
+            rate: match grant {
+                Some(grant) => grant.rate(pool.group, pool.service, state),
+                None => previous.policy.own_rate.filter(|_| last.is_some()),
+            },
+            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
             ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6).map(Box::new),
             router: lease.router,
         });

@@ -397,3 +397,34 @@ fn a_dhcp_client_that_the_server_refuses_gets_no_offer() {
     assert!(fixture.logins.is_empty(), "the rejection is cached");
     assert_eq!(fixture.state.sessions().len(), 0);
 }
+
+#[test]
+fn on_unusable_decides_about_a_pool_of_another_service() {
+    use model::Restriction::Unusable;
+    let rows = [
+        (None, None),
+        (Some("reject"), None),
+        (Some("restrict"), Some(Some(Unusable))),
+        (Some("ignore"), Some(None)),
+    ];
+    for (setting, want) in rows {
+        let mut config = radius("radius");
+        config["on_unusable"] = json!(setting);
+        let (mut fixture, mut client) = (Fixture::with(&config), PppoeClient::new("any"));
+        client.connect(&mut fixture);
+        let (id, request) = fixture.take_login();
+        let accept = ::radius::Accept { pool: Some("dhcp".to_owned()), ..Default::default() };
+        let (outcome, problems) =
+            crate::subscribers::radius::accept::outcome(accept, &request, &fixture.state);
+        client.answered(&mut fixture, id, outcome);
+        let session = fixture.state.sessions().next();
+        assert_eq!(
+            (problems.len(), session.map(|s| s.policy.restriction)),
+            (1, want),
+            "{setting:?}"
+        );
+        for given in session.iter().flat_map(|session| &session.authorisation) {
+            assert!(given.terms.unusable[0].starts_with("Framed-Pool \"dhcp\": there is no pool"));
+        }
+    }
+}

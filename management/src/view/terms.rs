@@ -1,0 +1,46 @@
+//! Explains a session's terms.
+
+use api::types::TermSources;
+use model::{Session, Source};
+use raft_store::State;
+
+pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
+    let terms = state.resolve(session)?;
+    let [rate_down, rate_up] = terms.rate_sources.map(|source| source.label().to_owned());
+    Some(TermSources {
+        rate_down,
+        rate_up,
+        plan: terms.plan.map(|(_, source)| source.label().to_owned()),
+    })
+}
+
+pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
+    let unusable = session.authorisation.iter().flat_map(|given| &given.terms.unusable);
+    let mut all: Vec<String> =
+        unusable.map(|problem| format!("not honoured at the login: {problem}")).collect();
+    for route in &session.policy.withheld_routes {
+        let holder = state.session_by_route(*route).map_or("another session", Session::account);
+        all.push(format!("{route} is routed to {holder}"));
+    }
+    let Some(terms) = state.resolve(session) else { return all };
+    let named =
+        state.customer_of(session).map(|customer| &customer.plan).filter(|name| !name.is_empty());
+    match (named, terms.plan) {
+        (Some(name), _) if state.plans().get(name).is_none() && !state.plans().plans.is_empty() => {
+            all.push(format!("the customer's plan {name:?} does not exist"));
+        }
+        (Some(name), Some((plan, Source::Coa | Source::Radius))) if *name != plan.name => {
+            all.push(format!("the plan from RADIUS overrides the customer's plan {name}"));
+        }
+        _ => {}
+    }
+    if let Some((plan, Source::Customer)) = terms.plan {
+        let overrides =
+            |source: &&Source| !matches!(source, Source::Plan | Source::Pool | Source::Quota);
+        let source = terms.rate_sources.iter().find(overrides);
+        all.extend(source.map(|source| {
+            format!("the {} rate overrides that of plan {}", source.label(), plan.name)
+        }));
+    }
+    all
+}

@@ -1,0 +1,136 @@
+//! Stores what RADIUS says about a running session: a CoA, or the answer to a later authentication.
+
+use super::State;
+use super::accounting::check_authorisation;
+use super::apply::Effects;
+use crate::command::{ChangeTerms, LEVEL_SOURCES, OpReply, Refusal};
+use model::{Authorisation, LoginResult, Rate, Session, SessionKind, Terms};
+use platform::Bug;
+use std::sync::Arc;
+
+/// Returns `rate` with the directions that `change` sets.
+fn changed(rate: Rate, change: &ChangeTerms) -> Rate {
+    Rate {
+        down_bps: change.down_bps.unwrap_or(rate.down_bps),
+        up_bps: change.up_bps.unwrap_or(rate.up_bps),
+    }
+}
+
+/// Adds a CoA to the earlier ones. It also replaces an operator's rate, in the directions that it sets.
+fn add_coa(session: &mut Session, change: &ChangeTerms) {
+    let mut terms =
+        Terms { down_bps: change.down_bps, up_bps: change.up_bps, ..change.terms.clone() };
+    if let Some(given) = &mut session.authorisation {
+        // It is the lease time too, and the next Access-Accept sets it anew.
+        given.terms.session_timeout_s =
+            terms.session_timeout_s.take().or(given.terms.session_timeout_s);
+        if Bug::CoaLiftsReject.is_planted() {
+            given.terms.result = LoginResult::Accepted;
+        }
+    }
+    let policy = &mut session.policy;
+    let replaces_both = terms.plan.is_some() || terms.down_bps.and(terms.up_bps).is_some();
+    policy.own_rate = policy.own_rate.filter(|_| !replaces_both).map(|rate| changed(rate, change));
+    if terms.quota.is_some() {
+        (policy.before_quota_down_bytes, policy.before_quota_up_bytes) = (0, 0);
+    }
+    policy.coa.get_or_insert_default().change(&terms);
+}
+
+impl State {
+    pub(super) fn change_terms(
+        &mut self,
+        change: &ChangeTerms,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let session = self.session(change.session).cloned().ok_or(Refusal::UnknownSession)?;
+        let mut new = Session::clone(&session);
+        if self.level >= LEVEL_SOURCES {
+            add_coa(&mut new, change);
+        } else {
+            self.merge_coa(&mut new, change)?;
+        }
+        check_authorisation(new.current_authorisation().as_deref())?;
+        self.derive_policy(&mut new);
+        if new != *session {
+            self.store_version(new, effects);
+        }
+        Ok(())
+    }
+
+    /// Applies a CoA as older builds do, which have one set of terms.
+    fn merge_coa(&self, session: &mut Session, change: &ChangeTerms) -> Result<(), Refusal> {
+        let terms = &mut session.authorisation.as_mut().ok_or(Refusal::UnknownSession)?.terms;
+        let has_rate = change.down_bps.or(change.up_bps).is_some();
+        let old = session.policy.own_rate.unwrap_or(session.rate);
+        if has_rate || change.terms.plan.is_some() {
+            (terms.burst, session.policy.own_rate) = (None, None);
+        }
+        terms.change(&change.terms);
+        terms.result = change.terms.result;
+        if has_rate {
+            Self::set_own_rate(self.level, session, changed(old, change));
+        }
+        Ok(())
+    }
+
+    /// Replaces the last Access-Accept. Where the new one differs, it also ends what a CoA or an operator has set.
+    pub(super) fn reauthorise(
+        &mut self,
+        session: &Arc<Session>,
+        rate: Option<Rate>,
+        given: &Authorisation,
+        effects: &mut Effects,
+    ) -> Result<OpReply, Refusal> {
+        check_authorisation(Some(given))?;
+        let mut new = Session::clone(session);
+        let (old, policy) =
+            (new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?, &mut new.policy);
+        let Authorisation { terms, dns, routes, dns_v6, dhcp, .. } = given.clone();
+        if self.level >= LEVEL_SOURCES {
+            policy.coa.iter_mut().for_each(|coa| coa.forget_changed(&old.terms, &terms));
+            policy.own_rate = rate.or(policy.own_rate.filter(|_| old.terms.has_same_rates(&terms)));
+            // The server has subtracted the traffic that it knows of, which is at most the last checkpoint.
+            if old.terms.quota != terms.quota {
+                let reported = self.checkpoint(session.id);
+                policy.before_quota_down_bytes = reported.octets_down;
+                policy.before_quota_up_bytes = reported.octets_up;
+            }
+        } else {
+            let inherited = self.customer_of(session).and_then(|user| user.rate);
+            let inherited = inherited.or_else(|| Some(self.pool(&session.pool)?.rate));
+            (new.rate, policy.own_rate) = (rate.or(inherited).unwrap_or(session.rate), rate);
+        }
+        (old.terms, old.dns, old.routes, old.dns_v6, old.dhcp) = (terms, dns, routes, dns_v6, dhcp);
+        self.derive_policy(&mut new);
+        self.store_version(new, effects);
+        Ok(OpReply::Done)
+    }
+
+    /// Runs when the cluster reaches [`LEVEL_SOURCES`], and changes no session's rate.
+    ///
+    /// The own rate of a DHCP session that is authorised again counts as the server's, so that the next answer replaces it. A
+    /// session that still has a former rate of its customer or pool keeps that as its own.
+    pub(super) fn separate_sources(&mut self) {
+        for session in self.sessions().cloned().collect::<Vec<_>>() {
+            let mut new = Session::clone(&session);
+            let renewed = new.authorisation.as_mut().filter(|given| {
+                matches!(session.kind, SessionKind::Dhcp(_))
+                    && given.terms.session_timeout_s.is_some()
+            });
+            if let Some((given, rate)) = renewed.zip(session.policy.own_rate) {
+                (given.terms.down_bps, given.terms.up_bps) =
+                    (Some(rate.down_bps), Some(rate.up_bps));
+                new.policy.own_rate = None;
+            }
+            if new.policy.plan.is_none()
+                && self.resolve(&new).is_some_and(|terms| terms.rate != new.rate)
+            {
+                new.policy.own_rate = Some(new.rate);
+            }
+            if new != *session {
+                self.sessions.insert(session.id, Arc::new(new));
+            }
+        }
+    }
+}

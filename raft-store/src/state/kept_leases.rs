@@ -1,0 +1,107 @@
+//! DHCP leases whose session has ended without the client knowing.
+//!
+//! The client goes on using its address, so no other client is offered it, and any node can give it a new session.
+
+use super::State;
+use crate::command::LEVEL_SOURCES;
+use imbl::{OrdMap, OrdSet};
+use model::{Attachment, DownReason, GroupId, Session, SessionKind, UnixMs};
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// A valid lease without a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptLease {
+    /// The session when it ended.
+    pub session: Arc<Session>,
+    /// Why it ended.
+    pub reason: DownReason,
+}
+
+/// The kept leases and their indexes. A host has at most one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeptLeases {
+    by_address: OrdMap<Ipv4Addr, KeptLease>,
+    by_host: OrdMap<(GroupId, Attachment), Ipv4Addr>,
+    by_end: OrdSet<(UnixMs, Ipv4Addr)>,
+}
+
+impl KeptLeases {
+    pub(super) fn insert(&mut self, lease: KeptLease) {
+        let Session { group, attachment, address, .. } = *lease.session;
+        self.by_host.insert((group, attachment), address);
+        self.by_end.extend(lease.session.ends_at().map(|at| (at, address)));
+        self.by_address.insert(address, lease);
+    }
+
+    pub(super) fn addresses_in(
+        &self,
+        range: RangeInclusive<Ipv4Addr>,
+    ) -> impl Iterator<Item = Ipv4Addr> + '_ {
+        self.by_address.range(range).map(|(address, _)| *address)
+    }
+
+    /// Returns the end and the address of the lease that ends first.
+    pub(super) fn first_end(&self) -> Option<(UnixMs, Ipv4Addr)> {
+        self.by_end.get_min().copied()
+    }
+}
+
+impl State {
+    /// Returns the leases without a session.
+    pub fn kept_leases(&self) -> impl Iterator<Item = &KeptLease> + '_ {
+        self.kept_leases.by_address.values()
+    }
+
+    /// Returns the lease of an address that has no session.
+    #[must_use]
+    pub fn kept_lease(&self, address: Ipv4Addr) -> Option<&KeptLease> {
+        self.kept_leases.by_address.get(&address)
+    }
+
+    /// Returns the lease of a host that has no session.
+    #[must_use]
+    pub fn kept_lease_of(&self, group: GroupId, host: Attachment) -> Option<&KeptLease> {
+        self.kept_lease(*self.kept_leases.by_host.get(&(group, host))?)
+    }
+
+    /// Keeps the lease of a session that has just ended, if its client still uses it.
+    pub(super) fn keep_lease(&mut self, session: &Arc<Session>, reason: DownReason) {
+        let is_valid =
+            matches!(&session.kind, SessionKind::Dhcp(lease) if lease.expires_at > self.time);
+        let is_unnoticed = matches!(
+            reason,
+            DownReason::AdminReset | DownReason::IdleTimeout | DownReason::QuotaUsedUp
+        );
+        if self.level >= LEVEL_SOURCES && is_valid && is_unnoticed && !session.waits_for_dhcp() {
+            self.kept_leases.insert(KeptLease { session: Arc::clone(session), reason });
+            self.refresh_address(session.address);
+        }
+    }
+
+    /// Forgets the leases that a new session supersedes: that of its address, and a DHCP client's own.
+    pub(super) fn supersede_leases(&mut self, session: &Session) {
+        let own = self.kept_lease_of(session.group, session.attachment);
+        let own = own
+            .filter(|_| matches!(session.kind, SessionKind::Dhcp(_)))
+            .map(|lease| lease.session.address);
+        own.into_iter().chain([session.address]).for_each(|address| self.forget_lease(address));
+    }
+
+    pub(super) fn forget_lease(&mut self, address: Ipv4Addr) {
+        let leases = &mut self.kept_leases;
+        if let Some(KeptLease { session, .. }) = leases.by_address.remove(&address) {
+            leases.by_host.remove(&(session.group, session.attachment));
+            session.ends_at().map(|at| leases.by_end.remove(&(at, address)));
+            self.refresh_address(address);
+        }
+    }
+
+    pub(super) fn forget_leases_of_pool(&mut self, pool: &str) {
+        let own = self.kept_leases().filter(|lease| lease.session.pool == pool);
+        for address in own.map(|lease| lease.session.address).collect::<Vec<_>>() {
+            self.forget_lease(address);
+        }
+    }
+}

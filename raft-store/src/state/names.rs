@@ -1,0 +1,157 @@
+//! Finds the customer that a name stands for, and a customer's sessions.
+
+use super::State;
+use crate::command::LEVEL_SOURCES;
+use imbl::OrdSet;
+use model::{MacAddr, Session, SessionId, SessionKind, Subscriber, fold_name};
+use platform::Bug;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The names that differ from their folded form, by that form. Most names need no entry.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spellings(OrdSet<(String, String)>);
+
+impl Spellings {
+    fn entry(name: &str) -> Option<(String, String)> {
+        let folded = fold_name(name);
+        (folded != name).then(|| (folded.into_owned(), name.to_owned()))
+    }
+
+    pub(super) fn insert(&mut self, name: &str) {
+        self.0.extend(Self::entry(name));
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        Self::entry(name).map(|entry| self.0.remove(&entry));
+    }
+
+    /// Returns the folded name, and its known spellings.
+    pub(super) fn of<'a>(&'a self, folded: &'a str) -> impl Iterator<Item = &'a str> {
+        let others = self.0.range((folded.to_owned(), String::new())..);
+        let others = others.take_while(move |(key, _)| key == folded).map(|(_, name)| &**name);
+        std::iter::once(folded).chain(others)
+    }
+}
+
+impl State {
+    /// Returns the records whose names differ from `name` at most in letter case and surrounding spaces.
+    fn namesakes(&self, name: &str) -> Vec<&Subscriber> {
+        self.customer_spellings
+            .of(&fold_name(name))
+            .filter_map(|name| self.subscriber(name))
+            .collect()
+    }
+
+    /// Returns whether two customers have this name in different spellings, so that only the exact one counts.
+    #[must_use]
+    pub fn is_ambiguous(&self, name: &str) -> bool {
+        self.namesakes(name).len() > 1
+    }
+
+    fn customer_in_other_spelling(&self, name: &str) -> Option<&Subscriber> {
+        if self.level < LEVEL_SOURCES || Bug::ExactSpelling.is_planted() {
+            return None;
+        }
+        match self.namesakes(name)[..] {
+            [only] => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Returns the customer that a login name stands for.
+    #[must_use]
+    pub fn customer(&self, name: &str) -> Option<&Subscriber> {
+        self.subscriber_by_login(name).or_else(|| self.customer_in_other_spelling(name))
+    }
+
+    /// Returns the record of a session's customer, by login name or else by accounting name.
+    #[must_use]
+    pub fn customer_of(&self, session: &Session) -> Option<&Subscriber> {
+        let (login, account) = (&*session.username, session.account());
+        let exact = self.subscriber_by_login(login).or_else(|| self.subscriber(account));
+        let of_account =
+            || self.customer_in_other_spelling(Some(account).filter(|name| *name != login)?);
+        exact.or_else(|| self.customer_in_other_spelling(login)).or_else(of_account)
+    }
+
+    /// Returns the sessions that may be those of these customers.
+    pub(super) fn sessions_of_customers(&self, exact: &BTreeSet<String>) -> BTreeSet<SessionId> {
+        let (names, mut ids) = (CustomerNames::from_iter(exact), BTreeSet::new());
+        for name in names.folded.iter().flat_map(|name| self.login_spellings.of(name)) {
+            let all = (name.to_owned(), SessionId(0))..=(name.to_owned(), SessionId(u64::MAX));
+            let indexes = [&self.by_user, &self.by_account];
+            ids.extend(
+                indexes.into_iter().flat_map(|index| index.range(all.clone())).map(|(_, id)| *id),
+            );
+        }
+        // IPoE sessions have no index by name.
+        if !names.folded.is_empty() && self.sessions.len() > self.by_user.len() {
+            let ipoe =
+                self.sessions().filter(|session| !matches!(session.kind, SessionKind::Pppoe(_)));
+            ids.extend(ipoe.filter(|session| names.may_own(session)).map(|session| session.id));
+        }
+        // An older build would not look at the others, and must come to the same state.
+        let is_exact = |session: &Arc<Session>| match session.kind {
+            SessionKind::Pppoe(_) => {
+                exact.contains(&session.username) || exact.contains(session.account())
+            }
+            SessionKind::Dhcp(_) | SessionKind::Static(_) => {
+                names.macs.contains(&session.attachment.mac) || exact.contains(session.account())
+            }
+        };
+        ids.retain(|id| self.level >= LEVEL_SOURCES || self.session(*id).is_some_and(is_exact));
+        ids
+    }
+
+    /// Updates the spellings after a PPPoE session has started or ended.
+    pub(super) fn index_spellings(&mut self, session: &Session) {
+        for name in [&*session.username, session.account()] {
+            if fold_name(name) == name {
+                continue;
+            }
+            let all = (name.to_owned(), SessionId(0))..=(name.to_owned(), SessionId(u64::MAX));
+            if [&self.by_user, &self.by_account]
+                .iter()
+                .any(|index| index.range(all.clone()).next().is_some())
+            {
+                self.login_spellings.insert(name);
+            } else {
+                self.login_spellings.remove(name);
+            }
+        }
+    }
+}
+
+/// Names of customers, in the forms in which sessions may have them.
+#[derive(Clone, Debug, Default)]
+pub struct CustomerNames {
+    folded: BTreeSet<String>,
+    macs: BTreeSet<MacAddr>,
+}
+
+impl<'a> FromIterator<&'a String> for CustomerNames {
+    fn from_iter<I: IntoIterator<Item = &'a String>>(names: I) -> Self {
+        let folded: BTreeSet<String> =
+            names.into_iter().map(|name| fold_name(name).into_owned()).collect();
+        Self { macs: folded.iter().filter_map(|name| name.parse().ok()).collect(), folded }
+    }
+}
+
+impl CustomerNames {
+    /// Returns whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.folded.is_empty()
+    }
+
+    /// Returns whether a session has one of the names in some spelling, whether or not the record exists.
+    #[must_use]
+    pub fn may_own(&self, session: &Session) -> bool {
+        let is_ipoe = !matches!(session.kind, SessionKind::Pppoe(_));
+        (is_ipoe && self.macs.contains(&session.attachment.mac))
+            || [&*session.username, session.account()]
+                .iter()
+                .any(|name| self.folded.contains(&*fold_name(name)))
+    }
+}

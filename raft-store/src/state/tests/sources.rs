@@ -1,0 +1,154 @@
+//! What the reference model does not reach: the upgrade, namesakes, the end of kept leases, and full port blocks.
+
+use super::fixture::*;
+use super::plans::{cluster_at, customer, plan, put};
+use crate::command::{ChangeTerms, Command, LeaseGrant, PppoeUp, SessionOp};
+use crate::{LEVEL_PLANS, LEVEL_SOURCES, State};
+use model::{
+    Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Pool, Quota, Rate, Restriction,
+    Session, SessionId, Subscriber, Terms, Usage,
+};
+
+fn rate(down_bps: u64) -> Rate {
+    Rate { down_bps, up_bps: 1 }
+}
+
+fn authorised(terms: Terms) -> Box<Authorisation> {
+    Box::new(Authorisation { terms, ..Authorisation::default() })
+}
+
+fn renewed() -> Terms {
+    Terms { session_timeout_s: Some(600), ..Terms::default() }
+}
+
+fn dhcp(n: u8, terms: Terms, rate: Option<Rate>) -> SessionOp {
+    SessionOp::LeaseGrant(LeaseGrant {
+        authorisation: Some(authorised(terms)),
+        rate,
+        ..LeaseGrant::new(at(n), 600)
+    })
+}
+
+fn session(c: &Cluster, id: SessionId) -> &Session {
+    c.state.session(id).unwrap()
+}
+
+#[test]
+fn the_upgrade_changes_no_rate_filter_or_restriction() {
+    let mut c = cluster_at(LEVEL_PLANS);
+    c.done(put([plan("gold", 100)]));
+    c.done(Command::PutSubscriber(customer("bob", "gold")));
+    let late = Terms { filters: vec!["late".to_owned()], ..renewed() };
+    let debtor = c.up(dhcp(1, late, Some(rate(5)))).id;
+    c.up(pppoe(2, 2, "ann"));
+    c.up(pppoe(3, 3, "bob"));
+    let authorisation = Some(authorised(Terms::default()));
+    let changed =
+        c.up(SessionOp::PppoeUp(PppoeUp { authorisation, ..PppoeUp::new(at(4), 4, "eve") })).id;
+    let (down_bps, terms) = (Some(7), Terms::default());
+    c.done(Command::ChangeTerms(ChangeTerms { session: changed, down_bps, up_bps: None, terms }));
+    // At this level it waits for ann's next login.
+    c.done(Command::PutPool(Pool { rate: rate(20), ..ppp_pool() }));
+    let terms = |c: &Cluster| -> Vec<_> {
+        let of = |s: &Session| (s.rate.down_bps, s.filters().count(), s.policy.restriction);
+        c.state.sessions().map(|s| of(s)).collect()
+    };
+    let want = [(5, 1, Some(Restriction::Filter)), (10, 0, None), (100, 0, None), (7, 0, None)];
+    assert_eq!(terms(&c), want);
+    c.done(Command::RaiseLevel { level: LEVEL_SOURCES });
+    // This computes the terms of every session again.
+    c.done(put([plan("gold", 100)]));
+    assert_eq!(terms(&c), want);
+    c.op(SessionOp::Reauthorise {
+        session: debtor,
+        rate: None,
+        authorisation: authorised(renewed()),
+    });
+    assert_eq!(terms(&c)[0], (10, 0, None), "the server no longer sends a rate or a filter");
+}
+
+#[test]
+fn any_spelling_finds_a_customer_unless_two_records_differ_only_in_it() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let ids =
+        [(1, "ÄNN "), (2, "änn"), (3, "Änn")].map(|(n, name)| c.up(pppoe(n, n.into(), name)).id);
+    let restricted = |c: &Cluster| ids.map(|id| session(c, id).policy.restriction.is_some());
+    c.done(Command::PutSubscriber(Subscriber { is_restricted: true, ..subscriber("Änn", None) }));
+    assert_eq!(restricted(&c), [true; 3]);
+    c.done(Command::PutSubscriber(subscriber("änn", None)));
+    assert_eq!(restricted(&c), [false, false, true]);
+    c.state = State::from_sections(c.state.sections()).unwrap();
+    c.done(Command::RemoveSubscriber("änn".to_owned()));
+    assert_eq!(restricted(&c), [true; 3]);
+}
+
+#[test]
+fn the_address_of_a_disconnected_client_is_kept_until_its_lease_ends() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let first = c.up(lease(1, b"", None));
+    c.done(Command::Disconnect { session: first.id, reason: DownReason::AdminReset });
+    let is_free = |c: &Cluster| {
+        c.state.free_address("dhcp", Some(first.address), &|_| false) == Some(first.address)
+    };
+    c.done(Command::PutPool(Pool { lease_s: 300, ..dhcp_pool() }));
+    assert!(!is_free(&c));
+    assert_eq!(c.state.next_expiry(), first.ends_at());
+    c.now_s += 600;
+    c.done(Command::Expire);
+    assert!(is_free(&c) && c.state.kept_leases().next().is_none());
+    let second = c.up(lease(2, b"", None)).id;
+    c.done(Command::Disconnect { session: second, reason: DownReason::AdminReset });
+    c.done(Command::RemovePool("dhcp".to_owned()));
+    assert_eq!(c.state.next_expiry(), None);
+}
+
+#[test]
+fn a_customers_new_session_takes_its_network_from_the_old_one() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let route: Ipv4Net = "203.0.113.0/29".parse().unwrap();
+    for name in ["ann", "bob"] {
+        c.done(Command::PutSubscriber(Subscriber {
+            routes: vec![route],
+            ..subscriber(name, None)
+        }));
+    }
+    let ids =
+        [(1, "ann"), (2, "bob"), (3, "ann")].map(|(n, name)| c.up(pppoe(n, n.into(), name)).id);
+    assert_eq!(ids.map(|id| session(&c, id).routes().count()), [0, 0, 1]);
+    for (ended, holder) in [(2, 0), (0, 1)] {
+        c.down(ids[ended]);
+        assert_eq!(c.state.session_by_route(route).map(|session| session.id), Some(ids[holder]));
+    }
+}
+
+#[test]
+fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let volume =
+        |total_bytes| Terms { quota: Some(Quota { total_bytes, ..Quota::default() }), ..renewed() };
+    let id = c.up(dhcp(1, volume(1000), None)).id;
+    let checkpoints = vec![(id, Usage { octets_down: 700, ..Usage::default() })];
+    c.done(Command::Account(crate::AccountingUpdate { checkpoints, ..Default::default() }));
+    for (bytes, want) in [(1000, 0), (300, 700)] {
+        c.op(SessionOp::Reauthorise {
+            session: id,
+            rate: None,
+            authorisation: authorised(volume(bytes)),
+        });
+        assert_eq!(session(&c, id).policy.before_quota_down_bytes, want);
+    }
+}
+
+#[test]
+fn a_pool_without_port_blocks_is_skipped() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let public = "198.51.100.9-198.51.100.9".parse().unwrap();
+    let nat = Some(NatPool { public, ports_per_block: 32_768, extra_blocks: 0 });
+    c.done(Command::PutPool(Pool {
+        nat,
+        ..pool("a", GroupService::Pppoe, "10.0.2.2-10.0.2.9", "10.0.2.1")
+    }));
+    let pools = [1, 2].map(|n| c.up(pppoe(n, n.into(), &format!("u{n}"))).pool.clone());
+    assert_eq!(pools, ["a", "ppp"]);
+    assert!(!c.state.has_room(c.state.pool("a").unwrap()));
+}
