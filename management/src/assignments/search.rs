@@ -19,6 +19,8 @@ use std::time::Duration;
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How far the last mark may lag behind the state. The state's own history covers that time.
 const LAG_MS_MAX: u64 = 10_000;
+/// How far the clock of whoever asks may be ahead.
+const FUTURE_S_MAX: u64 = 60;
 
 /// Whether an assignment existed during any part of the second asked for.
 fn overlaps(query: Query, from: UnixMs, until: Option<UnixMs>) -> bool {
@@ -48,8 +50,12 @@ fn holder(record: &Record, resource: Resource, until: Option<UnixMs>) -> NatHold
     }
 }
 
-/// Searches the files in `directory`. `now` is the state's time. Blocks.
-pub(super) fn search_files(directory: &Path, query: Query, now: UnixMs) -> io::Result<NatHolders> {
+/// Searches the files in `directory`, and returns the time of the last mark that was read. `now` is the state's time. Blocks.
+pub(super) fn search_files(
+    directory: &Path,
+    query: Query,
+    now: UnixMs,
+) -> io::Result<(NatHolders, Option<UnixMs>)> {
     let all = files::list(directory)?;
     let second = query.at.unwrap_or(u64::MAX);
     // The second in which a file starts is partly in the one before.
@@ -98,7 +104,10 @@ pub(super) fn search_files(directory: &Path, query: Query, now: UnixMs) -> io::R
         marked_at.is_some_and(|at| second < at.as_secs() || now.0 <= at.0 + LAG_MS_MAX);
     let logged_since = all.first().map(|segment| segment.start.as_secs());
     let complete = query.at.is_some() && is_covered && !has_gap;
-    Ok(NatHolders { count: holders.len(), holders, known_since: None, logged_since, complete })
+    Ok((
+        NatHolders { count: holders.len(), holders, known_since: None, logged_since, complete },
+        marked_at,
+    ))
 }
 
 /// Searches this node's log.
@@ -106,6 +115,13 @@ pub(super) fn search_files(directory: &Path, query: Query, now: UnixMs) -> io::R
 /// # Errors
 /// A file cannot be read.
 pub async fn search_here(context: &NodeContext, query: Query) -> Result<NatHolders, String> {
+    search_own_files(context, query).await.map(|(found, _)| found)
+}
+
+async fn search_own_files(
+    context: &NodeContext,
+    query: Query,
+) -> Result<(NatHolders, Option<UnixMs>), String> {
     let (directory, now) = (super::directory(context), context.store.state().time());
     super::writer::blocking(move || search_files(&directory, query, now))
         .await
@@ -177,20 +193,26 @@ fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
 /// Searches the state and every node's log. After a disk was reverted, even a complete one may lack what another has.
 ///
 /// # Errors
-/// The search of the state panicked.
+/// The time is in the future, or the search of the state panicked.
 pub async fn search(
     context: &NodeContext,
     state: Arc<State>,
     query: Query,
 ) -> Result<NatHolders, ApiError> {
+    if query.at.is_some_and(|at| at > context.store.now().as_secs() + FUTURE_S_MAX) {
+        return Err(ApiError::invalid(
+            "at",
+            "is in the future; give a time in seconds since 1970, not milliseconds",
+        ));
+    }
     let in_state = scan({
         let state = state.clone();
         move || search_state(&state, query)
     });
-    let (in_state, here) = tokio::join!(in_state, search_here(context, query));
-    let mut logs = Vec::from_iter(
-        here.inspect_err(|error| tracing::warn!(error, "cannot search the assignment log")).ok(),
-    );
+    let (in_state, here) = tokio::join!(in_state, search_own_files(context, query));
+    let here = here.inspect_err(|error| tracing::warn!(error, "cannot search the assignment log"));
+    let (here, marked_at) = here.ok().unzip();
+    let mut logs = Vec::from_iter(here);
     if query.at.is_some() {
         let others = state.nodes().filter(|node| node.id != context.me);
         logs.extend(
@@ -200,7 +222,7 @@ pub async fn search(
                 .flatten(),
         );
     }
-    Ok(merge(logs, in_state?, &state))
+    Ok(merge((logs, marked_at.flatten()), in_state?, query, &state))
 }
 
 /// Like [`search`], for a node without peers whose log is in `directory`. Blocks.
@@ -208,17 +230,29 @@ pub async fn search(
 /// # Errors
 /// A file cannot be read.
 pub fn search_alone(directory: &Path, state: &State, query: Query) -> io::Result<NatHolders> {
-    let log = search_files(directory, query, state.time())?;
-    Ok(merge(vec![log], search_state(state, query), state))
+    let (log, marked_at) = search_files(directory, query, state.time())?;
+    Ok(merge((vec![log], marked_at), search_state(state, query), query, state))
 }
 
-fn merge(mut logs: Vec<NatHolders>, in_state: Vec<NatHolder>, state: &State) -> NatHolders {
+/// Combines the logs, of which this node's has reached the time `marked_at`, with what the state knows.
+fn merge(
+    (mut logs, marked_at): (Vec<NatHolders>, Option<UnixMs>),
+    in_state: Vec<NatHolder>,
+    query: Query,
+    state: &State,
+) -> NatHolders {
     // A complete log has the exact times.
     logs.sort_by_key(|log| !log.complete);
     let (complete, logged_since) =
         (logs.iter().any(|log| log.complete), logs.iter().filter_map(|log| log.logged_since).min());
     let mut holders: Vec<NatHolder> = Vec::new();
-    for new in logs.into_iter().flat_map(|log| log.holders).chain(in_state) {
+    // The state dates a route or prefix from the start of its session. What a complete log lacks has begun after its end.
+    let logged_until = marked_at.unwrap_or(UnixMs(state.time().0.saturating_sub(LAG_MS_MAX)));
+    let may_be_unlogged = !complete || overlaps(query, logged_until, None);
+    let logged = logs.into_iter().flat_map(|log| log.holders).map(|holder| (holder, true));
+    for (new, is_certain) in
+        logged.chain(in_state.into_iter().map(|holder| (holder, may_be_unlogged)))
+    {
         match holders
             .iter_mut()
             .find(|known| (known.id, &known.assigned) == (new.id, &new.assigned))
@@ -227,7 +261,7 @@ fn merge(mut logs: Vec<NatHolders>, in_state: Vec<NatHolder>, state: &State) -> 
                 (known.until, known.lasted_longer) = (new.until, false)
             }
             Some(_) => {}
-            None => holders.push(new),
+            None => holders.extend(is_certain.then_some(new)),
         }
         if holders.len() >= 4 * NatHolders::MAX {
             break;

@@ -95,7 +95,7 @@ impl Log {
 
     fn search(&self, address: &str, port: Option<u16>, s: u64) -> NatHolders {
         let query = Assignments { address: address.parse().unwrap(), port, at: Some(START_S + s) };
-        search_files(self.dir.path(), query, UnixMs(u64::MAX)).unwrap()
+        search_files(self.dir.path(), query, UnixMs(u64::MAX)).unwrap().0
     }
 
     fn names(&self, address: &str, port: Option<u16>, s: u64) -> Vec<String> {
@@ -258,9 +258,25 @@ fn the_files_of_release_0_3_give_their_holders() {
     ];
     for (address, port, at, want) in rows {
         let query = Assignments { address: address.parse().unwrap(), port, at: Some(at) };
-        let found = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
+        let (found, _) = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
         let holders = found.holders.iter().map(|holder| (&*holder.username, holder.from));
         let want = Vec::from_iter(want.map(|name| (name, CONNECTED_S)));
         assert_eq!(Vec::from_iter(holders), want, "{address} at {at}");
     }
+}
+
+#[test]
+fn a_line_that_is_learned_later_is_on_record_from_then() {
+    let mut log = Log::new();
+    let mut early = Session::clone(&session(1, 7, "ann"));
+    if let SessionKind::Dhcp(lease) = &mut early.kind {
+        lease.relay_info.clear();
+    }
+    log.write(10, [Change::SessionUp(Arc::new(early))]);
+    log.write(20, [Change::SessionChanged(session(1, 7, "ann"))]);
+    log.write(30, []);
+    let lines = |s| {
+        Vec::from_iter(log.search("100.64.0.7", None, s).holders.into_iter().map(|h| h.circuit_id))
+    };
+    assert_eq!([lines(15), lines(25)], [[""], ["olt"]]);
 }

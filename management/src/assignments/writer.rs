@@ -86,14 +86,16 @@ impl Ledger {
         }
     }
 
-    /// Records how a session's resources differ from those on record.
+    /// Records how a session's resources differ from those on record. If its host or line has changed, all are assigned anew.
     fn update(&mut self, session: &Session, at: UnixMs) {
-        let mut resources = Resource::all_of(session);
-        self.release(session.id, &resources, at);
+        let mut record = Record::assign(session, Resource::all_of(session), at, self.revision);
+        let last = self.open.get(&session.id).and_then(|open| open.last());
+        let is_same = last.is_none_or(|held| held.has_same_holder(&record));
+        self.release(session.id, if is_same { &record.resources } else { &[] }, at);
         let open = self.open.get(&session.id).map_or(&[][..], Vec::as_slice);
-        resources.retain(|one| !open.iter().any(|held| held.resources.contains(one)));
-        if !resources.is_empty() {
-            self.push(Line::Record(Record::assign(session, resources, at, self.revision)));
+        record.resources.retain(|one| !open.iter().any(|held| held.resources.contains(one)));
+        if !record.resources.is_empty() {
+            self.push(Line::Record(record));
         }
     }
 
