@@ -11,6 +11,7 @@ mod guests;
 mod hardware;
 mod host;
 mod lab;
+mod model;
 mod openapi;
 mod package;
 mod sim;
@@ -49,6 +50,8 @@ enum Task {
     Chaos(lab::Chaos),
     /// Simulate whole clusters under seeded faults, deterministically. Does not need root.
     Sim(sim::Options),
+    /// Compare authorisation with a reference model, on seeded sequences. Does not need root.
+    Model(model::Options),
     /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes. Needs root.
     Upgrade(upgrade::Upgrade),
     /// Test real PPPoE clients in a virtual machine across a failover. Needs root.
@@ -93,6 +96,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Bench(bench) => bench.run(),
         Task::Chaos(chaos) => chaos.run(),
         Task::Sim(options) => sim::run(&options),
+        Task::Model(options) => model::run(&options),
         Task::Upgrade(upgrade) => upgrade.run(),
         Task::Vm(vm) => vm.run(),
         Task::Powercut(powercut) => powercut.run(),

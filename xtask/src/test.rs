@@ -77,6 +77,7 @@ const BACKGROUND: &[Step] = &[
     Step::new("fuzz corpus", steps::fuzz),
     Step::new("clippy", steps::clippy),
     Step::new("doc tests", steps::doc),
+    Step::new("reference model", steps::reference_model),
     Step::new("simulation", steps::simulation),
 ];
 

@@ -4,7 +4,7 @@ use super::report::{Done, Notes};
 use super::verdicts;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, LastObject, Profile};
-use crate::{console, debian, guests, hardware, package, sim, tidy, vm};
+use crate::{console, debian, guests, hardware, model, package, sim, tidy, vm};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
@@ -181,6 +181,12 @@ pub(super) fn simulation(notes: &mut Notes) -> Result<Done> {
         simulator.run_seeds(&sim::Options::for_minutes(SIM_MINUTES), |line| notes.print(line))?;
     ensure!(summary.violations == 0, "{}", summary.text());
     Ok(Done::Passed(format!("{}; {bugs} planted bugs found", summary.text())))
+}
+
+/// Checks that the reference model finds no difference, and that it finds its planted bugs.
+pub(super) fn reference_model(notes: &mut Notes) -> Result<Done> {
+    run_logged(&mut host::idle_command(model::binary()?), notes)?;
+    run_logged(host::idle_command(model::binary()?).arg("--bugs"), notes)
 }
 
 /// Builds tests and binaries together: with a different target selection, cargo would resolve different dependency
