@@ -317,7 +317,6 @@ impl State {
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
         self.route_claims.insert(&session);
-        self.supersede_leases(&session);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
         self.refresh_address(address);

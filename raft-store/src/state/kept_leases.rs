@@ -75,12 +75,13 @@ impl State {
             DownReason::AdminReset | DownReason::IdleTimeout | DownReason::QuotaUsedUp
         );
         if self.level >= LEVEL_SOURCES && is_valid && is_unnoticed && !session.waits_for_dhcp() {
+            self.supersede_leases(session);
             self.kept_leases.insert(KeptLease { session: Arc::clone(session), reason });
             self.refresh_address(session.address);
         }
     }
 
-    /// Forgets the leases that a new session supersedes: that of its address, and a DHCP client's own.
+    /// Forgets the leases that a session supersedes: that of its address, and a DHCP client's own.
     pub(super) fn supersede_leases(&mut self, session: &Session) {
         let own = self.kept_lease_of(session.group, session.attachment);
         let own = own

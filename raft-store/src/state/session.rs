@@ -346,6 +346,7 @@ impl State {
         self.derive_policy(&mut session);
         let session = Arc::new(session);
         self.attach(Arc::clone(&session));
+        self.supersede_leases(&session);
         self.note_routes(&session, effects);
         self.queue_start(&session);
         effects.touch(session.group);

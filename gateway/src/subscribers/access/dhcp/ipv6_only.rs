@@ -138,6 +138,11 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // A session without its IPv4 lease would leave the host's address unserved.
+        let leased = state.kept_lease_of(wire.group, from).map(|lease| lease.session.address);
+        if leased.is_some_and(|address| self.on_source(wire, (address, from), state, now)) {
+            return;
+        }
         let is_known = state.sessions_by_attachment(wire.group, &from).next().is_some();
         let mut pools = state.pools_of(wire.group, GroupService::Dhcp);
         let has_ipv6 = pools.any(|pool| pool.ipv6.is_some() && !pool.is_routed());

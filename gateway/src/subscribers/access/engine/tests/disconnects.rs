@@ -63,6 +63,21 @@ fn disconnected_ipoe_client_is_reconnected_with_its_leases() {
 }
 
 #[test]
+fn an_ipv6_packet_restores_the_ipv4_lease_too() {
+    let mut fixture = dual();
+    let (_, _, before) = connect_subscriber(&mut fixture, false);
+    fixture.end(&before, DownReason::IdleTimeout);
+    fixture.take_over();
+    let (src, message) =
+        (MAC.link_local(), ::dhcp::nd::wire::Message::RouterSolicitation { mac: None });
+    let packet =
+        ::dhcp::nd::wire::Packet { src, dst: ::dhcp::nd::wire::ALL_ROUTERS, message }.encode();
+    fixture.frame(&storm::frame(MAC, group().virtual_mac(), ethertype::IPV6, &packet));
+    let after = fixture.state.sessions().next().expect("reconnected");
+    assert_eq!((after.address, &after.ipv6), (before.address, &before.ipv6));
+}
+
+#[test]
 fn suspended_customer_is_refused_until_resumed() {
     let mut fixture = Fixture::new(10);
     let session = ipoe(&mut fixture).expect("bound");
