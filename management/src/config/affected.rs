@@ -8,7 +8,7 @@ use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
 use model::{GroupService, Ipv4Net, Ipv4Range, Pool, Session};
-use raft_store::{Command, State};
+use raft_store::{Command, LEVEL_SOURCES, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -98,12 +98,11 @@ fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
     for (old, new) in
         before.sessions().zip(after.sessions()).filter(|(old, new)| !Arc::ptr_eq(old, new))
     {
-        let place = new
-            .policy
-            .plan
-            .as_ref()
-            .or(old.policy.plan.as_ref())
-            .map_or("walled_garden".to_owned(), |plan| of_plan(plan));
+        let place = match new.policy.plan.as_ref().or(old.policy.plan.as_ref()) {
+            Some(plan) => of_plan(plan),
+            None if old.rate != new.rate => path(&["pools", &new.pool]),
+            None => "walled_garden".to_owned(),
+        };
         let what = match (old.policy.restriction, new.policy.restriction) {
             (None, Some(_)) => "sessions put in the walled garden at once",
             (Some(_), None) => "sessions let out of the walled garden at once",
@@ -198,7 +197,7 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
         let text = "keep an address outside the new range";
         warn("range", format!("{} {text}", sessions_will(outside)));
     }
-    if old.rate != new.rate {
+    if old.rate != new.rate && state.level() < LEVEL_SOURCES {
         warn("rate_down", format!("{} keep the old rate until the next login", sessions_will(all)));
     }
     // PPP negotiates these at login; DHCP clients renew after half of the lease time.

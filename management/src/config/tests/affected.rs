@@ -43,11 +43,6 @@ fn warnings_count_the_sessions_that_keep_old_pool_settings() {
     let rows = [
         (range, "range", "1 session will keep an address outside the new range"),
         (
-            ("rate_down", json!("1G")),
-            "rate_down",
-            "1 session will keep the old rate until the next login",
-        ),
-        (
             ("gateway", json!("100.64.0.254")),
             "gateway",
             "until the next renewal, in 1800 s at the latest",
@@ -59,6 +54,11 @@ fn warnings_count_the_sessions_that_keep_old_pool_settings() {
         assert_eq!((got.len(), &got[0].0), (1, &format!("pools.home.{setting}")), "{got:?}");
         assert!(got[0].1.contains(part), "{got:?}");
     }
+    let at_once = "sessions whose rate changes at once: 1 (02:00:00:00:00:01)".to_owned();
+    assert_eq!(
+        warnings_for(&state, &[("rate_down", json!("1G"))]),
+        [("pools.home".to_owned(), at_once)]
+    );
     assert_eq!(
         warnings_for(&state, &[("lease_s", json!(7200))]),
         [],
