@@ -393,12 +393,15 @@ fn port_blocks(s: &SubscriberDetail) -> Option<String> {
     })
 }
 
-fn show(s: &SubscriberDetail) -> String {
-    let vlans = match (s.vlan_outer, s.vlan_inner) {
+fn vlans(s: &SubscriberDetail) -> String {
+    match (s.vlan_outer, s.vlan_inner) {
         (0, _) => "untagged".to_owned(),
         (outer, 0) => outer.to_string(),
         (outer, inner) => format!("{outer}.{inner}"),
-    };
+    }
+}
+
+fn show(s: &SubscriberDetail) -> String {
     let mut all = vec![
         ("id", s.id.to_string()),
         ("type", s.session_type.to_string()),
@@ -410,7 +413,7 @@ fn show(s: &SubscriberDetail) -> String {
         ("nat", or_dash(port_blocks(s))),
         ("mac", s.mac_address.to_string()),
         ("interface", s.access_interface.clone()),
-        ("vlans", vlans),
+        ("vlans", vlans(s)),
         ("group", s.group.clone()),
         ("node", or_dash(s.node.as_ref())),
         ("rate", format!("{} down, {} up", rate(s.rate_down_bps), rate(s.rate_up_bps))),

@@ -199,10 +199,9 @@ impl Product {
 
     fn propose(&mut self, op: SessionOp) -> Result<OpReply> {
         let batch = SessionBatch { group: GROUP, node: NODE, epoch: EPOCH, ops: vec![op] };
-        match self.commit(Command::Sessions(batch))? {
-            Reply::Sessions(mut replies) => replies.pop().context("no reply"),
-            other => bail!("unexpected reply {other:?}"),
-        }
+        let reply = self.commit(Command::Sessions(batch))?;
+        let Reply::Sessions(mut replies) = reply else { bail!("unexpected reply {reply:?}") };
+        replies.pop().context("no reply")
     }
 
     fn run_for(&mut self, seconds: u32) -> Result<()> {

@@ -32,6 +32,7 @@ to subscriber  0 bytes, 0 packets
 since  *
 accounting id  *
 pppoe session  1
+rate from  pool
 revision  *";
 
 const LEASES: &str = "

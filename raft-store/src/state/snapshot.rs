@@ -348,6 +348,12 @@ impl State {
         Ok(())
     }
 
+    fn load_usage_mark(&mut self, mark: proto::SnapshotMark) {
+        let (octets_up, octets_down) = (mark.octets_up, mark.octets_down);
+        let restored = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
+        self.usage.marks.insert(SessionId(mark.session), restored);
+    }
+
     fn load_usage(&mut self, message: proto::SnapshotUsage) -> Result<(), SnapshotError> {
         let day = |day: &proto::DayUsage| DayUsage {
             day: day.day,
@@ -515,12 +521,7 @@ impl Loader {
                 }
             }
             USAGE => state.load_usage(read_message(kind, bytes)?)?,
-            USAGE_MARKS => {
-                let mark: proto::SnapshotMark = read_message(kind, bytes)?;
-                let (octets_up, octets_down) = (mark.octets_up, mark.octets_down);
-                let restored = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
-                state.usage.marks.insert(SessionId(mark.session), restored);
-            }
+            USAGE_MARKS => state.load_usage_mark(read_message(kind, bytes)?),
             CHECKPOINTS => state.load_checkpoint(read_message(kind, bytes)?)?,
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,

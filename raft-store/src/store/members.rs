@@ -287,12 +287,11 @@ pub(super) async fn run(inner: Arc<Inner>) {
             let change = ChangeMembers::AddVoters(BTreeMap::new());
             let raft = inner.raft();
             let finish = timeout(CHANGE_TIMEOUT, raft.change_membership(change, true));
-            match finish.await.map_or(AdminOutcome::Timeout, to_outcome) {
-                AdminOutcome::Done => tracing::info!("completed an interrupted voter change"),
-                outcome if is_first => {
-                    tracing::warn!(?outcome, "cannot complete an interrupted voter change yet");
-                }
-                _ => {}
+            let outcome = finish.await.map_or(AdminOutcome::Timeout, to_outcome);
+            if matches!(outcome, AdminOutcome::Done) {
+                tracing::info!("completed an interrupted voter change");
+            } else if is_first {
+                tracing::warn!(?outcome, "cannot complete an interrupted voter change yet");
             }
             is_first = false;
         }

@@ -81,10 +81,11 @@ impl Billing {
         let respond = |request: &[u8]| {
             Ok(Received::open(request, &secret)?.answer(code, &attributes, &secret)?)
         };
-        Ok(match exchange(&mut self.logins, accept::request(login, state), now, respond)? {
-            Answer::Accept(accept) => accept::outcome(*accept, login, state).0,
-            _ => LoginOutcome::Rejected { message: String::new() },
-        })
+        let answer = exchange(&mut self.logins, accept::request(login, state), now, respond)?;
+        let Answer::Accept(accept) = answer else {
+            return Ok(LoginOutcome::Rejected { message: String::new() });
+        };
+        Ok(accept::outcome(*accept, login, state).0)
     }
 
     /// Sends a CoA-Request, or without attributes a Disconnect-Request. `perform` executes what the gateway has read.

@@ -351,10 +351,10 @@ fn dhcp_client_is_authorised_once_and_gets_the_radius_attributes() {
     let terms = Terms { session_timeout_s: Some(120), ..Terms::default() };
     let authorisation = Authorisation { terms, ..request.names };
     let shorter = Grant { authorisation, address: Some(address), ..Grant::default() };
-    // RADIUS outcome and resulting lease time. Without a response, the original lease time applies.
+    // RADIUS outcome and resulting lease time. Without a response, the last lease time applies.
     let outcomes = [
         (LoginOutcome::Accepted(Box::new(shorter)), Some(120)),
-        (LoginOutcome::Timeout, Some(300)),
+        (LoginOutcome::Timeout, Some(120)),
         (LoginOutcome::Rejected { message: String::new() }, None),
     ];
     for (outcome, lease_s) in outcomes {

@@ -47,7 +47,7 @@ fn batch_user_logs_in_until_disabled_or_expired() {
 }
 
 #[test]
-fn changed_rate_applies_from_the_next_login() {
+fn changed_rate_applies_to_running_and_new_sessions() {
     let mut fixture = Fixture::new(10);
     PppoeClient::new("right").connect(&mut fixture);
     let rate = Rate { down_bps: 50_000_000, up_bps: 10_000_000 };
@@ -59,7 +59,7 @@ fn changed_rate_applies_from_the_next_login() {
     other.mac = MacAddr([2, 0, 0, 0, 0, 10]);
     other.connect(&mut fixture);
     let rates: Vec<_> = fixture.state.sessions().map(|session| session.rate).collect();
-    assert_eq!(rates, [Rate::default(), rate]);
+    assert_eq!(rates, [rate, rate]);
 }
 
 #[test]
