@@ -30,7 +30,7 @@ const BUGS: [(&str, Bug, Scenario, &str); 12] = [
 const RANDOM_BUGS: [(&str, Bug, u64, &str); 8] = [
     ("silent-port-ignored", Bug::SilentPortIgnored, 591, "avoidable outage"),
     ("continues-while-others-reply", Bug::ContinuesWhileOthersReply, 837, "both forward"),
-    ("port-stops-node", Bug::PortStopsNode, 31, "avoidable outage"),
+    ("port-stops-node", Bug::PortStopsNode, 1537, "avoidable outage"),
     ("release-on-carrier-loss", Bug::ReleaseOnCarrierLoss, 1773, "a single gateway"),
     ("reverted-log-ignored", Bug::RevertedLogIgnored, 45, "all nodes catch up|log reversion"),
     ("profiles-assumed-equal", Bug::ProfilesAssumedEqual, 3407, "both forward"),
