@@ -1,5 +1,6 @@
 //! `bngctl cluster`: bootstrap, membership, status, backup and recovery.
 
+mod assignments;
 pub(crate) mod clock;
 mod paths;
 pub(crate) mod recovery;
@@ -180,7 +181,7 @@ pub(crate) enum ClusterCommand {
         #[arg(long)]
         set: bool,
     },
-    /// Write a consistent backup of the cluster state to a file.
+    /// Write a consistent backup of the cluster state to a file, and the assignment log beside it.
     ///
     /// The backup is encrypted with a separate key. File and key together reveal every secret of the cluster. Service
     /// is not interrupted.
@@ -194,6 +195,10 @@ pub(crate) enum ClusterCommand {
     ///
     /// Example: bngctl cluster restore /backup/tandem-2026-11-02 --key-file /root/backup.key
     Restore(recovery::RestoreArgs),
+    /// Add the assignment log of a backup to the cluster's.
+    ///
+    /// Example: bngctl cluster restore-assignments /backup/tandem-2026-11-02.assignments --key-file /root/backup.key
+    RestoreAssignments(assignments::RestoreArgs),
     /// Recover the cluster from one survivor after the majority is permanently lost.
     ///
     /// Run it on the survivor with the highest revision. It keeps its data, restarts and becomes the only member.
@@ -233,6 +238,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
             output::answer(global.json, &answer, clock::text)
         }
         ClusterCommand::Backup(args) => recovery::backup(global, &args).await,
+        ClusterCommand::RestoreAssignments(args) => assignments::restore(global, &args).await,
         ClusterCommand::Restore(args) => recovery::restore(global, &args).await,
         ClusterCommand::Recover(args) => recovery::recover(global, &args).await,
         ClusterCommand::Token { name, ttl, role, replace } => {

@@ -68,6 +68,16 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                     time(since)
                 ));
             }
+            answer.data.notes().into_iter().for_each(output::notice);
+            // Nodes record a wrong cluster time within ten seconds, and older ones never. Ignore errors.
+            let clock = client.clock().await.ok().and_then(|clock| clock.data.offset_s);
+            let is_uncorrected = answer.data.clock_offset_s.is_none();
+            if let Some(offset_s) = clock.filter(|s| is_uncorrected && s.abs() >= OFFSET_MIN_S) {
+                output::notice(format!(
+                    "warning: the cluster's time is {} now (`bngctl cluster clock`)",
+                    offset_text(Some(-offset_s))
+                ));
+            }
             output::notice(match (answer.data.logged_since.map(time), at, answer.data.complete) {
                 (None, ..) => "there is no assignment log".to_owned(),
                 (Some(since), None, _) => {
@@ -77,18 +87,9 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                     format!("the assignment log is complete for that time; it begins {since}")
                 }
                 (Some(since), Some(_), false) => format!(
-                    "warning: no reachable node has a complete log for that time; it begins {since}"
+                    "warning: the records for that time are incomplete; the assignment log begins {since}"
                 ),
             });
-            // A wrong cluster time would identify the wrong subscriber, so warn. Older nodes lack this endpoint; ignore
-            // errors.
-            let clock = client.clock().await.ok().and_then(|clock| clock.data.offset_s);
-            if let Some(offset_s) = clock.filter(|s| s.abs() >= OFFSET_MIN_S) {
-                output::notice(format!(
-                    "warning: the cluster's time is {}, and all times shown are based on it (`bngctl cluster clock`)",
-                    offset_text(Some(-offset_s))
-                ));
-            }
             if answer.data.holders.is_empty() && !global.json {
                 return Err(CliError::NotFound(format!(
                     "no subscriber is known to have used {address} at that time"

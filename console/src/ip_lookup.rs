@@ -208,10 +208,12 @@ async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupRes
             .logged_since
             .map(|s| format!(" The log begins {}.", clock.exact(UnixMs(s * 1000))));
         caveats.push(format!(
-            "No reachable node has a complete assignment log for that time.{}",
+            "The records for that time are incomplete.{}",
             since.unwrap_or_default()
         ));
     }
+    caveats.extend(found.notes());
+    let is_corrected = found.clock_offset_s.is_some();
     let open_ended = found.holders.iter().filter(|holder| holder.lasted_longer);
     caveats.extend(
         open_ended
@@ -221,7 +223,7 @@ async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupRes
     // A clock offset could attribute the address to the wrong subscriber.
     let cluster_clock = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
     let offset_s = cluster_clock.and_then(|info| info.offset_s).unwrap_or_default();
-    if offset_s.unsigned_abs() >= OFFSET_MIN_S {
+    if !is_corrected && offset_s.unsigned_abs() >= OFFSET_MIN_S {
         let direction = if offset_s > 0 { "behind" } else { "ahead" };
         let by = text::plural(offset_s.unsigned_abs(), "second");
         caveats.push(format!(

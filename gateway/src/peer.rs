@@ -146,6 +146,10 @@ pub enum Request {
     Capture(request::Capture),
     /// See [`request::Assignments`].
     Assignments(request::Assignments),
+    /// See [`request::AssignmentFiles`].
+    AssignmentFiles,
+    /// See [`request::AssignmentBytes`].
+    AssignmentBytes(request::AssignmentBytes),
     /// See [`request::RuleHits`].
     #[serde(rename = "hits")]
     RuleHits,

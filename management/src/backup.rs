@@ -3,6 +3,7 @@
 pub mod file;
 mod s3;
 
+use crate::assignments::archive;
 use crate::job::Job;
 use api::ApiError;
 use api::types::config::S3BackupConfig;
@@ -10,7 +11,7 @@ use api::types::s3_backup::{S3BackupStatus, S3Object, S3Test};
 use api::types::timestamp;
 use gateway::context::NodeContext;
 use gateway::settings::running;
-use model::{Secret, UnixMs};
+use model::{ClusterId, Secret, UnixMs};
 use raft_store::State;
 use s3::Folder;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ const JOB: Job<S3BackupStatus> = Job::new("s3-backup-progress", |config| config.
 const RETRY_DELAY: Duration = Duration::from_secs(300);
 /// An object's name is this prefix, the cluster's ID, a dash, the time and this suffix.
 const NAME: (&str, &str) = ("tandem-", ".backup");
+const ASSIGNMENTS_SUFFIX: &str = ".assignments";
 const TIME_EXAMPLE: &str = "20261124T030000.000Z";
 
 /// Returns the outcome of the latest backups.
@@ -90,7 +92,8 @@ async fn store(
     let config = running(state).config.s3_backup.clone();
     let (folder, now) = (Folder::of(&config)?, context.store.now());
     let backup = file::write(&context.config.data_dir, state.clone(), key_of(&config)?).await?;
-    let cluster = format!("{}-", backup.info.cluster_id);
+    let cluster_id = backup.info.cluster_id.clone();
+    let cluster = format!("{cluster_id}-");
     let key = |time: &str| format!("{}{}{cluster}{time}{}", folder.prefix, NAME.0, NAME.1);
     let object = S3Object {
         key: key(&compact_time(now)),
@@ -107,7 +110,33 @@ async fn store(
     for old in older.iter().skip((config.keep as usize).saturating_sub(1)) {
         folder.delete(&old.key).await?;
     }
+    store_assignments(context, &folder, &cluster_id, key_of(&config)?).await?;
     Ok(object)
+}
+
+/// Uploads the files of the assignment log that the folder lacks, and deletes those beyond the log's retention.
+async fn store_assignments(
+    context: &NodeContext,
+    folder: &Folder,
+    cluster: &ClusterId,
+    secret: Secret,
+) -> Result<(), ApiError> {
+    let start = format!("{}assignments/{cluster}/", folder.prefix);
+    let key = |name: &str| format!("{start}{name}{ASSIGNMENTS_SUFFIX}");
+    let name = |object: &S3Object| {
+        Some(object.key.strip_prefix(&start)?.strip_suffix(ASSIGNMENTS_SUFFIX)?.to_owned())
+    };
+    let mut names: Vec<_> = folder.list(&start).await?.iter().filter_map(name).collect();
+    for part in archive::missing(context, &names).await? {
+        let file = archive::read(context, part, secret.clone()).await?;
+        let line = serde_json::to_string(&file).map_err(crate::errors::internal)? + "\n";
+        folder.put(&key(&file.name), line).await?;
+        names.push(file.name);
+    }
+    for name in archive::obsolete(context, &names) {
+        folder.delete(&key(&name)).await?;
+    }
+    Ok(())
 }
 
 fn compact_time(at: UnixMs) -> String {

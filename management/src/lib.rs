@@ -113,6 +113,12 @@ async fn handle_request(
         Request::Assignments(query) => {
             request::Assignments::encode_response(&assignments::search_here(context, query).await?)
         }
+        Request::AssignmentFiles => {
+            request::AssignmentFiles::encode_response(&assignments::offer(context).await?)
+        }
+        Request::AssignmentBytes(request) => {
+            request::AssignmentBytes::encode_response(&assignments::serve(context, request).await?)
+        }
         Request::AcmeChallenges(request) => {
             member.state_at(request.revision).await?;
             request::AcmeChallenges::encode_response(

@@ -49,6 +49,6 @@ pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,
     Membership, OpenError, OpenProgress, ProposeError, RaftStatus, RaftTiming, RequestHandler,
     Role, Store, StoreConfig, TransferError, create_from_state, read_backup, recover,
-    request_member, write_backup,
+    request_member, write_backup, decrypt_backup_file, encrypt_backup_file,
 };
 pub use store::{Replayed, check_up_to, replay};

@@ -45,8 +45,8 @@ use tokio_util::task::TaskTracker;
 
 pub use disk_space::DiskProblem;
 pub use recovery::{
-    BackupError, Replayed, check_up_to, create_from_state, read_backup, recover, replay,
-    request_member, write_backup,
+    BackupError, Replayed, check_up_to, create_from_state, decrypt_backup_file,
+    encrypt_backup_file, read_backup, recover, replay, request_member, write_backup,
 };
 pub use types::{
     CallError, Clock, Committed, Engine, InitializeError, MemberError, Membership, OpenError,

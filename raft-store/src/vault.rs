@@ -42,6 +42,8 @@ pub(crate) enum Purpose {
     Value,
     /// The key of one snapshot file.
     SnapshotKey,
+    /// A file that accompanies a backup.
+    BackupFile,
 }
 
 impl Purpose {
@@ -50,6 +52,7 @@ impl Purpose {
             Self::Entry => b"tandem log entry",
             Self::Value => b"tandem log value",
             Self::SnapshotKey => b"tandem snapshot key",
+            Self::BackupFile => b"tandem backup file",
         }
     }
 }

@@ -227,7 +227,7 @@ impl Product {
         }
         // As on any busy cluster, some entry carries the time forward.
         self.commit(Command::Expire)?;
-        Ok(self.log.write(&running.config.assignment_log)?)
+        Ok(self.log.write(&self.state)?)
     }
 
     /// Passes on the frames, proposals and requests that are waiting. Returns whether there were any.

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::BACKUP_KEY_HEADER;
 use crate::ReadLevel;
-use crate::types::address::{LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
+use crate::types::address::{AssignmentBackup, AssignmentBackupRequest, AssignmentsRestored, LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
 use crate::types::network::{CgnatList, PageQuery};
 use crate::types::operations::{
     BackupInfo, BackupRequest, DrainRequest, Drained, LeaderMoved, LeaderRequest, Promoted,
@@ -130,6 +130,39 @@ impl Client {
         Err(ClientError::Unreachable { tried })
     }
 
+    /// `POST /api/v1/cluster/backup/assignments`.
+    pub async fn back_up_assignments(
+        &self,
+        request: &AssignmentBackupRequest,
+    ) -> Result<Answer<AssignmentBackup>, ClientError> {
+        let path = ["api", "v1", "cluster", "backup", "assignments"];
+        self.with_timeout(BACKUP_TIMEOUT).enveloped(Call::new(Method::POST, &path).json(request)).await
+    }
+
+    /// `POST /api/v1/cluster/restore/assignments` on the first node, with one line of a backup.
+    pub async fn restore_assignments(
+        &self,
+        line: Vec<u8>,
+        key: &Secret,
+    ) -> Result<Answer<AssignmentsRestored>, ClientError> {
+        let call = Call::new(Method::POST, &["api", "v1", "cluster", "restore", "assignments"]);
+        self.upload(&call, key, line.into()).await?.enveloped()
+    }
+
+    /// Sends a backup and its key to the first node.
+    async fn upload(
+        &self,
+        call: &Call<'_>,
+        key: &Secret,
+        body: reqwest::Body,
+    ) -> Result<super::RawResponse, ClientError> {
+        let Some(base) = self.urls.first() else { return Err(ClientError::NoUrl) };
+        let request = self.request(base, call).header(BACKUP_KEY_HEADER, key.expose().trim());
+        let url = display_url(base);
+        let response = request.timeout(BACKUP_TIMEOUT).body(body).send().await;
+        receive(url.clone(), response.map_err(|e| transport(&url, &e))?).await
+    }
+
     /// `POST /api/v1/cluster/restore` on the first node; `file` is read to its end.
     pub async fn restore(
         &self,
@@ -141,16 +174,8 @@ impl Client {
         let path = ["api", "v1", "cluster", "restore"];
         let mut call = Call::new(Method::POST, &path).credential(Credential::Bootstrap(bootstrap));
         call.query = force.then(|| "force=true".to_owned());
-        let Some(base) = self.urls.first() else { return Err(ClientError::NoUrl) };
-        let stream = crate::file_stream(file, CHUNK_BYTES);
-        let request = self
-            .request(base, &call)
-            .header(BACKUP_KEY_HEADER, key.expose().trim())
-            .timeout(BACKUP_TIMEOUT)
-            .body(reqwest::Body::wrap_stream(stream));
-        let url = display_url(base);
-        let response = request.send().await.map_err(|e| transport(&url, &e))?;
-        receive(url, response).await?.enveloped()
+        let body = reqwest::Body::wrap_stream(crate::file_stream(file, CHUNK_BYTES));
+        self.upload(&call, key, body).await?.enveloped()
     }
 
     /// `POST /api/v1/cluster/recover` on the first node.

@@ -149,7 +149,7 @@ pub struct NatHolder {
 }
 
 /// Result of an address lookup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolders {
     /// Assignments, newest first; at most 1000.
     pub holders: Vec<NatHolder>,
@@ -160,12 +160,90 @@ pub struct NatHolders {
     /// Start of the assignment log (Unix seconds); absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged_since: Option<u64>,
-    /// Whether a node's assignment log covers the requested time without a gap. Always false without a time.
+    /// Whether a node's assignment log covers the requested time without a gap, and the cluster time was right then. Always false without a time.
     #[serde(default)]
     pub complete: bool,
+    /// The NAT rules that translated the address and port. `holders` has the subscribers behind them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nat_rules: Vec<NatRuleUse>,
+    /// Holders of a port block who had the port only for traffic that the NAT rules did not match, such as another protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub displaced: Vec<NatHolder>,
+    /// Seconds by which the members' clocks were ahead of the cluster time then. The search and all times allow for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_offset_s: Option<i64>,
+}
+
+/// A NAT rule that covered the address of a lookup.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct NatRuleUse {
+    /// The rule's ID.
+    pub rule: String,
+    /// The inside address; absent for source NAT, which several hosts share.
+    #[schema(value_type = Option<String>)]
+    pub inside: Option<std::net::IpAddr>,
+}
+
+/// An encrypted file of the assignment log. A backup has one on each line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AssignmentArchive {
+    /// Its first second, revision and end.
+    #[schema(example = "1798502400_5120_1798588800")]
+    pub name: String,
+    /// The encrypted content, in Base64.
+    pub content: String,
+}
+
+impl AssignmentArchive {
+    /// Largest size as JSON.
+    pub const BYTES_MAX: usize = 128 << 20;
+}
+
+/// Asks for the next file of the assignment log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AssignmentBackupRequest {
+    /// The backup key.
+    #[schema(value_type = String)]
+    pub key: model::Secret,
+    /// The name of the previous file; absent for the first.
+    pub after: Option<String>,
+}
+
+/// The next file of the assignment log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AssignmentBackup {
+    /// Absent after the last.
+    pub file: Option<AssignmentArchive>,
+}
+
+/// The result of restoring a file of the assignment log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AssignmentsRestored {
+    /// False if the node's log already covers the file's time.
+    pub stored: bool,
 }
 
 impl NatHolders {
     /// Maximum number of assignments in a response.
     pub const MAX: usize = 1000;
+
+    /// Returns a sentence for each NAT rule or clock error that has affected the result.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let rules = self.nat_rules.iter().map(|NatRuleUse { rule, inside }| match inside {
+            Some(inside) => format!("NAT rule {rule} translated it to {inside}."),
+            None => format!("NAT rule {rule} shared it among hosts, and did not record which."),
+        });
+        let displaced = self.displaced.iter().map(|holder| {
+            format!("For traffic that no NAT rule matched, the port belonged to {}.", holder.username)
+        });
+        let clock = self.clock_offset_s.map(|s| {
+            let (by, direction) = (s.unsigned_abs(), if s > 0 { "behind" } else { "ahead of" });
+            format!(
+                "The cluster time was {by} s {direction} the nodes' clocks then. The result assumes that the clocks were right."
+            )
+        });
+        rules.chain(displaced).chain(clock).collect()
+    }
 }

@@ -50,7 +50,7 @@ pub use acme::{
     DnsProviderConfig, DnsProviderKind,
 };
 pub use ai::{AiConfig, AiProviderConfig};
-pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport};
+pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport, SyslogFraming};
 pub use bgp::{BgpConfig, BgpNeighborConfig};
 pub use check::rate_text;
 pub use dashboard::DashboardConfig;

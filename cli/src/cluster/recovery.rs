@@ -25,6 +25,9 @@ pub(crate) struct BackupArgs {
     /// File with the encryption key; created if it does not exist. Store it separately from the backups.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
+    /// Do not write the assignment log to FILE.assignments.
+    #[arg(long)]
+    without_assignments: bool,
 }
 
 #[derive(Args)]
@@ -80,29 +83,29 @@ pub(super) async fn backup(global: &Global, args: &BackupArgs) -> Result<(), Cli
     let mut file = create(&args.file)?;
     let failed = |e: std::io::Error| CliError::file(&args.file, e);
     let written = async {
-        let mut download = client.backup(key).await?;
+        let mut download = client.backup(key.clone()).await?;
         while let Some(chunk) = download.next().await? {
             file.write_all(&chunk).map_err(failed)?;
         }
         file.sync_all().map_err(failed)?;
         Ok::<_, CliError>(download.info)
     };
-    match written.await {
-        Ok(info) if global.json => output::line(serde_json::json!(info)),
-        Ok(info) => output::text(output::pairs(&[
-            ("backup", args.file.display().to_string()),
-            ("cluster", info.cluster_id.to_string()),
-            ("revision", info.revision.to_string()),
-            ("as of", time(info.created_at)),
-            ("version", info.version),
-            ("sha256", info.sha256),
-        ])),
-        Err(e) => {
-            // Do not leave a partial backup behind.
-            let _best_effort = std::fs::remove_file(&args.file);
-            Err(e)
-        }
+    // Do not leave a partial backup behind.
+    let info = written.await.inspect_err(|_| drop(std::fs::remove_file(&args.file)))?;
+    if !args.without_assignments {
+        super::assignments::back_up(&client, &args.file, key).await?;
     }
+    if global.json {
+        return output::line(serde_json::json!(info));
+    }
+    output::text(output::pairs(&[
+        ("backup", args.file.display().to_string()),
+        ("cluster", info.cluster_id.to_string()),
+        ("revision", info.revision.to_string()),
+        ("as of", time(info.created_at)),
+        ("version", info.version),
+        ("sha256", info.sha256),
+    ]))
 }
 
 pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), CliError> {
@@ -118,6 +121,14 @@ pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), C
         Err(refusal) => return Err(refusal.into()),
     }
     let answer = client.restore(file, &key, args.force, &token).await?;
+    let assignments = super::assignments::path_beside(&args.file);
+    if assignments.exists() {
+        output::notice(format!(
+            "after the login, run: bngctl cluster restore-assignments {} --key-file {}",
+            assignments.display(),
+            args.key_file.display()
+        ));
+    }
     output::answer(global.json, &answer, |restored| {
         format!(
             "cluster {} restored from a backup of {}, with {} sessions; this is node {}\nfingerprint {}\n\

@@ -94,6 +94,13 @@ async fn a_backup_is_private_and_can_be_restored() {
         "{created}"
     );
     assert!(site.fails(1, &args).contains("exists"), "a backup is never overwritten");
+    let log = path("backup.assignments");
+    let out = site.ok(&["cluster", "restore-assignments", &log, "--key-file", &key]);
+    assert!(out.starts_with("restored 0 of "), "{out}");
+    assert!(
+        site.fails(6, &["cluster", "restore-assignments", &backup, "--key-file", &key])
+            .contains("not a backup of the assignment log")
+    );
 
     let fresh = site.machine("bng7").await;
     let restore = |url: &str, data: &str, more: &[&str]| {

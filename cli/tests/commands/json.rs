@@ -43,7 +43,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 166] = [
+const COMMANDS: [(&str, &str); 167] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -71,6 +71,7 @@ const COMMANDS: [(&str, &str); 166] = [
     ("cluster promote", "bng2"),
     ("cluster transfer-leader", "--to bng1"),
     ("cluster backup", "DIR/backup --key-file DIR/backup.key"),
+    ("cluster restore-assignments", "DIR/backup.assignments --key-file DIR/backup.key"),
     ("plan list", ""),
     ("routing neighbors", ""),
     ("routing announced", ""),

@@ -7,7 +7,10 @@
 //!
 //! Leases also outlast a time in which their clients cannot renew; see [`pause`].
 
+mod offsets;
 mod pause;
+
+pub use offsets::Offsets;
 
 use crate::clock;
 use crate::context::NodeContext;
@@ -15,7 +18,7 @@ use crate::settings::document;
 use api::types::clock::ClockInfo;
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
 use pause::ExpiryPause;
-use raft_store::{Command, DocumentBatch, Expect, ProposeError, Role, State};
+use raft_store::{Command, DocumentBatch, Expect, LEVEL_SOURCES, ProposeError, Role, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,6 +144,10 @@ pub(crate) fn majority_offset(clocks: &BTreeMap<NodeId, i64>, members: usize) ->
     (2 * agree.count() > members).then_some(median)
 }
 
+fn is_synchronised() -> bool {
+    platform::simulated().is_some() || dataplane::clock_is_synchronised()
+}
+
 /// Returns the clock status for the API.
 pub async fn status(context: &NodeContext) -> ClockInfo {
     let (clocks, state) = (context.store.clocks().await, context.store.state());
@@ -151,7 +158,7 @@ pub async fn status(context: &NodeContext) -> ClockInfo {
         offset_s: majority_offset(&clocks, state.nodes().count()).map(seconds),
         is_being_set: plan.requested,
         leases_longer_s: plan.stepped_ms / 1000,
-        synchronised: platform::simulated().is_some() || dataplane::clock_is_synchronised(),
+        synchronised: is_synchronised(),
         nodes: state
             .nodes()
             .map(|node| api::types::clock::NodeClock {
@@ -170,6 +177,7 @@ pub async fn run(context: NodeContext) {
         is_wrong_logged: false,
         pause: ExpiryPause::default(),
         is_pause_logged: false,
+        verified_at: None,
     };
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
@@ -200,6 +208,8 @@ struct Timekeeper {
     pause: ExpiryPause,
     /// Whether the current pause has been logged.
     is_pause_logged: bool,
+    /// When the cluster time last matched this node's synchronised clock, or else when this node first learned it.
+    verified_at: Option<UnixMs>,
 }
 
 impl Timekeeper {
@@ -211,7 +221,12 @@ impl Timekeeper {
         let is_active = |id| lease.promises.contains_key(&id) || lease.open.contains_key(&id);
         let state = store.state();
         let groups = state.groups().map(|group| (group.id, can_commit && is_active(group.id)));
-        self.pause.observe(groups, clock::now(), store.now());
+        let now = store.now();
+        self.pause.observe(groups, clock::now(), now);
+        let is_right = || clock::wall().0.abs_diff(now.0) < offsets::OFFSET_MIN_MS;
+        if can_commit && (self.verified_at.is_none() || (is_right() && is_synchronised())) {
+            self.verified_at = Some(now);
+        }
     }
 
     /// Expires sessions by cluster time. A wall clock that was set back would delay expiry by its error.
@@ -283,6 +298,12 @@ impl Timekeeper {
         if plan.stepped_ms > 0 && !state.sessions().any(is_older) {
             // Every lease has been granted or renewed since the step.
             self.write(Plan { stepped_ms: 0, ..plan }).await?;
+        }
+        let (mut offsets, now) = (Offsets::of(&state), self.context.store.now());
+        if state.level() >= LEVEL_SOURCES
+            && offsets.record(offset, now, self.verified_at.unwrap_or(now))
+        {
+            self.context.store.propose(Command::Documents(vec![offsets.op()].into())).await?;
         }
         self.log_member_clocks(&state, &clocks, offset);
         let is_wrong = offset.abs() >= WARN_OFFSET_MS;

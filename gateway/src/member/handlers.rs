@@ -67,6 +67,8 @@ impl Member {
             | Request::IdsRules(_)
             | Request::IdsReload
             | Request::AcmeChallenges(_)
+            | Request::AssignmentFiles
+            | Request::AssignmentBytes(_)
             | Request::Assignments(_) => management(self, from, request).await,
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),

@@ -356,6 +356,13 @@ fn billing_requests_are_frozen() {
         r#"{"kind":"assignments","address":"192.0.2.7","port":80,"at":null}"#,
         &[r#"{"holders":[],"count":0,"known_since":null,"logged_since":5,"complete":true}"#],
     );
+    let file = r#"{"start":5,"revision":6,"until":7,"bytes":8,"form":"copied"}"#;
+    check(&request::AssignmentFiles, r#"{"kind":"assignment_files"}"#, &[&format!("[{file}]")]);
+    check(
+        &request::AssignmentBytes { file: serde_json::from_str(file).unwrap(), offset: 4 },
+        &format!(r#"{{"kind":"assignment_bytes","file":{file},"offset":4}}"#),
+        &[r#""AAEC""#],
+    );
 }
 
 #[test]

@@ -168,6 +168,46 @@ pub struct Assignments {
     pub at: Option<u64>,
 }
 
+/// Lists the files of a node's assignment log.
+#[derive(Clone, Copy, Debug)]
+pub struct AssignmentFiles;
+
+/// A file of the assignment log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AssignmentFile {
+    /// The first second that it covers, in Unix time.
+    pub start: u64,
+    /// The revision at its start.
+    pub revision: Revision,
+    /// The first second that it does not cover.
+    pub until: u64,
+    /// Its size.
+    pub bytes: u64,
+    /// How the node stores it.
+    pub form: FileForm,
+}
+
+/// How a file of the assignment log is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileForm {
+    /// The node's own, which may still grow.
+    Plain,
+    /// The node's own, finished.
+    Compressed,
+    /// A compressed copy of another node's.
+    Copied,
+}
+
+/// Reads the next bytes of a listed file. The response is in Base64, and empty at the file's end.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct AssignmentBytes {
+    /// The file.
+    pub file: AssignmentFile,
+    /// Where to begin.
+    pub offset: u64,
+}
+
 /// Queries a customer's 24-hour line history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Line {
@@ -330,6 +370,8 @@ macro_rules! responses {
 responses! {
     RadiusRelay => Option<Vec<u8>>,
     Assignments => api::types::address::NatHolders,
+    AssignmentFiles => Vec<AssignmentFile>,
+    AssignmentBytes => String,
     Candidate => super::Candidate,
     Failover => super::Failover,
     ReleaseHold => Revision,
@@ -387,6 +429,8 @@ wire_forms! {
     api::types::trace::RadiusTestRequest => |request| Request::RadiusTest(request),
     RadiusRelay => |request| Request::RadiusRelay(request),
     Assignments => |request| Request::Assignments(request),
+    AssignmentFiles => |_| Request::AssignmentFiles,
+    AssignmentBytes => |request| Request::AssignmentBytes(request),
     Candidate => |request| Request::Candidate(request),
     Failover => |request| Request::Failover(request),
     ReleaseHold => |request| Request::ReleaseHold(request),

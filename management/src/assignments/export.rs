@@ -3,26 +3,28 @@
 //! One data node sends, from its own files. The revision up to which the collector has the records is replicated, so
 //! another node continues after a failover, and an absent collector only delays them.
 
-use super::files::{self, Reader, Segment};
-use super::record::{Kind, Line, Record};
+use super::record::Record;
+use super::tail::{Gap, Tail};
 use super::writer::blocking;
 use super::{ipfix, syslog};
 use api::types::config::{CollectorConfig, CollectorTransport};
+use api::types::timestamp;
+use gateway::clock;
+use gateway::cluster::time::Offsets;
 use gateway::context::NodeContext;
 use gateway::settings::{document, running, version};
-use model::{Collection, Revision};
+use model::{Collection, Revision, Tick, UnixMs};
 use raft_store::{Command, DocumentBatch, DocumentOp, Expect, State};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tracing::{info, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A batch ends at the first mark after this many records.
-const BATCH_RECORDS: usize = 10_000;
+/// How long to wait for a copy of the records that this node lacks.
+const GAP_WAIT: Duration = Duration::from_secs(600);
 /// Timeout for a TCP connection with its whole batch.
 const TCP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Datagrams are sent in bursts with a pause after each, so that the collector's socket buffer holds them.
@@ -50,64 +52,13 @@ impl Format {
     fn collector(self, state: &State) -> Option<(SocketAddr, CollectorTransport)> {
         let running = running(state);
         let (collector, port, transport): (&Option<CollectorConfig>, _, _) = match self {
-            Self::Syslog => (&running.config.assignment_log.syslog, 514, CollectorTransport::Tcp),
+            Self::Syslog => {
+                (&running.config.assignment_log.syslog, syslog::PORT, CollectorTransport::Tcp)
+            }
             Self::Ipfix => (&running.config.assignment_log.ipfix, 4739, CollectorTransport::Udp),
         };
         let collector = collector.as_ref()?;
         Some((collector.socket(port)?, collector.transport.unwrap_or(transport)))
-    }
-}
-
-/// Reads the records after a revision, across files.
-pub(super) struct Tail {
-    directory: PathBuf,
-    file: Option<(Segment, Reader)>,
-    /// The revision of the last mark that has been read.
-    pub(super) revision: Revision,
-    /// Records before that mark, and records after it.
-    pub(super) ready: Vec<Record>,
-    unmarked: Vec<Record>,
-}
-
-impl Tail {
-    pub(super) fn new(directory: PathBuf, revision: Revision) -> Self {
-        Self { directory, file: None, revision, ready: Vec::new(), unmarked: Vec::new() }
-    }
-
-    /// Reads until a batch is ready or the log ends. Blocks.
-    pub(super) fn read(&mut self) -> io::Result<()> {
-        while self.ready.len() < BATCH_RECORDS {
-            // List first: a file that has a successor is finished.
-            let all = files::list(&self.directory)?;
-            let next = match &mut self.file {
-                None => {
-                    all.iter().rfind(|segment| segment.revision <= self.revision).or(all.first())
-                }
-                Some((segment, reader)) => {
-                    while let Some(line) = reader.next_line()? {
-                        match line {
-                            Line::Record(record)
-                                if record.kind != Kind::Hold && record.revision > self.revision =>
-                            {
-                                self.unmarked.push(record)
-                            }
-                            Line::Mark(_, revision) => {
-                                self.ready.append(&mut self.unmarked);
-                                self.revision = self.revision.max(revision);
-                                if self.ready.len() >= BATCH_RECORDS {
-                                    return Ok(());
-                                }
-                            }
-                            Line::Record(_) | Line::Gap(..) => {}
-                        }
-                    }
-                    all.iter().find(|other| *other > segment)
-                }
-            };
-            let Some(next) = next else { break };
-            self.file = Some((next.clone(), next.read()?));
-        }
-        Ok(())
     }
 }
 
@@ -142,6 +93,8 @@ struct Exporter {
     format: Format,
     /// The reader, and the replicated position that it continues from.
     tail: Option<(Tail, Revision)>,
+    /// Since when a gap has held up the reader.
+    waits_since: Option<Tick>,
 }
 
 impl Exporter {
@@ -156,29 +109,47 @@ impl Exporter {
         records: &[Record],
         state: &State,
     ) -> io::Result<()> {
-        let host = running(state).config.radius.nas_identifier(state.cluster_id());
+        let (running, offsets) = (running(state), Offsets::of(state));
+        let corrected = |at: UnixMs| UnixMs(at.0.saturating_add_signed(offsets.at(at)));
+        let records: Vec<_> = records
+            .iter()
+            .map(|record| Record { at: corrected(record.at), ..record.clone() })
+            .collect();
+        let host = running.config.radius.nas_identifier(state.cluster_id());
         let messages = match self.format {
             Format::Syslog => {
                 records.iter().flat_map(|record| syslog::messages(record, &host)).collect()
             }
-            Format::Ipfix => ipfix::messages(records, self.context.store.now()),
+            Format::Ipfix => ipfix::messages(&records, corrected(self.context.store.now())),
         };
-        if transport == CollectorTransport::Udp {
-            return send_udp(to, &messages).await;
-        }
-        // Syslog messages are framed by their length. RFC 6587 §3.4.1.
-        let frame = |message: &Vec<u8>| {
-            if self.format == Format::Syslog {
-                format!("{} ", message.len())
-            } else {
-                String::new()
+        let bytes = match (transport, self.format) {
+            (CollectorTransport::Udp, _) => return send_udp(to, &messages).await,
+            (CollectorTransport::Tcp, Format::Ipfix) => messages.concat(),
+            (CollectorTransport::Tcp, Format::Syslog) => {
+                syslog::stream(&messages, running.config.assignment_log.syslog_framing, to.port())
             }
         };
-        let bytes: Vec<u8> = messages
-            .iter()
-            .flat_map(|message| [frame(message).as_bytes(), message].concat())
-            .collect();
         tokio::time::timeout(TCP_TIMEOUT, send_tcp(to, &bytes)).await?
+    }
+
+    /// Returns whether to continue after a gap, or to wait for a copy of another node's records.
+    fn gives_up(&mut self, gap: Gap, state: &State) -> bool {
+        // The first file begins with a gap. It hides nothing unless a session has ended.
+        if state.past_sessions(None).next().is_none() {
+            return true;
+        }
+        let now = clock::now();
+        let is_over = now.since(*self.waits_since.get_or_insert(now)) >= GAP_WAIT;
+        if is_over {
+            warn!(
+                event = "TANDEM-COLLECTOR-GAP",
+                format = ?self.format,
+                from = timestamp(gap.from),
+                until = timestamp(gap.until),
+                "no reachable node has the assignment records of this time; the export continues without them"
+            );
+        }
+        is_over
     }
 
     /// Sends a batch if there is one. Returns whether it did.
@@ -213,7 +184,13 @@ impl Exporter {
         let tail = tail.filter(|(_, from)| *from >= position);
         let (mut tail, mut from) = tail
             .unwrap_or_else(|| (Tail::new(super::directory(&self.context), position), position));
-        tail = blocking(move || tail.read().map(|()| tail)).await?;
+        let gap;
+        (gap, tail) = blocking(move || tail.read().map(|gap| (gap, tail))).await?;
+        match gap {
+            Some(gap) if self.gives_up(gap, &state) => tail.pass(gap),
+            Some(_) => {}
+            None => self.waits_since = None,
+        }
         let mut result = Ok(false);
         if !tail.ready.is_empty() {
             result = self.send(collector, &tail.ready, &state).await.map(|()| true);
@@ -234,7 +211,8 @@ impl Exporter {
 /// Exports until the store stops.
 pub(super) async fn run(context: NodeContext, format: Format) {
     let status = context.store.status();
-    let (mut exporter, mut is_down) = (Exporter { context, format, tail: None }, false);
+    let (mut exporter, mut is_down) =
+        (Exporter { context, format, tail: None, waits_since: None }, false);
     while status.has_changed().is_ok() {
         match exporter.step().await {
             Ok(true) if std::mem::take(&mut is_down) => info!(

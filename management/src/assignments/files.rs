@@ -21,6 +21,14 @@ pub(super) struct Segment {
     pub(super) path: PathBuf,
 }
 
+/// Lists the names in a directory, which need not exist.
+pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        all => all?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+    }
+}
+
 /// Lists the files, oldest first.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<Segment>> {
     let segment = |name: &str| {
@@ -32,19 +40,17 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<Segment>> {
             path: directory.join(name),
         })
     };
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?.collect::<io::Result<Vec<_>>>()?,
-    };
-    let mut all: Vec<_> =
-        entries.iter().filter_map(|entry| segment(entry.file_name().to_str()?)).collect();
+    let mut all: Vec<_> = names(directory)?.iter().filter_map(|name| segment(name)).collect();
     all.sort();
     all.dedup();
     Ok(all)
 }
 
-/// Writes a file under a temporary name and renames it once it is on the disk.
-fn write_whole(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<File> {
+/// Writes a file under a temporary name and renames it once it is on the disk. A directory has one writer at a time.
+pub(super) fn write_whole(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<File> {
     let temporary = path.with_file_name("unfinished");
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
@@ -64,13 +70,21 @@ impl Segment {
         text: &str,
     ) -> io::Result<(Self, File)> {
         fs::create_dir_all(directory)?;
-        let start = UnixMs(at.as_secs() * 1000);
-        let path = directory.join(format!("{}_{}.tsv", timestamp(start), revision.0));
-        let file = write_whole(&path, |file| file.write_all(text.as_bytes()))?;
-        Ok((Self { start, revision, path }, file))
+        let this = Self::new(directory, at.as_secs(), revision);
+        let file = write_whole(&this.path, |file| file.write_all(text.as_bytes()))?;
+        Ok((this, file))
     }
 
-    fn compressed(&self) -> PathBuf {
+    pub(super) fn new(directory: &Path, start_s: u64, revision: Revision) -> Self {
+        let start = UnixMs(start_s.saturating_mul(1000));
+        Self {
+            start,
+            revision,
+            path: directory.join(format!("{}_{}.tsv", timestamp(start), revision.0)),
+        }
+    }
+
+    pub(super) fn compressed(&self) -> PathBuf {
         self.path.with_extension("tsv.gz")
     }
 

@@ -25,10 +25,10 @@ const LAST: Element = (371, VARIABLE);
 /// sourceIPv4Address, postNATSourceIPv4Address, portRangeStart and portRangeEnd. The first port is repeated as
 /// postNAPTSourceTransportPort, because Debian 12's nfdump drops the range.
 const PORT_BLOCK: (u16, &[Element]) = (256, &[(8, 4), (225, 4), (361, 2), (362, 2), (227, 2)]);
-/// sourceIPv4Address and sourceIPv4PrefixLength.
-const IPV4: (u16, &[Element]) = (257, &[(8, 4), (9, 1)]);
-/// sourceIPv6Address and sourceIPv6PrefixLength.
-const IPV6: (u16, &[Element]) = (258, &[(27, 16), (29, 1)]);
+/// sourceIPv4Address, sourceIPv4PrefixLength, and the same address as postNATSourceIPv4Address. RFC 8158 §4.6.9.
+const IPV4: (u16, &[Element]) = (257, &[(8, 4), (9, 1), (225, 4)]);
+/// sourceIPv6Address, sourceIPv6PrefixLength, and 0.0.0.0 as postNATSourceIPv4Address.
+const IPV6: (u16, &[Element]) = (258, &[(27, 16), (29, 1), (225, 4)]);
 
 fn length(bytes: usize) -> u16 {
     u16::try_from(bytes).unwrap_or(u16::MAX)
@@ -66,12 +66,12 @@ fn data_set(record: &Record, resource: Resource) -> Vec<u8> {
         Resource::Network(IpNet::V4(net)) => (
             IPV4.0,
             ADDRESS_BINDING_CREATE,
-            [&net.addr().octets()[..], &[net.prefix_len()]].concat(),
+            [&net.addr().octets()[..], &[net.prefix_len()], &net.addr().octets()].concat(),
         ),
         Resource::Network(IpNet::V6(net)) => (
             IPV6.0,
             ADDRESS_BINDING_CREATE,
-            [&net.addr().octets()[..], &[net.prefix_len()]].concat(),
+            [&net.addr().octets()[..], &[net.prefix_len()], &[0; 4]].concat(),
         ),
     };
     let name =

@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! assign|release|hold  TIME  REVISION  ACCT-SESSION-ID  USER  MAC  LINE  CIRCUIT-ID  REMOTE-ID  ADDRESS  RESOURCES
-//! mark  TIME  REVISION
+//! nat   TIME  RULE…
+//! mark  TIME  REVISION  [CLOCK-OFFSET]
 //! gap   FROM  UNTIL
 //! ```
 
+use super::nat_rules::Rule;
 use ipnet::IpNet;
 use model::{MacAddr, NatBlock, Revision, Session, SessionId, UnixMs};
 use std::fmt;
@@ -152,8 +154,15 @@ impl Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Line {
     Record(Record),
+    /// The NAT rules from this time on.
+    Nat(UnixMs, Vec<Rule>),
     /// The lines before this one cover all Raft log entries up to this revision and time.
-    Mark(UnixMs, Revision),
+    Mark {
+        at: UnixMs,
+        revision: Revision,
+        /// How far the members' clocks were ahead of that time.
+        offset_ms: i64,
+    },
     /// This node missed the entries between these times. Sessions that both started and ended there are absent.
     Gap(UnixMs, UnixMs),
 }
@@ -162,10 +171,16 @@ impl Line {
     /// Parses a line without its line feed.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split('\t');
-        let (label, at, number) =
-            (fields.next()?, UnixMs(fields.next()?.parse().ok()?), fields.next()?.parse().ok()?);
+        let (label, at) = (fields.next()?, UnixMs(fields.next()?.parse().ok()?));
+        if label == "nat" {
+            return Some(Self::Nat(at, fields.map(Rule::parse).collect::<Option<_>>()?));
+        }
+        let number = fields.next()?.parse().ok()?;
         let kind = match label {
-            "mark" => return Some(Self::Mark(at, Revision(number))),
+            "mark" => {
+                let offset_ms = fields.next().map_or(Some(0), |text| text.parse().ok())?;
+                return Some(Self::Mark { at, revision: Revision(number), offset_ms });
+            }
             "gap" => return Some(Self::Gap(at, UnixMs(number))),
             _ => [Kind::Assign, Kind::Release, Kind::Hold]
                 .into_iter()
@@ -190,7 +205,16 @@ impl Line {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Mark(at, revision) => write!(f, "mark\t{}\t{}", at.0, revision.0),
+            Self::Mark { at, revision, offset_ms: 0 } => {
+                write!(f, "mark\t{}\t{}", at.0, revision.0)
+            }
+            Self::Mark { at, revision, offset_ms } => {
+                write!(f, "mark\t{}\t{}\t{offset_ms}", at.0, revision.0)
+            }
+            Self::Nat(at, rules) => {
+                write!(f, "nat\t{}", at.0)?;
+                rules.iter().try_for_each(|rule| write!(f, "\t{rule}"))
+            }
             Self::Gap(from, until) => write!(f, "gap\t{}\t{}", from.0, until.0),
             Self::Record(Record {
                 kind,

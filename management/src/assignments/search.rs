@@ -1,10 +1,12 @@
 //! Finds who had an address and port at a given time.
 
-use super::files;
+use super::files::{self, Segment};
 use super::record::{Kind, Line, Record, Resource};
+use super::{nat_rules, parts};
 use api::ApiError;
-use api::types::address::{NatHolder, NatHolders};
+use api::types::address::{NatHolder, NatHolders, NatRuleUse};
 use futures::future::join_all;
+use gateway::cluster::time::Offsets;
 use gateway::context::NodeContext;
 use gateway::peer::request::Assignments as Query;
 use gateway::settings::scan;
@@ -21,6 +23,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const LAG_MS_MAX: u64 = 10_000;
 /// How far the clock of whoever asks may be ahead.
 const FUTURE_S_MAX: u64 = 60;
+/// The most inside addresses of NAT rules whose holders one lookup finds.
+const INSIDE_MAX: usize = 16;
 
 /// Whether an assignment existed during any part of the second asked for.
 fn overlaps(query: Query, from: UnixMs, until: Option<UnixMs>) -> bool {
@@ -50,64 +54,131 @@ fn holder(record: &Record, resource: Resource, until: Option<UnixMs>) -> NatHold
     }
 }
 
+/// What consecutive files say about a query.
+#[derive(Default)]
+struct Scan {
+    found: Vec<(Record, Resource, Option<UnixMs>)>,
+    /// The NAT rules that covered it, and the latest ones with their start.
+    nat_rules: Vec<NatRuleUse>,
+    latest_rules: (UnixMs, Vec<NatRuleUse>),
+    marked_at: Option<UnixMs>,
+    has_gap: bool,
+}
+
+impl Scan {
+    fn read(&mut self, segment: &Segment, query: Query) -> io::Result<()> {
+        let is_wanted = |resource: &Resource| resource.contains(query.address, query.port);
+        let mut reader = segment.read()?;
+        while let Some(text) = reader.next_text()? {
+            // Most lines are about other addresses, and need no full parse.
+            let mut resources =
+                text.rsplit('\t').next().unwrap_or_default().split(' ').filter_map(Resource::parse);
+            if !text.starts_with(['m', 'g', 'n']) && !resources.any(|resource| is_wanted(&resource))
+            {
+                continue;
+            }
+            match Line::parse(text) {
+                Some(Line::Mark { at, .. }) => self.marked_at = Some(at),
+                Some(Line::Gap(from, until)) => self.has_gap |= overlaps(query, from, Some(until)),
+                Some(Line::Nat(at, rules)) => {
+                    self.end_rules(query, Some(at));
+                    self.latest_rules = (at, nat_rules::uses(&rules, query.address, query.port));
+                }
+                Some(Line::Record(record)) => {
+                    let resources = record.resources.iter().copied().filter(is_wanted);
+                    resources.for_each(|resource| self.note(&record, resource));
+                }
+                None => self.has_gap = true,
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, record: &Record, resource: Resource) {
+        let is_open = |(held, own, until): &&mut (Record, _, Option<_>)| {
+            held.session == record.session && *own == resource && until.is_none()
+        };
+        match (self.found.iter_mut().find(is_open), record.kind) {
+            (Some((.., until)), Kind::Release) => *until = Some(record.at),
+            (None, Kind::Assign | Kind::Hold) => self.found.push((record.clone(), resource, None)),
+            (Some(_), Kind::Assign | Kind::Hold) | (None, Kind::Release) => {}
+        }
+    }
+
+    fn end_rules(&mut self, query: Query, until: Option<UnixMs>) {
+        let (from, uses) = std::mem::take(&mut self.latest_rules);
+        if overlaps(query, from, until) {
+            self.nat_rules.extend(uses);
+        }
+    }
+
+    /// Returns the result. `now` is the state's time.
+    fn finish(mut self, query: Query, now: UnixMs) -> NatHolders {
+        self.end_rules(query, None);
+        let Self { mut found, nat_rules, marked_at, has_gap, .. } = self;
+        found.retain(|(record, _, until)| overlaps(query, record.at, *until));
+        let holder = |(record, resource, until): &(Record, _, Option<_>)| NatHolder {
+            lasted_longer: until.is_none(),
+            ..holder(record, *resource, until.or(marked_at))
+        };
+        let holders: Vec<_> = found.iter().rev().take(NatHolders::MAX).map(holder).collect();
+        let covers =
+            |(second, at): (u64, UnixMs)| second < at.as_secs() || now.0 <= at.0 + LAG_MS_MAX;
+        let complete = query.at.zip(marked_at).is_some_and(covers) && !has_gap;
+        NatHolders { count: holders.len(), holders, nat_rules, complete, ..NatHolders::default() }
+    }
+}
+
 /// Searches the files in `directory`, and returns the time of the last mark that was read. `now` is the state's time. Blocks.
 pub(super) fn search_files(
     directory: &Path,
     query: Query,
     now: UnixMs,
 ) -> io::Result<(NatHolders, Option<UnixMs>)> {
-    let all = files::list(directory)?;
+    let (all, copies) = (files::list(directory)?, parts::copies(directory)?);
     let second = query.at.unwrap_or(u64::MAX);
     // The second in which a file starts is partly in the one before.
     let first = all.iter().rposition(|segment| segment.start.as_secs() < second).unwrap_or(0);
-    let segments = all.iter().skip(first).take_while(|segment| segment.start.as_secs() <= second);
-    let is_wanted = |resource: &Resource| resource.contains(query.address, query.port);
-    let (mut found, mut marked_at, mut has_gap) =
-        (Vec::<(Record, Resource, Option<UnixMs>)>::new(), None, false);
-    for segment in segments {
-        let mut reader = segment.read()?;
-        while let Some(text) = reader.next_text()? {
-            // Most lines are about other addresses, and need no full parse.
-            let mut resources =
-                text.rsplit('\t').next().unwrap_or_default().split(' ').filter_map(Resource::parse);
-            if !text.starts_with(['m', 'g']) && !resources.any(|resource| is_wanted(&resource)) {
-                continue;
-            }
-            match Line::parse(text) {
-                Some(Line::Mark(at, _)) => marked_at = Some(at),
-                Some(Line::Gap(from, until)) => has_gap |= overlaps(query, from, Some(until)),
-                Some(Line::Record(record)) => {
-                    record.resources.iter().copied().filter(is_wanted).for_each(|resource| {
-                        let is_open = |(held, own, until): &&mut (Record, _, Option<_>)| {
-                            held.session == record.session && *own == resource && until.is_none()
-                        };
-                        match (found.iter_mut().find(is_open), record.kind) {
-                            (Some((.., until)), Kind::Release) => *until = Some(record.at),
-                            (None, Kind::Assign | Kind::Hold) => {
-                                found.push((record.clone(), resource, None))
-                            }
-                            (Some(_), Kind::Assign | Kind::Hold) | (None, Kind::Release) => {}
-                        }
-                    })
-                }
-                None => has_gap = true,
-            }
-        }
+    let mut scans = vec![Scan::default()];
+    for segment in all.iter().skip(first).take_while(|segment| segment.start.as_secs() <= second) {
+        scans[0].read(segment, query)?;
     }
-    found.retain(|(record, _, until)| overlaps(query, record.at, *until));
-    let holder = |(record, resource, until): &(Record, _, Option<_>)| NatHolder {
-        lasted_longer: until.is_none(),
-        ..holder(record, *resource, until.or(marked_at))
-    };
-    let holders: Vec<_> = found.iter().rev().take(NatHolders::MAX).map(holder).collect();
-    let is_covered =
-        marked_at.is_some_and(|at| second < at.as_secs() || now.0 <= at.0 + LAG_MS_MAX);
-    let logged_since = all.first().map(|segment| segment.start.as_secs());
-    let complete = query.at.is_some() && is_covered && !has_gap;
-    Ok((
-        NatHolders { count: holders.len(), holders, known_since: None, logged_since, complete },
-        marked_at,
-    ))
+    for copy in copies.iter().filter(|copy| (copy.start..=copy.until).contains(&second)) {
+        let mut scan = Scan::default();
+        scan.read(&parts::segment(directory, copy), query)?;
+        scans.push(scan);
+    }
+    let marked_at = scans.iter().filter_map(|scan| scan.marked_at).max();
+    let mut logs: Vec<_> = scans.into_iter().map(|s| (s.has_gap, s.finish(query, now))).collect();
+    let complete = logs.iter().any(|(_, log)| log.complete);
+    logs.retain(|(has_gap, _)| !(complete && *has_gap));
+    let starts =
+        all.iter().map(|own| own.start.as_secs()).chain(copies.iter().map(|copy| copy.start));
+    let found = union(logs.into_iter().map(|(_, log)| log).collect());
+    Ok((NatHolders { logged_since: starts.min(), ..found }, marked_at))
+}
+
+/// Adds a holder, or the end of one that is known.
+fn add(holders: &mut Vec<NatHolder>, new: NatHolder, is_certain: bool) {
+    let has_room = holders.len() < 4 * NatHolders::MAX;
+    match holders.iter_mut().find(|known| (known.id, &known.assigned) == (new.id, &new.assigned)) {
+        Some(known) if known.lasted_longer && !new.lasted_longer => {
+            (known.until, known.lasted_longer) = (new.until, false);
+        }
+        Some(_) => {}
+        None => holders.extend((is_certain && has_room).then_some(new)),
+    }
+}
+
+fn union(logs: Vec<NatHolders>) -> NatHolders {
+    let mut all = NatHolders::default();
+    for log in logs {
+        log.holders.into_iter().for_each(|new| add(&mut all.holders, new, true));
+        all.nat_rules.extend(log.nat_rules);
+        all.complete |= log.complete;
+    }
+    all.count = all.holders.len();
+    all
 }
 
 /// Searches this node's log.
@@ -190,21 +261,56 @@ fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
     found
 }
 
-/// Searches the state and every node's log. After a disk was reverted, even a complete one may lack what another has.
+/// Finds the holders by the members' clocks, and behind NAT rules.
 ///
 /// # Errors
 /// The time is in the future, or the search of the state panicked.
 pub async fn search(
     context: &NodeContext,
     state: Arc<State>,
-    query: Query,
+    mut query: Query,
 ) -> Result<NatHolders, ApiError> {
+    let offset_ms = |at: u64| Offsets::of(&state).at_wall_time(UnixMs(at.saturating_mul(1000)));
+    let offset_s = query.at.map_or(0, |at| offset_ms(at).saturating_add(500).div_euclid(1000));
+    query.at = query.at.map(|at| at.saturating_add_signed(-offset_s));
     if query.at.is_some_and(|at| at > context.store.now().as_secs() + FUTURE_S_MAX) {
         return Err(ApiError::invalid(
             "at",
             "is in the future; give a time in seconds since 1970, not milliseconds",
         ));
     }
+    let mut found = search_address(context, state.clone(), query).await?;
+    let mut inside: Vec<_> = found.nat_rules.iter().filter_map(|rule| rule.inside).collect();
+    inside.sort();
+    inside.dedup();
+    found.complete &=
+        inside.len() <= INSIDE_MAX && found.nat_rules.iter().all(|r| r.inside.is_some());
+    if query.port.is_some() && !inside.is_empty() {
+        found.displaced = found.holders.extract_if(.., |holder| holder.first_port > 0).collect();
+    }
+    for address in inside.into_iter().take(INSIDE_MAX) {
+        let behind =
+            search_address(context, state.clone(), Query { address, port: None, ..query }).await?;
+        found.complete &= behind.complete;
+        behind.holders.into_iter().for_each(|new| add(&mut found.holders, new, true));
+    }
+    found.displaced.retain(|other| found.holders.iter().all(|holder| holder.id != other.id));
+    found.holders.truncate(NatHolders::MAX);
+    for holder in found.holders.iter_mut().chain(&mut found.displaced) {
+        holder.from = holder.from.saturating_add_signed(offset_s);
+        holder.until = holder.until.map(|until| until.saturating_add_signed(offset_s));
+    }
+    let clock_offset_s = Some(offset_s).filter(|s| *s != 0);
+    let complete = found.complete && offset_s == 0;
+    Ok(NatHolders { count: found.holders.len(), complete, clock_offset_s, ..found })
+}
+
+/// Searches the state and every node's log. After a disk was reverted, even a complete one may lack what another has.
+async fn search_address(
+    context: &NodeContext,
+    state: Arc<State>,
+    query: Query,
+) -> Result<NatHolders, ApiError> {
     let in_state = scan({
         let state = state.clone();
         move || search_state(&state, query)
@@ -241,35 +347,35 @@ fn merge(
     query: Query,
     state: &State,
 ) -> NatHolders {
-    // A complete log has the exact times.
-    logs.sort_by_key(|log| !log.complete);
     let (complete, logged_since) =
         (logs.iter().any(|log| log.complete), logs.iter().filter_map(|log| log.logged_since).min());
-    let mut holders: Vec<NatHolder> = Vec::new();
+    // A log with a gap has only estimated times.
+    logs.retain(|log| log.complete == complete);
+    let NatHolders { mut holders, mut nat_rules, .. } = union(logs);
     // The state dates a route or prefix from the start of its session. What a complete log lacks has begun after its end.
     let logged_until = marked_at.unwrap_or(UnixMs(state.time().0.saturating_sub(LAG_MS_MAX)));
-    let may_be_unlogged = !complete || overlaps(query, logged_until, None);
-    let logged = logs.into_iter().flat_map(|log| log.holders).map(|holder| (holder, true));
-    for (new, is_certain) in
-        logged.chain(in_state.into_iter().map(|holder| (holder, may_be_unlogged)))
-    {
-        match holders
-            .iter_mut()
-            .find(|known| (known.id, &known.assigned) == (new.id, &new.assigned))
-        {
-            Some(known) if known.lasted_longer && !new.lasted_longer => {
-                (known.until, known.lasted_longer) = (new.until, false)
-            }
-            Some(_) => {}
-            None => holders.extend(is_certain.then_some(new)),
-        }
-        if holders.len() >= 4 * NatHolders::MAX {
-            break;
-        }
-    }
+    let is_recent = overlaps(query, logged_until, None);
+    in_state.into_iter().for_each(|new| add(&mut holders, new, !complete || is_recent));
     holders
         .sort_by_key(|holder| std::cmp::Reverse((holder.until.is_none(), holder.until, holder.id)));
     holders.truncate(NatHolders::MAX);
+    if query.at.is_none() {
+        nat_rules.clear();
+    }
+    if is_recent {
+        nat_rules.extend(nat_rules::uses(&nat_rules::of(state), query.address, query.port));
+    }
+    nat_rules.sort();
+    nat_rules.dedup();
     let known_since = state.nat_history_since().map(UnixMs::as_secs).filter(|_| !complete);
-    NatHolders { count: holders.len(), holders, known_since, logged_since, complete }
+    let count = holders.len();
+    NatHolders {
+        count,
+        holders,
+        known_since,
+        logged_since,
+        complete,
+        nat_rules,
+        ..NatHolders::default()
+    }
 }

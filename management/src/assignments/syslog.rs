@@ -1,9 +1,12 @@
 //! Assignment records as syslog messages. RFC 5424.
 
 use super::record::Record;
+use api::types::config::SyslogFraming;
 use api::types::timestamp;
 use model::UnixMs;
 
+/// The default port.
+pub(super) const PORT: u16 = 514;
 /// Facility local0, severity informational.
 const PRIORITY: u8 = 16 * 8 + 6;
 
@@ -37,4 +40,17 @@ pub(super) fn messages(record: &Record, host: &str) -> Vec<Vec<u8>> {
         )
     };
     record.resources.iter().map(|resource| message(resource.to_string()).into_bytes()).collect()
+}
+
+/// Joins messages for TCP. RFC 6587 §3.4.
+///
+/// A counted message ends with a line feed too, so that a collector that expects lines still keeps each one whole.
+pub(super) fn stream(messages: &[Vec<u8>], framing: Option<SyslogFraming>, port: u16) -> Vec<u8> {
+    let is_counted =
+        framing.map_or(port != PORT, |framing| framing == SyslogFraming::OctetCounting);
+    let frame = |message: &Vec<u8>| {
+        let count = if is_counted { format!("{} ", message.len() + 1) } else { String::new() };
+        [count.as_bytes(), message, b"\n"].concat()
+    };
+    messages.iter().flat_map(frame).collect()
 }

@@ -1,10 +1,10 @@
-use super::export::Tail;
 use super::record::{Kind, Line, Record, Resource};
+use super::retention::{self, Limits, Retention};
 use super::search::search_files;
+use super::tail::Tail;
 use super::writer::Writer;
-use super::{files, syslog};
+use super::{archive, copy, files, parts, syslog};
 use api::types::address::NatHolders;
-use api::types::config::AssignmentLogConfig;
 use gateway::peer::request::Assignments;
 use model::{
     Attachment, DhcpSession, DownReason, GroupId, NatBlock, Rate, Revision, Session, SessionId,
@@ -16,6 +16,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tempfile::TempDir;
 
+mod keeping;
+
+const LIMITS: Limits = Limits { days: 400, size_mb: 4096 };
 const DAY_S: u64 = 86_400;
 /// A midnight.
 const START_S: u64 = 20_000 * DAY_S;
@@ -66,17 +69,12 @@ fn down(session: Arc<Session>) -> Change {
 struct Log {
     dir: TempDir,
     writer: Writer,
-    config: AssignmentLogConfig,
 }
 
 impl Log {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        let mut log = Self {
-            writer: Writer::open(dir.path()).unwrap(),
-            dir,
-            config: AssignmentLogConfig::default(),
-        };
+        let mut log = Self { writer: Writer::open(dir.path()).unwrap(), dir };
         log.write(0, []);
         log
     }
@@ -90,7 +88,19 @@ impl Log {
             trace: None,
             changes: changes.into(),
         });
-        self.writer.write(&self.config).unwrap();
+        self.writer.write(&State::new()).unwrap();
+    }
+
+    /// Skips to a state without sessions, as a node does that has joined or was down for long.
+    fn skip_to(&mut self, revision: u64, s: u64) {
+        let (mut state, at) = (State::new(), UnixMs((START_S + s) * 1000));
+        let command = raft_store::Command::Expire;
+        state.apply(
+            Revision(revision),
+            &raft_store::Entry { at, client: None, trace: None, command },
+        );
+        self.writer.ledger.skip_to(&state, at);
+        self.writer.write(&state).unwrap();
     }
 
     fn search(&self, address: &str, port: Option<u16>, s: u64) -> NatHolders {
@@ -159,9 +169,9 @@ fn a_crash_in_a_write_loses_and_repeats_nothing() {
     );
     log.write(DAY_S, [down(session(1, 7, "ann"))]);
     log.write(DAY_S + 9, [down(session(2, 8, "bob"))]);
-    for (after, skipped) in [(0, 0), (2, 1), (4, 3)] {
+    for (after, skipped) in [(1, 0), (2, 1), (4, 3)] {
         let mut tail = Tail::new(log.dir.path().to_owned(), Revision(after));
-        tail.read().unwrap();
+        assert_eq!(tail.read().unwrap(), None);
         let read: Vec<_> =
             tail.ready.iter().map(|record| (record.kind, &*record.username)).collect();
         let all = [
@@ -177,17 +187,8 @@ fn a_crash_in_a_write_loses_and_repeats_nothing() {
 #[test]
 fn a_gap_and_deleted_files_are_not_passed_off_as_complete() {
     let mut log = Log::new();
-    log.config.days = 2;
     log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
-    let mut state = State::new();
-    let entry = raft_store::Entry {
-        at: UnixMs((START_S + 100) * 1000),
-        client: None,
-        trace: None,
-        command: raft_store::Command::Expire,
-    };
-    state.apply(Revision(50), &entry);
-    log.writer.ledger.skip_to(&state, UnixMs((START_S + 120) * 1000));
+    log.skip_to(50, 120);
     log.write(200, []);
     assert_eq!(
         [5, 50, 110, 150].map(|s| log.search("100.64.0.7", None, s).complete),
@@ -195,6 +196,7 @@ fn a_gap_and_deleted_files_are_not_passed_off_as_complete() {
     );
     assert_eq!([50, 150].map(|s| log.names("100.64.0.7", None, s).len()), [1, 0]);
     (1..=3).for_each(|day| log.write(day * DAY_S, []));
+    retention::delete(log.dir.path(), Limits { days: 2, ..LIMITS }).unwrap();
     let found = log.search("100.64.0.7", None, 5);
     assert_eq!((found.complete, found.logged_since), (false, Some(START_S + DAY_S)));
 }

@@ -1,24 +1,26 @@
 //! Writes the assignment log from the change feed.
 //!
 //! Every write ends with a mark. After a crash the file is cut back to its last mark, and the feed is followed from
-//! there. If the feed no longer has that revision, the log gets a gap and is brought in line with the state.
+//! there. If the feed no longer has that revision, the log gets a gap and is brought in line with the state. The gap ends
+//! the file, and is repeated as the first line of the next.
 
 use super::files::{self, Segment};
+use super::nat_rules::{self, Rule};
 use super::record::{Kind, Line, Record, Resource};
-use api::types::config::AssignmentLogConfig;
 use api::types::problem::HealthCheck;
 use futures::FutureExt as _;
+use gateway::cluster::time::Offsets;
 use gateway::context::NodeContext;
-use gateway::settings::running;
+use gateway::settings::{RUNNING, running, version};
 use model::{Revision, Session, SessionId, UnixMs};
-use raft_store::{Change, ChangeBatch, State};
+use raft_store::{Change, ChangeBatch, LEVEL_SOURCES, State};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tracing::{error, warn};
+use tracing::error;
 
 /// The name under which failures are reported to the health checks.
 const HEALTH_SOURCE: &str = "assignment log";
@@ -26,6 +28,8 @@ const HEALTH_SOURCE: &str = "assignment log";
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after which entries without assignments get a mark.
 const MARK_INTERVAL_MS: u64 = 5_000;
+/// Rounds without an entry after which the last entries get their mark.
+const IDLE_ROUNDS: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const DAY_MS: u64 = 86_400_000;
 /// A file ends with the UTC day, or after this many bytes of events. A search reads one file.
@@ -40,10 +44,26 @@ pub(super) struct Ledger {
     /// The last entry that has been handled.
     at: UnixMs,
     pub(super) revision: Revision,
+    nat_rules: Vec<Rule>,
+    /// The configuration's version that `nat_rules` are from, and the time of the last commit.
+    version: Option<Revision>,
+    committed_at: UnixMs,
+    offset_ms: i64,
+    /// The gap with which the next file begins.
+    gap: Option<Line>,
 }
 
 impl Ledger {
-    fn apply(&mut self, record: Record) {
+    fn mark(&self) -> Line {
+        Line::Mark { at: self.at, revision: self.revision, offset_ms: self.offset_ms }
+    }
+
+    fn apply(&mut self, line: Line) {
+        let record = match line {
+            Line::Record(record) => record,
+            Line::Nat(_, rules) => return self.nat_rules = rules,
+            Line::Mark { .. } | Line::Gap(..) => return,
+        };
         let id = record.session_id();
         let open = self.open.entry(id).or_default();
         if record.kind == Kind::Release {
@@ -58,12 +78,10 @@ impl Ledger {
         }
     }
 
-    fn push(&mut self, line: Line) {
+    pub(super) fn push(&mut self, line: Line) {
         // Writing to a `String` cannot fail.
         let _ = writeln!(self.unwritten, "{line}");
-        if let Line::Record(record) = line {
-            self.apply(record);
-        }
+        self.apply(line);
     }
 
     /// Releases what a session has besides `kept`.
@@ -106,7 +124,26 @@ impl Ledger {
                 self.update(session, batch.at);
             } else if let Change::SessionDown { session, .. } = change {
                 self.release(session.id, &[], batch.at);
+            } else if matches!(change, Change::DocumentPut { key, .. } if &**key == RUNNING) {
+                self.committed_at = batch.at;
             }
+        }
+    }
+
+    /// Notes the clock offset and the NAT rules, unless `state` has a commit that the ledger has not reached.
+    pub(super) fn observe(&mut self, state: &State) {
+        self.offset_ms = Offsets::of(state).at(self.at);
+        let version = version(state);
+        // Release 0.3.0 cannot export a file with a line that it does not know.
+        if state.level() < LEVEL_SOURCES || version > Some(self.revision) || self.version == version
+        {
+            return;
+        }
+        let at = if self.version.is_some() { self.committed_at } else { self.at };
+        self.version = version;
+        let rules = nat_rules::of(state);
+        if rules != self.nat_rules {
+            self.push(Line::Nat(at, rules));
         }
     }
 
@@ -117,6 +154,7 @@ impl Ledger {
         let from = self.at;
         (self.at, self.revision) = (from.max(now), state.applied());
         self.push(Line::Gap(from, self.at));
+        (self.gap, self.committed_at) = (Some(Line::Gap(from, self.at)), self.at);
         let is_running = |held: &Record| {
             state.session(held.session_id()).is_some_and(|s| s.accounting_id() == held.session)
         };
@@ -164,13 +202,12 @@ impl Writer {
         let (mut reader, mut unmarked, mut marks) = (segment.read()?, Vec::new(), None);
         loop {
             match reader.next_line() {
-                Ok(Some(Line::Record(record))) => unmarked.push(record),
-                Ok(Some(Line::Mark(at, revision))) => {
-                    unmarked.drain(..).for_each(|record| this.ledger.apply(record));
+                Ok(Some(Line::Mark { at, revision, .. })) => {
+                    unmarked.drain(..).for_each(|line| this.ledger.apply(line));
                     (this.ledger.at, this.ledger.revision, this.marked_at) = (at, revision, at);
                     marks = Some((marks.map_or(reader.bytes, |(first, _)| first), reader.bytes));
                 }
-                Ok(Some(Line::Gap(..))) => {}
+                Ok(Some(line)) => unmarked.push(line),
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
                 // A damaged line may be followed by good ones, which must stay.
                 Err(_) => {}
@@ -191,17 +228,24 @@ impl Writer {
         self.ledger.follow(batch);
     }
 
-    /// Writes what the ledger has, starts a new file if one is due, and applies the limits. Blocks.
+    /// Writes what the ledger has, and starts a new file if one is due. Blocks.
     ///
     /// # Errors
-    /// A file cannot be written or removed.
-    pub fn write(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
-        let Ledger { at, revision, .. } = self.ledger;
-        let has_events = !self.ledger.unwritten.is_empty();
-        if !has_events && at.0 < self.marked_at.0 + MARK_INTERVAL_MS {
+    /// A file cannot be written.
+    pub fn write(&mut self, state: &State) -> io::Result<()> {
+        self.ledger.observe(state);
+        if self.ledger.unwritten.is_empty()
+            && self.ledger.at.0 < self.marked_at.0 + MARK_INTERVAL_MS
+        {
             return Ok(());
         }
-        self.ledger.push(Line::Mark(at, revision));
+        self.write_with_mark()
+    }
+
+    fn write_with_mark(&mut self) -> io::Result<()> {
+        let Ledger { at, revision, .. } = self.ledger;
+        let (has_events, gap) = (!self.ledger.unwritten.is_empty(), self.ledger.gap.take());
+        self.ledger.push(self.ledger.mark());
         let text = std::mem::take(&mut self.ledger.unwritten);
         self.marked_at = at;
         let Some((segment, file, bytes)) = &mut self.current else {
@@ -215,41 +259,31 @@ impl Writer {
             file.sync_data()?;
         }
         let is_due = *bytes > EVENT_BYTES_MAX || at.0 / DAY_MS > segment.start.0 / DAY_MS;
-        if is_due && at.as_secs() > segment.start.as_secs() { self.rotate(config) } else { Ok(()) }
+        if gap.is_some() || (is_due && at.as_secs() > segment.start.as_secs()) {
+            // A file of the same second and revision would have the same name.
+            if (at.as_secs(), revision) > (segment.start.as_secs(), segment.revision) {
+                return self.rotate(gap);
+            }
+        }
+        Ok(())
     }
 
-    fn rotate(&mut self, config: &AssignmentLogConfig) -> io::Result<()> {
-        let Ledger { at, revision, open, .. } = &self.ledger;
+    fn rotate(&mut self, gap: Option<Line>) -> io::Result<()> {
+        let Ledger { at, revision, open, nat_rules, .. } = &self.ledger;
+        let rules = (!nat_rules.is_empty()).then(|| Line::Nat(*at, nat_rules.clone()));
         let holds = open
             .values()
             .flatten()
             .map(|held| Line::Record(Record { kind: Kind::Hold, ..held.clone() }));
-        let text: String =
-            holds.chain([Line::Mark(*at, *revision)]).map(|line| line.to_string() + "\n").collect();
+        let lines = gap.into_iter().chain(rules).chain(holds).chain([self.ledger.mark()]);
+        let text: String = lines.map(|line| line.to_string() + "\n").collect();
         let (segment, file) = Segment::create(&self.directory, *at, *revision, &text)?;
         self.current = Some((segment, file, 0));
         let all = files::list(&self.directory)?;
-        let finished = all.split_last().map_or(&[][..], |(_, finished)| finished);
-        finished.iter().try_for_each(Segment::compress)?;
-        // Leave room for the new file to grow.
-        let mut bytes = all.iter().map(Segment::bytes).sum::<u64>() + EVENT_BYTES_MAX;
-        for (segment, next) in all.iter().zip(all.iter().skip(1)) {
-            let is_old = next.start.0 + u64::from(config.days) * DAY_MS <= at.0;
-            if !is_old && bytes <= u64::from(config.size_mb) * 1_000_000 {
-                break;
-            } else if !is_old {
-                let (until, size_mb) = (api::types::timestamp(next.start), config.size_mb);
-                warn!(
-                    event = "TANDEM-ASSIGNMENT-LOG-FULL",
-                    until,
-                    size_mb,
-                    "assignment records are deleted before their time; raise assignment_log.size_mb"
-                );
-            }
-            bytes = bytes.saturating_sub(segment.bytes());
-            segment.remove()?;
-        }
-        Ok(())
+        all.split_last()
+            .map_or(&[][..], |(_, finished)| finished)
+            .iter()
+            .try_for_each(Segment::compress)
     }
 }
 
@@ -287,18 +321,19 @@ pub(super) async fn run(context: NodeContext) {
 /// Returns when the log is turned off, or the store stops.
 async fn follow(context: &NodeContext) -> io::Result<()> {
     let (store, directory) = (&context.store, super::directory(context));
-    let config = || running(&store.state()).config.assignment_log.clone();
-    if config().days == 0 {
-        return blocking(move || files::list(&directory)?.iter().try_for_each(Segment::remove))
-            .await;
+    let is_on = || running(&store.state()).config.assignment_log.days > 0;
+    if !is_on() {
+        return Ok(());
     }
     let mut writer = blocking(move || Writer::open(&directory)).await?;
     // A node's ID is the revision at which it joined. What it wrote before a rejoin may belong to another history.
     let since_join = Revision(context.me.0)..=store.state().applied();
     let is_usable = writer.current.is_some() && since_join.contains(&writer.ledger.revision);
     let mut feed = store.changes(writer.ledger.revision).ok().filter(|_| is_usable);
-    while config().days > 0 && store.status().has_changed().is_ok() {
-        let (config, mut batches) = (config(), Vec::new());
+    let mut idle_rounds = 0;
+    while is_on() && store.status().has_changed().is_ok() {
+        // The feed is read after the state, so that it reaches the state's last commit.
+        let (current, mut batches) = (store.state(), Vec::new());
         while let Some(next) = feed.as_mut().and_then(|feed| feed.next().now_or_never()) {
             match next {
                 Ok(batch) => batches.push(batch),
@@ -309,12 +344,19 @@ async fn follow(context: &NodeContext) -> io::Result<()> {
         if let Some(state) = &state {
             feed = store.changes(state.applied()).ok();
         }
-        if state.is_some() || !batches.is_empty() {
+        idle_rounds = if state.is_some() || !batches.is_empty() {
+            0
+        } else {
+            u32::saturating_add(idle_rounds, 1)
+        };
+        if idle_rounds == IDLE_ROUNDS && writer.marked_at < writer.ledger.at {
+            writer = blocking(move || writer.write_with_mark().map(|()| writer)).await?;
+        } else if idle_rounds == 0 {
             let now = store.now();
             let work = move || {
                 batches.iter().for_each(|batch| writer.follow(batch));
                 state.iter().for_each(|state| writer.ledger.skip_to(state, now));
-                writer.write(&config).map(|()| writer)
+                writer.write(state.as_ref().unwrap_or(&current)).map(|()| writer)
             };
             writer = blocking(work).await?;
             context.health.report(HEALTH_SOURCE, None);

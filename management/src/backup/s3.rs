@@ -91,6 +91,10 @@ impl Folder {
         self.send(request.body(reqwest::Body::wrap_stream(backup.content))).await.map(drop)
     }
 
+    pub(super) async fn put(&self, key: &str, content: String) -> Result<(), ApiError> {
+        self.send(self.putting(key).timeout(TRANSFER_TIMEOUT).body(content)).await.map(drop)
+    }
+
     pub(super) async fn download(&self, key: &str) -> Result<ByteStream, ApiError> {
         let response = self.send(self.getting(key).timeout(TRANSFER_TIMEOUT)).await?;
         Ok(response

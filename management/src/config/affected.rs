@@ -3,6 +3,7 @@
 use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
+use crate::assignments::deletion_warning;
 use api::types::config::path;
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
@@ -31,13 +32,16 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about RADIUS secrets, bursts and source NAT that the running configuration does not have.
+/// Returns the warnings about RADIUS secrets, bursts, source NAT and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
     let all = |config: &Configuration| {
         [config.radius.warnings(), burst_warnings(config), source_nat_warnings(config)].concat()
     };
-    let known = all(&gateway::settings::running(state).config);
-    all(config).into_iter().filter(|warning| !known.contains(warning)).collect()
+    let running = &gateway::settings::running(state).config;
+    let known = all(running);
+    let new = all(config).into_iter().filter(|warning| !known.contains(warning));
+    let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
+    new.chain(deletion).collect()
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.

@@ -82,6 +82,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("oauth", 9),
     ("plugins", 9),
     ("proxy", 9),
+    ("assignment_log.syslog_framing", 11),
     ("plans.*.parameters", 11),
     ("radius.on_unusable", 11),
 ];

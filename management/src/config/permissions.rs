@@ -26,6 +26,9 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("api.tls", &[P::SettingsWrite]),
     ("archive", &[]),
     ("assignment_log", &[]),
+    // Lower limits delete the legal record.
+    ("assignment_log.days", &[P::HaManage]),
+    ("assignment_log.size_mb", &[P::HaManage]),
     ("bfd", &[]),
     ("bgp", &[]),
     ("dashboard", &[]),
@@ -169,8 +172,8 @@ mod tests {
         };
         let dialects = keys("ApiConfig").map(|key| format!("api.{key}"));
         let all = keys("Configuration").filter(|key| *key != "api").cloned().chain(dialects);
-        let listed: BTreeSet<_> =
-            SECTIONS.iter().map(|(section, _)| (*section).to_owned()).collect();
+        let sections = SECTIONS.iter().map(|(section, _)| (*section).to_owned());
+        let listed: BTreeSet<_> = sections.filter(|s| !s.starts_with("assignment_log.")).collect();
         assert_eq!(listed, all.collect::<BTreeSet<_>>(), "add the new section to SECTIONS");
     }
 
@@ -184,6 +187,8 @@ mod tests {
             ("updates", json!({}), json!({ "updates": { "enabled": "yes" } }), true),
             ("updates", json!({ "updates": 1 }), json!({ "updates": 2 }), true),
             ("updates", json!({}), key.clone(), false),
+            ("assignment_log.days", json!({}), json!({ "assignment_log": { "days": 0 } }), true),
+            ("assignment_log.days", json!({}), json!({ "assignment_log": { "size_mb": 300 } }), false),
             ("api.aifw", json!({}), key.clone(), false),
             ("api.purenas", key.clone(), other, true),
             ("api.purenas", key, json!({}), true),

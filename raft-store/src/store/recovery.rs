@@ -16,7 +16,7 @@ use crate::raft::snapshot::{load, write};
 use crate::raft::wire::{log_id, proto};
 use crate::raft::{Membership, SnapshotMeta, StoredMembership};
 use crate::state::State;
-use crate::vault::{KEY_BYTES, Vault};
+use crate::vault::{KEY_BYTES, Purpose, Vault};
 use model::{ClusterId, Node, NodeId, Revision};
 use openraft::BasicNode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +91,29 @@ pub fn read_backup(path: &Path, key: &str, cluster: &ClusterId) -> Result<State,
     let handle =
         crate::raft::snapshot::SnapshotHandle::open(path, &vault).map_err(|e| unreadable(&e))?;
     load(&handle, cluster).map_err(|e| unreadable(&e))?.state.map_err(BackupError::Unreadable)
+}
+
+/// Encrypts a file that accompanies a backup. Decryption needs the same `name`.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn encrypt_backup_file(key: &str, name: &str, plain: &[u8]) -> Result<Vec<u8>, BackupError> {
+    let mut sealed = Vec::new();
+    let done = backup_vault(key)?.seal(Purpose::BackupFile, name.as_bytes(), plain, &mut sealed);
+    done.map(|()| sealed).map_err(BackupError::Io)
+}
+
+/// Decrypts the output of [`encrypt_backup_file`] in place.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn decrypt_backup_file<'a>(
+    key: &str,
+    name: &str,
+    sealed: &'a mut [u8],
+) -> Result<&'a [u8], BackupError> {
+    let plain = backup_vault(key)?.open(Purpose::BackupFile, name.as_bytes(), sealed);
+    plain.map_err(|error| BackupError::Unreadable(error.to_string()))
 }
 
 fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {

@@ -3,6 +3,9 @@
 use super::cluster::uninterrupted;
 use crate::http::extract::{ApiResult, Body, Enveloped, OptionalBody, PathArg, Read};
 use crate::http::routes::{Routes, routes};
+use api::types::address::{
+    AssignmentArchive, AssignmentBackup, AssignmentBackupRequest, AssignmentsRestored,
+};
 use api::types::operations::{
     BackupInfo, BackupRequest, DrainRequest, Drained, LeaderMoved, LeaderRequest, Promoted,
     RecoverRequest, Recovering, RejoinRequest, RestoreQuery, Restored,
@@ -16,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use futures::{StreamExt as _, TryStreamExt as _};
 use gateway::clock;
 use gateway::cluster::ownership;
+use management::assignments::archive;
 use management::audit::AuditEvent;
 use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
 use management::health::doctor;
@@ -216,6 +220,68 @@ pub async fn make_backup(
     Ok(response)
 }
 
+fn backup_key(headers: &HeaderMap) -> Result<Secret, ApiError> {
+    let key = headers.get(BACKUP_KEY_HEADER).and_then(|key| key.to_str().ok());
+    key.map(Secret::new).ok_or_else(|| ApiError::BadRequest {
+        message: format!("the header {BACKUP_KEY_HEADER} must contain the backup's key"),
+    })
+}
+
+/// Back up a file of the assignment log
+///
+/// Returns the responding node's files one by one, oldest first, encrypted with the caller's key.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/backup/assignments", tag = "cluster", request_body = AssignmentBackupRequest,
+    responses(
+        (status = 200, description = "The next file", body = Envelope<AssignmentBackup>),
+        (status = 422, description = "The key or the name is invalid", body = ErrorBody),
+    ),
+    security(("jwt" = ["ha:manage"])),
+)]
+pub async fn back_up_assignments(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(AssignmentBackupRequest { key, after }): Body<AssignmentBackupRequest>,
+) -> ApiResult<AssignmentBackup> {
+    let member = api.member()?;
+    let file = archive::next(&member.context, key, after.as_deref()).await?;
+    let audit = AuditEvent::new("cluster.backup", "assignment-log");
+    // One record stands for a whole backup, however many files it has.
+    if after.is_none() && !api.journal()?.record_done(&(&caller).into(), audit).await {
+        tracing::warn!(by = caller.username, "failed to audit a backup of the assignment log");
+    }
+    Ok(Enveloped(AssignmentBackup { file }, Meta::default()))
+}
+
+/// Restore a file of the assignment log
+///
+/// The responding node stores it unless its log covers that time. The other nodes copy it within ten minutes.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/restore/assignments", tag = "cluster", request_body = AssignmentArchive,
+    params(("tandem-backup-key" = String, Header, description = "The key of the backup")),
+    responses(
+        (status = 200, description = "Whether it was missing", body = Envelope<AssignmentsRestored>),
+        (status = 422, description = "The file cannot be read", body = ErrorBody),
+    ),
+    security(("jwt" = ["ha:manage"])),
+)]
+pub async fn restore_assignments(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    headers: HeaderMap,
+    body: axum::body::Body,
+) -> ApiResult<AssignmentsRestored> {
+    let (key, member) = (backup_key(&headers)?, api.member()?);
+    let line = axum::body::to_bytes(body, AssignmentArchive::BYTES_MAX).await;
+    let line = line.map_err(|_| ApiError::TooLarge)?;
+    let stored = archive::restore(&member.context, line.into(), key).await?;
+    let audit = AuditEvent::new("cluster.restore", "assignment-log");
+    if stored && !api.journal()?.record_done(&(&caller).into(), audit).await {
+        tracing::warn!(by = caller.username, "failed to audit a restore of the assignment log");
+    }
+    Ok(Enveloped(AssignmentsRestored { stored }, Meta::default()))
+}
+
 /// Restore a cluster from a backup
 ///
 /// Only on a node that is not yet a member. The cluster gets a new ID and a new CA; sessions, users, settings and
@@ -241,10 +307,7 @@ pub async fn restore_cluster(
     headers: HeaderMap,
     body: axum::body::Body,
 ) -> ApiResult<Restored> {
-    let key = headers.get(BACKUP_KEY_HEADER).and_then(|key| key.to_str().ok());
-    let key = Secret::new(key.ok_or_else(|| ApiError::BadRequest {
-        message: format!("the header {BACKUP_KEY_HEADER} must contain the backup's key"),
-    })?);
+    let key = backup_key(&headers)?;
     let data = body.into_data_stream().map_err(std::io::Error::other).boxed();
     clock::check(&api.process.config.data_dir)?;
     let created =
@@ -324,8 +387,15 @@ struct BackupHeaderSchema;
 
 /// Returns the operations that need a longer timeout.
 pub(crate) fn long_routes() -> Routes {
-    let mut routes =
-        routes![make_backup, restore_cluster, recover_cluster, rejoin_cluster, diagnose_cluster];
+    let mut routes = routes![
+        make_backup,
+        back_up_assignments,
+        restore_assignments,
+        restore_cluster,
+        recover_cluster,
+        rejoin_cluster,
+        diagnose_cluster
+    ];
     routes.document.merge(BackupHeaderSchema::openapi());
     routes
 }

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AssignmentLogConfig {
-    /// Days for which records are kept. With 0 none are written or exported, and existing ones are deleted.
+    /// Days for which records are kept. With 0 none are written or exported, and existing ones are deleted. A lower value deletes after seven days.
     #[schema(maximum = 3660)]
     pub days: u32,
     /// Disk space in megabytes. Beyond it the oldest records are deleted early.
@@ -22,11 +22,24 @@ pub struct AssignmentLogConfig {
     /// An IPFIX collector (RFC 8158); by default on UDP port 4739.
     #[serde(skip_serializing_if = "is_default")]
     pub ipfix: Option<CollectorConfig>,
+    /// How syslog messages are separated in TCP (RFC 6587). By default `lines` on port 514, and `octet-counting` on others.
+    #[serde(skip_serializing_if = "is_default")]
+    pub syslog_framing: Option<SyslogFraming>,
+}
+
+/// The separation of syslog messages in a TCP stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum SyslogFraming {
+    /// A line feed ends each message.
+    Lines,
+    /// Each message follows its length.
+    OctetCounting,
 }
 
 impl Default for AssignmentLogConfig {
     fn default() -> Self {
-        Self { days: 400, size_mb: 4096, syslog: None, ipfix: None }
+        Self { days: 400, size_mb: 4096, syslog: None, ipfix: None, syslog_framing: None }
     }
 }
 

@@ -1,0 +1,132 @@
+//! Reads the records after a revision, across files. Copies of other nodes' files bridge this node's gaps.
+
+use super::files::{self, Reader, Segment};
+use super::parts;
+use super::record::{Kind, Line, Record};
+use model::{Revision, UnixMs};
+use std::io;
+use std::path::PathBuf;
+
+/// A batch ends at the first mark after this many records.
+const BATCH_RECORDS: usize = 10_000;
+
+/// A time for which this node lacks records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Gap {
+    pub(super) from: UnixMs,
+    pub(super) until: UnixMs,
+    /// The revision at its end.
+    revision: Revision,
+}
+
+/// Why reading a file has stopped.
+enum Stop {
+    End,
+    BatchFull,
+    Gap(Gap),
+}
+
+pub(super) struct Tail {
+    directory: PathBuf,
+    file: Option<(Segment, Reader)>,
+    /// The revision of the last mark that has been read.
+    pub(super) revision: Revision,
+    /// Records before that mark, and records and a gap after it.
+    pub(super) ready: Vec<Record>,
+    unmarked: Vec<Record>,
+    gap: Option<(UnixMs, UnixMs)>,
+    /// Gaps up to this revision are passed.
+    passable: Revision,
+}
+
+impl Tail {
+    pub(super) fn new(directory: PathBuf, revision: Revision) -> Self {
+        let (ready, unmarked) = Default::default();
+        Self { directory, file: None, revision, ready, unmarked, gap: None, passable: revision }
+    }
+
+    /// Reads until a batch is ready, the log ends, or no copy bridges a gap, which is returned. Blocks.
+    pub(super) fn read(&mut self) -> io::Result<Option<Gap>> {
+        loop {
+            let Some(gap) = self.read_own()? else { return Ok(None) };
+            let before = self.revision;
+            self.bridge(gap)?;
+            (self.file, self.gap, self.unmarked) = (None, None, Vec::new());
+            if self.revision == before {
+                return Ok(Some(gap));
+            }
+        }
+    }
+
+    /// Continues after a gap, with what the node has inferred about that time.
+    pub(super) fn pass(&mut self, gap: Gap) {
+        self.passable = gap.revision;
+    }
+
+    fn read_own(&mut self) -> io::Result<Option<Gap>> {
+        while self.ready.len() < BATCH_RECORDS {
+            // List first: a file that has a successor is finished.
+            let all = files::list(&self.directory)?;
+            let next =
+                match self.file.take() {
+                    None => all.iter().rfind(|segment| segment.revision <= self.revision).or_else(
+                        || all.first().inspect(|first| self.gap = Some((UnixMs(0), first.start))),
+                    ),
+                    Some((segment, mut reader)) => {
+                        let stop = self.scan(&mut reader, Revision(u64::MAX))?;
+                        let next = all.iter().find(|other| **other > segment);
+                        self.file = Some((segment, reader));
+                        match stop {
+                            Stop::End => next,
+                            Stop::BatchFull => None,
+                            Stop::Gap(gap) => return Ok(Some(gap)),
+                        }
+                    }
+                };
+            let Some(next) = next else { break };
+            self.file = Some((next.clone(), next.read()?));
+        }
+        Ok(None)
+    }
+
+    /// Reads what the copies have from a gap. Revisions alone do not tell, because a forced recovery repeats them.
+    fn bridge(&mut self, gap: Gap) -> io::Result<()> {
+        let mut copies = parts::copies(&self.directory)?;
+        copies.retain(|copy| copy.until >= gap.from.as_secs() && copy.start <= gap.until.as_secs());
+        let first = copies.iter().rposition(|copy| copy.revision <= self.revision).unwrap_or(0);
+        for copy in &copies[first..] {
+            if copy.revision <= self.revision && self.ready.len() < BATCH_RECORDS {
+                (self.gap, self.unmarked) = (None, Vec::new());
+                self.scan(&mut parts::segment(&self.directory, copy).read()?, gap.revision)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a file's records up to the revision `last`.
+    fn scan(&mut self, reader: &mut Reader, last: Revision) -> io::Result<Stop> {
+        while let Some(line) = reader.next_line()? {
+            match line {
+                Line::Record(record) => {
+                    let is_new = self.revision < record.revision && record.revision <= last;
+                    self.unmarked.extend((is_new && record.kind != Kind::Hold).then_some(record));
+                }
+                Line::Gap(from, until) => self.gap = Some((from, until)),
+                Line::Mark { revision, .. } => {
+                    let gap =
+                        self.gap.take().filter(|_| revision > self.revision.max(self.passable));
+                    if let Some((from, until)) = gap {
+                        return Ok(Stop::Gap(Gap { from, until, revision }));
+                    }
+                    self.ready.append(&mut self.unmarked);
+                    self.revision = self.revision.max(revision.min(last));
+                    if self.ready.len() >= BATCH_RECORDS {
+                        return Ok(Stop::BatchFull);
+                    }
+                }
+                Line::Nat(..) => {}
+            }
+        }
+        Ok(Stop::End)
+    }
+}
