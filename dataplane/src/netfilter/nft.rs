@@ -176,6 +176,9 @@ impl Nft {
             let _ = writeln!(s, "add rule inet {t} input {line}");
         }
         first_rules(&mut s, t, cfg, groups, services);
+        if let Some((core, access)) = core.zip(access_set(cfg)) {
+            protect_by_route(&mut s, t, (core, &access), services);
+        }
         for line in ebpf_lines(tracked) {
             let _ = writeln!(s, "add rule inet {t} {line}");
         }
@@ -492,6 +495,21 @@ fn protect_node(
         let _ = writeln!(
             s,
             "add rule inet {t} forward iifname {core} oifname {core} meta mark != {MARK_FRAGMENT:#x} {state} counter drop"
+        );
+    }
+}
+
+/// Like [`protect_node`], for subscribers' addresses outside the pools, which are known only by their routes to an access port.
+/// Linux 6.1 allows that lookup only before routing.
+fn protect_by_route(s: &mut String, t: &str, (core, access): (&str, &str), services: &Services) {
+    let proxy = services.proxy.iter().map(|proxy| proxy.address);
+    let public = proxy.chain(services.tunnels.iter().map(|tunnels| tunnels.address));
+    let exempt: Vec<_> = public.map(|address| format!("ip daddr != {address} ")).collect();
+    let ipv4 = exempt.concat() + "meta nfproto ipv4 meta l4proto != icmp";
+    for traffic in [&*ipv4, "ip6 saddr != fe80::/10 meta l4proto != icmpv6"] {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} plain iifname {core} {traffic} fib daddr type local fib saddr oifname {access} counter drop"
         );
     }
 }

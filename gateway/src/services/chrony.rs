@@ -80,8 +80,14 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
         lines.push(format!("clientloglimit {CLIENT_LOG_BYTES}"));
         let others = time.allowed.iter().filter_map(|text| network(text));
         let members = site.members.iter().map(|address| (*address).into());
-        let all: BTreeSet<_> =
-            site.subscribers.iter().copied().chain(members).chain(others).collect();
+        let all: BTreeSet<_> = site
+            .subscribers
+            .iter()
+            .chain(&site.outside)
+            .copied()
+            .chain(members)
+            .chain(others)
+            .collect();
         lines.extend(all.into_iter().map(|net| format!("allow {net}")));
     } else {
         lines.push("port 0".to_owned());

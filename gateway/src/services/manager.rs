@@ -8,9 +8,11 @@ use super::has_same_settings;
 use super::log::Log;
 use super::runner::Runner;
 use super::site::Site;
+use super::{chrony::TIME, unbound::DNS};
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::{Running, replaced, running, version};
+use api::types::Configuration;
 use dataplane::LinkEvents;
 use model::Tick;
 use raft_store::State;
@@ -138,7 +140,13 @@ impl ServiceManager {
     fn desired_plan(&mut self, state: &State, context: &NodeContext) -> Option<Arc<Plan>> {
         let config = running(state);
         let site = if !self.daemon.is_routing() {
-            Site::with_data(state, context, &config.config)
+            let mut site = Site::with_data(state, context, &config.config);
+            let Configuration { dns, time, .. } = &config.config;
+            let is = |daemon: &Daemon| daemon.name == self.daemon.name;
+            if (is(&DNS) && dns.enabled) || (is(&TIME) && time.enabled && time.ntp_enabled) {
+                site.add_outside(state, self.cached.as_ref().map(|cached| &cached.site));
+            }
+            site
         } else if config.config.has_routing() {
             let mut site = Site::for_routing(state, context);
             self.link_loss.adjust(&mut site.announced);

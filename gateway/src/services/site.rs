@@ -17,6 +17,9 @@ use std::sync::Arc;
 /// Prefix lengths, for IPv4 and IPv6, assumed for the network of a member behind a router.
 const REMOTE_PREFIX_LENS: (u8, u8) = (24, 64);
 
+/// How many networks of former subscribers are tolerated, besides one for each current network.
+const FORMER_MAX: usize = 1024;
+
 /// The networks and addresses that managed services serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Site {
@@ -24,6 +27,8 @@ pub(super) struct Site {
     pub(super) gateways: BTreeSet<IpAddr>,
     /// Subscriber networks.
     pub(super) subscribers: BTreeSet<IpNet>,
+    /// Subscribers' addresses and networks outside those. Only the services that subscribers query get them.
+    pub(super) outside: BTreeSet<IpNet>,
     /// Addresses of the members.
     pub(super) members: BTreeSet<IpAddr>,
     /// Blocked names, one per line, by blocklist ID.
@@ -124,6 +129,18 @@ impl Site {
         let site = Self::of(state, context);
         let management = management(&context.config, &site.members, &dataplane::host::addresses());
         Self { announced: Announced::of(state, context), management, ..site }
+    }
+
+    /// Adds the sessions' networks outside the pools to those in `known`, which stay, so that a redial reloads nothing.
+    pub(super) fn add_outside(&mut self, state: &State, known: Option<&Self>) {
+        let networks = state.sessions().flat_map(|session| session.networks());
+        self.outside = networks
+            .filter(|net| !self.subscribers.iter().any(|pool| pool.contains(net)))
+            .collect();
+        let known = known
+            .map(|site| &site.outside)
+            .filter(|all| all.len() <= 2 * self.outside.len() + FORMER_MAX);
+        self.outside.extend(known.into_iter().flatten());
     }
 
     /// Returns this node's name.

@@ -168,7 +168,7 @@ fn yes_no(value: bool) -> &'static str {
 /// one.
 fn allowed(dns: &DnsConfig, site: &Site) -> Vec<String> {
     let members = site.members.iter().map(|address| IpNet::from(*address));
-    let all = site.subscribers.iter().copied().chain(members);
+    let all = site.subscribers.iter().chain(&site.outside).copied().chain(members);
     let mut actions: BTreeMap<IpNet, DnsAclAction> =
         all.map(|net| (net, DnsAclAction::Allow)).collect();
     let acls = dns.acls.values();
