@@ -71,6 +71,10 @@ impl Server {
             Some(link) if link.username != username => {
                 self.close(DownReason::NegotiationFailed, "the session is another user's", run);
             }
+            // The session's MTU is fixed at its start, so the peer must dial again. RFC 1661 §6.1.
+            Some(link) if self.lcp.options.peer_mru < link.mtu => {
+                self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
+            }
             Some(_) if self.granted => self.start_networks(run),
             Some(_) => self.phase = Phase::Authorize,
         }

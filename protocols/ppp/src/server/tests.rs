@@ -211,16 +211,15 @@ fn lcp_renegotiation_reauthenticates_and_keeps_the_session() {
 }
 
 #[test]
-fn a_changed_mru_is_announced_again() {
+fn a_smaller_mru_during_the_session_makes_the_peer_dial_again() {
     let mut fixture = Fixture::up();
     let request = [&PEER_MAGIC[..], &[1, 4, 0x05, 0x78]].concat();
     let _ = fixture.receive(protocol::LCP, 1, 7, &request);
     let _ = fixture.receive(protocol::LCP, 2, 2, &OUR_LCP);
     let _ = fixture.response(6, "user");
-    let _ = fixture.accept();
-    let _ = fixture.receive(protocol::IPCP, 1, 3, &[3, 6, 100, 64, 0, 2]);
-    let got = fixture.receive(protocol::IPCP, 2, 2, &[3, 6, 100, 64, 0, 1]);
-    assert_eq!(got, [Action::Up(LinkParameters { mtu: 1400, ..parameters() })]);
+    let got = fixture.accept();
+    let terminate = sends(protocol::LCP, 5, 3, RECONNECT_MESSAGE.as_bytes());
+    assert!(got.contains(&terminate), "{got:?}");
 }
 
 #[test]
