@@ -14,7 +14,9 @@
 /* kinds of reports */
 #define REPORT_SOURCES 0
 #define REPORT_SESSIONS 1
-#define REPORT_KINDS 2
+/* Lines share these by a hash. Each gets half of REPORT_SOURCES, so a flood on one leaves room for the others. */
+#define REPORT_LINES 2
+#define REPORT_KINDS (REPORT_LINES + 61)
 
 /* scopes of a ban */
 #define BAN_ALL 0x01
@@ -104,7 +106,7 @@ static __always_inline bool may_report(__u32 kind)
 		budget->since_ns = now;
 		budget->spent = 0;
 	}
-	if (budget->spent >= UNKNOWN_PER_S)
+	if (budget->spent >= (kind == REPORT_SOURCES ? 2 * UNKNOWN_PER_S : UNKNOWN_PER_S))
 		return false;
 	budget->spent++;
 	return true;
@@ -113,9 +115,11 @@ static __always_inline bool may_report(__u32 kind)
 /* Notes the source of an IPoE frame for the daemon. */
 static __always_inline void note_unknown(struct up_key *key)
 {
+	__u32 line = ((__u32)key->port << 24 | (__u32)key->outer << 12 | key->inner) % (REPORT_KINDS - REPORT_LINES);
 	__u64 now;
 
-	if (bpf_map_lookup_elem(&unknown_sources, key) || !may_report(REPORT_SOURCES))
+	if (bpf_map_lookup_elem(&unknown_sources, key) || !may_report(REPORT_LINES + line) ||
+	    !may_report(REPORT_SOURCES))
 		return;
 	now = bpf_ktime_get_boot_ns();
 	bpf_map_update_elem(&unknown_sources, key, &now, BPF_NOEXIST);
