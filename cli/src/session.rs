@@ -393,12 +393,29 @@ fn port_blocks(s: &SubscriberDetail) -> Option<String> {
     })
 }
 
+fn line_rate(s: &SubscriberDetail) -> Option<String> {
+    let sources = s.sources.as_ref().filter(|s| s.line_down_bps.or(s.line_up_bps).is_some())?;
+    let [down, up] = [sources.line_down_bps, sources.line_up_bps].map(|bps| or_dash(bps.map(rate)));
+    Some(format!("{down} down, {up} up"))
+}
+
 fn vlans(s: &SubscriberDetail) -> String {
     match (s.vlan_outer, s.vlan_inner) {
         (0, _) => "untagged".to_owned(),
         (outer, 0) => outer.to_string(),
         (outer, inner) => format!("{outer}.{inner}"),
     }
+}
+
+fn ipv6_rows(s: &SubscriberDetail) -> Vec<(&'static str, String)> {
+    let Some(ipv6) = &s.ipv6 else { return Vec::new() };
+    let mut rows = vec![
+        ("ipv6 link", or_dash(ipv6.link)),
+        ("ipv6 address", or_dash(ipv6.address)),
+        ("ipv6 delegated", or_dash(ipv6.delegated)),
+    ];
+    rows.extend(ipv6.lease_expires_at.map(|at| ("ipv6 until", time(at))));
+    rows
 }
 
 fn show(s: &SubscriberDetail) -> String {
@@ -437,6 +454,7 @@ fn show(s: &SubscriberDetail) -> String {
     all.extend(s.warnings.iter().map(|warning| ("warning", warning.clone())));
     let line = [
         ("rate from", &rate_source),
+        ("line rate", &line_rate(s)),
         ("plan", &s.plan),
         ("plan from", &plan_source),
         ("quota", &quota),
@@ -452,7 +470,11 @@ fn show(s: &SubscriberDetail) -> String {
         let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
         all.push(("accounted as", authorisation.username.clone()));
         all.push(("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))));
-        let lists = [("filters", &authorisation.filters), ("routes", &authorisation.routes)];
+        let lists = [
+            ("filters", &authorisation.filters),
+            ("routes", &authorisation.routes),
+            ("services", &authorisation.services),
+        ];
         all.extend(
             lists
                 .into_iter()
@@ -460,14 +482,7 @@ fn show(s: &SubscriberDetail) -> String {
                 .map(|(what, list)| (what, list.join(", "))),
         );
     }
-    if let Some(ipv6) = &s.ipv6 {
-        all.push(("ipv6 link", or_dash(ipv6.link)));
-        all.push(("ipv6 address", or_dash(ipv6.address)));
-        all.push(("ipv6 delegated", or_dash(ipv6.delegated)));
-        if let Some(at) = ipv6.lease_expires_at {
-            all.push(("ipv6 until", time(at)));
-        }
-    }
+    all.extend(ipv6_rows(s));
     all.push(("revision", format!("{} (created at {})", s.modified_revision, s.created_revision)));
     output::pairs(&all)
 }

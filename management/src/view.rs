@@ -143,7 +143,7 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
 /// Returns the circuit ID and remote ID that the access network supplied.
 fn agent_ids(s: &Session) -> (Option<String>, Option<String>) {
     let non_empty = |name: String| Some(name).filter(|name| !name.is_empty());
-    let AgentIds { circuit_id, remote_id } = s.agent_ids();
+    let AgentIds { circuit_id, remote_id, .. } = s.agent_ids();
     (non_empty(circuit_id), non_empty(remote_id))
 }
 
@@ -221,6 +221,7 @@ fn authorisation(given: &Authorisation) -> AuthorisationInfo {
         interim_s: terms.interim_s,
         filters: terms.filters.clone(),
         routes: given.routes.iter().map(ToString::to_string).collect(),
+        services: terms.services.iter().map(|service| service.text.clone()).collect(),
     }
 }
 

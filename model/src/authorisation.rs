@@ -1,6 +1,6 @@
 //! Session authorisation attributes and usage counters.
 
-use crate::{Burst, Ipv4Net, Quota, Session, SessionId, SessionKind, UnixMs};
+use crate::{Burst, Ipv4Net, Quota, Service, Session, SessionId, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -32,6 +32,15 @@ pub struct Authorisation {
     pub station_ids: Option<Box<StationIds>>,
     /// Settings for a DHCP client; they override the pool's.
     pub dhcp: Option<DhcpSettings>,
+    /// Whether each service has accounting records of its own.
+    #[serde(default)]
+    pub accounts_services: bool,
+    /// Whether the line's rates are reported in kbit/s instead of bit/s.
+    #[serde(default)]
+    pub has_line_kbps: bool,
+    /// An IPoE host's User-Name in the Access-Request, if the server has replaced it.
+    #[serde(default)]
+    pub login: String,
 }
 
 /// The attributes that name a session's line and host. An empty one has its default.
@@ -83,6 +92,15 @@ impl Authorisation {
         self.terms.needs_level_9() || self.station_ids.is_some() || self.dhcp.is_some()
     }
 
+    /// Whether it has an attribute that release 0.3.0 cannot store.
+    #[must_use]
+    pub fn needs_level_11(&self) -> bool {
+        self.terms.needs_level_11()
+            || self.accounts_services
+            || self.has_line_kbps
+            || !self.login.is_empty()
+    }
+
     /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.
     #[must_use]
     pub fn account<'a>(authorisation: Option<&'a Self>, login: &'a str) -> &'a str {
@@ -129,6 +147,21 @@ pub struct Terms {
     /// Describes each rate, plan or pool that could not be honoured.
     #[serde(default)]
     pub unusable: Vec<String>,
+    /// Name of a plan whose upload rate replaces that of `plan`.
+    #[serde(default)]
+    pub upload_plan: Option<String>,
+    /// Whether an update removes the plan and the rates although it has no plan.
+    #[serde(default)]
+    pub clears_plan: bool,
+    /// The active services. In a new CoA, those that it activates.
+    #[serde(default)]
+    pub services: Vec<Service>,
+    /// Whether an update replaces the services although it has none.
+    #[serde(default)]
+    pub clears_services: bool,
+    /// The services that a new CoA deactivates.
+    #[serde(default)]
+    pub deactivated: Vec<String>,
 }
 
 impl Terms {
@@ -155,6 +188,10 @@ impl Terms {
             || self.pool.is_some()
             || !self.unusable.is_empty()
             || self.result == LoginResult::Unusable
+            || self.upload_plan.is_some()
+            || self.clears_plan
+            || self.sets_services()
+            || !self.deactivated.is_empty()
     }
 
     /// Whether they have a rate for either direction.
@@ -163,21 +200,39 @@ impl Terms {
         self.down_bps.or(self.up_bps).is_some()
     }
 
+    /// Whether, as an update, they replace the plan and with it the rates.
+    #[must_use]
+    pub fn sets_plan(&self) -> bool {
+        self.clears_plan || self.plan.is_some()
+    }
+
+    pub(crate) fn sets_services(&self) -> bool {
+        self.clears_services || !self.services.is_empty()
+    }
+
     pub(crate) fn sets_filters(&self) -> bool {
         self.clears_filters || !self.filters.is_empty()
     }
 
-    /// Whether the rates, the burst and the plan are the same.
+    /// Whether the rates, the burst, the plan and the additive services are the same.
     #[must_use]
     pub fn has_same_rates(&self, other: &Self) -> bool {
-        (self.down_bps, self.up_bps, self.burst, &self.plan)
-            == (other.down_bps, other.up_bps, other.burst, &other.plan)
+        let is_additive = |service: &&Service| service.is_additive;
+        (self.down_bps, self.up_bps, self.burst, &self.plan, &self.upload_plan)
+            == (other.down_bps, other.up_bps, other.burst, &other.plan, &other.upload_plan)
+            && self
+                .services
+                .iter()
+                .filter(is_additive)
+                .eq(other.services.iter().filter(is_additive))
     }
 
     /// Removes the values in which the Access-Accept `new` differs from `old`. The server has then spoken more recently.
     pub fn forget_changed(&mut self, old: &Self, new: &Self) {
         if !old.has_same_rates(new) {
-            (self.down_bps, self.up_bps, self.burst, self.plan) = Default::default();
+            (self.down_bps, self.up_bps, self.burst, self.plan, self.upload_plan) =
+                Default::default();
+            (self.clears_plan, self.services, self.clears_services) = Default::default();
         }
         if old.filters != new.filters {
             (self.filters, self.clears_filters) = Default::default();
@@ -202,15 +257,26 @@ impl Terms {
             down_bps,
             up_bps,
             clears_filters,
+            upload_plan,
+            clears_plan,
+            services,
+            clears_services,
+            deactivated: _,
             result: _,
             pool: _,
             unusable: _,
         } = change;
-        let keeps_rates = plan.is_none();
+        let keeps_rates = !change.sets_plan();
         self.burst = burst.or(self.burst.filter(|_| keeps_rates && !change.has_rate()));
         self.down_bps = down_bps.or(self.down_bps.filter(|_| keeps_rates));
         self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates));
-        self.plan = plan.clone().or(self.plan.take());
+        if change.sets_plan() {
+            (self.plan, self.upload_plan, self.clears_plan) =
+                (plan.clone(), upload_plan.clone(), *clears_plan);
+        }
+        if change.sets_services() {
+            (self.services, self.clears_services) = (services.clone(), *clears_services);
+        }
         self.quota = quota.or(self.quota);
         self.session_timeout_s = session_timeout_s.or(self.session_timeout_s);
         self.idle_timeout_s = idle_timeout_s.or(self.idle_timeout_s);
@@ -251,6 +317,12 @@ impl Session {
     #[must_use]
     pub fn account(&self) -> &str {
         Authorisation::account(self.authorisation.as_deref(), &self.username)
+    }
+
+    /// Whether RADIUS has admitted it at its first packet. An operator's static subscriber has no authorisation.
+    #[must_use]
+    pub fn is_first_packet_login(&self) -> bool {
+        matches!(self.kind, SessionKind::Static(_)) && self.authorisation.is_some()
     }
 
     /// Whether accounting is enabled for this session.

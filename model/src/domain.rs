@@ -292,6 +292,9 @@ pub struct AgentIds {
     pub circuit_id: String,
     /// Agent Remote ID: the operator's name of the line.
     pub remote_id: String,
+    /// The line's characteristics, as sub-options.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub line: Vec<u8>,
 }
 
 impl AgentIds {
@@ -308,7 +311,7 @@ impl AgentIds {
             let is_short = text.len() <= Self::TEXT_MAX;
             if is_short { text } else { crate::octets_text(&id[..id.len().min(Self::OCTETS_MAX)]) }
         };
-        Self { circuit_id: text(circuit_id), remote_id: text(remote_id) }
+        Self { circuit_id: text(circuit_id), remote_id: text(remote_id), line: Vec::new() }
     }
 
     /// Whether both have a circuit ID and the two differ.

@@ -1,6 +1,6 @@
 //! Service plans, and the policy that they give a session.
 
-use crate::{Ipv4Net, Rate, Terms, VlanSet};
+use crate::{Ipv4Net, LineShare, Rate, ServiceAccount, Terms, VlanSet};
 use serde::{Deserialize, Serialize};
 
 /// Peak rates that a subscriber may use for a limited time after a pause. A peak of 0 is no burst.
@@ -57,6 +57,8 @@ pub struct Plan {
     pub is_restricted: bool,
     /// Rates of a session that has used up its quota. Without them the session is restricted.
     pub over_quota_rate: Option<Rate>,
+    /// The part of the access line's rates that its sessions may use; the pool's if `None`.
+    pub line_share: Option<LineShare>,
 }
 
 impl Plan {
@@ -106,6 +108,12 @@ pub struct PoolOptions {
     pub service_names: Vec<String>,
     /// Selector: the part of the user name after `@`, in any case.
     pub realms: Vec<String>,
+    /// Whether RADIUS is asked about a host that uses an address of its network without a lease.
+    pub has_first_packet_login: bool,
+    /// The part of the access line's rates that its sessions may use.
+    pub line_share: Option<LineShare>,
+    /// Its place among the default pools. One that is added later has a higher number.
+    pub order: u32,
 }
 
 /// The attributes of a login that a pool's selectors match.
@@ -120,6 +128,12 @@ pub struct PoolSelection<'a> {
 }
 
 impl PoolOptions {
+    /// Whether they have a setting that release 0.3.0 cannot store.
+    #[must_use]
+    pub fn needs_level_11(&self) -> bool {
+        self.has_first_packet_login || self.line_share.is_some() || self.order > 0
+    }
+
     /// Whether the pool is limited to certain VLANs, service names or realms.
     #[must_use]
     pub fn has_selector(&self) -> bool {
@@ -205,4 +219,10 @@ pub struct SessionPolicy {
     /// The networks that should be routed to it, but that another session has.
     #[serde(default)]
     pub withheld_routes: Vec<Ipv4Net>,
+    /// The accounting sessions of its active services.
+    #[serde(default)]
+    pub service_accounts: Vec<ServiceAccount>,
+    /// How many of those it has had.
+    #[serde(default)]
+    pub services_opened: u32,
 }

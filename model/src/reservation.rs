@@ -49,7 +49,8 @@ impl AgentIds {
     #[must_use]
     pub fn of_relay_info(relay_info: &[u8]) -> Self {
         let name = |code| relay_sub_option(relay_info, code).unwrap_or_default();
-        Self::new(name(CIRCUIT_ID), name(REMOTE_ID))
+        let line = crate::line_rate::in_relay_info(relay_info).unwrap_or_default();
+        Self::new(name(CIRCUIT_ID), name(REMOTE_ID)).with_characteristics(line)
     }
 }
 

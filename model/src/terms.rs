@@ -4,20 +4,27 @@
 //! ([`Authorisation::terms`]), CoA-Requests ([`SessionPolicy::coa`](crate::SessionPolicy::coa)) and an operator's rate.
 
 use crate::{
-    Authorisation, Burst, Ipv4Net, LoginResult, Plan, PlanSet, Pool, Rate, Restriction, Session,
-    Subscriber, Terms,
+    Authorisation, Burst, Ipv4Net, LoginResult, Plan, PlanSet, Pool, Rate, Restriction, Service,
+    Session, Subscriber, Terms,
 };
 use ipnet::IpNet;
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+/// The lowest rate that a line can impose.
+const LINE_BPS_MIN: u64 = 8_000;
+
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
+    /// The access line's rate.
+    Line,
     /// The plan's rates for a used-up quota.
     Quota,
     /// A rate that was set for this session.
     Session,
+    /// An additive service.
+    Service,
     /// A CoA-Request.
     Coa,
     /// The last Access-Accept.
@@ -35,7 +42,9 @@ impl Source {
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
+            Self::Line => "line",
             Self::Quota => "quota",
+            Self::Service => "service",
             Self::Session => "session",
             Self::Coa => "coa",
             Self::Radius => "radius",
@@ -79,30 +88,40 @@ impl<'a> Sources<'a> {
     #[must_use]
     pub fn resolve(&self) -> Resolved<'a> {
         let Self { session, customer, pool, plans } = *self;
-        let by_radius = match session.policy.coa.as_ref().and_then(|coa| coa.plan.as_deref()) {
-            Some(name) => (Some(name), Source::Coa),
-            None => (session.accepted().and_then(|terms| terms.plan.as_deref()), Source::Radius),
-        };
         let names = [
-            by_radius,
+            session.radius_plan(),
             (customer.map(|customer| &*customer.plan), Source::Customer),
             (pool.options.plan.as_deref(), Source::Pool),
         ];
         let plan = names.into_iter().find_map(|(name, source)| Some((plans.get(name?)?, source)));
         let [(down_bps, down), (up_bps, up)] = [0, 1].map(|direction| self.rate(direction, plan));
         let burst = |source| self.burst(source, plan.map(|(plan, _)| plan));
-        Resolved {
+        let mut terms = Resolved {
             plan,
             rate: Rate { down_bps, up_bps },
             rate_sources: [down, up],
             burst: Burst::join(burst(down), burst(up)),
             restriction: self.restriction(plan.map(|(plan, _)| plan)),
+        };
+        if let Some(share) = plan.and_then(|(plan, _)| plan.line_share).or(pool.options.line_share)
+        {
+            let [down, up] = session.agent_ids().line_bps();
+            let part = |bps: Option<u64>, percent: u8| Some(bps? / 100 * u64::from(percent));
+            terms.limit_to_line([part(down, share.down_percent), part(up, share.up_percent)]);
         }
+        terms
+    }
+
+    /// Returns the additive services with their plans, newest first.
+    pub fn additive_services(&self) -> impl Iterator<Item = (&'a Service, &'a Plan)> + use<'a> {
+        let plans = self.plans;
+        let additive = self.session.services().iter().rev().filter(|service| service.is_additive);
+        additive.filter_map(move |service| Some((service, plans.get(service.name())?)))
     }
 
     /// Returns the download (0) or upload (1) rate.
     fn rate(&self, direction: usize, plan: Option<(&Plan, Source)>) -> (u64, Source) {
-        let Self { session, customer, pool, .. } = *self;
+        let Self { session, customer, pool, plans } = *self;
         let (policy, coa) = (&session.policy, session.policy.coa.as_deref());
         let of_rate = |rate: Rate| [rate.down_bps, rate.up_bps][direction];
         let of_terms = |terms: &Terms| [terms.down_bps, terms.up_bps][direction];
@@ -110,16 +129,24 @@ impl<'a> Sources<'a> {
             plan.and_then(|(plan, _)| plan.over_quota_rate).filter(|_| policy.is_over_quota);
         let by_coa = coa.and_then(of_terms);
         // A plan from RADIUS replaces the rates of the weaker sources.
-        let accepted = session.accepted().filter(|_| coa.is_none_or(|coa| coa.plan.is_none()));
+        let accepted = session.accepted().filter(|_| coa.is_none_or(|coa| !coa.sets_plan()));
+        let of_plan = |plan: &Plan| [plan.down_bps, plan.up_bps][direction];
+        let of_service = |(service, plan): (&Service, _)| {
+            [service.down_bps, service.up_bps][direction].or(of_plan(plan))
+        };
+        let named = coa.filter(|coa| coa.sets_plan()).or(accepted).filter(|_| direction == 1);
+        let upload_plan = named.and_then(|terms| plans.get(terms.upload_plan.as_ref()?));
         let customer =
             customer.filter(|_| !matches!(plan, Some((_, Source::Coa | Source::Radius))));
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
             (policy.own_rate.map(of_rate).filter(|bps| Some(*bps) != by_coa), Source::Session),
+            (self.additive_services().find_map(of_service), Source::Service),
             (by_coa, Source::Coa),
             (accepted.and_then(of_terms), Source::Radius),
             (customer.and_then(|customer| customer.rate).map(of_rate), Source::Customer),
-            (plan.and_then(|(plan, _)| [plan.down_bps, plan.up_bps][direction]), Source::Plan),
+            (upload_plan.and_then(of_plan), Source::Plan),
+            (plan.and_then(|(plan, _)| of_plan(plan)), Source::Plan),
         ];
         let first = candidates.into_iter().find_map(|(bps, source)| Some((bps?, source)));
         first.unwrap_or((of_rate(pool.rate), Source::Pool))
@@ -129,7 +156,7 @@ impl<'a> Sources<'a> {
     fn burst(&self, source: Source, plan: Option<&Plan>) -> Option<Burst> {
         let accepted = self.session.accepted();
         match source {
-            Source::Quota | Source::Customer => None,
+            Source::Line | Source::Quota | Source::Service | Source::Customer => None,
             // Below cluster level 11, rates from RADIUS are stored as the session's own.
             Source::Session => accepted.filter(|terms| !terms.has_rate())?.burst,
             Source::Coa => self.session.policy.coa.as_ref()?.burst,
@@ -141,19 +168,43 @@ impl<'a> Sources<'a> {
     fn restriction(&self, plan: Option<&Plan>) -> Option<Restriction> {
         let Self { session, customer, pool, plans } = *self;
         let result = session.accepted().map(|terms| terms.result);
+        let all = || plan.into_iter().chain(self.additive_services().map(|(_, plan)| plan));
         let mut filters =
-            session.radius_filters().iter().chain(plan.iter().flat_map(|plan| &plan.filters));
+            session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
         let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
         let reasons = [
             (result == Some(LoginResult::Rejected), Restriction::Reject),
             (result == Some(LoginResult::Unusable), Restriction::Unusable),
             (customer.is_some_and(|customer| customer.is_restricted), Restriction::Customer),
             (filters.any(|name| plans.restricting_filters.contains(name)), Restriction::Filter),
-            (plan.is_some_and(|plan| plan.is_restricted), Restriction::Plan),
+            (all().any(|plan| plan.is_restricted), Restriction::Plan),
             (pool.options.is_restricted, Restriction::Pool),
             (session.policy.is_over_quota && !is_throttled, Restriction::Quota),
         ];
         reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    }
+}
+
+impl Resolved<'_> {
+    /// Lowers the rates and the burst to these download and upload rates.
+    fn limit_to_line(&mut self, limits: [Option<u64>; 2]) {
+        let peaks = self
+            .burst
+            .as_mut()
+            .map_or([None, None], |b| [Some(&mut b.down_bps), Some(&mut b.up_bps)]);
+        let rates = [&mut self.rate.down_bps, &mut self.rate.up_bps]
+            .into_iter()
+            .zip(&mut self.rate_sources);
+        for (((bps, source), peak), limit) in rates.zip(peaks).zip(limits) {
+            let Some(limit) = limit.map(|limit| limit.max(LINE_BPS_MIN)) else { continue };
+            if *bps == 0 || limit < *bps {
+                (*bps, *source) = (limit, Source::Line);
+            }
+            if let Some(peak) = peak {
+                *peak = if limit > *bps { limit.min(*peak) } else { 0 };
+            }
+        }
+        self.burst.take_if(|burst| burst.down_bps == 0 && burst.up_bps == 0);
     }
 }
 
@@ -170,6 +221,14 @@ impl Session {
     /// Returns the terms of its last Access-Accept.
     fn accepted(&self) -> Option<&Terms> {
         Some(&self.authorisation.as_ref()?.terms)
+    }
+
+    /// Returns the plan that RADIUS has named, and by which message.
+    pub(crate) fn radius_plan(&self) -> (Option<&str>, Source) {
+        match self.policy.coa.as_ref().filter(|coa| coa.sets_plan()) {
+            Some(coa) => (coa.plan.as_deref(), Source::Coa),
+            None => (self.accepted().and_then(|terms| terms.plan.as_deref()), Source::Radius),
+        }
     }
 
     /// Returns a value that RADIUS has set: by CoA, or else in the Access-Accept.

@@ -335,6 +335,11 @@ impl Command {
             Self::Hold(_) | Self::EndHold(_) => LEVEL_HOLDS,
             Self::PutGroup(group) if group.placement.is_plain() => 0,
             Self::PutGroup(_) => LEVEL_PREFERRED,
+            Self::PutPlans(set) if set.plans.iter().any(|plan| plan.line_share.is_some()) => {
+                LEVEL_SOURCES
+            }
+            Self::PutPool(pool) if pool.options.needs_level_11() => LEVEL_SOURCES,
+            Self::EditPool { pool, .. } if pool.options.needs_level_11() => LEVEL_SOURCES,
             Self::PutPlans(_) => LEVEL_PLANS,
             Self::PutPool(pool) if pool.options != PoolOptions::default() => LEVEL_PLANS,
             Self::EditPool { pool, .. } if pool.options != PoolOptions::default() => LEVEL_PLANS,

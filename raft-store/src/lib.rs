@@ -48,7 +48,7 @@ pub use state::{
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,
     Membership, OpenError, OpenProgress, ProposeError, RaftStatus, RaftTiming, RequestHandler,
-    Role, Store, StoreConfig, TransferError, create_from_state, read_backup, recover,
-    request_member, write_backup, decrypt_backup_file, encrypt_backup_file,
+    Role, Store, StoreConfig, TransferError, create_from_state, decrypt_backup_file,
+    encrypt_backup_file, read_backup, recover, request_member, write_backup,
 };
 pub use store::{Replayed, check_up_to, replay};

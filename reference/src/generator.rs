@@ -2,7 +2,7 @@
 
 use crate::manual::Manual;
 use crate::step::{
-    Attributes, Customer, Event, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
+    Attributes, Customer, Event, Extra, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
     Spelling, Standing, Step, Vendor, is_dhcp,
 };
 use rand::{Rng as _, SeedableRng as _};
@@ -10,6 +10,7 @@ use rand_pcg::Pcg64;
 
 /// All steps together end before a DHCP client renews by itself.
 const STEPS: usize = 40;
+const EXTRAS: [Extra; 3] = [Extra::Turbo(300), Extra::Turbo(400), Extra::Redirect];
 
 pub(crate) fn sequence(seed: u64) -> Sequence {
     let mut dice = Dice(Pcg64::seed_from_u64(seed));
@@ -65,7 +66,7 @@ impl Dice {
     }
 
     fn event(&mut self, is_dhcp: bool) -> Event {
-        match self.0.random_range(0..40) {
+        match self.0.random_range(0..46) {
             0 => Event::Billing(None),
             1..5 => Event::Billing(Some(Attributes {
                 pool: self.maybe(&Pool::ALL),
@@ -90,13 +91,22 @@ impl Dice {
             28..33 => Event::Packet,
             33..36 => Event::Traffic,
             36 => Event::OperatorRates(self.rates()),
+            40..43 => Event::Activate(self.pick(&EXTRAS)),
+            43 | 44 => Event::Deactivate(self.pick(&EXTRAS)),
+            45 => Event::DeactivatePlan(self.pick(&Plan::ALL)),
             _ => Event::EditCustomer(self.customer()),
         }
     }
 
     fn attributes(&mut self) -> Attributes {
-        let vendors =
-            [Vendor::Tandem, Vendor::Mikrotik, Vendor::Cisco, Vendor::Huawei, Vendor::AccelPpp];
+        let vendors = [
+            Vendor::Tandem,
+            Vendor::Mikrotik,
+            Vendor::Cisco,
+            Vendor::Huawei,
+            Vendor::Juniper,
+            Vendor::AccelPpp,
+        ];
         let has_both = self.0.random_ratio(1, 4);
         Attributes {
             vendor: self.pick(&vendors),

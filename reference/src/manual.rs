@@ -1,9 +1,9 @@
 //! The manual's rules, as plainly as possible. This file uses nothing of the product.
 
 use crate::step::{
-    Account, Attributes, Customer, Event, Filter, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES,
-    RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE, TOP_UP_S,
-    TRAFFIC_BYTES, Vendor, is_dhcp,
+    Account, Attributes, Customer, Event, Extra, Filter, NETWORKS, POOL_RATES, Plan, Pool,
+    QUOTA_BYTES, RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE,
+    TOP_UP_S, TRAFFIC_BYTES, Vendor, is_dhcp,
 };
 
 #[derive(Clone, Default)]
@@ -20,6 +20,8 @@ struct Session {
     rates: SomeRates,
     plan: Option<Plan>,
     filter: Option<Filter>,
+    /// Newest first.
+    extras: Vec<Extra>,
     operator_rates: SomeRates,
     seconds_left: Option<u32>,
     bytes: u64,
@@ -88,6 +90,9 @@ impl Manual {
                     && change != Attributes { vendor: change.vendor, ..Attributes::default() }
             }
             Event::Logout
+            | Event::Activate(_)
+            | Event::Deactivate(_)
+            | Event::DeactivatePlan(_)
             | Event::DisconnectRequest
             | Event::IdleTimeout
             | Event::OperatorRates(_) => session.is_some(),
@@ -142,6 +147,18 @@ impl Manual {
             (Event::IdleTimeout, _) => self.cut_off(i, false),
             (Event::Packet, _) => self.restore(i),
             (Event::Coa(change), Some(session)) => session.change(change),
+            (Event::Activate(extra), Some(session)) => {
+                if !session.extras.contains(&extra) {
+                    session.extras.retain(|one| one.name() != extra.name());
+                    session.extras.insert(0, extra);
+                }
+            }
+            (Event::Deactivate(extra), Some(session)) => session.extras.retain(|one| *one != extra),
+            (Event::DeactivatePlan(plan), Some(session)) => {
+                if session.plan == Some(plan) {
+                    (session.plan, session.rates, session.operator_rates) = Default::default();
+                }
+            }
             (Event::OperatorRates(rates), Some(session)) => {
                 session.operator_rates = rates.map(Some)
             }
@@ -149,7 +166,7 @@ impl Manual {
                 session.bytes += TRAFFIC_BYTES;
                 subscriber.used_bytes += TRAFFIC_BYTES;
             }
-            (Event::Coa(_) | Event::OperatorRates(_) | Event::Traffic, None) => {}
+            (_, None) => {}
         }
     }
 
@@ -203,6 +220,7 @@ impl Manual {
         if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
             (session.rates, session.plan, session.operator_rates) =
                 (reply.rates, reply.plan, [None; 2]);
+            session.extras.clear();
         }
         if reply.filter != session.reply.filter {
             session.filter = reply.filter;
@@ -268,8 +286,15 @@ impl Manual {
         }
     }
 
+    /// Returns whether a subscriber's router has an address, with or without a session.
+    pub(crate) fn has_address(&self, i: usize) -> bool {
+        self.subscribers[i].session.is_some() || self.subscribers[i].lease.is_some()
+    }
+
     pub(crate) fn account(&self, i: usize) -> Account {
-        self.subscribers[i].account
+        let Subscriber { session, account, .. } = &self.subscribers[i];
+        let accounted = session.as_ref().filter(|session| is_dhcp(i) || !session.is_rejected);
+        Account { extras: accounted.map_or(0, |session| session.extras.len()), ..*account }
     }
 
     pub(crate) fn service(&self, i: usize) -> Option<Service> {
@@ -283,6 +308,10 @@ impl Manual {
             let candidates = [
                 is_throttled.then_some(THROTTLE[direction]),
                 session.operator_rates[direction],
+                session.extras.iter().find_map(|extra| match extra {
+                    Extra::Turbo(mbps) => (direction == 0).then_some(*mbps),
+                    Extra::Redirect => Some(THROTTLE[direction]),
+                }),
                 session.rates[direction],
                 customer.rates.filter(|_| session.plan.is_none()).map(|rates| rates[direction]),
                 plan.and_then(|plan| self.plans[plan as usize][direction]),
@@ -293,7 +322,7 @@ impl Manual {
             (session.is_rejected, "reject"),
             (customer.standing == Standing::Restricted, "customer"),
             (session.filter == Some(Filter::Debtors), "filter"),
-            (plan == Some(Plan::Blocked), "plan"),
+            (plan == Some(Plan::Blocked) || session.extras.contains(&Extra::Redirect), "plan"),
             (session.pool == Pool::Restricted, "pool"),
         ];
         let routes = NETWORKS.iter().zip(self.holders).filter(|(_, holder)| *holder == Some(i));

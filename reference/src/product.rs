@@ -1,7 +1,7 @@
 //! The real access engine, state machine and assignment log of one active node, with the lab's clients, in virtual time.
 
-mod billing;
-mod site;
+pub(crate) mod billing;
+pub(crate) mod site;
 
 use crate::step::{
     Account, Event, Plan, STEP_S, SUBSCRIBERS, Service, SomeRates, Spelling, Step, TRAFFIC_BYTES,
@@ -52,6 +52,15 @@ pub(crate) struct Product {
     bytes: BTreeMap<SessionId, u64>,
     log: Writer,
     directory: TempDir,
+}
+
+/// Returns a router that writes its user name in this way.
+pub(crate) fn router(i: usize, spelling: Spelling) -> Host {
+    host(i).with_username(match spelling {
+        Spelling::Exact => user_name(i),
+        Spelling::Capitals => user_name(i).to_uppercase(),
+        Spelling::TrailingSpace => user_name(i) + " ",
+    })
 }
 
 fn host(i: usize) -> Host {
@@ -125,17 +134,18 @@ impl Product {
         match event {
             Event::Billing(reply) => self.billing.replies[i] = reply,
             Event::Connect(spelling) => {
-                self.hosts[i] = host(i).with_username(match spelling {
-                    Spelling::Exact => user_name(i),
-                    Spelling::Capitals => user_name(i).to_uppercase(),
-                    Spelling::TrailingSpace => user_name(i) + " ",
-                });
+                self.hosts[i] = router(i, spelling);
                 self.hosts[i].connect(now);
             }
             Event::Logout => self.hosts[i].disconnect(now),
             Event::Renew => self.hosts[i].renew(now),
-            Event::Coa(change) => self.send_dynamic(i, Some(change))?,
-            Event::DisconnectRequest => self.send_dynamic(i, None)?,
+            Event::Coa(_)
+            | Event::Activate(_)
+            | Event::Deactivate(_)
+            | Event::DeactivatePlan(_)
+            | Event::DisconnectRequest => {
+                self.send_dynamic(i, event)?;
+            }
             Event::IdleTimeout => {
                 self.propose(SessionOp::Down {
                     session: session?,
@@ -165,22 +175,24 @@ impl Product {
         Ok(())
     }
 
-    fn send_dynamic(&mut self, i: usize, change: Option<crate::step::Attributes>) -> Result<()> {
+    fn send_dynamic(&mut self, i: usize, event: Event) -> Result<()> {
         let usage = self.session(i).map(|session| self.usage(session.id)).unwrap_or_default();
         let (state, wall, mut command) = (&self.state, self.wall(), None);
-        self.billing.send((i, change), state, (self.now, wall), |request| {
-            command = Some(match request {
-                coa::Command::Disconnect(selector) => Command::Disconnect {
-                    session: dynamic::find(state, &selector)?.id,
-                    reason: DownReason::AdminReset,
-                },
-                coa::Command::Change(selector, limits) => {
-                    let session = dynamic::find(state, &selector)?;
-                    dynamic::command(&session, *limits, (usage, wall), state).0?
-                }
-            });
-            Ok(())
-        })?;
+        self.billing.send(
+            billing::dynamic_request(i, event),
+            state,
+            (self.now, wall),
+            |request| {
+                command = Some(match request {
+                    coa::Command::Disconnect(selector) => dynamic::disconnect(state, &selector)?,
+                    coa::Command::Change(selector, limits) => {
+                        let session = dynamic::find(state, &selector)?;
+                        dynamic::command(&session, *limits, (usage, wall), state).0?
+                    }
+                });
+                Ok(())
+            },
+        )?;
         command.into_iter().try_for_each(|command| self.commit(command).map(drop))
     }
 

@@ -49,6 +49,21 @@ impl Plan {
     }
 }
 
+/// An additive service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extra {
+    /// Its parameter is the download rate.
+    Turbo(u32),
+    /// It is restricted, and has [`THROTTLE`].
+    Redirect,
+}
+
+impl Extra {
+    pub(crate) fn name(self) -> &'static str {
+        if self == Self::Redirect { "redirect" } else { "turbo" }
+    }
+}
+
 /// Each access type has one pool of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Pool {
@@ -83,6 +98,8 @@ pub(crate) enum Vendor {
     Mikrotik,
     Cisco,
     Huawei,
+    /// A service for the plan, with the rates as parameters if there are both.
+    Juniper,
     /// Filter-Id for the plan, and for the rates if there are both.
     AccelPpp,
 }
@@ -149,6 +166,10 @@ pub(crate) enum Event {
     Logout,
     Renew,
     Coa(Attributes),
+    /// A CoA that activates or deactivates an additive service, or deactivates a plan.
+    Activate(Extra),
+    Deactivate(Extra),
+    DeactivatePlan(Plan),
     DisconnectRequest,
     IdleTimeout,
     /// A DHCP client sends a packet.
@@ -192,4 +213,6 @@ pub(crate) struct Account {
     pub(crate) starts: u32,
     pub(crate) stops: u32,
     pub(crate) bytes: u64,
+    /// Additive services with a Start and no Stop.
+    pub(crate) extras: usize,
 }

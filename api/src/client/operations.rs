@@ -5,7 +5,10 @@ use super::{
 };
 use crate::BACKUP_KEY_HEADER;
 use crate::ReadLevel;
-use crate::types::address::{AssignmentBackup, AssignmentBackupRequest, AssignmentsRestored, LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
+use crate::types::address::{
+    AssignmentBackup, AssignmentBackupRequest, AssignmentsRestored, LeaseList, NatHolders,
+    NatQuery, PoolInfo, PoolList,
+};
 use crate::types::network::{CgnatList, PageQuery};
 use crate::types::operations::{
     BackupInfo, BackupRequest, DrainRequest, Drained, LeaderMoved, LeaderRequest, Promoted,
@@ -136,7 +139,9 @@ impl Client {
         request: &AssignmentBackupRequest,
     ) -> Result<Answer<AssignmentBackup>, ClientError> {
         let path = ["api", "v1", "cluster", "backup", "assignments"];
-        self.with_timeout(BACKUP_TIMEOUT).enveloped(Call::new(Method::POST, &path).json(request)).await
+        self.with_timeout(BACKUP_TIMEOUT)
+            .enveloped(Call::new(Method::POST, &path).json(request))
+            .await
     }
 
     /// `POST /api/v1/cluster/restore/assignments` on the first node, with one line of a backup.

@@ -236,7 +236,10 @@ impl NatHolders {
             None => format!("NAT rule {rule} shared it among hosts, and did not record which."),
         });
         let displaced = self.displaced.iter().map(|holder| {
-            format!("For traffic that no NAT rule matched, the port belonged to {}.", holder.username)
+            format!(
+                "For traffic that no NAT rule matched, the port belonged to {}.",
+                holder.username
+            )
         });
         let clock = self.clock_offset_s.map(|s| {
             let (by, direction) = (s.unsigned_abs(), if s > 0 { "behind" } else { "ahead of" });

@@ -72,7 +72,8 @@ pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleCo
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
 pub use plan::{
-    BurstConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig, ServiceParameter,
+    BurstConfig, LineRateConfig, PlanConfig, QuotaConfig, QuotaPeriod, RateScheduleConfig,
+    ServiceParameter,
 };
 pub use plugins::{
     LoggingPluginConfig, PluginsConfig, ReputationPluginConfig, WebhookPluginConfig,
@@ -380,6 +381,23 @@ pub struct PoolConfig {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(max_items = 16)]
     pub realms: Vec<String>,
+    /// For a host that uses an address of a DHCP pool's network without a lease: `list` it as waiting, or ask `radius`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub first_packet: FirstPacket,
+    /// Stay below the rates that the access node reports for each line.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub line_rate: Option<LineRateConfig>,
+}
+
+/// The treatment of an unknown source address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum FirstPacket {
+    /// It waits for an operator.
+    #[default]
+    List,
+    /// RADIUS decides.
+    Radius,
 }
 
 fn lease_default_s() -> u32 {

@@ -266,7 +266,7 @@ pub struct Ipv6Info {
     pub link_local: Option<Ipv6Addr>,
 }
 
-/// The sources of a session's terms: `quota`, `session` (set for this session), `coa`, `radius`, `customer`, `plan` or `pool`.
+/// The sources of a session's terms: `line`, `quota`, `session` (set for this session), `service`, `coa`, `radius`, `customer`, `plan` or `pool`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TermSources {
     /// The source of the download rate.
@@ -276,6 +276,12 @@ pub struct TermSources {
     /// Who has named the plan, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// The download rate that the access node reports for the line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line_down_bps: Option<u64>,
+    /// The same for the upload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line_up_bps: Option<u64>,
 }
 
 impl TermSources {
@@ -433,6 +439,9 @@ pub struct AuthorisationInfo {
     pub filters: Vec<String>,
     /// Networks routed to the subscriber.
     pub routes: Vec<String>,
+    /// Active services with their parameters, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
 }
 
 /// A terminated session.

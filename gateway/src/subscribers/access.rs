@@ -1,11 +1,13 @@
 //! The access task of one group. While this node is active, it turns subscribers' control frames into replies and Raft
 //! proposals.
 
+mod arp;
 mod dhcp;
 mod engine;
 mod events;
 mod exhausted;
 mod fair_queue;
+mod first_packet;
 mod host_logins;
 mod in_flight;
 mod intake;
@@ -513,12 +515,9 @@ impl Access {
         let nas = nas_source(&crate::settings::running(&state).config.radius);
         let nas =
             nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
-        let reply = engine::arp_reply(
-            group,
-            &[group.core_address, nas.unwrap_or(group.core_address)],
-            frame,
-        )
-        .or_else(|| ipv6::core_reply(group, frame, clock::now()));
+        let reply =
+            arp::arp_reply(group, &[group.core_address, nas.unwrap_or(group.core_address)], frame)
+                .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply
             && let Err(error) = core.send_batch(&[&reply])
         {

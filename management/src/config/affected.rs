@@ -4,7 +4,7 @@ use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
 use crate::assignments::deletion_warning;
-use api::types::config::path;
+use api::types::config::{RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
@@ -32,16 +32,41 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about RADIUS secrets, bursts, source NAT and retention that the running configuration does not have.
+/// Returns the warnings about RADIUS, bursts, source NAT and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
     let all = |config: &Configuration| {
-        [config.radius.warnings(), burst_warnings(config), source_nat_warnings(config)].concat()
+        [
+            config.radius.warnings(),
+            burst_warnings(config),
+            source_nat_warnings(config),
+            nas_warnings(config),
+        ]
+        .concat()
     };
     let running = &gateway::settings::running(state).config;
     let known = all(running);
     let new = all(config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
     new.chain(deletion).collect()
+}
+
+/// Says when nobody answers ARP for the NAS address. It may be that of another device, which must keep its traffic.
+fn nas_warnings(config: &Configuration) -> Vec<FieldError> {
+    let radius = &config.radius;
+    let is_passive = radius.source == RadiusSource::Node && !radius.coa.senders.is_empty();
+    let Some(nas) = radius.nas_address().filter(|_| is_passive) else { return Vec::new() };
+    let cores = || {
+        config.groups.values().filter_map(|group| group.core_address.parse::<ipnet::Ipv4Net>().ok())
+    };
+    let core =
+        cores().find(|core| core.contains(&nas)).filter(|_| cores().all(|core| core.addr() != nas));
+    Vec::from_iter(core.map(|core| {
+        let via = core.addr();
+        let why = format!(
+            "gets CoA only if the core router routes it to {via}, or with radius.source nas-address"
+        );
+        FieldError::new("radius.nas_address", why)
+    }))
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.

@@ -1,6 +1,6 @@
 //! Conversion between the configuration tree and the replicated groups and pools.
 
-use api::types::config::{GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
+use api::types::config::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
 use api::types::{Configuration, FieldError};
 use model::{Group, GroupId, GroupService, Pool};
 use raft_store::{Command, State};
@@ -67,6 +67,12 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
         },
         service_names: pool.options.service_names.clone(),
         realms: pool.options.realms.clone(),
+        first_packet: if pool.options.has_first_packet_login {
+            FirstPacket::Radius
+        } else {
+            FirstPacket::List
+        },
+        line_rate: pool.options.line_share.map(Into::into),
     }
 }
 
@@ -131,7 +137,7 @@ pub(super) fn commands(
     let number = |pool: Pool| {
         let index = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
         let id = index.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
-        Pool { group: id, ..pool }
+        with_order(Pool { group: id, ..pool }, state)
     };
     let pools: Vec<Pool> = pools.into_iter().map(number).collect();
     let names: BTreeSet<&str> = pools.iter().map(|pool| &*pool.name).collect();
@@ -150,6 +156,17 @@ pub(super) fn commands(
     );
     all.extend(dropped);
     Ok(all)
+}
+
+/// Puts a new pool behind those that exist, so that it does not become the default by its name.
+fn with_order(mut pool: Pool, state: &State) -> Pool {
+    let others = state
+        .pools_of(pool.group, pool.service)
+        .filter(|_| state.level() >= raft_store::LEVEL_SOURCES);
+    let last = || others.map(|other| other.options.order.saturating_add(1)).max();
+    pool.options.order =
+        state.pool(&pool.name).map(|old| old.options.order).or_else(last).unwrap_or(0);
+    pool
 }
 
 /// Addresses of deleted reservations, by pool name.

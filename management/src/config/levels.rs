@@ -83,7 +83,17 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("plugins", 9),
     ("proxy", 9),
     ("assignment_log.syslog_framing", 11),
+    ("dhcp.managed_flag", 11),
+    ("plans.*.additive", 11),
+    ("plans.*.line_rate", 11),
     ("plans.*.parameters", 11),
+    ("plans.*.quota.start_day", 11),
+    ("pools.*.first_packet", 11),
+    ("pools.*.line_rate", 11),
+    ("pppoe.mtu", 11),
+    ("radius.accounting.services", 11),
+    ("radius.formats.first_packet_username", 11),
+    ("radius.formats.line_rate_kbit", 11),
     ("radius.on_unusable", 11),
 ];
 

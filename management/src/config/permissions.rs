@@ -79,7 +79,10 @@ fn differs(section: &str, before: &Tree, after: &Tree) -> bool {
     let normalised = |tree: &Tree| {
         let part = tree.at(&[top]).map_or_else(|| json!({}), Value::from);
         let config: Configuration = serde_json::from_value(json!({ top: part })).ok()?;
-        let config = serde_json::to_value(config).ok()?;
+        // A section with only default values is not serialised, but these keys are compared one by one.
+        let log = serde_json::to_value(&config.assignment_log).ok()?;
+        let mut config = serde_json::to_value(config).ok()?;
+        config["assignment_log"] = log;
         Some(section.split('.').fold(&config, |value, key| &value[key]).clone())
     };
     before.at(&[top]) != after.at(&[top])
@@ -188,7 +191,12 @@ mod tests {
             ("updates", json!({ "updates": 1 }), json!({ "updates": 2 }), true),
             ("updates", json!({}), key.clone(), false),
             ("assignment_log.days", json!({}), json!({ "assignment_log": { "days": 0 } }), true),
-            ("assignment_log.days", json!({}), json!({ "assignment_log": { "size_mb": 300 } }), false),
+            (
+                "assignment_log.days",
+                json!({}),
+                json!({ "assignment_log": { "size_mb": 300 } }),
+                false,
+            ),
             ("api.aifw", json!({}), key.clone(), false),
             ("api.purenas", key.clone(), other, true),
             ("api.purenas", key, json!({}), true),

@@ -7,7 +7,10 @@ use raft_store::State;
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
     let terms = state.resolve(session)?;
     let [rate_down, rate_up] = terms.rate_sources.map(|source| source.label().to_owned());
+    let [line_down_bps, line_up_bps] = session.agent_ids().line_bps();
     Some(TermSources {
+        line_down_bps,
+        line_up_bps,
         rate_down,
         rate_up,
         plan: terms.plan.map(|(_, source)| source.label().to_owned()),
@@ -35,8 +38,9 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
         _ => {}
     }
     if let Some((plan, Source::Customer)) = terms.plan {
-        let overrides =
-            |source: &&Source| !matches!(source, Source::Plan | Source::Pool | Source::Quota);
+        let overrides = |source: &&Source| {
+            !matches!(source, Source::Plan | Source::Pool | Source::Quota | Source::Line)
+        };
         let source = terms.rate_sources.iter().find(overrides);
         all.extend(source.map(|source| {
             format!("the {} rate overrides that of plan {}", source.label(), plan.name)

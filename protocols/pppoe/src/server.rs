@@ -51,10 +51,8 @@ pub struct Padr {
     pub circuit_id: Option<Vec<u8>>,
     /// TR-101 Agent Remote ID.
     pub remote_id: Option<Vec<u8>>,
-    /// TR-101 actual data rate upstream, in kbit/s.
-    pub line_up_kbps: Option<u32>,
-    /// TR-101 actual data rate downstream, in kbit/s.
-    pub line_down_kbps: Option<u32>,
+    /// TR-101 line characteristics, such as the actual data rates, as sub-options.
+    pub characteristics: Vec<u8>,
     /// Timestamp of the PADO, from the cookie. Retransmissions of a PADR share it.
     pub offered_at: UnixMs,
 }
@@ -67,10 +65,9 @@ impl Padr {
             host_uniq: packet.tag(tag::HOST_UNIQ).map(<[u8]>::to_vec),
             relay_session_id: packet.tag(tag::RELAY_SESSION_ID).map(<[u8]>::to_vec),
             max_payload: cfg.agreed_max_payload(packet.max_payload(), from.vlans),
+            characteristics: line.characteristics(),
             circuit_id: line.circuit_id,
             remote_id: line.remote_id,
-            line_up_kbps: line.up_kbps,
-            line_down_kbps: line.down_kbps,
             offered_at: packet.tag(tag::AC_COOKIE).and_then(cookie::issued_at).unwrap_or_default(),
         }
     }

@@ -235,6 +235,8 @@ pub struct LineInfo {
     pub up_kbps: Option<u32>,
     /// Actual data rate downstream, in kbit/s.
     pub down_kbps: Option<u32>,
+    /// The sub-options of the line's other characteristics.
+    pub others: Vec<u8>,
 }
 
 impl LineInfo {
@@ -255,10 +257,23 @@ impl LineInfo {
                 Self::REMOTE_ID => info.remote_id = Some(value.to_vec()),
                 Self::ACTUAL_UP => info.up_kbps = rate(),
                 Self::ACTUAL_DOWN => info.down_kbps = rate(),
+                _ if kind > Self::ACTUAL_DOWN => {
+                    info.others.extend([kind, length].iter().chain(value))
+                }
                 _other => {}
             }
         }
         info
+    }
+
+    /// Encodes the rates and the other characteristics as sub-options.
+    #[must_use]
+    pub fn characteristics(&self) -> Vec<u8> {
+        let rates = [(Self::ACTUAL_UP, self.up_kbps), (Self::ACTUAL_DOWN, self.down_kbps)];
+        let rate = |(kind, kbps): (u8, Option<u32>)| {
+            Some([kind, 4].into_iter().chain(kbps?.to_be_bytes()))
+        };
+        rates.into_iter().filter_map(rate).flatten().chain(self.others.iter().copied()).collect()
     }
 
     /// Encodes the value of the Vendor-Specific tag; `None` if no attribute is set. IDs are truncated to 63 octets, the
@@ -278,11 +293,7 @@ impl LineInfo {
             out.extend_from_slice(&[kind, length]);
             out.extend_from_slice(id);
         }
-        for (kind, rate) in [(Self::ACTUAL_UP, self.up_kbps), (Self::ACTUAL_DOWN, self.down_kbps)] {
-            let Some(rate) = rate else { continue };
-            out.extend_from_slice(&[kind, 4]);
-            out.extend_from_slice(&rate.to_be_bytes());
-        }
+        out.extend(self.characteristics());
         Some(out)
     }
 }

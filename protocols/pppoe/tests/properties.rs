@@ -108,7 +108,7 @@ proptest! {
         down: Option<u32>,
     ) {
         let line =
-            LineInfo { circuit_id: circuit, remote_id: remote, up_kbps: up, down_kbps: down };
+            LineInfo { circuit_id: circuit, remote_id: remote, up_kbps: up, down_kbps: down, others: vec![0x90, 3, 1, 2, 3] };
         let value = line.emit().unwrap_or_default();
         let tags = vec![Tag::new(tag::VENDOR_SPECIFIC, &value)];
         let packet = Packet { code: Code::Padi, session_id: 0, tags };

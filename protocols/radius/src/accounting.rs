@@ -4,7 +4,7 @@ use crate::attributes::Attributes;
 use crate::dictionary::attr;
 use crate::request::Request;
 use crate::session::{Addresses, Identity, Nas};
-use model::{DownReason, UnixMs};
+use model::{DownReason, Service, UnixMs};
 use std::time::Duration;
 
 /// Traffic counters of a session, summed across failovers.
@@ -96,6 +96,8 @@ pub struct Record {
     pub at: UnixMs,
     /// The record type and its counters.
     pub status: Status,
+    /// The service that it is about, with the Acct-Session-Id of the whole session.
+    pub service: Option<(Service, String)>,
 }
 
 impl Record {
@@ -106,7 +108,16 @@ impl Record {
         attributes.push(attr::ACCT_STATUS_TYPE, &self.status.number());
         self.identity.push_to(&mut attributes);
         self.addresses.push_to(&mut attributes);
-        self.addresses.push_port_blocks(&mut attributes, matches!(self.status, Status::Stop(..)));
+        match &self.service {
+            None => self
+                .addresses
+                .push_port_blocks(&mut attributes, matches!(self.status, Status::Stop(..))),
+            Some((service, session)) if service.is_cisco => {
+                attributes.push(attr::CISCO_SERVICE_INFO, &format!("N{}", service.text));
+                attributes.push(attr::CISCO_AVPAIR, &format!("parent-session-id={session}"));
+            }
+            Some((service, _)) => attributes.push(attr::ERX_SERVICE_SESSION, &service.text),
+        }
         for class in &self.class {
             attributes.push(attr::CLASS, class);
         }

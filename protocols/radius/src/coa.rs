@@ -11,7 +11,7 @@ use crate::table::{Mapping, has_meaning, read_configured};
 use crate::wire::{Authenticator, Code, Packet};
 use model::{Ipv6Net, MacAddr, Secret, Tick, UnixMs};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 /// Size of the duplicate cache, which gives a retransmitted request the same response without executing it again.
@@ -85,6 +85,12 @@ pub struct Selector {
     pub calling_station: Option<String>,
     /// Called-Station-Id, which many sessions share.
     pub called_station: Option<String>,
+    /// Framed-IPv6-Address.
+    pub ipv6: Option<Ipv6Addr>,
+    /// ADSL-Agent-Circuit-Id.
+    pub circuit_id: Option<Vec<u8>>,
+    /// ADSL-Agent-Remote-Id.
+    pub remote_id: Option<Vec<u8>>,
 }
 
 impl Selector {
@@ -99,6 +105,9 @@ impl Selector {
             port_id: reader.one(attr::NAS_PORT_ID),
             calling_station: reader.one(attr::CALLING_STATION_ID),
             called_station: reader.one(attr::CALLED_STATION_ID),
+            ipv6: reader.one(attr::FRAMED_IPV6_ADDRESS),
+            circuit_id: reader.one(attr::ADSL_AGENT_CIRCUIT_ID),
+            remote_id: reader.one(attr::ADSL_AGENT_REMOTE_ID),
         }
     }
 
@@ -125,6 +134,9 @@ impl Selector {
                 .as_ref()
                 .is_none_or(|wanted| is_same_station(wanted, &identity.calling_station))
             && same(self.called_station.as_ref(), Some(&identity.called_station))
+            && same(self.ipv6.as_ref(), addresses.ipv6.as_ref())
+            && same(self.circuit_id.as_ref(), Some(&identity.circuit_id))
+            && same(self.remote_id.as_ref(), Some(&identity.remote_id))
     }
 }
 
@@ -377,6 +389,9 @@ const COMMON: &[AttributeId] = &[
     attr::ACCT_SESSION_ID,
     attr::USER_NAME,
     attr::FRAMED_IP_ADDRESS,
+    attr::FRAMED_IPV6_ADDRESS,
+    attr::ADSL_AGENT_CIRCUIT_ID,
+    attr::ADSL_AGENT_REMOTE_ID,
     attr::FRAMED_IPV6_PREFIX,
     attr::DELEGATED_IPV6_PREFIX,
     attr::NAS_PORT,
@@ -402,8 +417,6 @@ const INFORMATIONAL: &[AttributeId] = &[
     attr::FRAMED_INTERFACE_ID,
     attr::SERVICE_TYPE,
     attr::FRAMED_PROTOCOL,
-    attr::ADSL_AGENT_CIRCUIT_ID,
-    attr::ADSL_AGENT_REMOTE_ID,
 ];
 
 /// Attributes that a CoA-Request may change besides those of the table, plus Service-Type and Framed-Protocol.

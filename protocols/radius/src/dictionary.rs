@@ -167,6 +167,7 @@ dictionary! {
     vendor::CISCO => {
         CISCO_AVPAIR 1 "Cisco-AVPair" Text
         CISCO_ACCOUNT_INFO 250 "Cisco-Account-Info" Text
+        CISCO_SERVICE_INFO 251 "Cisco-Service-Info" Text
     }
     vendor::MICROSOFT => {
         MS_CHAP_RESPONSE 1 "MS-CHAP-Response" Hidden
@@ -205,6 +206,10 @@ dictionary! {
         ERX_EGRESS_POLICY_NAME 11 "ERX-Egress-Policy-Name" Text
         ERX_QOS_PROFILE_NAME 26 "ERX-Qos-Profile-Name" Text
         ERX_SERVICE_ACTIVATE 65 "ERX-Service-Activate" Text
+        ERX_SERVICE_DEACTIVATE 66 "ERX-Service-Deactivate" Text
+        ERX_SERVICE_STATISTICS 69 "ERX-Service-Statistics" Integer
+        ERX_SERVICE_SESSION 83 "ERX-Service-Session" Text
+        ERX_SERVICE_ACCT_INTERVAL 140 "ERX-Service-Acct-Interval" Integer
     }
     vendor::ROARING_PENGUIN => {
         RP_UPSTREAM_SPEED_LIMIT 1 "RP-Upstream-Speed-Limit" Integer

@@ -222,6 +222,11 @@ pub enum BadValue {
     /// A service has a parameter to which its plan gives no meaning.
     #[error("the plan has no meaning for parameter {0}; see `parameters` of the plan")]
     Parameter(usize),
+    /// A service besides the one that is the session's plan.
+    #[error(
+        "is not activated: the session has another plan, and there is no additive plan of this name"
+    )]
+    Inactive,
     /// The attribute is not supported.
     #[error("has no effect here")]
     NoEffect,

@@ -30,6 +30,7 @@
 //! let mut client = Client::new(Config::authentication(vec![server]));
 //! let identity = Identity {
 //!     has_accel_ids: false,
+//!     line: Vec::new(),
 //!     nas: Nas { identifier: "bng".into(), ..Nas::default() },
 //!     username: "user1@isp".into(),
 //!     session_id: "00000001000000a7".into(),

@@ -5,7 +5,7 @@ use crate::dictionary::attr;
 use crate::error::{BadValue, Problem};
 use crate::rates::{self, RateLimit};
 use crate::table::{self, Meaning};
-use model::{Burst, DhcpSettings, Quota, parse_rate};
+use model::{Burst, DhcpSettings, Quota, Service, parse_rate};
 
 /// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
 pub const INTERIM_S_MIN: u32 = 60;
@@ -27,8 +27,12 @@ pub struct Limits {
     pub lists: Vec<(AttributeId, String)>,
     /// Names that may be that of a plan, the preferred one first.
     pub plans: Vec<(AttributeId, String)>,
-    /// Those of them that are services with parameters, each with its values.
-    pub parameters: Vec<(String, Vec<String>)>,
+    /// The name of a plan for the upload.
+    pub upload_plan: Option<String>,
+    /// The services to activate. Their names are in `plans` too.
+    pub services: Vec<(AttributeId, Service)>,
+    /// The services to deactivate.
+    pub deactivated: Vec<String>,
     /// The burst that belongs to the rates.
     pub burst: Option<Burst>,
     /// Limits on the session's traffic.
@@ -92,6 +96,8 @@ impl Limits {
         } else {
             self.policy_names_as_rates();
         }
+        self.upload_plan =
+            self.upload_plan.take().filter(|name| is_plan(name) && Some(&**name) != self.plan());
         let problem = |(attribute, name): &(AttributeId, String), why| Problem {
             attribute: *attribute,
             value: format!("{name:?}"),
@@ -111,28 +117,46 @@ impl Limits {
         problems
     }
 
-    /// Takes the rates from the parameters of the plan, after [`Limits::resolve`]. `meanings` are those of its positions.
-    pub fn read_parameters(&mut self, meanings: &[Meaning]) -> Vec<Problem> {
-        let (services, attribute) =
-            (std::mem::take(&mut self.parameters), attr::ERX_SERVICE_ACTIVATE);
-        let Some((name, values)) = services.iter().find(|(name, _)| Some(&**name) == self.plan())
-        else {
-            return Vec::new();
-        };
-        let mut problems = Vec::new();
-        for (at, value) in values.iter().enumerate() {
-            let rate = match meanings.get(at) {
-                None => Err(BadValue::Parameter(at + 1)),
-                Some(Meaning::Ignore) => continue,
-                Some(meaning) => table::row(attribute, "", *meaning).rate(value),
-            };
-            match rate {
-                Ok(rate) => self.rate = self.rate.or(rate),
-                Err(why) => {
-                    let value = format!("{:?}", format!("{name}({})", values.join(",")));
-                    problems.push(Problem { attribute, value, why });
+    /// Marks the services that are active beside a plan, before [`Limits::resolve`].
+    pub fn mark_additive(&mut self, is_additive: impl Fn(&str) -> bool) {
+        for (attribute, service) in &mut self.services {
+            service.is_additive = is_additive(service.name());
+            self.plans.retain(|(from, name)| {
+                !(service.is_additive && (from, &**name) == (attribute, service.name()))
+            });
+        }
+    }
+
+    /// Keeps the services that become active and reads their rates, after [`Limits::resolve`]. `meanings` returns those of a
+    /// plan's parameters.
+    pub fn read_services(&mut self, meanings: impl Fn(&str) -> Vec<Meaning>) -> Vec<Problem> {
+        let (mut problems, has_plan) = (Vec::new(), self.plans.len() == 1);
+        for (attribute, mut service) in std::mem::take(&mut self.services) {
+            let value = format!("{:?}", service.text);
+            let mut report = |why| problems.push(Problem { attribute, value: value.clone(), why });
+            let is_repeated = self.services.iter().any(|(_, other)| other.name() == service.name());
+            if is_repeated || !(service.is_additive || self.plan() == Some(service.name())) {
+                // Otherwise no name is that of a plan, and each has been reported.
+                has_plan.then(|| report(BadValue::Inactive));
+                continue;
+            }
+            let (mut rate, meanings) = (RateLimit::default(), meanings(service.name()));
+            for (at, text) in service.parameters().enumerate() {
+                match meanings.get(at) {
+                    None => report(BadValue::Parameter(at + 1)),
+                    Some(Meaning::Ignore) => {}
+                    Some(meaning) => match table::row(attribute, "", *meaning).rate(text) {
+                        Ok(read) => rate = rate.or(read),
+                        Err(why) => report(why),
+                    },
                 }
             }
+            if service.is_additive {
+                (service.down_bps, service.up_bps) = (rate.down_bps, rate.up_bps);
+            } else {
+                self.rate = self.rate.or(rate);
+            }
+            self.services.push((attribute, service));
         }
         problems
     }

@@ -331,7 +331,7 @@ mod tests {
             cisco_rate_limit("lcp:interface-config=rate-limit output access-group 1 8000").is_err()
         );
         assert_eq!(cisco_qos("Agold"), Ok(RateLimit::default()));
-        assert_eq!(cisco_qos("Ngold"), Err(BadValue::NoEffect));
+        assert_eq!(cisco_qos("Ngold"), Ok(RateLimit::default()));
         for text in ["Q", "QU", "QU;fast;D;8000", "QU;5;D;20"] {
             assert!(cisco_qos(text).is_err(), "{text}");
         }

@@ -72,6 +72,13 @@ impl Request {
         Self { code: Code::AccessRequest, attributes, password: secret, age: None }
     }
 
+    /// Adds the address that the subscriber already uses, if there is one.
+    #[must_use]
+    pub fn with_address(mut self, address: Option<std::net::Ipv4Addr>) -> Self {
+        self.attributes.push_some(attr::FRAMED_IP_ADDRESS, address.as_ref());
+        self
+    }
+
     /// Builds an Accounting-Request for an event that happened `age` ago.
     pub(crate) fn accounting(attributes: Attributes, age: Duration) -> Self {
         Self { code: Code::AccountingRequest, attributes, password: None, age: Some(age) }

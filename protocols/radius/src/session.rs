@@ -1,7 +1,7 @@
 //! Attributes that identify the NAS and a session.
 
 use crate::attributes::{AttributeId, Attributes};
-use crate::dictionary::attr;
+use crate::dictionary::{attr, vendor};
 use model::{Ipv6Net, NatBlock};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -74,6 +74,8 @@ pub struct Identity {
     pub remote_id: Vec<u8>,
     /// Whether the two are also sent as AccelCircuitId and AccelRemoteId.
     pub has_accel_ids: bool,
+    /// The access line's characteristics, by their attribute numbers in RFC 4679.
+    pub line: Vec<(u8, Vec<u8>)>,
 }
 
 impl Identity {
@@ -94,6 +96,9 @@ impl Identity {
         attributes.push(attr::ACCT_SESSION_ID, &self.session_id);
         attributes.push(attr::ADSL_AGENT_CIRCUIT_ID, &self.circuit_id);
         attributes.push(attr::ADSL_AGENT_REMOTE_ID, &self.remote_id);
+        for (number, value) in &self.line {
+            attributes.push(AttributeId { vendor: vendor::ADSL_FORUM, number: *number }, value);
+        }
         if self.has_accel_ids {
             attributes.push(attr::ACCEL_CIRCUIT_ID, &self.circuit_id);
             attributes.push(attr::ACCEL_REMOTE_ID, &self.remote_id);

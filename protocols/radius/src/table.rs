@@ -4,11 +4,11 @@
 //! parsed in `rates.rs`.
 
 use crate::attributes::{AttributeId, Attributes, Reader, Value as _};
-use crate::dictionary::{ValueType, attr, definition, describe};
+use crate::dictionary::{ValueType, attr, definition, describe, vendor};
 use crate::error::{BadValue, Problem};
 use crate::limits::Limits;
 use crate::rates::{RateLimit, mikrotik_fields, plausible};
-use model::{DhcpSettings, Quota, parse_rate};
+use model::{DhcpSettings, Quota, Service, parse_rate};
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
@@ -25,6 +25,12 @@ pub enum Meaning {
     RateUpDown,
     /// The name of a plan.
     Plan,
+    /// The name of a plan for the upload. It is the plan, unless another attribute names one.
+    UploadPlan,
+    /// A service to activate: the name of a plan, with parameters.
+    Activate,
+    /// A service to deactivate.
+    Deactivate,
     /// The name of a filter.
     Filter,
     /// The name of a pool.
@@ -58,27 +64,37 @@ pub(crate) const fn row(attribute: AttributeId, prefix: &'static str, meaning: M
     Mapping { attribute, prefix: Cow::Borrowed(prefix), meaning, factor: 1 }
 }
 
+/// The value of Cisco-AVPair that makes `subscriber:service-name=` a deactivation.
+const CISCO_DEACTIVATE: &str = "subscriber:command=deactivate-service";
+
 /// Of several plan names, the first that exists is used; a download policy comes before an upload policy.
 static BUILT_IN: &[Mapping] = &[
     row(attr::TANDEM_PLAN, "", Meaning::Plan),
     row(attr::MIKROTIK_GROUP, "", Meaning::Plan),
-    row(attr::ERX_SERVICE_ACTIVATE, "", Meaning::Plan),
+    row(attr::ERX_SERVICE_ACTIVATE, "", Meaning::Activate),
     row(attr::ERX_QOS_PROFILE_NAME, "", Meaning::Plan),
     row(attr::ERX_EGRESS_POLICY_NAME, "", Meaning::Plan),
-    row(attr::ERX_INGRESS_POLICY_NAME, "", Meaning::Plan),
+    row(attr::ERX_INGRESS_POLICY_NAME, "", Meaning::UploadPlan),
     row(attr::HUAWEI_DOWN_QOS_PROFILE_NAME, "", Meaning::Plan),
     row(attr::HUAWEI_QOS_PROFILE_NAME, "", Meaning::Plan),
     row(attr::NETELASTIC_QOS_PROFILE_NAME, "", Meaning::Plan),
-    row(attr::CISCO_ACCOUNT_INFO, "A", Meaning::Plan),
-    row(attr::CISCO_AVPAIR, "subscriber:service-name=", Meaning::Plan),
-    row(attr::CISCO_AVPAIR, "subscriber:sa=", Meaning::Plan),
+    row(attr::CISCO_ACCOUNT_INFO, "A", Meaning::Activate),
+    row(attr::CISCO_AVPAIR, "subscriber:service-name=", Meaning::Activate),
+    row(attr::CISCO_AVPAIR, "subscriber:sa=", Meaning::Activate),
     row(attr::CISCO_AVPAIR, "ip:sub-qos-policy-out=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "subscriber:sub-qos-policy-out=", Meaning::Plan),
     row(attr::CISCO_AVPAIR, "sub-qos-policy-out=", Meaning::Plan),
-    row(attr::CISCO_AVPAIR, "ip:sub-qos-policy-in=", Meaning::Plan),
-    row(attr::CISCO_AVPAIR, "sub-qos-policy-in=", Meaning::Plan),
-    row(attr::CISCO_AVPAIR, "subscriber:sub-qos-policy-in=", Meaning::Plan),
+    row(attr::CISCO_AVPAIR, "ip:sub-qos-policy-in=", Meaning::UploadPlan),
+    row(attr::CISCO_AVPAIR, "sub-qos-policy-in=", Meaning::UploadPlan),
+    row(attr::CISCO_AVPAIR, "subscriber:sub-qos-policy-in=", Meaning::UploadPlan),
     row(attr::CISCO_AVPAIR, "subscriber:command=activate-service", Meaning::Ignore),
+    row(attr::CISCO_AVPAIR, CISCO_DEACTIVATE, Meaning::Ignore),
+    row(attr::CISCO_AVPAIR, "subscriber:sd=", Meaning::Deactivate),
+    row(attr::CISCO_ACCOUNT_INFO, "N", Meaning::Deactivate),
+    row(attr::ERX_SERVICE_DEACTIVATE, "", Meaning::Deactivate),
+    // `radius.accounting.services` decides for all services.
+    row(attr::ERX_SERVICE_STATISTICS, "", Meaning::Ignore),
+    row(attr::ERX_SERVICE_ACCT_INTERVAL, "", Meaning::Ignore),
     row(attr::CISCO_AVPAIR, "ip:inacl=", Meaning::Filter),
     row(attr::CISCO_AVPAIR, "ip:addr-pool=", Meaning::Pool),
     row(attr::MIKROTIK_ADDRESS_LIST, "", Meaning::Filter),
@@ -130,7 +146,14 @@ pub(crate) fn read_configured(
 
 /// Adds the built-in meanings to `limits`, where it has no value yet.
 pub(crate) fn read_built_in(reader: &mut Reader<'_>, limits: &mut Limits) {
+    let deactivates =
+        reader.peek_all(attr::CISCO_AVPAIR).any(|value| value == CISCO_DEACTIVATE.as_bytes());
     for row in BUILT_IN {
+        let is_reversed = deactivates && row.prefix == "subscriber:service-name=";
+        let row = &Mapping {
+            meaning: if is_reversed { Meaning::Deactivate } else { row.meaning },
+            ..row.clone()
+        };
         let problems = row.read_all(reader.peek_all(row.attribute), limits);
         reader.problems.extend(problems);
         // This marks it as read.
@@ -165,7 +188,8 @@ fn mikrotik_quota(reader: &mut Reader<'_>) -> Option<Quota> {
 impl Mapping {
     /// Returns the value without the row's prefix, if the row applies to it.
     fn value<'a>(&self, id: AttributeId, octets: &'a [u8]) -> Option<&'a [u8]> {
-        let octets = if id == attr::ERX_SERVICE_ACTIVATE { untagged(octets) } else { octets };
+        let is_tagged = [attr::ERX_SERVICE_ACTIVATE, attr::ERX_SERVICE_DEACTIVATE].contains(&id);
+        let octets = if is_tagged { untagged(octets) } else { octets };
         octets.strip_prefix(self.prefix.as_bytes()).filter(|_| id == self.attribute)
     }
 
@@ -188,12 +212,21 @@ impl Mapping {
             Meaning::RateDown | Meaning::RateUp | Meaning::RateDownUp | Meaning::RateUpDown => {
                 limits.rate = limits.rate.or(self.rate(&self.text(octets)?)?);
             }
-            Meaning::Plan => {
-                let name = self.name(octets)?;
-                let values = self.parameters(octets);
-                limits.parameters.extend(values.map(|values| (name.clone(), values)));
-                limits.plans.push((self.attribute, name));
+            Meaning::Plan if self.attribute != attr::ERX_SERVICE_ACTIVATE => {
+                limits.plans.push((self.attribute, self.name(octets)?));
             }
+            Meaning::UploadPlan => {
+                limits.plans.push((self.attribute, self.name(octets)?));
+                limits.upload_plan.get_or_insert(self.name(octets)?);
+            }
+            Meaning::Plan | Meaning::Activate => {
+                let is_cisco = self.attribute.vendor == vendor::CISCO;
+                let service =
+                    Service { text: String::read(octets)?, is_cisco, ..Service::default() };
+                limits.plans.push((self.attribute, service.name().to_owned()));
+                limits.services.push((self.attribute, service));
+            }
+            Meaning::Deactivate => limits.deactivated.push(String::read(octets)?),
             Meaning::Filter => limits.lists.push((self.attribute, self.name(octets)?)),
             Meaning::Pool => _ = limits.pool.get_or_insert(self.name(octets)?),
             Meaning::Quota => {
@@ -244,14 +277,6 @@ impl Mapping {
             .filter(|_| has_parameters)
             .map_or(&*text, |(name, _)| name)
             .to_owned())
-    }
-
-    /// Returns the parameters of a service, as in `internet(50M,10M)`.
-    fn parameters(&self, octets: &[u8]) -> Option<Vec<String>> {
-        let text =
-            str::from_utf8(octets).ok().filter(|_| self.attribute == attr::ERX_SERVICE_ACTIVATE)?;
-        let list = text.split_once('(')?.1.trim_end().trim_end_matches(')');
-        (!list.is_empty()).then(|| list.split(',').map(|value| value.trim().to_owned()).collect())
     }
 
     pub(crate) fn rate(&self, text: &str) -> Result<RateLimit, BadValue> {

@@ -3,7 +3,7 @@
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, KeptLease, SessionEnd};
-use model::{Authorisation, Ipv4Net, SessionId, Terms, Usage};
+use model::{Authorisation, Ipv4Net, Service, ServiceAccount, SessionId, Terms, Usage};
 
 /// Progress of queued accounting records and of running sessions' counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,23 +49,27 @@ pub struct ChangeTerms {
     pub up_bps: Option<u64>,
     /// Timeouts, filters and other attributes.
     pub terms: Terms,
+    /// The session's counters, if accounts of services may open or close.
+    pub usage: Option<Usage>,
 }
 
 message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
-    station_ids, dhcp,
+    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login,
 });
 message!(Terms = Terms, "terms" {
     session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,
-    clears_filters, pool, unusable,
+    clears_filters, pool, unusable, upload_plan, clears_plan, services, clears_services, deactivated,
 });
+message!(Service = Service, "service" { text, is_cisco = cisco, is_additive = additive, down_bps, up_bps, });
+message!(ServiceAccount = ServiceAccount, "service_account" { number, service, started_at = started_at_ms, before, });
 message!(KeptLease = SnapshotKeptLease, "snapshot_kept_lease" { session, reason, });
 message!(Usage = Usage, "usage" { octets_up, packets_up, octets_down, packets_down, });
-message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, });
+message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, service, });
 message!(AccountingUpdate = AccountingUpdate, "accounting_update" { delivered, counted, day, checkpoints, });
 message!(DayNote = DayNote, "day_note" { day, totals, });
-message!(ChangeTerms = ChangeTerms, "change_terms" { session, down_bps, up_bps, terms, });
-message!(AccountingRecord = SnapshotAccounting, "snapshot_accounting" { at = at_ms, session, end, });
+message!(ChangeTerms = ChangeTerms, "change_terms" { session, down_bps, up_bps, terms, usage, });
+message!(AccountingRecord = SnapshotAccounting, "snapshot_accounting" { at = at_ms, session, end, service, });
 message!(SessionEnd = SnapshotEnd, "snapshot_end" { reason, usage, counted_by, });
 
 impl Field<proto::Network> for Ipv4Net {

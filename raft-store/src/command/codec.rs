@@ -282,4 +282,6 @@ one_of!(SessionOp = session_op, "session_op" {
     HostUp(host),
     MarkQuota "mark_quota" { session, is_used_up },
     Reauthorise "reauthorise" { session, rate, authorisation },
+    SourceUp "source_up" { address, attachment, authorisation },
+    SetRelayInfo "set_relay_info" { session, relay_info },
 });

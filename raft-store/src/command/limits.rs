@@ -54,15 +54,16 @@ impl Field<Option<proto::SessionLimits>> for SessionLimits {
 impl Field<Option<proto::AgentIds>> for AgentIds {
     /// Omits empty identifiers so that the encoding matches older builds.
     fn to_wire(&self) -> Option<proto::AgentIds> {
-        let Self { circuit_id, remote_id } = self;
+        let Self { circuit_id, remote_id, line } = self;
         (*self != Self::default()).then(|| proto::AgentIds {
             circuit_id: circuit_id.clone(),
             remote_id: remote_id.clone(),
+            line: line.clone(),
         })
     }
 
     fn read(message: Option<proto::AgentIds>, _field: &'static str) -> Result<Self, CommandError> {
-        let proto::AgentIds { circuit_id, remote_id } = message.unwrap_or_default();
-        Ok(Self { circuit_id, remote_id })
+        let proto::AgentIds { circuit_id, remote_id, line } = message.unwrap_or_default();
+        Ok(Self { circuit_id, remote_id, line })
     }
 }

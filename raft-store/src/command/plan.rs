@@ -3,7 +3,8 @@
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use model::{
-    Burst, DhcpSettings, Plan, PlanSet, PoolOptions, Quota, SessionPolicy, StationIds, VlanSet,
+    Burst, DhcpSettings, LineShare, Plan, PlanSet, PoolOptions, Quota, SessionPolicy, StationIds,
+    VlanSet,
 };
 
 message!(Burst = Burst, "burst" { down_bps, up_bps, down_ms, up_ms, });
@@ -11,8 +12,9 @@ message!(Quota = Quota, "quota" { total_bytes, down_bytes, up_bytes, });
 message!(StationIds = StationIds, "station_ids" { port_id, calling, called, });
 message!(DhcpSettings = DhcpSettings, "dhcp_settings" { gateway, prefix_len, lease_s, });
 message!(Plan = Plan, "plan" {
-    name, down_bps, up_bps, burst, pools, filters, is_restricted = restricted, over_quota_rate,
+    name, down_bps, up_bps, burst, pools, filters, is_restricted = restricted, over_quota_rate, line_share,
 });
+message!(LineShare = LineShare, "line_share" { down_percent, up_percent, });
 message!(PlanSet = PlanSet, "plan_set" { plans, restricting_filters, });
 
 /// Generates the conversions for a struct whose default is omitted, so that the encoding matches older builds.
@@ -33,12 +35,14 @@ macro_rules! optional_message {
 
 optional_message!(PoolOptions, "pool_options" {
     plan = plan, is_on_request = on_request, is_restricted = restricted, next = next, vlans = vlans,
-    service_names = service_names, realms = realms, extra_ranges = extra_ranges
+    service_names = service_names, realms = realms, extra_ranges = extra_ranges,
+    has_first_packet_login = first_packet_login, line_share = line_share, order = order
 });
 optional_message!(SessionPolicy, "session_policy" {
     own_rate = own_rate, is_over_quota = over_quota, plan = plan, burst = burst, filters = filters, routes = routes,
     restriction = restriction, coa = coa, before_quota_down_bytes = before_quota_down_bytes,
-    before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes
+    before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes,
+    service_accounts = service_accounts, services_opened = services_opened
 });
 
 impl Field<String> for model::Ipv4Range {

@@ -32,10 +32,12 @@ impl SessionBatch {
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
             | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
             | SessionOp::Reauthorise { authorisation: auth, .. }
-                if auth.terms.needs_level_11() =>
+                if auth.needs_level_11() =>
             {
                 LEVEL_SOURCES
             }
+            SessionOp::PppoeUp(up) if !up.agent.line.is_empty() => LEVEL_SOURCES,
+            SessionOp::SourceUp { .. } | SessionOp::SetRelayInfo { .. } => LEVEL_SOURCES,
             SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
             | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
@@ -158,6 +160,22 @@ pub enum SessionOp {
         /// Its other attributes.
         authorisation: Box<Authorisation>,
     },
+    /// Starts a session for a host that RADIUS has admitted at its first packet.
+    SourceUp {
+        /// Its address.
+        address: Ipv4Addr,
+        /// Where it or its router is attached.
+        attachment: Attachment,
+        /// The attributes of the login.
+        authorisation: Box<Authorisation>,
+    },
+    /// Replaces a DHCP session's option 82, because the line's rates have changed.
+    SetRelayInfo {
+        /// The session.
+        session: SessionId,
+        /// The option's value.
+        relay_info: Vec<u8>,
+    },
 }
 
 impl SessionOp {
@@ -177,6 +195,8 @@ impl SessionOp {
             Self::HostUp(_) => "host_up",
             Self::MarkQuota { .. } => "mark_quota",
             Self::Reauthorise { .. } => "reauthorise",
+            Self::SourceUp { .. } => "source_up",
+            Self::SetRelayInfo { .. } => "set_relay_info",
         }
     }
 }

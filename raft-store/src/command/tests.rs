@@ -339,6 +339,8 @@ fn variant_index(command: &Command) -> usize {
             SessionOp::HostUp(_) => 39,
             SessionOp::MarkQuota { .. } => 52,
             SessionOp::Reauthorise { .. } => 53,
+            SessionOp::SourceUp { .. } => 54,
+            SessionOp::SetRelayInfo { .. } => 55,
         },
         Command::Documents(batch) => match batch.ops[0] {
             DocumentOp::Put { .. } => 23,
@@ -492,7 +494,7 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..54).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..56).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

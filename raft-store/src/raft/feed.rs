@@ -267,7 +267,7 @@ mod tests {
         };
         let of = |class| change_size(&Change::SessionUp(Arc::new(session(class))));
         assert_eq!(of(10_000) - of(0), 10_000);
-        assert!((300..1000).contains(&of(0)), "{}", of(0));
+        assert!((300..1200).contains(&of(0)), "{}", of(0));
     }
 
     #[tokio::test]

@@ -4,13 +4,14 @@
 //! session from its record. One node at a time sends them to the servers, and an
 //! [`AccountingUpdate`](crate::AccountingUpdate) removes them.
 
+use super::apply::Effects;
 use super::config::invalid;
 use super::{PastSession, State, evict_oldest};
 use crate::command::{
-    AccountingUpdate, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, Refusal, proto,
+    AccountingUpdate, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, OpReply, Refusal, proto,
 };
 use imbl::{OrdMap, OrdSet};
-use model::{Authorisation, DownReason, NodeId, Session, SessionId, UnixMs, Usage};
+use model::{Authorisation, DownReason, NodeId, ServiceAccount, Session, SessionId, UnixMs, Usage};
 use prost::Message as _;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const AUTHORISATION_BYTES_MAX: usize = 8192;
 /// Number of ended sessions whose final counters are cached.
 const FINAL_USAGE_MAX: usize = 8192;
 
-/// Identifies an accounting record. Keys sort chronologically; each session has one Start and one Stop.
+/// Identifies an accounting record. Keys sort chronologically; each session and service has one Start and one Stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccountingKey {
     /// Time of the event.
@@ -30,13 +31,23 @@ pub struct AccountingKey {
     pub session: SessionId,
     /// Whether this is the Stop record.
     pub is_stop: bool,
+    /// The number of the service; 0 for the session itself.
+    pub service: u32,
 }
 
 impl AccountingKey {
     /// Returns the key of a session's Stop record.
     #[must_use]
     pub fn end(at: UnixMs, session: SessionId) -> Self {
-        Self { at, session, is_stop: true }
+        Self { at, session, is_stop: true, service: 0 }
+    }
+
+    /// Returns the key of the Start record of a session, or of one of its services.
+    #[must_use]
+    pub fn start(session: &Session, service: Option<&ServiceAccount>) -> Self {
+        let (at, service) =
+            service.map_or((session.started_at, 0), |one| (one.started_at, one.number));
+        Self { at, session: session.id, is_stop: false, service }
     }
 }
 
@@ -49,6 +60,8 @@ pub struct AccountingRecord {
     pub session: Arc<Session>,
     /// The Stop details; `None` in a Start record.
     pub end: Option<SessionEnd>,
+    /// The service that it is about. Its Stop has the counters of the whole session.
+    pub service: Option<ServiceAccount>,
 }
 
 /// The details of a Stop record.
@@ -71,7 +84,8 @@ impl AccountingRecord {
     #[must_use]
     pub fn key(&self) -> AccountingKey {
         let (at, session) = (self.at, self.session.id);
-        AccountingKey { at, session, is_stop: self.end.is_some() }
+        let service = self.service.as_ref().map_or(0, |one| one.number);
+        AccountingKey { at, session, is_stop: self.end.is_some(), service }
     }
 
     /// Returns whether this is a Stop record that still lacks its final counters.
@@ -152,8 +166,36 @@ impl State {
     /// Queues the Start record of a session that uses accounting.
     pub(super) fn queue_start(&mut self, session: &Arc<Session>) {
         if session.is_accounted() {
-            let (at, session) = (session.started_at, Arc::clone(session));
-            self.accounting.add(AccountingRecord { at, session, end: None }, self.level);
+            let (at, services) = (session.started_at, session.policy.service_accounts.clone());
+            let record =
+                AccountingRecord { at, session: Arc::clone(session), end: None, service: None };
+            self.queue_services(&record, services);
+            self.accounting.add(record, self.level);
+        }
+    }
+
+    /// Queues a record like `pattern` for each service.
+    fn queue_services(&mut self, pattern: &AccountingRecord, services: Vec<ServiceAccount>) {
+        for service in services {
+            self.accounting
+                .add(AccountingRecord { service: Some(service), ..pattern.clone() }, self.level);
+        }
+    }
+
+    /// Stores a session whose services may have changed, and queues their records. `usage` is its counters.
+    pub(super) fn store_with_services(
+        &mut self,
+        mut new: Session,
+        usage: Usage,
+        effects: &mut Effects,
+    ) {
+        let [closed, opened] = new.update_service_accounts(self.time, usage);
+        if let OpReply::Session(session) = self.store_version(new, effects) {
+            let start = AccountingRecord { at: self.time, session, end: None, service: None };
+            let end =
+                SessionEnd { reason: DownReason::AdminReset, usage: Some(usage), counted_by: None };
+            self.queue_services(&start, opened);
+            self.queue_services(&AccountingRecord { end: Some(end), ..start }, closed);
         }
     }
 
@@ -167,7 +209,7 @@ impl State {
             let counted_by = self.groups.get(&session.group).and_then(|group| group.owner);
             let end = Some(SessionEnd { reason, usage: None, counted_by });
             let (at, session) = (self.time, Arc::clone(session));
-            self.accounting.add(AccountingRecord { at, session, end }, self.level);
+            self.accounting.add(AccountingRecord { at, session, end, service: None }, self.level);
         }
     }
 
@@ -181,6 +223,7 @@ impl State {
         }
         for (key, usage) in counted {
             let Some(record) = self.accounting.count(key, *usage) else { continue };
+            self.queue_services(&record, record.session.policy.service_accounts.clone());
             if self.level < LEVEL_CUSTOMERS {
                 continue;
             }
@@ -243,11 +286,24 @@ impl State {
         self.accounting.final_usage.get(&AccountingKey::end(at, session)).copied()
     }
 
-    /// Returns whether a record can be sent. A Stop must have its counters, and its Start must have left the queue.
+    /// Returns whether a record can be sent. A Stop needs its counters, and follows its Start. A service's records lie
+    /// between those of its session.
     #[must_use]
     pub fn is_ready_to_send(&self, record: &AccountingRecord) -> bool {
-        let (at, session) = (record.session.started_at, record.session.id);
-        let start = AccountingKey { at, session, is_stop: false };
-        !record.lacks_usage() && (record.end.is_none() || !self.has_accounting(&start))
+        let AccountingRecord { session, end, service, .. } = record;
+        let is_queued = |start| self.has_accounting(&AccountingKey::start(session, start));
+        let has_stop = |one: &ServiceAccount| {
+            self.has_accounting(&AccountingKey { service: one.number, ..record.key() })
+        };
+        match (end, service) {
+            (None, None) => true,
+            (None, Some(_)) => !is_queued(None),
+            (Some(_), Some(service)) => !is_queued(Some(service)),
+            (Some(_), None) => {
+                !record.lacks_usage()
+                    && !is_queued(None)
+                    && !session.policy.service_accounts.iter().any(has_stop)
+            }
+        }
     }
 }

@@ -4,7 +4,7 @@ use super::State;
 use super::accounting::check_authorisation;
 use super::apply::Effects;
 use crate::command::{ChangeTerms, LEVEL_SOURCES, OpReply, Refusal};
-use model::{Authorisation, LoginResult, Rate, Session, SessionKind, Terms};
+use model::{Authorisation, LoginResult, Rate, Service, Session, SessionKind, Terms};
 use platform::Bug;
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ fn changed(rate: Rate, change: &ChangeTerms) -> Rate {
 fn add_coa(session: &mut Session, change: &ChangeTerms) {
     let mut terms =
         Terms { down_bps: change.down_bps, up_bps: change.up_bps, ..change.terms.clone() };
+    session.resolve_services(&mut terms);
     if let Some(given) = &mut session.authorisation {
         // It is the lease time too, and the next Access-Accept sets it anew.
         given.terms.session_timeout_s =
@@ -29,7 +30,7 @@ fn add_coa(session: &mut Session, change: &ChangeTerms) {
         }
     }
     let policy = &mut session.policy;
-    let replaces_both = terms.plan.is_some() || terms.down_bps.and(terms.up_bps).is_some();
+    let replaces_both = terms.sets_plan() || terms.down_bps.and(terms.up_bps).is_some();
     policy.own_rate = policy.own_rate.filter(|_| !replaces_both).map(|rate| changed(rate, change));
     if terms.quota.is_some() {
         (policy.before_quota_down_bytes, policy.before_quota_up_bytes) = (0, 0);
@@ -51,9 +52,16 @@ impl State {
             self.merge_coa(&mut new, change)?;
         }
         check_authorisation(new.current_authorisation().as_deref())?;
+        if new.services().len() > Service::ACTIVE_MAX {
+            return Err(Refusal::Invalid(format!(
+                "a session has at most {} services",
+                Service::ACTIVE_MAX
+            )));
+        }
         self.derive_policy(&mut new);
         if new != *session {
-            self.store_version(new, effects);
+            let usage = change.usage.unwrap_or_else(|| self.checkpoint(session.id));
+            self.store_with_services(new, usage, effects);
         }
         Ok(())
     }
@@ -103,7 +111,7 @@ impl State {
         }
         (old.terms, old.dns, old.routes, old.dns_v6, old.dhcp) = (terms, dns, routes, dns_v6, dhcp);
         self.derive_policy(&mut new);
-        self.store_version(new, effects);
+        self.store_with_services(new, self.checkpoint(session.id), effects);
         Ok(OpReply::Done)
     }
 

@@ -114,7 +114,10 @@ impl State {
     ) -> Vec<Arc<Session>> {
         let own = self.lease_by_client(group, client.client_id, &client.attachment);
         let here = self.sessions_by_attachment(group, &client.attachment);
-        let here = here.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)));
+        let here = here.filter(|session| {
+            matches!(session.kind, SessionKind::Dhcp(_))
+                || (session.is_first_packet_login() && Some(session.address) == address)
+        });
         let of_line = address.and_then(|address| self.stale_lease_on_line(address, client));
         let mut all: Vec<Arc<Session>> = Vec::new();
         for session in own.into_iter().chain(here).chain(of_line) {

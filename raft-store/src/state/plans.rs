@@ -121,6 +121,9 @@ impl State {
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
         let (plan, filters) =
             plan.map(|(plan, _)| (plan.name.clone(), plan.filters.clone())).unzip();
+        let of_services =
+            sources.additive_services().flat_map(|(_, plan)| plan.filters.iter().cloned());
+        let filters = filters.into_iter().flatten().chain(of_services).collect();
         // In older builds a session without a plan keeps the rate that its customer or pool had at the login.
         let keeps_rate = self.level < LEVEL_SOURCES
             && plan.as_ref().or(session.policy.plan.as_ref()).is_none()
@@ -129,7 +132,7 @@ impl State {
             session.rate = rate;
         }
         let policy = &mut session.policy;
-        (policy.plan, policy.filters, policy.routes) = (plan, filters.unwrap_or_default(), routes);
+        (policy.plan, policy.filters, policy.routes) = (plan, filters, routes);
         (policy.burst, policy.restriction) = (burst, restriction);
         session.policy.withheld_routes = self.withheld_routes(session);
     }

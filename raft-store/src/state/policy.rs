@@ -2,17 +2,18 @@
 //!
 //! A static subscriber is a session created by an operator instead of a protocol. Its address is in the subnet of one
 //! of the group's IPoE pools, either outside the range or inside it and withheld from DHCP. The owner learns its
-//! attachment from its frames.
+//! attachment from its frames. A host that RADIUS admits at its first packet is one too, but its session can end.
 
 use super::State;
+use super::accounting::check_authorisation;
 use super::apply::Effects;
-use super::config::{invalid, limit};
+use super::config::{check_name, invalid, limit};
 use super::session::{NewSession, first_id};
 use crate::change::Change;
 use crate::command::{OpReply, PutStatic, Refusal, Reply, StaticEdit};
 use model::{
-    Attachment, BanScope, DhcpSession, DownReason, GroupId, GroupService, Ipv4Net, MacAddr, Node,
-    Pool, Session, SessionKind, StaticSession, Vlans,
+    Attachment, Authorisation, BanScope, DhcpSession, DownReason, GroupId, GroupService, Ipv4Net,
+    MacAddr, Node, Pool, Session, SessionId, SessionKind, StaticSession, Vlans,
 };
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -39,6 +40,10 @@ pub(super) fn check_vlans(vlans: Vlans) -> Result<(), Refusal> {
 fn check_fixed(fixed: &StaticSession) -> Result<(), Refusal> {
     fixed.mac.map_or(Ok(()), check_mac)?;
     fixed.line.map_or(Ok(()), |line| check_vlans(line.vlans))
+}
+
+fn bound_to(attachment: &Attachment) -> StaticSession {
+    StaticSession { mac: Some(attachment.mac), line: Some(attachment.line()), allowed: true }
 }
 
 /// Returns a subscriber's attachment: `seen` if its bindings allow it, or else `previous`, or else the bound one.
@@ -73,7 +78,8 @@ impl State {
         if !self.groups.contains_key(&put.group) {
             return Err(Refusal::UnknownGroup);
         }
-        if let Ok((old, _)) = self.find_static(put.address) {
+        let old = self.static_by_address(put.address).cloned();
+        if let Some(old) = old.clone().filter(|old| !old.is_first_packet_login()) {
             if old.group != put.group {
                 return invalid(format!("{} belongs to group {}", put.address, old.group));
             }
@@ -93,7 +99,7 @@ impl State {
             pool: None,
             authorisation: None,
             ipv6: None,
-            replaced: &[],
+            replaced: old.as_slice(),
             predecessor: None,
             interface_id: None,
             service_name: "",
@@ -102,6 +108,39 @@ impl State {
         let reply = self.bring_up(first_id(effects.revision), draft, effects)?;
         self.end_ipv6_only_sessions(group, &attachment, effects);
         Ok(Reply::Sessions(vec![reply]))
+    }
+
+    /// Starts the session of a host that RADIUS has admitted, bound to its attachment.
+    pub(super) fn source_up(
+        &mut self,
+        (group, id): (GroupId, SessionId),
+        (address, attachment): (Ipv4Addr, &Attachment),
+        authorisation: &Authorisation,
+        effects: &mut Effects,
+    ) -> Result<OpReply, Refusal> {
+        check_authorisation(Some(authorisation))?;
+        check_name(&authorisation.username, "the user name")?;
+        let fixed = bound_to(attachment);
+        check_fixed(&fixed)?;
+        let pool = self.ipoe_pool_of(address).ok_or(Refusal::AddressOutsidePool)?.name.clone();
+        let draft = NewSession {
+            group,
+            attachment,
+            kind: SessionKind::Static(fixed),
+            username: &authorisation.username,
+            rate: None,
+            address: Some(address),
+            pool: Some(&pool),
+            authorisation: Some(authorisation),
+            ipv6: None,
+            replaced: &[],
+            predecessor: None,
+            interface_id: None,
+            service_name: "",
+        };
+        let reply = self.bring_up(id, draft, effects)?;
+        self.end_ipv6_only_sessions(group, attachment, effects);
+        Ok(reply)
     }
 
     /// Ends the IPv6-only sessions at an attachment, so that the static subscriber's policy covers all of the host's
@@ -129,6 +168,13 @@ impl State {
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
         let (old, mut fixed) = self.find_static(address)?;
+        if old.is_first_packet_login()
+            && !matches!(edit, StaticEdit::Rate(_) | StaticEdit::Allow(true))
+        {
+            return invalid(format!(
+                "RADIUS has admitted {address}, and the change would end with its session: suspend the customer, or reject it there"
+            ));
+        }
         let mut new = Session::clone(&old);
         match edit {
             StaticEdit::Allow(allowed) => fixed.allowed = allowed,
@@ -178,7 +224,8 @@ impl State {
     #[must_use]
     pub fn is_reachable_via(&self, session: &Session, attachment: &Attachment) -> bool {
         let is_routed =
-            matches!(session.kind, SessionKind::Dhcp(DhcpSession { router: Some(_), .. }));
+            matches!(session.kind, SessionKind::Dhcp(DhcpSession { router: Some(_), .. }))
+                || session.is_first_packet_login();
         let pool = self.pool(&session.pool).filter(|_| is_routed);
         session.attachment.line() == attachment.line()
             && pool.is_some_and(|pool| pool.relays.values().any(|router| router.admits(attachment)))
@@ -207,10 +254,12 @@ impl State {
         }
         check_mac(attachment.mac)?;
         check_vlans(attachment.vlans)?;
+        let fixed =
+            if self.is_reachable_via(&old, &attachment) { bound_to(&attachment) } else { fixed };
         if !fixed.admits(&attachment) {
             return Err(Refusal::BoundElsewhere);
         }
-        let new = Session { attachment, ..Session::clone(&old) };
+        let new = Session { attachment, kind: SessionKind::Static(fixed), ..Session::clone(&old) };
         Ok(self.change_static(&old, new, effects))
     }
 

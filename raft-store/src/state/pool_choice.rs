@@ -52,6 +52,7 @@ impl State {
                     || continued.contains(&name))
             }));
         }
+        first.sort_by_key(|pool| pool.options.order);
         if first.iter().all(|pool| pool.options.next.is_none()) {
             return first;
         }

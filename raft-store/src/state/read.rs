@@ -303,6 +303,11 @@ impl State {
         self.statics.values().filter_map(|id| self.sessions.get(id))
     }
 
+    /// Returns the static subscribers from this address on.
+    pub fn statics_from(&self, first: Ipv4Addr) -> impl Iterator<Item = &Arc<Session>> + '_ {
+        self.statics.range(first..).filter_map(|(_, id)| self.sessions.get(id))
+    }
+
     /// Returns the static subscriber with this address.
     #[must_use]
     pub fn static_by_address(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {

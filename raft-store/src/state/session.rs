@@ -105,7 +105,9 @@ impl State {
             }
             SessionOp::Down { session, reason } => {
                 // Only an operator can end a static subscriber.
-                if let SessionKind::Static(_) = self.group_session(group, *session)?.kind {
+                let ending = self.group_session(group, *session)?;
+                if matches!(ending.kind, SessionKind::Static(_)) && !ending.is_first_packet_login()
+                {
                     return Err(Refusal::UnknownSession);
                 }
                 self.take_down(*session, *reason, effects);
@@ -127,6 +129,18 @@ impl State {
             SessionOp::Reauthorise { session, rate, authorisation } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
                 self.reauthorise(&session, *rate, authorisation, effects)
+            }
+            SessionOp::SourceUp { address, attachment, authorisation } => {
+                self.source_up((group, id), (*address, attachment), authorisation, effects)
+            }
+            SessionOp::SetRelayInfo { session, relay_info } => {
+                let session = Arc::clone(self.group_session(group, *session)?);
+                let SessionKind::Dhcp(lease) = &session.kind else {
+                    return Err(Refusal::UnknownSession);
+                };
+                let relay_info = relay_info.iter().copied().take(OPTION_MAX).collect();
+                let lease = DhcpSession { relay_info, ..lease.clone() };
+                Ok(self.change(&session, effects, |new| new.kind = SessionKind::Dhcp(lease)))
             }
         }
     }
@@ -153,7 +167,7 @@ impl State {
         if !(1..=SID_MAX).contains(sid) {
             return Err(Refusal::Invalid(format!("{sid} is no PPPoE session id")));
         }
-        if agent.circuit_id.len().max(agent.remote_id.len()) > OPTION_MAX {
+        if agent.circuit_id.len().max(agent.remote_id.len()).max(agent.line.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("a line's name has at most {OPTION_MAX} octets")));
         }
         let mut replaced = self.sessions_to_replace(group, up)?;
@@ -344,6 +358,7 @@ impl State {
         };
         own_rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut session, rate));
         self.derive_policy(&mut session);
+        session.update_service_accounts(self.time, Default::default());
         let session = Arc::new(session);
         self.attach(Arc::clone(&session));
         self.supersede_leases(&session);
@@ -464,8 +479,12 @@ impl State {
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         match session.kind {
-            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => self.take_down(id, reason, effects),
-            SessionKind::Static(_) => self.reset_attachment(&session, effects),
+            SessionKind::Static(_) if !session.is_first_packet_login() => {
+                self.reset_attachment(&session, effects)
+            }
+            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => {
+                self.take_down(id, reason, effects);
+            }
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! The provider's RADIUS server, and the real RADIUS engines that talk to it in signed datagrams.
 
 use crate::step::{
-    Account, Attributes, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S, Vendor, is_dhcp,
+    Account, Attributes, Event as Change, Extra, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S,
+    Vendor, is_dhcp,
 };
 use anyhow::{Context as _, Result, bail};
 use chaos_tests::lab::cluster::user_name;
@@ -17,10 +18,10 @@ use radius::{
 use raft_store::State;
 use std::net::{Ipv4Addr, SocketAddr};
 
-pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
-pub(super) const SECRET: &str = "shared with the server";
+pub(crate) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
+pub(crate) const SECRET: &str = "shared with the server";
 /// A DHCP client's Session-Timeout.
-pub(super) const LEASE_S: u32 = 7200;
+pub(crate) const LEASE_S: u32 = 7200;
 
 pub(super) struct Billing {
     /// The answer for each subscriber. `None` is a reject.
@@ -36,8 +37,78 @@ fn server() -> SocketAddr {
     (ADDRESS, 1812).into()
 }
 
+pub(crate) fn client() -> Client {
+    Client::new(Config::authentication(vec![Server {
+        address: server(),
+        secret: Secret::new(SECRET),
+    }]))
+}
+
+/// Answers subscriber `i`'s Access-Request. `None` is a reject.
+pub(crate) fn answer(request: &Received, i: usize, reply: Option<Attributes>) -> Result<Vec<u8>> {
+    let mut attributes = reply.map(|reply| encode(reply, i)).unwrap_or_default();
+    if i == RENAMED && reply.is_some() {
+        attributes.push(attr::USER_NAME, &user_name(i));
+    }
+    let code = if reply.is_some() { Code::AccessAccept } else { Code::AccessReject };
+    Ok(request.answer(code, &attributes, &Secret::new(SECRET))?)
+}
+
+/// Returns the CoA-Request of an event, or else a Disconnect-Request.
+pub(crate) fn dynamic_request(i: usize, event: Change) -> Request {
+    let text = |extra: Extra| {
+        if let Extra::Turbo(mbps) = extra {
+            format!("turbo({mbps}M)")
+        } else {
+            extra.name().to_owned()
+        }
+    };
+    let is_cisco = i.is_multiple_of(2);
+    let mut attributes = radius::Attributes::default();
+    if let Change::Coa(change) = event {
+        attributes = encode(change, i);
+    } else if let Change::Activate(extra) = event {
+        let (id, prefix) = if is_cisco {
+            (attr::CISCO_AVPAIR, "subscriber:sa=")
+        } else {
+            (attr::ERX_SERVICE_ACTIVATE, "\u{1}")
+        };
+        attributes.push(id, &format!("{prefix}{}", text(extra)));
+    } else if let Change::Deactivate(extra) = event {
+        let (id, prefix) = if is_cisco {
+            (attr::CISCO_AVPAIR, "subscriber:sd=")
+        } else {
+            (attr::ERX_SERVICE_DEACTIVATE, "")
+        };
+        attributes.push(id, &format!("{prefix}{}", text(extra)));
+    } else if let Change::DeactivatePlan(plan) = event {
+        attributes.push(attr::ERX_SERVICE_DEACTIVATE, &plan.name().to_owned());
+    }
+    attributes.push(attr::CALLING_STATION_ID, &mac_of(i).to_string());
+    let code =
+        if event == Change::DisconnectRequest { Code::DisconnectRequest } else { Code::CoaRequest };
+    Request::dynamic(code, attributes)
+}
+
+/// Adds a Start, or a Stop with its bytes, of a session or of one of its services.
+pub(crate) fn count(account: &mut Account, service: Option<&str>, stop: Option<u64>) {
+    let is_extra = |text: &str| {
+        [Extra::Turbo(0), Extra::Redirect].iter().any(|extra| text.contains(extra.name()))
+    };
+    match (service, stop) {
+        (None, None) => account.starts += 1,
+        (None, Some(bytes)) => {
+            (account.stops, account.bytes) = (account.stops + 1, account.bytes + bytes)
+        }
+        (Some(text), None) => account.extras = account.extras.wrapping_add(is_extra(text).into()),
+        (Some(text), Some(_)) => {
+            account.extras = account.extras.wrapping_sub(is_extra(text).into())
+        }
+    }
+}
+
 /// Sends a request, and passes it the response that `respond` gives.
-fn exchange(
+pub(crate) fn exchange(
     client: &mut Client,
     request: Request,
     now: Tick,
@@ -54,8 +125,6 @@ fn exchange(
 
 impl Billing {
     pub(super) fn new() -> Self {
-        let server = Server { address: server(), secret: Secret::new(SECRET) };
-        let client = || Client::new(Config::authentication(vec![server.clone()]));
         Self {
             replies: [Some(Attributes::default()); SUBSCRIBERS],
             accounts: Default::default(),
@@ -72,15 +141,9 @@ impl Billing {
         now: Tick,
     ) -> Result<LoginOutcome> {
         let i = index_of(login.attachment.mac).context("an unknown host")?;
-        let mut attributes = self.replies[i].map(|reply| encode(reply, i)).unwrap_or_default();
-        let code = if self.replies[i].is_some() { Code::AccessAccept } else { Code::AccessReject };
-        if i == RENAMED && code == Code::AccessAccept {
-            attributes.push(attr::USER_NAME, &user_name(i));
-        }
-        let secret = Secret::new(SECRET);
-        let respond = |request: &[u8]| {
-            Ok(Received::open(request, &secret)?.answer(code, &attributes, &secret)?)
-        };
+        let reply = self.replies[i];
+        let respond =
+            |request: &[u8]| answer(&Received::open(request, &Secret::new(SECRET))?, i, reply);
         let answer = exchange(&mut self.logins, accept::request(login, state), now, respond)?;
         let Answer::Accept(accept) = answer else {
             return Ok(LoginOutcome::Rejected { message: String::new() });
@@ -88,17 +151,14 @@ impl Billing {
         Ok(accept::outcome(*accept, login, state).0)
     }
 
-    /// Sends a CoA-Request, or without attributes a Disconnect-Request. `perform` executes what the gateway has read.
+    /// Sends a CoA-Request or Disconnect-Request. `perform` executes what the gateway has read.
     pub(super) fn send(
         &mut self,
-        (i, change): (usize, Option<Attributes>),
+        request: Request,
         state: &State,
         (now, wall): (Tick, UnixMs),
         perform: impl FnOnce(coa::Command) -> Result<(), coa::ErrorCause>,
     ) -> Result<()> {
-        let mut attributes = change.map(|change| encode(change, i)).unwrap_or_default();
-        attributes.push(attr::CALLING_STATION_ID, &mac_of(i).to_string());
-        let code = if change.is_some() { Code::CoaRequest } else { Code::DisconnectRequest };
         let (cfg, coa) =
             (dynamic::server_config(&running(state).config.radius, state), &mut self.coa);
         let respond = |request: &[u8]| {
@@ -111,17 +171,21 @@ impl Billing {
                 other => bail!("no response: {other:?}"),
             }
         };
-        exchange(&mut self.changes, Request::dynamic(code, attributes), now, respond).map(drop)
+        exchange(&mut self.changes, request, now, respond).map(drop)
     }
 
     pub(super) fn record(&mut self, record: &Record) -> Result<()> {
         let i = index_of(record.identity.calling_station.parse()?).context("an unknown host")?;
-        if let Status::Stop(usage, _) = record.status {
-            self.accounts[i].stops += 1;
-            self.accounts[i].bytes += usage.output_octets;
+        let stop = if let Status::Stop(usage, _) = record.status {
+            Some(usage.output_octets)
         } else {
-            self.accounts[i].starts += 1;
-        }
+            None
+        };
+        count(
+            &mut self.accounts[i],
+            record.service.as_ref().map(|(service, _)| &*service.text),
+            stop,
+        );
         Ok(())
     }
 }
@@ -129,7 +193,13 @@ impl Billing {
 /// Writes attributes as their vendor does.
 fn encode(given: Attributes, i: usize) -> radius::Attributes {
     let mut all = radius::Attributes::default();
-    encode_rates(given, &mut all);
+    let parameters = match (given.vendor, given.plan, given.rates) {
+        (Vendor::Juniper, Some(_), [Some(down), Some(up)]) => format!("({down}M,{up}M)"),
+        _ => String::new(),
+    };
+    if parameters.is_empty() {
+        encode_rates(given, &mut all);
+    }
     let (plan, filter, pool) = match given.vendor {
         Vendor::Tandem => ((attr::TANDEM_PLAN, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, "")),
         Vendor::Mikrotik => {
@@ -143,11 +213,16 @@ fn encode(given: Attributes, i: usize) -> radius::Attributes {
         Vendor::Huawei => {
             ((attr::HUAWEI_QOS_PROFILE_NAME, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, ""))
         }
+        Vendor::Juniper => (
+            (attr::ERX_SERVICE_ACTIVATE, "\u{2}"),
+            (attr::FILTER_ID, ""),
+            (attr::ERX_ADDRESS_POOL_NAME, ""),
+        ),
         Vendor::AccelPpp => ((attr::FILTER_ID, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, "")),
     };
     let filter_name = |filter| if filter == Filter::Debtors { "debtors" } else { "other" };
     let texts = [
-        (plan, given.plan.map(|plan| plan.name().to_owned())),
+        (plan, given.plan.map(|plan| plan.name().to_owned() + &parameters)),
         (filter, given.filter.map(|filter| filter_name(filter).to_owned())),
         (pool, given.pool.map(|pool| pool.name(i))),
         ((attr::FRAMED_ROUTE, ""), given.route.map(|route| NETWORKS[route].to_owned())),

@@ -9,6 +9,7 @@ use anyhow::Result;
 use api::types::Configuration;
 use chaos_tests::lab::cluster::user_name;
 use chaos_tests::lab::subscribers::mac_of;
+use chaos_tests::lab::topology::CORE_VIP;
 use gateway::settings::{RUNNING, document};
 use model::{
     ClusterId, Collection, Epoch, Group, GroupId, GroupService, NatPool, Node, NodeId, NodeRole,
@@ -21,11 +22,11 @@ use std::net::Ipv4Addr;
 pub(super) const GROUP: GroupId = GroupId(1);
 pub(super) const NODE: NodeId = NodeId(1);
 
-pub(super) fn rate([down, up]: Rates) -> Rate {
+pub(crate) fn rate([down, up]: Rates) -> Rate {
     Rate { down_bps: u64::from(down) * 1_000_000, up_bps: u64::from(up) * 1_000_000 }
 }
 
-pub(super) fn group() -> Group {
+pub(crate) fn group() -> Group {
     Group {
         id: GROUP,
         name: "g1".to_owned(),
@@ -42,7 +43,7 @@ pub(super) fn group() -> Group {
     }
 }
 
-pub(super) fn bootstrap() -> Result<Command> {
+pub(crate) fn bootstrap() -> Result<Command> {
     let address = "192.0.2.2:1".parse()?;
     let (id, name, role) = (NODE, "n1".to_owned(), NodeRole::Data);
     Ok(Command::Bootstrap(Box::new(Bootstrap {
@@ -66,10 +67,10 @@ pub(super) fn bootstrap() -> Result<Command> {
 }
 
 /// Returns the pools. Each has one address for each of its two subscribers, so that addresses are reused and none may leak.
-pub(super) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>> {
+pub(crate) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>> {
     let kinds = [0, 2].into_iter().flat_map(|i| Pool::ALL.map(|kind| (i, kind)));
     let pool = |(n, (i, kind)): (u8, (usize, Pool))| {
-        let public = format!("198.51.100.{n}-198.51.100.{n}").parse()?;
+        let public = format!("203.0.113.10{n}-203.0.113.10{n}").parse()?;
         Ok(model::Pool {
             name: kind.name(i),
             group: GROUP,
@@ -99,12 +100,8 @@ pub(super) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>
     (1..).zip(kinds).map(pool).collect()
 }
 
-/// Returns the commit of the configuration.
-pub(super) fn commit(
-    restricts_rejected: bool,
-    rates: &[SomeRates],
-    now: UnixMs,
-) -> Result<Command> {
+/// Returns the sections `radius`, `plans` and `walled_garden`.
+pub(crate) fn config(restricts_rejected: bool, rates: &[SomeRates], server: Ipv4Addr) -> Value {
     let plan = |(plan, rates): (Plan, &SomeRates)| {
         let [down, up] = rates.map(|rate| rate.map(|mbps| format!("{mbps}M")));
         let [slow_down, slow_up] = THROTTLE.map(|mbps| format!("{mbps}M"));
@@ -112,24 +109,39 @@ pub(super) fn commit(
         let (quota, restricted) = ((plan == Plan::Small).then_some(quota), plan == Plan::Blocked);
         (
             plan.name().to_owned(),
-            json!({"rate_down": down, "rate_up": up, "quota": quota, "restricted": restricted}),
+            json!({"rate_down": down, "rate_up": up, "quota": quota, "restricted": restricted, "parameters": ["rate-down", "rate-up"]}),
         )
     };
-    let plans: Map<String, Value> = Plan::ALL.into_iter().zip(rates).map(plan).collect();
-    let servers = json!({"aaa": {"address": ADDRESS, "secret": SECRET}});
+    let mut plans: Map<String, Value> = Plan::ALL.into_iter().zip(rates).map(plan).collect();
+    let [down, up] = THROTTLE.map(|mbps| format!("{mbps}M"));
+    plans.insert("turbo".to_owned(), json!({"additive": true, "parameters": ["rate-down"]}));
+    plans.insert(
+        "redirect".to_owned(),
+        json!({"additive": true, "restricted": true, "rate_down": down, "rate_up": up}),
+    );
+    let servers = json!({"aaa": {"address": server, "secret": SECRET}});
     let radius = json!({
         "login": "radius", "dhcp": "mac", "retry_s": LEASE_S,
         "on_reject": if restricts_rejected { "restrict" } else { "refuse" },
-        "authentication": {"servers": servers}, "accounting": {"servers": servers}, "coa": {"senders": servers},
+        "authentication": {"servers": servers}, "accounting": {"servers": servers, "services": true},
+        "coa": {"senders": servers}, "nas_address": CORE_VIP,
     });
-    let config =
-        json!({"radius": radius, "plans": plans, "walled_garden": {"filters": ["debtors"]}});
+    json!({"radius": radius, "plans": plans, "walled_garden": {"filters": ["debtors"]}})
+}
+
+/// Returns the commit of the configuration.
+pub(super) fn commit(
+    restricts_rejected: bool,
+    rates: &[SomeRates],
+    now: UnixMs,
+) -> Result<Command> {
+    let config = config(restricts_rejected, rates, ADDRESS);
     let plans = serde_json::from_value::<Configuration>(config.clone())?.plans_at(now);
     let put = document::put(Collection::Config, RUNNING, &json!({"config": config}), Expect::Any);
     Ok(Command::Documents(DocumentBatch { ops: vec![put], also: vec![Command::PutPlans(plans)] }))
 }
 
-pub(super) fn customer(i: usize, customer: Customer) -> Result<Subscriber> {
+pub(crate) fn customer(i: usize, customer: Customer) -> Result<Subscriber> {
     Ok(Subscriber {
         username: if is_dhcp(i) && i != RENAMED { mac_of(i).to_string() } else { user_name(i) },
         is_suspended: customer.standing == Standing::Suspended,

@@ -192,6 +192,16 @@ impl Configuration {
         if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
             return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
         }
+        let has_first_packet_login = pool.first_packet == super::FirstPacket::Radius;
+        if has_first_packet_login && pool.service != ServiceName::Dhcp {
+            return Err(("first_packet", "applies only to a DHCP pool".to_owned()));
+        }
+        if has_first_packet_login && self.radius.authentication.servers.is_empty() {
+            return Err((
+                "first_packet",
+                "needs a server in radius.authentication.servers".to_owned(),
+            ));
+        }
         let vlans =
             Some(&pool.vlans).filter(|text| !text.is_empty()).map(|text| text.parse::<VlanSet>());
         Ok(PoolOptions {
@@ -206,6 +216,9 @@ impl Configuration {
                 .unwrap_or_default(),
             service_names: pool.service_names.clone(),
             realms: pool.realms.clone(),
+            has_first_packet_login,
+            line_share: pool.line_rate.map(Into::into),
+            order: 0,
         })
     }
 

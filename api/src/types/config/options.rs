@@ -20,6 +20,9 @@ pub struct DhcpConfig {
     /// Stop answering DHCPv4 clients in all groups. Existing leases run until they expire.
     #[serde(skip_serializing_if = "super::is_default")]
     pub stopped: bool,
+    /// Set the M flag in router advertisements of pools that only delegate prefixes, for routers that otherwise ask for none.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub managed_flag: bool,
     /// Initial lease time in seconds for clients that do not support FORCERENEW. Such clients pick up an early change
     /// sooner, at the cost of one extra renewal. If absent, the pool's lease time applies.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -3,7 +3,7 @@
 use super::{Configuration, is_default, path};
 use crate::types::firewall::parse_schedule;
 use crate::types::{FieldError, zone};
-use model::{Burst, Plan, PlanSet, Quota, Rate, UnixMs, parse_rate};
+use model::{Burst, LineShare, Plan, PlanSet, Quota, Rate, UnixMs, parse_rate};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -47,6 +47,36 @@ pub struct PlanConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 8)]
     pub parameters: Vec<ServiceParameter>,
+    /// When RADIUS activates it as a service, add it to the session's plan instead of replacing that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub additive: bool,
+    /// Stay below the rates that the access node reports for the line; the pool's setting applies if absent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub line_rate: Option<LineRateConfig>,
+}
+
+/// The part of an access line's rates that its session may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LineRateConfig {
+    /// Percentage of the line's download rate.
+    #[schema(minimum = 1, maximum = 100, example = 95)]
+    pub down_percent: u8,
+    /// Percentage of the line's upload rate.
+    #[schema(minimum = 1, maximum = 100, example = 95)]
+    pub up_percent: u8,
+}
+
+impl From<LineRateConfig> for LineShare {
+    fn from(LineRateConfig { down_percent, up_percent }: LineRateConfig) -> Self {
+        Self { down_percent, up_percent }
+    }
+}
+
+impl From<LineShare> for LineRateConfig {
+    fn from(LineShare { down_percent, up_percent }: LineShare) -> Self {
+        Self { down_percent, up_percent }
+    }
 }
 
 /// The meaning of a service's parameter.
@@ -89,6 +119,10 @@ pub struct QuotaConfig {
     /// The calendar period, in `system.timezone`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub period: QuotaPeriod,
+    /// The day of the month on which a monthly period starts; by default the first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(minimum = 1, maximum = 28)]
+    pub start_day: Option<u8>,
     /// Count only the download.
     #[serde(default, skip_serializing_if = "is_default")]
     pub download_only: bool,
@@ -105,7 +139,7 @@ pub struct QuotaConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum QuotaPeriod {
-    /// From the first of the month.
+    /// From `start_day` of the month.
     #[default]
     Month,
     /// From midnight.
@@ -163,7 +197,9 @@ impl QuotaConfig {
             true => Quota { down_bytes: bytes, ..Quota::default() },
             false => Quota { total_bytes: bytes, ..Quota::default() },
         };
-        (quota, if self.period == QuotaPeriod::Day { today } else { zone::first_of_month(today) })
+        let shift = u32::from(self.start_day.unwrap_or(1).saturating_sub(1));
+        let month = zone::first_of_month(today.saturating_sub(shift)) + shift;
+        (quota, if self.period == QuotaPeriod::Day { today } else { month })
     }
 }
 
@@ -192,6 +228,7 @@ impl PlanConfig {
             filters: self.filters.clone(),
             is_restricted: self.restricted,
             over_quota_rate: self.quota.as_ref().and_then(throttled),
+            line_share: self.line_rate.map(Into::into),
         }
     }
 
@@ -243,6 +280,13 @@ impl PlanConfig {
                 problems
                     .extend(error.map(|error| ([&keys[..], &[key]].concat(), error.to_string())));
             }
+        }
+        let of_main_plan = self.quota.is_some() || self.burst.is_some() || self.line_rate.is_some();
+        if self.additive && (of_main_plan || !self.pools.is_empty()) {
+            problems.push((
+                vec!["additive"],
+                "cannot be combined with quota, burst, line_rate or pools".to_owned(),
+            ));
         }
         for pool in self.pools.iter().filter(|pool| !config.pools.contains_key(*pool)) {
             problems.push((vec!["pools"], format!("there is no pool {pool:?}")));
@@ -360,6 +404,15 @@ mod tests {
             first_day("2026-11-30T15:00:00Z"),
             zone::local_day("", at("2026-12-01T00:00:00Z"))
         );
+        let quota =
+            QuotaConfig { start_day: Some(28), ..config.plans["home"].quota.clone().unwrap() };
+        for (now, first) in [
+            ("2027-03-27", "2027-02-28"),
+            ("2027-03-28", "2027-03-28"),
+            ("2027-01-01", "2026-12-28"),
+        ] {
+            assert_eq!(quota.at("", at(now)).1, zone::local_day("", at(first)), "{now}");
+        }
     }
 
     #[test]

@@ -32,6 +32,10 @@ pub struct PppoeConfig {
     #[serde(skip_serializing_if = "is_default_payload")]
     #[schema(minimum = 1492, maximum = 1500)]
     pub max_payload: u16,
+    /// The largest MTU and MRU of new sessions, for an access network that cannot carry 1492 bytes.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(minimum = 576, maximum = 1500)]
+    pub mtu: Option<u16>,
     /// PADI rate limits.
     #[serde(skip_serializing_if = "is_default")]
     pub calls: CallLimits,
@@ -64,6 +68,7 @@ impl Default for PppoeConfig {
             services: Vec::new(),
             refuse_blank_service: false,
             max_payload: MAX_PAYLOAD,
+            mtu: None,
             calls: CallLimits::default(),
             sessions: SessionBounds::default(),
             hosts: HostLists::default(),

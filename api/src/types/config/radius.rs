@@ -211,6 +211,9 @@ pub struct AccountingConfig {
     /// Seconds between interim updates, unless the Access-Accept sets an interval; 0 disables them.
     #[schema(maximum = 86_400)]
     pub interim_s: u32,
+    /// Also send records for each Juniper or Cisco service.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub services: bool,
 }
 
 impl Default for AccountingConfig {
@@ -221,6 +224,7 @@ impl Default for AccountingConfig {
             tries: 3,
             status_server: false,
             interim_s: 600,
+            services: false,
         }
     }
 }

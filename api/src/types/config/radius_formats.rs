@@ -3,6 +3,7 @@
 use super::is_default;
 use model::{AgentIds, Attachment, Secret, octets_of};
 use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
 /// The size limit of a RADIUS attribute.
@@ -18,7 +19,11 @@ pub struct RadiusFormats {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(example = "{remote_id}/{circuit_id}", max_length = 253)]
     pub dhcp_username: String,
-    /// User-Password of DHCP clients; by default the same as User-Name.
+    /// User-Name of hosts that log in at their first packet; by default `{ip}`, their address.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "{ip}@{outer_vlan}", max_length = 253)]
+    pub first_packet_username: String,
+    /// User-Password of those and of DHCP clients; by default the same as User-Name.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(value_type = Option<String>, format = Password, min_length = 1, max_length = 128)]
     pub dhcp_password: Option<Secret>,
@@ -37,6 +42,9 @@ pub struct RadiusFormats {
     /// Also send the line IDs as AccelCircuitId and AccelRemoteId in Access-Requests.
     #[serde(skip_serializing_if = "is_default")]
     pub accel_ids: bool,
+    /// Send the access line's rates in kbit/s, instead of RFC 4679's bit/s.
+    #[serde(skip_serializing_if = "is_default")]
+    pub line_rate_kbit: bool,
 }
 
 /// The values of a template's placeholders.
@@ -48,6 +56,8 @@ pub struct TemplateValues<'a> {
     pub agent: &'a AgentIds,
     /// Sub-option 6 of option 82 (RFC 3993).
     pub subscriber_id: &'a str,
+    /// The address of a host that logs in at its first packet. Without it, `{ip}` is no placeholder.
+    pub address: Option<Ipv4Addr>,
 }
 
 impl TemplateValues<'_> {
@@ -73,6 +83,7 @@ impl TemplateValues<'_> {
         let name = words.next()?;
         let value = match name {
             "mac" => self.host.mac.to_string(),
+            "ip" => self.address?.to_string(),
             "port" => self.host.port.0.to_string(),
             "outer_vlan" => self.host.vlans.outer.to_string(),
             "inner_vlan" => self.host.vlans.inner.to_string(),
@@ -108,16 +119,19 @@ impl RadiusFormats {
             host: &Attachment::UNKNOWN,
             agent: &AgentIds::default(),
             subscriber_id: "",
+            address: None,
         };
         let templates = [
             ("dhcp_username", &*self.dhcp_username),
             ("dhcp_password", self.dhcp_password.as_ref().map_or("", Secret::expose)),
+            ("first_packet_username", &self.first_packet_username),
             ("nas_port_id", &self.nas_port_id),
             ("calling_station_id", &self.calling_station_id),
             ("called_station_id", &self.called_station_id),
         ];
         let problem = |(key, template)| {
-            let part = values.render(template).err()?;
+            let address = (key == "first_packet_username").then_some(Ipv4Addr::UNSPECIFIED);
+            let part = TemplateValues { address, ..values }.render(template).err()?;
             let part = if key == "dhcp_password" { "a part in braces" } else { &part };
             Some((
                 key,
@@ -208,7 +222,12 @@ mod tests {
             mac: MacAddr([2, 0xab, 0, 0, 0, 0x1f]),
         };
         let agent = AgentIds::new(&[0, 4, 0, 200], b"");
-        let values = TemplateValues { host: &host, agent: &agent, subscriber_id: "{mac}@isp" };
+        let values = TemplateValues {
+            host: &host,
+            agent: &agent,
+            subscriber_id: "{mac}@isp",
+            address: None,
+        };
         let rows = [
             ("{mac:dash:upper}", "02-AB-00-00-00-1F", true),
             ("{mac:dot}", "02ab.0000.001f", true),

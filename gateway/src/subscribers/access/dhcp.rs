@@ -10,7 +10,9 @@ mod reconnect;
 mod settings;
 
 pub(super) use forcerenew::ForceRenew;
-use grants::{address_problem, needs_new_session, ops, reauthorisation, replaced_session};
+use grants::{
+    address_problem, line_change, needs_new_session, ops, reauthorisation, replaced_session,
+};
 use lease_limits::LeaseLimiter;
 pub(super) use reconnect::Reconnects;
 pub(super) use settings::lease_s;
@@ -424,7 +426,7 @@ impl DhcpAccess {
     }
 }
 
-/// Returns a client's session if it goes on. Otherwise ends it, and returns its ID.
+/// Returns a client's session if it goes on, and updates its line's rates. Otherwise ends it, and returns its ID.
 fn continuing_session<'a>(
     wire: &mut Wire,
     host: &Attachment,
@@ -442,7 +444,11 @@ fn continuing_session<'a>(
             );
             (None, Some(session.id))
         }
-        _ => (session.map(|session| &**session), None),
+        _ => {
+            let op = session.and_then(|session| line_change(session, payload, state));
+            op.into_iter().for_each(|op| wire.propose(Pending::Nothing, op));
+            (session.map(|session| &**session), None)
+        }
     }
 }
 

@@ -2,8 +2,10 @@
 
 mod no_quorum;
 
+use super::arp::{arp_reply, proxy_arp_target};
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::events::EventCounters;
+use super::first_packet::{self, FirstPacketAccess};
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
 use super::login::{LoginId, LoginOutcome, LoginRequest, log_withheld_routes};
 use super::pppoe::PppoeAccess;
@@ -15,7 +17,7 @@ use dataplane::UnknownSource;
 use ether::{Arp, ArpOperation, Frame, Udp4, ethertype};
 use model::{
     Attachment, DownReason, Group, GroupId, GroupService, MacAddr, Pool, PortId, Session,
-    SessionId, SessionKind, Tick, UnixMs, Vlans,
+    SessionId, Tick, UnixMs,
 };
 use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
@@ -89,6 +91,13 @@ pub enum Pending {
     StaticSeen {
         /// Its address.
         address: Ipv4Addr,
+    },
+    /// The session of a host that has logged in at its first packet.
+    Source {
+        /// Its attachment and address.
+        source: (Attachment, Ipv4Addr),
+        /// Its name.
+        username: String,
     },
     /// The session of an IPv6-only host.
     Host {
@@ -185,6 +194,8 @@ pub struct Engine {
     dhcp: Option<DhcpAccess>,
     ipv6: Option<Ipv6Access>,
     statics: StaticAccess,
+    first_packet: FirstPacketAccess,
+    packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
     pending_hosts: Arc<PendingHosts>,
     gateways: Vec<Ipv4Addr>,
     group: Group,
@@ -201,7 +212,7 @@ impl Engine {
             .then(|| PppoeAccess::new(group, state, shared.clone(), now));
         let ipv6 =
             ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
-        let Shared { counters, pending_hosts, .. } = shared;
+        let Shared { counters, pending_hosts, packets_sent, .. } = shared;
         let unconfirmed = UnconfirmedLogins::new(group.id, state);
         Self {
             wire: Wire {
@@ -216,6 +227,8 @@ impl Engine {
                 .then(|| DhcpAccess::new(group, state, counters.clone())),
             ipv6,
             statics: StaticAccess::new(pending_hosts.clone(), counters.clone()),
+            first_packet: FirstPacketAccess::new(group.id, state, counters.clone(), now),
+            packets_sent,
             pending_hosts,
             gateways: state
                 .pools_of(group.id, GroupService::Dhcp)
@@ -285,6 +298,17 @@ impl Engine {
                     && let Some(reply) = arp_reply(&self.group, &[other], bytes)
                 {
                     self.wire.output.push(Output::Send { port, frame: reply });
+                } else if let Ok(arp) = Arp::parse(frame.payload)
+                    && (arp.operation, arp.sender_mac, frame.dst)
+                        == (ArpOperation::Reply, from.mac, self.wire.vmac)
+                {
+                    self.first_packet.on_source(
+                        &mut self.wire,
+                        (from, arp.sender_ip),
+                        true,
+                        state,
+                        now,
+                    );
                 }
             }
             ethertype::IPV4 => self.on_ipv4(from, &frame, state, now),
@@ -334,6 +358,7 @@ impl Engine {
                 .is_some_and(|dhcp| dhcp.on_source(wire, (address, attachment), state, now))
             {
                 self.statics.on_source(wire, address, attachment, state, now, wall);
+                self.first_packet.on_source(wire, (attachment, address), false, state, now);
             }
         }
     }
@@ -370,6 +395,9 @@ impl Engine {
                 }
             }
             Pending::StaticSeen { address } => self.statics.on_outcome(address, outcome),
+            Pending::Source { source, username } => {
+                self.first_packet.on_outcome(source, &username, outcome, state)
+            }
             Pending::Host { at } => {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_host(&at, outcome);
@@ -391,7 +419,9 @@ impl Engine {
 
     /// Handles the outcome of a RADIUS request.
     pub fn on_login(&mut self, id: LoginId, outcome: LoginOutcome, state: &State, now: Tick) {
-        if id.sid == 0 {
+        if id.sid == first_packet::SID {
+            self.first_packet.on_login(&mut self.wire, id, outcome, state, now);
+        } else if id.sid == 0 {
             if let Some(dhcp) = &mut self.dhcp {
                 dhcp.on_login(&mut self.wire, id, outcome, state, now);
             }
@@ -425,6 +455,7 @@ impl Engine {
             if let Change::SessionDown { session, reason } = change
                 && session.group == self.wire.group
             {
+                self.first_packet.presence.on_heard(session.address);
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_down(&mut self.wire, session, *reason, state, now);
                 }
@@ -460,6 +491,7 @@ impl Engine {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_time(&mut self.wire, state, now);
         }
+        self.first_packet.presence.on_time(&mut self.wire, &*self.packets_sent, state, now);
         for session in self.wire.unconfirmed.on_time(self.wire.group, state, now) {
             let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };
             self.wire.propose(Pending::Down { session }, op);
@@ -509,65 +541,16 @@ impl Engine {
         let pppoe = self.pppoe.as_ref().and_then(PppoeAccess::deadline);
         let dhcp = self.dhcp.as_ref().and_then(DhcpAccess::deadline);
         let ipv6 = self.ipv6.as_ref().and_then(Ipv6Access::deadline);
-        [pppoe, dhcp, ipv6, self.wire.unconfirmed.deadline()].into_iter().flatten().min()
+        [pppoe, dhcp, ipv6, self.first_packet.presence.deadline(), self.wire.unconfirmed.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Takes the queued actions, in order.
     pub fn take_output(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.wire.output)
     }
-}
-
-/// Returns the target address if an IPoE subscriber's ARP request needs proxy ARP (RFC 1027). The access network
-/// isolates subscribers, so the gateway answers for its neighbours. It also answers for unassigned addresses, because
-/// hosts use a pool's previous gateway until they renew.
-fn proxy_arp_target(
-    group: GroupId,
-    from: Attachment,
-    arp: &[u8],
-    state: &State,
-) -> Option<Ipv4Addr> {
-    let arp = Arp::parse(arp).ok()?;
-    let ipoe = |address| {
-        let session = state.session_by_address(address).filter(|s| s.group == group)?;
-        (!matches!(session.kind, SessionKind::Pppoe(_))).then_some(session)
-    };
-    let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
-    let target = arp.target_ip;
-    let network = state.pool(&requester.pool)?.network()?;
-    // RADIUS may have given it another network and gateway.
-    let own = requester.authorisation.as_ref().and_then(|given| given.dhcp).unwrap_or_default();
-    let own_network = own.prefix_len.and_then(|len| model::Ipv4Net::around(requester.address, len));
-    let is_on_link = network.contains(target)
-        || own_network.is_some_and(|net| net.contains(target))
-        || own.gateway == Some(target);
-    let is_unassigned = is_on_link && state.session_by_address(target).is_none();
-    (target != requester.address && (is_unassigned || ipoe(target).is_some())).then_some(target)
-}
-
-/// Builds the virtual MAC's reply to an ARP request for one of `addresses`.
-pub(super) fn arp_reply(group: &Group, addresses: &[Ipv4Addr], bytes: &[u8]) -> Option<Vec<u8>> {
-    let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::ARP)?;
-    let request =
-        Arp::parse(frame.payload).ok().filter(|a| a.operation == ArpOperation::Request)?;
-    // A gratuitous ARP (sender equals target) needs no reply.
-    if !addresses.contains(&request.target_ip) || request.sender_ip == request.target_ip {
-        return None;
-    }
-    let vmac = group.virtual_mac();
-    let payload = request.answer(vmac).emit();
-    let vlans: Vlans = frame.vlans;
-    Some(
-        Frame {
-            dst: frame.src,
-            src: vmac,
-            vlans,
-            s_tag: frame.s_tag,
-            ethertype: ethertype::ARP,
-            payload: &payload,
-        }
-        .emit(),
-    )
 }
 
 #[cfg(test)]

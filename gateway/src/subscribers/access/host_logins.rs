@@ -226,8 +226,12 @@ impl HostLogins {
     ) -> Admission {
         let (host, agent) = (*from.host, from.agent.clone());
         let subscriber_id = newest.trigger.subscriber_id(lease_of(state, wire.group, &host));
-        let values =
-            TemplateValues { host: &host, agent: from.agent, subscriber_id: &subscriber_id };
+        let values = TemplateValues {
+            host: &host,
+            agent: from.agent,
+            subscriber_id: &subscriber_id,
+            address: None,
+        };
         let Some((username, password)) = self.login_of(values) else {
             self.checker.refuse(
                 &host.mac.to_string(),
@@ -270,6 +274,7 @@ impl HostLogins {
             service,
             agent,
             names,
+            address: None,
         };
         wire.output.push(Output::Login { id, request: Box::new(request) });
         self.requests.insert(id, host);

@@ -11,7 +11,9 @@ use model::{
     LoginResult, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
-use raft_store::{LEVEL_ACCESS, LEVEL_CUSTOMERS, PppoeUp, SessionLimits, SessionOp, State};
+use raft_store::{
+    LEVEL_ACCESS, LEVEL_CUSTOMERS, LEVEL_SOURCES, PppoeUp, SessionLimits, SessionOp, State,
+};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tracing::warn;
@@ -54,7 +56,7 @@ pub(super) struct LineLimits {
 /// Identifies a RADIUS login request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoginId {
-    /// The PPPoE SESSION_ID of the waiting link; 0 for an IPoE host.
+    /// The PPPoE SESSION_ID of the waiting link; 0 for a DHCP client or IPv6 host, and the reserved 0xffff for a first packet.
     pub sid: u16,
     /// Distinguishes it from earlier requests with the same SESSION_ID.
     pub(super) number: u64,
@@ -75,6 +77,8 @@ pub struct LoginRequest {
     pub agent: AgentIds,
     /// The identifiers that accounting will use for the session.
     pub names: Authorisation,
+    /// The address of a host that logs in at its first packet.
+    pub address: Option<Ipv4Addr>,
 }
 
 /// The outcome of a RADIUS login request.
@@ -187,7 +191,8 @@ impl Login {
     ) -> SessionOp {
         let granted = self.granted.take().map(|granted| *granted).unwrap_or_default();
         let has_level = state.level() >= LEVEL_ACCESS;
-        let LineLimits { agent, limits } = if has_level { line } else { LineLimits::default() };
+        let LineLimits { mut agent, limits } = if has_level { line } else { LineLimits::default() };
+        agent.line.retain(|_| state.level() >= LEVEL_SOURCES);
         self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
         self.address = granted.address;
@@ -202,7 +207,8 @@ impl Login {
                 .find(|name| name.eq_ignore_ascii_case(&self.service_name))
                 .cloned()
                 .unwrap_or_default(),
-            username: if is_rejected {
+            // The server may know the subscriber by its line alone.
+            username: if is_rejected || link.username.is_empty() {
                 granted.authorisation.username.clone()
             } else {
                 link.username
@@ -315,6 +321,8 @@ impl LoginChecker {
             nas_identifier: self.cfg.nas_identifier(state.cluster_id()),
             is_accounted: !self.cfg.accounting.servers.is_empty(),
             station_ids: station_ids.map(Box::new),
+            accounts_services: self.cfg.accounting.services,
+            has_line_kbps: formats.line_rate_kbit,
             ..Authorisation::default()
         }
     }
@@ -369,7 +377,8 @@ impl LoginChecker {
             self.counters.add("auth", SUSPENDED);
             return Step::Decided(AuthOutcome::Rejected { message: SUSPENDED.to_owned() });
         }
-        let values = TemplateValues { host: from.host, agent: from.agent, subscriber_id: "" };
+        let values =
+            TemplateValues { host: from.host, agent: from.agent, subscriber_id: "", address: None };
         let names = known.cloned().unwrap_or_else(|| self.names(username, values, state));
         let uses_radius = match self.cfg.login {
             LoginOrder::Local => false,
@@ -381,8 +390,15 @@ impl LoginChecker {
         }
         let id = self.next_id(sid);
         let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
-        let request =
-            LoginRequest { credentials, attachment, group: self.group, service, agent, names };
+        let request = LoginRequest {
+            credentials,
+            attachment,
+            group: self.group,
+            service,
+            agent,
+            names,
+            address: None,
+        };
         let LoginRequest { credentials, names, .. } = request.clone();
         login.pending =
             Some(Box::new(PendingRequest { id, credentials, names, is_new: known.is_none() }));

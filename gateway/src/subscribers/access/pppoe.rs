@@ -189,11 +189,11 @@ impl PppoeAccess {
             chap_id: rng.random(),
         };
         let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
-        let mru = pppoe::mru_max(self.discovery.cfg.mtu, request.max_payload);
+        let mru = self.discovery.mru(request).unwrap_or(self.ppp_cfg.mru_octets);
         let link = Link {
             attachment: from,
             s_tag,
-            ppp: ppp::Server::new(seed).with_mru(mru.unwrap_or(self.ppp_cfg.mru_octets)),
+            ppp: ppp::Server::new(seed).with_mru(mru),
             session: None,
             timer: None,
             offer: Some((request.offered_at, request.host_uniq.clone())),

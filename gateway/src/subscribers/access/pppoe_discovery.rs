@@ -27,6 +27,7 @@ pub(super) struct Discovery {
     pub(super) cfg: ServerConfig,
     delays: Vec<PadoDelay>,
     sessions_max: Option<usize>,
+    mtu_max: u16,
     delayed: BTreeMap<(Tick, u64), PendingReply>,
     /// Sequence number that distinguishes PADOs due at the same time.
     sequence: u64,
@@ -70,6 +71,7 @@ impl Discovery {
             cfg,
             delays: config.pado_delay.clone(),
             sessions_max: config.sessions.per_group.and_then(|n| usize::try_from(n).ok()),
+            mtu_max: config.mtu.unwrap_or(u16::MAX),
             delayed: BTreeMap::new(),
             sequence: 0,
         }
@@ -135,6 +137,11 @@ impl Discovery {
         }
     }
 
+    /// Returns the largest MRU for the link of a PADR, unless the ports' MTU is too small for any.
+    pub(super) fn mru(&self, request: &Padr) -> Option<u16> {
+        Some(pppoe::mru_max(self.cfg.mtu, request.max_payload).ok()?.min(self.mtu_max))
+    }
+
     pub(super) fn deadline(&self) -> Option<Tick> {
         self.delayed.first_key_value().map(|((at, _), _)| *at)
     }
@@ -152,13 +159,15 @@ pub(super) fn ppp_config(config: &PppoeConfig, group: &Group, state: &State) -> 
         PppAuth::MsChapV2 => AuthProtocol::MsChapV2,
         PppAuth::Pap => AuthProtocol::Pap,
     };
+    let default = ppp::ServerConfig::default();
     ppp::ServerConfig {
+        mru_octets: default.mru_octets.min(config.mtu.unwrap_or(u16::MAX)),
         name: group.ac_name.clone(),
         auth: config.auth.iter().map(protocol).collect(),
         echo_interval: Duration::from_secs(config.lcp_echo_interval.into()),
         echo_unanswered_max: config.lcp_echo_failure,
         ipv6: ipv6::is_served(group, state),
-        ..ppp::ServerConfig::default()
+        ..default
     }
 }
 
@@ -172,9 +181,9 @@ pub(super) fn session_limits(config: &PppoeConfig) -> SessionLimits {
     }
 }
 
-/// Returns the circuit ID and remote ID of a PADR.
+/// Returns what a PADR says about the access line.
 pub(super) fn agent_of(request: &Padr) -> AgentIds {
     let [circuit_id, remote_id] =
         [&request.circuit_id, &request.remote_id].map(|id| id.as_deref().unwrap_or_default());
-    AgentIds::new(circuit_id, remote_id)
+    AgentIds::new(circuit_id, remote_id).with_characteristics(&request.characteristics)
 }

@@ -61,7 +61,9 @@ impl StaticAccess {
             return;
         }
         let is_admitted = match &session.kind {
-            SessionKind::Static(fixed) => fixed.admits(&from),
+            SessionKind::Static(fixed) => {
+                fixed.admits(&from) || state.is_reachable_via(session, &from)
+            }
             SessionKind::Dhcp(_) if state.is_reachable_via(session, &from) => true,
             SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
                 return self.counters.add("source_refused", "held_by_another");

@@ -22,7 +22,7 @@ pub fn request(login: &LoginRequest, state: &State) -> Request {
     let names = Authorisation { username: credentials.username().to_owned(), ..names };
     let mut identity = attributes::identity(&names, attachment, service, &agent, String::new());
     identity.has_accel_ids = running(state).config.radius.formats.accel_ids;
-    Request::access(&identity, to_radius(credentials))
+    Request::access(&identity, to_radius(credentials)).with_address(login.address)
 }
 
 /// Returns the outcome of an Access-Accept, and the attributes that have no effect.
@@ -33,6 +33,10 @@ pub fn outcome(
     state: &State,
 ) -> (LoginOutcome, Vec<Problem>) {
     let mut problems = std::mem::take(&mut accept.problems);
+    // That is what a lease's renewal does.
+    let is_lease = login.service == GroupService::Dhcp && login.address.is_none();
+    problems.retain(|problem| !(is_lease && problem.attribute == attr::TERMINATION_ACTION));
+    accept.limits.deactivated.clear();
     problems.extend(resolve_names(&mut accept.limits, state));
     problems.extend(unfit(&accept, login, state));
     if state.level() < LEVEL_DNS_V6 {
@@ -50,6 +54,11 @@ pub fn outcome(
         grant.authorisation = grant.authorisation.without_level_9();
     }
     if state.level() >= LEVEL_SOURCES {
+        if login.service == GroupService::Dhcp
+            && grant.authorisation.username != login.names.username
+        {
+            grant.authorisation.login.clone_from(&login.names.username);
+        }
         let (config, terms) = (&running(state).config.radius, &mut grant.authorisation.terms);
         if !Bug::OneWayRate.is_planted() {
             (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
@@ -108,6 +117,7 @@ fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
 pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> {
     let config = &running(state).config;
     let is_plan = |name: &str| state.plans().get(name).is_some();
+    limits.mark_additive(|name| config.plans.get(name).is_some_and(|plan| plan.additive));
     let mut problems =
         limits.resolve(Names { is_filter: &|name| config.is_filter(name), is_plan: &is_plan });
     let meaning = |parameter: &ServiceParameter| match parameter {
@@ -116,10 +126,15 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
         ServiceParameter::RateUp => Meaning::RateUp,
         ServiceParameter::Ignore => Meaning::Ignore,
     };
-    let plan = limits.plan().and_then(|name| config.plans.get(name));
-    let meanings: Vec<Meaning> =
-        plan.iter().flat_map(|plan| &plan.parameters).map(meaning).collect();
-    problems.extend(limits.read_parameters(&meanings));
+    let plan = |name: &str| config.plans.get(name).into_iter();
+    problems.extend(
+        limits.read_services(|name| {
+            plan(name).flat_map(|plan| &plan.parameters).map(meaning).collect()
+        }),
+    );
+    if state.level() < LEVEL_SOURCES {
+        (limits.services, limits.upload_plan) = Default::default();
+    }
     problems
 }
 

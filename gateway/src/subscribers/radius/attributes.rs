@@ -3,13 +3,15 @@
 use ::radius::{Addresses, Identity, Limits, Nas, PortType, Record, Status, TerminateCause};
 use dataplane::Counters;
 use model::{
-    AgentIds, Attachment, Authorisation, GroupService, Session, Terms, UnixMs, Usage, Vlans,
-    octets_of,
+    AgentIds, Attachment, Authorisation, DownReason, GroupService, ServiceAccount, Session, Terms,
+    UnixMs, Usage, Vlans, octets_of,
 };
 use raft_store::AccountingRecord;
 
 /// Maximum octets in a vendor-specific attribute. RFC 2865 §5.26.
 const AGENT_ID_MAX: usize = 247;
+/// The last line characteristic that is a rate.
+const LAST_LINE_RATE: u8 = 0x8a;
 
 /// Returns a subscriber's identifying attributes. They derive from replicated values that are constant during a
 /// session.
@@ -55,8 +57,22 @@ pub(super) fn identity(
         calling_station: if calling.is_empty() { attachment.mac.to_string() } else { calling },
         called_station: called,
         has_accel_ids: false,
+        line: agent
+            .characteristics()
+            .map(|(code, value)| (code, line_value(code, value, authorisation)))
+            .collect(),
         circuit_id,
         remote_id,
+    }
+}
+
+/// Converts a line characteristic to the attribute of the same number. TR-101's rates are in kbit/s, and RFC 4679's in bit/s.
+fn line_value(code: u8, value: &[u8], authorisation: &Authorisation) -> Vec<u8> {
+    match <[u8; 4]>::try_from(value) {
+        Ok(kbps) if code <= LAST_LINE_RATE && !authorisation.has_line_kbps => {
+            u32::from_be_bytes(kbps).saturating_mul(1000).to_be_bytes().to_vec()
+        }
+        Ok(_) | Err(_) => value.to_vec(),
     }
 }
 
@@ -81,33 +97,54 @@ pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Ide
     (identity, addresses)
 }
 
-/// Returns an accounting record for a session, or `None` if it has no authorisation.
-pub(super) fn record(session: &Session, at: UnixMs, status: Status) -> Option<Record> {
-    let (identity, addresses) = of_session(session)?;
+/// Returns an accounting record for a session or one of its services, or `None` if it has no authorisation. `end` has the
+/// session's counters, and for a Stop the reason.
+pub(super) fn record(
+    session: &Session,
+    account: Option<&ServiceAccount>,
+    at: UnixMs,
+    end: Option<(Usage, Option<DownReason>)>,
+) -> Option<Record> {
+    let (mut identity, addresses) = of_session(session)?;
+    let usage = |total| to_radius_usage(account.map_or(total, |account| account.usage(total)));
+    let status = match end {
+        None => Status::Start,
+        Some((total, None)) => Status::Interim(usage(total)),
+        Some((total, Some(reason))) => Status::Stop(usage(total), TerminateCause::from(reason)),
+    };
+    let service = account.map(|account| {
+        let own_id = format!("{}:{}", identity.session_id, account.number);
+        (account.service.clone(), std::mem::replace(&mut identity.session_id, own_id))
+    });
+    let started_at = account.map_or(session.started_at, |account| account.started_at);
     let class = session
         .term(|terms| (!terms.class.is_empty()).then(|| terms.class.clone()))
         .unwrap_or_default();
-    Some(Record { identity, class, addresses, started_at: session.started_at, at, status })
+    Some(Record { identity, class, addresses, started_at, at, status, service })
 }
 
 /// Converts an accounting record from the Raft log.
 #[must_use]
 pub fn from_log(record: &AccountingRecord) -> Option<Record> {
-    let status = match record.end {
-        None => Status::Start,
-        Some(end) => {
-            let usage = to_radius_usage(end.usage.unwrap_or_default());
-            Status::Stop(usage, TerminateCause::from(end.reason))
-        }
-    };
-    self::record(&record.session, record.at, status)
+    let end = record.end.map(|end| (end.usage.unwrap_or_default(), Some(end.reason)));
+    self::record(&record.session, record.service.as_ref(), record.at, end)
 }
 
 /// Converts a server's session attributes, except the rates, to their replicated form. The names must be resolved.
 pub(super) fn terms(limits: Limits) -> Terms {
     let plan = limits.plan().map(str::to_owned);
     let Limits {
-        session_timeout_s, idle_timeout_s, interim_s, filters, class, quota, burst, ..
+        session_timeout_s,
+        idle_timeout_s,
+        interim_s,
+        filters,
+        class,
+        quota,
+        burst,
+        upload_plan,
+        services,
+        deactivated,
+        ..
     } = limits;
     Terms {
         session_timeout_s,
@@ -118,6 +155,9 @@ pub(super) fn terms(limits: Limits) -> Terms {
         plan,
         quota,
         burst,
+        upload_plan,
+        services: services.into_iter().map(|(_, service)| service).collect(),
+        deactivated,
         ..Terms::default()
     }
 }

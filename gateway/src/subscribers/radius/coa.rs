@@ -8,8 +8,7 @@ use crate::settings::scan;
 use ::radius::coa::{Action, Command, ErrorCause, Selector, Server, Token};
 use api::types::config::RadiusConfig;
 use api::types::trace::Direction;
-use model::{DownReason, Session};
-use raft_store::{Command as Change, ProposeError, Refusal, State};
+use raft_store::{ProposeError, Refusal, State};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,11 +127,10 @@ impl Radius {
         let state = store.state();
         let (label, change) = match command {
             Command::Disconnect(selector) => {
-                let session = select_session(state, selector).await?.id;
-                ("disconnect", Change::Disconnect { session, reason: DownReason::AdminReset })
+                ("disconnect", select(state, selector, dynamic::disconnect).await?)
             }
             Command::Change(selector, limits) => {
-                let session = select_session(state.clone(), selector).await?;
+                let session = select(state.clone(), selector, dynamic::find).await?;
                 let usage = super::usage(self.traffic.known(session.id));
                 let (change, unknown) =
                     dynamic::command(&session, *limits, (usage, store.now()), &state);
@@ -160,11 +158,14 @@ fn unavailable(error: &ProposeError) -> ErrorCause {
     ErrorCause::ResourcesUnavailable
 }
 
-/// Finds the single session that matches. A full scan runs on a blocking thread.
-async fn select_session(state: Arc<State>, selector: Selector) -> Result<Arc<Session>, ErrorCause> {
+/// Calls `find`, on a blocking thread if it has to scan all sessions.
+async fn select<T: Send + 'static>(
+    state: Arc<State>,
+    selector: Selector,
+    find: fn(&State, &Selector) -> Result<T, ErrorCause>,
+) -> Result<T, ErrorCause> {
     if selector.session_id.is_some() || selector.ipv4.is_some() {
-        return dynamic::find(&state, &selector);
+        return find(&state, &selector);
     }
-    let found = scan(move || dynamic::find(&state, &selector)).await;
-    found.map_err(|_| ErrorCause::ResourcesUnavailable)?
+    scan(move || find(&state, &selector)).await.map_err(|_| ErrorCause::ResourcesUnavailable)?
 }

@@ -5,10 +5,13 @@ use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
 use api::types::config::{CoaSenderConfig, RadiusConfig};
 use model::{
-    Authorisation, DhcpSettings, Rate, Session, SessionId, SessionKind, Terms, UnixMs, Usage,
+    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionId, SessionKind, Terms, UnixMs,
+    Usage,
 };
 use platform::Bug;
-use raft_store::{ChangeTerms, Command as Change, LEVEL_PLANS, LEVEL_SOURCES, State};
+use raft_store::{
+    ChangeTerms, Command as Change, DocumentBatch, LEVEL_PLANS, LEVEL_SOURCES, State,
+};
 use std::sync::Arc;
 
 /// Returns the settings of the CoA server.
@@ -38,6 +41,9 @@ pub fn command(
     state: &State,
 ) -> (Result<Change, ErrorCause>, Vec<Problem>) {
     let has_filter_id = !limits.filters.is_empty() && !Bug::FilterIdKeepsBlock.is_planted();
+    if !limits.deactivated.is_empty() && state.level() < LEVEL_SOURCES {
+        return (Err(ErrorCause::UnsupportedAttribute), Vec::new());
+    }
     let unknown = accept::resolve_names(&mut limits, state);
     if let Err(cause) = check(session, &limits, usage, &unknown) {
         return (Err(cause), unknown);
@@ -49,8 +55,10 @@ pub fn command(
         && terms.filters.is_empty()
         && session.authorisation.is_some()
         && state.level() >= LEVEL_SOURCES;
+    let usage =
+        session.authorisation.as_ref().filter(|given| given.accounts_services).map(|_| usage);
     convert_timeouts(&mut terms, session, now, state);
-    (change(session, rate, terms, state), unknown)
+    (change(session, rate, (terms, usage), state), unknown)
 }
 
 fn check(
@@ -68,8 +76,9 @@ fn check(
     // A volume counts from the session's start, and one that is used up already was meant to count from now.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
-    let is_unusable =
-        |problem: &Problem| !matches!(problem.why, BadValue::NoAlias | BadValue::Parameter(_));
+    let is_unusable = |problem: &Problem| {
+        !matches!(problem.why, BadValue::NoAlias | BadValue::Parameter(_) | BadValue::Inactive)
+    };
     if is_used_up || unknown.iter().any(is_unusable) {
         return Err(ErrorCause::InvalidAttributeValue);
     }
@@ -110,7 +119,7 @@ fn convert_timeouts(terms: &mut Terms, session: &Session, now: UnixMs, state: &S
 fn change(
     session: &Session,
     rate: RateLimit,
-    mut terms: Terms,
+    (mut terms, usage): (Terms, Option<Usage>),
     state: &State,
 ) -> Result<Change, ErrorCause> {
     let RateLimit { down_bps, up_bps } = rate;
@@ -129,38 +138,73 @@ fn change(
         }
         None => {}
     }
-    Ok(Change::ChangeTerms(ChangeTerms { session: session.id, down_bps, up_bps, terms }))
+    Ok(Change::ChangeTerms(ChangeTerms { session: session.id, down_bps, up_bps, terms, usage }))
 }
 
-/// Finds the single session that matches. Those that the servers know take precedence over those without an authorisation.
+/// Finds the single session that matches.
 ///
 /// # Errors
 /// No session matches, or several do.
 pub fn find(state: &State, selector: &Selector) -> Result<Arc<Session>, ErrorCause> {
-    let fits = |session: &&Arc<Session>| {
-        let (identity, addresses) = attributes::of_session(session).unwrap_or_else(|| {
-            let username = session.username.clone();
-            attributes::known_as(session, &Authorisation { username, ..Authorisation::default() })
-        });
-        selector.matches(&identity, &addresses)
-    };
-    let mut found: Vec<_> = if let Some(id) = &selector.session_id {
-        SessionId::of_accounting_id(id)
-            .and_then(|id| state.session(id))
-            .into_iter()
-            .filter(fits)
-            .collect()
-    } else if let Some(address) = selector.ipv4 {
-        state.session_by_address(address).into_iter().filter(fits).collect()
-    } else {
-        state.sessions().filter(fits).collect()
-    };
-    if found.iter().any(|session| session.authorisation.is_some()) {
-        found.retain(|session| session.authorisation.is_some());
-    }
-    match found[..] {
+    match &matching(state, selector)[..] {
         [session] => Ok(Arc::clone(session)),
         [] => Err(ErrorCause::SessionContextNotFound),
         _ => Err(ErrorCause::MultipleSessionSelectionUnsupported),
     }
+}
+
+/// Returns the command that ends the matching session, or all matching sessions of the named user.
+///
+/// # Errors
+/// No session matches, or those of several users do.
+pub fn disconnect(state: &State, selector: &Selector) -> Result<Change, ErrorCause> {
+    let found = matching(state, selector);
+    let end = |session: &Arc<Session>| Change::Disconnect {
+        session: session.id,
+        reason: DownReason::AdminReset,
+    };
+    let is_one_user =
+        selector.username.is_some() && found.iter().all(|one| one.account() == found[0].account());
+    match &found[..] {
+        [] => Err(ErrorCause::SessionContextNotFound),
+        [session] => Ok(end(session)),
+        all if is_one_user && all.len() <= DocumentBatch::ALSO_MAX => {
+            Ok(Change::Documents(DocumentBatch {
+                ops: Vec::new(),
+                also: all.iter().map(end).collect(),
+            }))
+        }
+        _ => Err(ErrorCause::MultipleSessionSelectionUnsupported),
+    }
+}
+
+/// Returns the sessions that match best: by the name that the servers know, else by the name of the login, else those without
+/// an authorisation.
+fn matching(state: &State, selector: &Selector) -> Vec<Arc<Session>> {
+    let rank = |session: &Arc<Session>| {
+        let given = session.authorisation.as_deref();
+        let matches = |authorisation: &Authorisation| {
+            let (identity, addresses) = attributes::known_as(session, authorisation);
+            selector.matches(&identity, &addresses)
+        };
+        if given.is_some_and(matches) {
+            return Some(0);
+        }
+        let login = given.map(|given| &given.login).filter(|login| !login.is_empty());
+        let login = login.unwrap_or(&session.username);
+        let renamed =
+            || Authorisation { username: login.clone(), ..given.cloned().unwrap_or_default() };
+        (given.is_none_or(|given| given.username != *login) && matches(&renamed()))
+            .then_some(if given.is_some() { 1 } else { 2 })
+    };
+    let ranked = |session: &Arc<Session>| Some((rank(session)?, Arc::clone(session)));
+    let found: Vec<_> = if let Some(id) = &selector.session_id {
+        Vec::from_iter(SessionId::of_accounting_id(id).and_then(|id| ranked(state.session(id)?)))
+    } else if let Some(address) = selector.ipv4 {
+        Vec::from_iter(state.session_by_address(address).and_then(ranked))
+    } else {
+        state.sessions().filter_map(ranked).collect()
+    };
+    let best = found.iter().map(|(rank, _)| *rank).min();
+    found.into_iter().filter(|(rank, _)| Some(*rank) == best).map(|(_, session)| session).collect()
 }

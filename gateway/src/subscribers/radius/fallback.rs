@@ -12,27 +12,32 @@ use model::{
 };
 use raft_store::Change;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 /// Maximum number of remembered sessions. The one that started first is dropped.
 const SESSIONS_MAX: usize = 131_072;
 
-/// The last authorised session of each DHCP client.
+/// An IPoE host. Those that log in at their first packet may share an attachment, and differ by address.
+type Host = (Attachment, Option<Ipv4Addr>);
+
+/// The last authorised session of each IPoE host.
 #[derive(Default)]
 pub(super) struct LastReplies {
-    by_host: BTreeMap<Attachment, Arc<Session>>,
-    by_age: BTreeMap<SessionId, Attachment>,
+    by_host: BTreeMap<Host, Arc<Session>>,
+    by_age: BTreeMap<SessionId, Host>,
 }
 
 impl LastReplies {
-    fn remove(&mut self, host: &Attachment) {
+    fn remove(&mut self, host: &Host) {
         self.by_host.remove(host).map(|old| self.by_age.remove(&old.id));
     }
 
     fn insert(&mut self, session: &Arc<Session>) {
-        self.remove(&session.attachment);
-        self.by_age.insert(session.id, session.attachment);
-        self.by_host.insert(session.attachment, session.clone());
+        let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
+        self.remove(&host);
+        self.by_age.insert(session.id, host);
+        self.by_host.insert(host, session.clone());
         if let Some(oldest) =
             self.by_age.values().next().copied().filter(|_| self.by_age.len() > SESSIONS_MAX)
         {
@@ -41,7 +46,7 @@ impl LastReplies {
     }
 }
 
-/// Remembers ended DHCP sessions for the life of the daemon.
+/// Remembers ended IPoE sessions for the life of the daemon.
 pub(super) async fn remember(radius: Arc<Radius>) {
     let (store, mut setup) = (&radius.context.store, radius.setup.subscribe());
     let is_wanted = |setup: &Arc<super::Setup>| setup.config.on_timeout == OnTimeout::LastReply;
@@ -55,7 +60,7 @@ pub(super) async fn remember(radius: Arc<Radius>) {
             for change in &batch.changes {
                 if let Change::SessionDown { session, .. } = change
                     && session.authorisation.is_some()
-                    && matches!(session.kind, SessionKind::Dhcp(_))
+                    && !matches!(session.kind, SessionKind::Pppoe(_))
                 {
                     radius.last_replies().insert(session);
                 }
@@ -70,7 +75,7 @@ impl Radius {
     }
 
     /// Forgets the last reply for a client that a server has now rejected.
-    pub(super) fn forget_reply(&self, host: &Attachment) {
+    pub(super) fn forget_reply(&self, host: &Host) {
         self.last_replies().remove(host);
     }
 
@@ -82,11 +87,11 @@ impl Radius {
         });
         if request.service != GroupService::Dhcp
             || setup.config.on_timeout == OnTimeout::Refuse
-            || has_session
+            || (has_session && request.address.is_none())
         {
             return None;
         }
-        let last = self.last_replies().by_host.get(&request.attachment).cloned();
+        let last = self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
         let mut grant = match last.filter(|last| !last.agent_ids().is_other_line(&request.agent)) {
             Some(last) => Grant {
                 address: Some(last.address)

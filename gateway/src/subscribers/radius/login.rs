@@ -42,7 +42,7 @@ impl Radius {
                 outcome
             }
             Ok(Answer::Reject(reject)) => {
-                self.forget_reply(attachment);
+                self.forget_reply(&(*attachment, request.address));
                 LoginOutcome::Rejected { message: reject.ms_chap_error.unwrap_or(reject.message) }
             }
             // These are not valid responses to an Access-Request.

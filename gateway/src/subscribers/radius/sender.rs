@@ -9,6 +9,7 @@ use dataplane::Counters;
 use model::{NodeId, Tick, UnixMs, Usage};
 use raft_store::{AccountingKey, AccountingRecord, State};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::error;
@@ -32,6 +33,8 @@ pub(super) struct AccountingSender {
     retry_at: BTreeMap<AccountingKey, Tick>,
     /// Records to remove from the Raft log.
     done: BTreeSet<AccountingKey>,
+    /// The queued Stops that have been seen and have not failed, by address.
+    stops: BTreeSet<(Ipv4Addr, AccountingKey)>,
     /// The last record scanned. The next poll continues after it, so that failing records do not block others.
     cursor: Option<AccountingKey>,
     /// When this node became responsible.
@@ -65,6 +68,7 @@ impl AccountingSender {
     pub(super) fn follow(&mut self, state: &State) {
         self.done.retain(|key| state.has_accounting(key));
         self.retry_at.retain(|key, _| state.has_accounting(key));
+        self.stops.retain(|(_, key)| state.has_accounting(key));
     }
 
     /// Returns whether this node may send now. After it becomes responsible (`is_responsible`), it waits for the previous sender
@@ -105,6 +109,9 @@ impl AccountingSender {
             }
             let key = record.key();
             self.cursor = Some(key);
+            if self.follows_stop(record) {
+                continue;
+            }
             let is_delayed = self.retry_at.get(&key).is_some_and(|until| *until > now);
             if is_delayed || self.in_flight.contains(&key) || self.done.contains(&key) {
                 continue;
@@ -125,6 +132,23 @@ impl AccountingSender {
             self.cursor = None;
         }
         out
+    }
+
+    /// Returns whether a Start must wait for the Stop of the address's previous session. A server with its own pools would
+    /// otherwise free the address while it is in use. A Stop that has failed holds up nothing.
+    fn follows_stop(&mut self, record: &AccountingRecord) -> bool {
+        let (address, key) = (record.session.address, record.key());
+        if key.is_stop {
+            if self.retry_at.contains_key(&key) || self.done.contains(&key) {
+                self.stops.remove(&(address, key));
+            } else if !self.in_flight.contains(&key) {
+                self.stops.insert((address, key));
+            }
+            return false;
+        }
+        let mut earlier =
+            self.stops.range(..(address, key)).rev().take_while(|(other, _)| *other == address);
+        key.service == 0 && earlier.next().is_some()
     }
 
     /// Handles the outcome of a record and returns its counter label.

@@ -7,9 +7,11 @@ use super::checkpoints::Checkpointed;
 use super::daily_usage::Counted;
 use super::{Radius, attributes};
 use crate::clock;
-use ::radius::{Request, Status};
+use ::radius::Request;
 use futures::StreamExt as _;
-use model::{DownReason, Epoch, GroupId, Ipv6Net, Session, SessionId, Tick, UnixMs};
+use model::{
+    DownReason, Epoch, GroupId, Ipv6Net, ServiceAccount, Session, SessionId, Tick, UnixMs,
+};
 use raft_store::{AccountingKey, Command, LEVEL_CHECKPOINTS, SessionBatch, SessionOp, State};
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -129,23 +131,27 @@ pub(super) fn due(
     })
 }
 
-/// Builds an interim update, or `None` if the session has ended or its Start is still queued. Updates are never queued,
-/// since the next one supersedes them.
+/// Builds an interim update for a session or one of its services, or `None` if that has ended or its Start is still queued.
+/// Updates are never queued, since the next one supersedes them.
 pub(super) fn interim(
     state: &State,
-    session: &Session,
+    (session, service): (&Session, Option<&ServiceAccount>),
     usage: model::Usage,
     now: UnixMs,
 ) -> Option<Request> {
-    let (at, id) = (session.started_at, session.id);
-    let start = AccountingKey { at, session: id, is_stop: false };
     // An update is useless to a server that has not received the Start.
-    if state.session(id).is_none() || state.has_accounting(&start) {
+    if !is_open(state, session.id, service)
+        || state.has_accounting(&AccountingKey::start(session, service))
+    {
         return None;
     }
-    let record =
-        attributes::record(session, now, Status::Interim(attributes::to_radius_usage(usage)))?;
-    Some(record.request(now))
+    Some(attributes::record(session, service, now, Some((usage, None)))?.request(now))
+}
+
+fn is_open(state: &State, id: SessionId, service: Option<&ServiceAccount>) -> bool {
+    state
+        .session(id)
+        .is_some_and(|s| service.is_none_or(|one| s.policy.service_accounts.contains(one)))
 }
 
 impl Radius {
@@ -170,8 +176,7 @@ impl Radius {
         for session in
             owned.keys().flat_map(|group| state.sessions_of(*group)).filter(|s| s.is_accounted())
         {
-            let start =
-                AccountingKey { at: session.started_at, session: session.id, is_stop: false };
+            let start = AccountingKey::start(session, None);
             let now = late_assignments(session);
             // After a failover, the former node is assumed to have reported all but the newest sessions.
             let is_new = window.after < session.started_at.plus_secs(NEW_SESSION_S);
@@ -293,27 +298,31 @@ impl Radius {
         slot: OwnedSemaphorePermit,
     ) {
         let Some(client) = self.setup.borrow().accounting.clone() else { return };
-        let (state, now) = (self.context.store.state(), self.context.store.now());
-        let Some(request) = interim(&state, session, usage, now) else { return };
-        let (this, id) = (self.clone(), session.id);
-        tokio::spawn(async move {
-            // A retransmission after the Stop would overwrite it.
-            let ended = async {
-                while this.context.store.state().session(id).is_some() {
-                    clock::until(Some(clock::now() + SESSION_END_POLL)).await;
-                }
-            };
-            let label = tokio::select! {
-                biased;
-                () = ended => "interim_over",
-                response = tokio::time::timeout(INTERIM_TIMEOUT, client.send(request)) => match response {
-                    Ok(Ok(_)) => "interim_recorded",
-                    Ok(Err(_)) | Err(_) => "interim_unanswered",
-                },
-            };
-            this.counters.add("radius_accounting", label);
-            drop(slot);
-        });
+        let (state, now, slot) =
+            (self.context.store.state(), self.context.store.now(), Arc::new(slot));
+        for service in [None].into_iter().chain(session.policy.service_accounts.iter().map(Some)) {
+            let Some(request) = interim(&state, (session, service), usage, now) else { continue };
+            let (this, id, service, client, slot) =
+                (self.clone(), session.id, service.cloned(), client.clone(), slot.clone());
+            tokio::spawn(async move {
+                // A retransmission after the Stop would overwrite it.
+                let ended = async {
+                    while is_open(&this.context.store.state(), id, service.as_ref()) {
+                        clock::until(Some(clock::now() + SESSION_END_POLL)).await;
+                    }
+                };
+                let label = tokio::select! {
+                    biased;
+                    () = ended => "interim_over",
+                    response = tokio::time::timeout(INTERIM_TIMEOUT, client.send(request)) => match response {
+                        Ok(Ok(_)) => "interim_recorded",
+                        Ok(Err(_)) | Err(_) => "interim_unanswered",
+                    },
+                };
+                this.counters.add("radius_accounting", label);
+                drop(slot);
+            });
+        }
     }
 }
 

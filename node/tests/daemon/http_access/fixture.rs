@@ -305,7 +305,9 @@ impl Fixture {
             ("PUT", "interfaces/{name}/role") => json!({ "role": "management" }),
             ("PUT", "cluster/members/{id}/drain") => json!({ "drained": false }),
             ("PUT", "groups/{name}/hold") => json!({ "duration_s": 60 }),
-            ("POST", "cluster/backup" | "cluster/backup/assignments") => json!({ "key": BACKUP_KEY }),
+            ("POST", "cluster/backup" | "cluster/backup/assignments") => {
+                json!({ "key": BACKUP_KEY })
+            }
             ("POST", "rules") => json!({ "action": "block", "protocol": "tcp", "dst_port": "25" }),
             ("PUT", "rules/{id}") => json!({ "log": true }),
             ("PUT", "rules/reorder") => json!({ "rule_ids": [created("rules"), created("geoip")] }),

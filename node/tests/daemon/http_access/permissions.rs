@@ -32,7 +32,8 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 34] = [
+const REFUSED: [(&str, u16, &str); 35] = [
+    ("POST /api/v1/cluster/restore/assignments", 400, "Tandem-Backup-Key"),
     ("PUT /api/v1/settings/ids-alerts", 403, "section ids needs"),
     ("POST /api/v1/auth/oauth/providers", 403, "section oauth needs"),
     ("PUT /api/v1/auth/oauth/providers/{id}", 403, "section oauth needs"),

@@ -227,8 +227,9 @@ async fn open_pages(anonymous: &HttpsClient) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_operation_responds_in_the_standard_envelope() {
-    // A new session gets its address from the first pool that has a free one.
+    // A new session gets its address from the first pool of the chain.
     let shared = json!({
+        "next": "pppoe",
         "group": "dev", "service": "pppoe", "range": "100.66.0.2-100.66.0.9", "prefix_len": 24,
         "gateway": "100.66.0.1",
         "nat": { "public": "203.0.113.1-203.0.113.1", "ports_per_block": 1024 },

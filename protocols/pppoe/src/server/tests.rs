@@ -343,7 +343,7 @@ fn padr_carries_tr_101_line_attributes() {
     assert_eq!(request.service, b"any");
     assert_eq!(request.circuit_id.as_deref(), Some(b"olt 1\n7".as_slice()));
     assert_eq!(request.remote_id.as_deref(), Some(b"line".as_slice()));
-    assert_eq!((request.line_up_kbps, request.line_down_kbps), (Some(1024), None));
+    assert_eq!(request.characteristics, [0x81, 4, 0, 0, 4, 0]);
 }
 
 #[test]

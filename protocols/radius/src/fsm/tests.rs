@@ -33,6 +33,7 @@ fn identity() -> Identity {
         circuit_id: vec![],
         remote_id: vec![],
         has_accel_ids: false,
+        line: Vec::new(),
     }
 }
 
@@ -44,7 +45,8 @@ fn record(at: UnixMs, now: UnixMs) -> Request {
     let status = Status::Interim(Usage { input_octets: 7 << 32 | 5, ..Usage::default() });
     let started_at = UnixMs(at.0 - 90_000);
     let (class, addresses) = (vec![b"one".to_vec(), b"two".to_vec()], crate::Addresses::default());
-    Record { identity: identity(), class, addresses, started_at, at, status }.request(now)
+    Record { identity: identity(), class, addresses, started_at, at, status, service: None }
+        .request(now)
 }
 
 /// A client and the servers' view of what it has sent.

@@ -139,7 +139,7 @@ fn a_services_parameter_is_a_rate_or_is_reported() {
     ];
     for (value, meanings, mbps, count) in rows {
         let (mut limits, _) = read(&[("ERX-Service-Activate", value)], &[]);
-        let problems = limits.read_parameters(meanings);
+        let problems = limits.read_services(|_| meanings.to_vec());
         let rates = [limits.rate.down_bps, limits.rate.up_bps].map(|bps| Some(bps? / 1_000_000));
         assert_eq!((rates, problems.len()), (mbps, count), "{}", value.escape_ascii());
     }
@@ -164,4 +164,28 @@ fn a_mapping_reads_tagged_texts_integers_and_rates_with_a_burst() {
     let (limits, _) = read(&rows, &table);
     assert_eq!(limits.filters, ["late", "1"]);
     assert_eq!(limits.rate, RateLimit { down_bps: Some(2_000_000), up_bps: Some(1_000_000) });
+}
+
+#[test]
+fn junipers_and_ciscos_deactivations_are_read() {
+    let name: (&str, &[u8]) = ("Cisco-AVPair", b"subscriber:service-name=gold");
+    let rows: [&[(&str, &[u8])]; 5] = [
+        &[("ERX-Service-Deactivate", b"gold")],
+        &[("ERX-Service-Deactivate", b"\x01gold")],
+        &[("Cisco-AVPair", b"subscriber:sd=gold")],
+        &[("Cisco-Account-Info", b"Ngold")],
+        &[name, ("Cisco-AVPair", b"subscriber:command=deactivate-service")],
+    ];
+    for row in rows {
+        let (limits, problems) = read(row, &[]);
+        assert_eq!(limits, Limits { deactivated: vec!["gold".to_owned()], ..Limits::default() });
+        assert_eq!(problems.len(), 0);
+    }
+}
+
+#[test]
+fn ciscos_parameters_are_read_by_position() {
+    let (mut limits, _) = read(&[("Cisco-AVPair", b"subscriber:sa=gold(down=20M, up=5M)")], &[]);
+    assert_eq!(limits.read_services(|_| vec![Meaning::RateDown, Meaning::RateUp]), []);
+    assert_eq!(limits.rate, RateLimit { down_bps: Some(20_000_000), up_bps: Some(5_000_000) });
 }

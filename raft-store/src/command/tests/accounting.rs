@@ -28,6 +28,7 @@ fn sample_authorisation() -> Authorisation {
         nas_port: None,
         dhcp: None,
         station_ids: None,
+        ..Default::default()
     }
 }
 
@@ -36,7 +37,7 @@ fn usage() -> Usage {
 }
 
 fn key(is_stop: bool) -> AccountingKey {
-    AccountingKey { at: UnixMs(1_700_000_000_000), session: SessionId(8193), is_stop }
+    AccountingKey { at: UnixMs(1_700_000_000_000), session: SessionId(8193), is_stop, service: 0 }
 }
 
 pub(super) fn update() -> AccountingUpdate {
@@ -49,7 +50,13 @@ pub(super) fn note() -> DayNote {
 }
 
 pub(super) fn change() -> ChangeTerms {
-    ChangeTerms { session: SessionId(8193), down_bps: Some(0), up_bps: None, terms: terms() }
+    ChangeTerms {
+        session: SessionId(8193),
+        down_bps: Some(0),
+        up_bps: None,
+        terms: terms(),
+        usage: None,
+    }
 }
 
 #[test]
@@ -78,6 +85,8 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::HostUp(_)
             | SessionOp::MarkQuota { .. }
             | SessionOp::Reauthorise { .. }
+            | SessionOp::SourceUp { .. }
+            | SessionOp::SetRelayInfo { .. }
             | SessionOp::StaticSeen { .. } => continue,
         }
         let command = batch(op);
@@ -148,7 +157,10 @@ fn a_record_in_a_snapshot_is_frozen() {
         ("stop", Some(SessionEnd { usage: Some(usage()), counted_by: None, ..open })),
     ];
     let sample = |(name, end)| {
-        (format!("accounting.{name}"), AccountingRecord { at, session: session.clone(), end })
+        (
+            format!("accounting.{name}"),
+            AccountingRecord { at, session: session.clone(), end, service: None },
+        )
     };
     assert_frozen(
         ends.map(sample).into(),

@@ -13,8 +13,34 @@ fn names(name: &str) -> Vec<String> {
     vec![name.to_owned()]
 }
 
+fn with_services() -> Authorisation {
+    let (text, down_bps, up_bps) = ("net(5M)".into(), Some(5), Some(6));
+    let terms = Terms {
+        upload_plan: Some("up".into()),
+        clears_plan: true,
+        services: vec![model::Service {
+            text,
+            is_cisco: true,
+            is_additive: true,
+            down_bps,
+            up_bps,
+        }],
+        clears_services: true,
+        deactivated: names("old"),
+        ..Terms::default()
+    };
+    let login = "ann".into();
+    Authorisation {
+        terms,
+        accounts_services: true,
+        has_line_kbps: true,
+        login,
+        ..Authorisation::default()
+    }
+}
+
 /// Returns one sample of each command and operation.
-pub(super) fn commands() -> [Command; 3] {
+pub(super) fn commands() -> [Command; 5] {
     let plan = Plan {
         name: "gold".into(),
         down_bps: Some(7),
@@ -24,6 +50,7 @@ pub(super) fn commands() -> [Command; 3] {
         filters: names("kids"),
         is_restricted: true,
         over_quota_rate: Some(RATE),
+        line_share: None,
     };
     let quota = Some(Quota { total_bytes: 1, down_bytes: 2, up_bytes: 3 });
     let authorisation = Box::new(Authorisation {
@@ -58,6 +85,12 @@ pub(super) fn commands() -> [Command; 3] {
         Command::PutPlans(PlanSet { plans: vec![plan], restricting_filters: names("late") }),
         batch(SessionOp::MarkQuota { session: SessionId(9), is_used_up: true }),
         batch(SessionOp::Reauthorise { session: SessionId(9), rate: Some(RATE), authorisation }),
+        batch(SessionOp::SourceUp {
+            address: Ipv4Addr::new(192, 0, 2, 9),
+            attachment: attachment(),
+            authorisation: Box::new(with_services()),
+        }),
+        batch(SessionOp::SetRelayInfo { session: SessionId(9), relay_info: vec![1, 1, 7] }),
     ]
 }
 
@@ -72,6 +105,7 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         service_names: names("fibre"),
         realms: names("isp"),
         extra_ranges: Vec::new(),
+        ..Default::default()
     };
     let routes = vec!["192.0.2.8/29".parse().unwrap()];
     let user = Subscriber {
@@ -81,7 +115,10 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         ..Subscriber::default()
     };
     let commands = [Command::PutPool(Pool { options, ..pool() }), Command::PutSubscriber(user)];
-    assert!(commands.iter().chain(&self::commands()).all(|command| command.level() == LEVEL_PLANS));
+    assert!(commands.iter().all(|command| command.level() == LEVEL_PLANS));
+    let levels = self::commands().map(|command| command.level());
+    assert_eq!(levels[..3], [LEVEL_PLANS; 3]);
+    assert_eq!(levels[3..], [crate::LEVEL_SOURCES; 2]);
     assert_frozen(
         commands.map(|command| (format!("with_plans.{}", command.label()), command)).into(),
         Command::encode,

@@ -22,6 +22,7 @@ fn the_bytes_of_every_form_of_a_reservation_are_frozen() {
 fn the_bytes_of_pppoe_up_with_circuit_id_and_limits_are_frozen() {
     let mut op = ops().remove(0);
     let agent_ids = |circuit_id: &str| AgentIds {
+        line: Vec::new(),
         circuit_id: circuit_id.to_owned(),
         remote_id: "contract 17".to_owned(),
     };

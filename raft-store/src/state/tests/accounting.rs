@@ -40,6 +40,8 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::Ipv6Decline { .. }
         | SessionOp::MarkQuota { .. }
         | SessionOp::Reauthorise { .. }
+        | SessionOp::SourceUp { .. }
+        | SessionOp::SetRelayInfo { .. }
         | SessionOp::StaticSeen { .. } => panic!("{op:?} does not start a session"),
     }
     op
@@ -164,7 +166,8 @@ fn a_coa_changes_a_running_session() {
     let class = vec![vec![7]];
     let begun = cluster.up(accounted(pppoe(1, 1, "u"), Terms { class, ..Terms::default() }));
     let terms = Terms { session_timeout_s: Some(60), ..Terms::default() };
-    let change = ChangeTerms { session: begun.id, down_bps: Some(500), up_bps: None, terms };
+    let change =
+        ChangeTerms { session: begun.id, down_bps: Some(500), up_bps: None, terms, usage: None };
     cluster.done(Command::ChangeTerms(change.clone()));
     let session = cluster.state.session(begun.id).unwrap().clone();
     assert_eq!((session.rate.down_bps, session.rate.up_bps), (500, begun.rate.up_bps));
@@ -216,8 +219,10 @@ fn a_full_queue_drops_the_oldest_starts_before_stops() {
         let total = u64::try_from(AccountingRecord::KEPT).unwrap() + 4;
         for at in 0..total {
             let end = end.filter(|_| at > 9 || at.is_multiple_of(2));
-            accounting
-                .add(AccountingRecord { at: UnixMs(at), session: session.clone(), end }, level);
+            accounting.add(
+                AccountingRecord { at: UnixMs(at), session: session.clone(), end, service: None },
+                level,
+            );
         }
         let oldest: Vec<u64> = accounting.iter().take(3).map(|record| record.at.0).collect();
         assert_eq!(oldest, left, "level {level}");

@@ -265,6 +265,7 @@ fn command(state: &State, step: &Step) -> Command {
         42..=49 => documents(state, n, m),
         62 | 63 => Command::Account(accounting(state, n, m)),
         64 | 65 => Command::ChangeTerms(ChangeTerms {
+            usage: None,
             session: some_session(state, n),
             down_bps: m.is_multiple_of(2).then_some(m.into()),
             up_bps: None,

@@ -40,7 +40,7 @@ fn login(n: u8, name: &str, terms: Terms, rate: Option<Rate>) -> SessionOp {
 }
 
 fn coa(session: SessionId, terms: Terms, down_bps: Option<u64>) -> Command {
-    Command::ChangeTerms(ChangeTerms { session, down_bps, up_bps: None, terms })
+    Command::ChangeTerms(ChangeTerms { session, down_bps, up_bps: None, terms, usage: None })
 }
 
 fn rates(c: &Cluster) -> Vec<u64> {

@@ -46,7 +46,13 @@ fn the_upgrade_changes_no_rate_filter_or_restriction() {
     let changed =
         c.up(SessionOp::PppoeUp(PppoeUp { authorisation, ..PppoeUp::new(at(4), 4, "eve") })).id;
     let (down_bps, terms) = (Some(7), Terms::default());
-    c.done(Command::ChangeTerms(ChangeTerms { session: changed, down_bps, up_bps: None, terms }));
+    c.done(Command::ChangeTerms(ChangeTerms {
+        session: changed,
+        down_bps,
+        up_bps: None,
+        terms,
+        usage: None,
+    }));
     // At this level it waits for ann's next login.
     c.done(Command::PutPool(Pool { rate: rate(20), ..ppp_pool() }));
     let terms = |c: &Cluster| -> Vec<_> {

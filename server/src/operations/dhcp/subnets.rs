@@ -69,6 +69,19 @@ fn group_for(state: &raft_store::State, name: Option<&String>) -> Result<String,
     }
 }
 
+fn description_change(
+    descriptions: &BTreeMap<String, String>,
+    name: &str,
+    request: &DhcpSubnetRequest,
+) -> Result<Option<Amendment>, ApiError> {
+    let path = ["dhcp", "descriptions", name];
+    Ok(match request.description.as_deref() {
+        Some("") if descriptions.contains_key(name) => Some(Amendment::remove(&path)),
+        None | Some("") => None,
+        Some(description) => Some(Amendment::put(&path, &description)?),
+    })
+}
+
 /// Returns the amendments that create or update a pool.
 fn subnet_change(
     state: &raft_store::State,
@@ -99,15 +112,7 @@ fn subnet_change(
     let dhcp_config = settings(state).dhcp;
     let own = dhcp_config.pools.get(name).cloned().unwrap_or_default();
     let mut more = options::change_pool(&own, &dhcp_config.options, name, lease_s, request)?;
-    match request.description.as_deref() {
-        Some("") if dhcp_config.descriptions.contains_key(name) => {
-            more.push(Amendment::remove(&["dhcp", "descriptions", name]));
-        }
-        None | Some("") => {}
-        Some(description) => {
-            more.push(Amendment::put(&["dhcp", "descriptions", name], &description)?)
-        }
-    }
+    more.extend(description_change(&dhcp_config.descriptions, name, request)?);
     let dns = |servers: &[Ipv4Addr]| servers.iter().map(ToString::to_string).collect::<Vec<_>>();
     let Some(old) = old else {
         let config = PoolConfig {
@@ -132,6 +137,8 @@ fn subnet_change(
             vlans: Default::default(),
             service_names: Default::default(),
             realms: Default::default(),
+            first_packet: Default::default(),
+            line_rate: None,
         };
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);

@@ -13,6 +13,9 @@ use platform::Bug;
 use raft_store::{LEVEL_ACCESS, LEVEL_SOURCES, LeaseGrant, SessionOp, State};
 use std::net::Ipv4Addr;
 
+/// A smaller change of a line's rate is not worth an entry in the Raft log.
+const LINE_CHANGE_PERCENT: u64 = 2;
+
 pub(super) fn ops(
     request: Commit,
     pool: &Pool,
@@ -168,4 +171,19 @@ pub(super) fn reauthorisation(
         rate: grant.rate(session.group, GroupService::Dhcp, state),
         authorisation: Box::new(grant.authorisation.clone()),
     })
+}
+
+/// Returns the operation that stores a message's option 82, if the line's rates differ from those of its session.
+pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> Option<SessionOp> {
+    let message = Message::decode(payload).ok().filter(|_| state.level() >= LEVEL_SOURCES)?;
+    let relay_info = message.options.get(code::RELAY_INFO)?;
+    let (old, new) = (session.agent_ids(), AgentIds::of_relay_info(relay_info));
+    let differs = |(old, new): (Option<u64>, Option<u64>)| {
+        new.is_some_and(|new| {
+            old.is_none_or(|old| old.abs_diff(new) * 100 >= old * LINE_CHANGE_PERCENT)
+        })
+    };
+    let has_changed = old.line_bps().into_iter().zip(new.line_bps()).any(differs);
+    (has_changed && old.circuit_id == new.circuit_id)
+        .then(|| SessionOp::SetRelayInfo { session: session.id, relay_info: relay_info.to_vec() })
 }

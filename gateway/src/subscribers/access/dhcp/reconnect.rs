@@ -61,8 +61,12 @@ pub(super) fn has_lease(session: &Session, state: &State) -> bool {
         && !state.is_reserved_for_other(session.address, client.as_ref())
 }
 
-/// Returns the address in `pool` for which a host without a session still has a lease.
+/// Returns the address in `pool` for which a host without a DHCP session still has a lease, or has logged in at its first packet.
 pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
+    let mut here = state.sessions_by_attachment(pool.group, &host);
+    if let Some(session) = here.find(|s| s.is_first_packet_login() && pool.contains(s.address)) {
+        return Some(session.address);
+    }
     let session = &state.kept_lease_of(pool.group, host)?.session;
     (pool.contains(session.address) && has_lease(session, state)).then_some(session.address)
 }

@@ -5,17 +5,19 @@ use super::*;
 use crate::subscribers::access::Grant;
 use model::{
     ClusterId, DownReason, Epoch, Ipv4Range, Node, NodeId, NodeRole, Placement, Pool, Rate,
-    Revision, Secret, SessionKind, Subscriber,
+    Revision, Secret, SessionKind, Subscriber, Vlans,
 };
 use raft_store::{Bootstrap, Command, Entry, Reply, SessionBatch};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 mod disconnects;
+mod first_packet;
 mod identity;
 mod ipv6;
 mod ipv6_only;
 mod lease_limits;
+mod line_rate;
 mod logins;
 mod no_quorum;
 mod pools;

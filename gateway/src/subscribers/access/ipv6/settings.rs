@@ -30,6 +30,7 @@ pub(super) fn router_config(
             SessionKind::Dhcp(_) | SessionKind::Static(_) => Some(vmac),
         },
         managed: ipv6.is_some_and(|ipv6| ipv6.addresses.is_some())
+            || running(state).config.dhcp.managed_flag
             || session.ipv6.as_ref().is_some_and(|own| own.address.is_some()),
         preferred_s: LINK_PREFERRED_S,
         valid_s: LINK_VALID_S,

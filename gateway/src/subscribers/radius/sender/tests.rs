@@ -337,7 +337,8 @@ impl World {
         if self.now_ms.is_multiple_of(INTERIM_CHECK_MS) {
             let window = Window { after: UnixMs(wall.0 - INTERIM_CHECK_MS), until: wall };
             for session in due(state, GROUP, INTERIM_S, window) {
-                let Some(request) = interim(state, session, usage_of(session.id), wall) else {
+                let Some(request) = interim(state, (session, None), usage_of(session.id), wall)
+                else {
                     continue;
                 };
                 let subject =

@@ -86,8 +86,7 @@ fn line_ids_and_max_payload_are_replicated() {
     ppp_client.connect(&mut fixture);
     let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).unwrap().clone();
     let SessionKind::Pppoe(pppoe) = &session.kind else { panic!("{session:?}") };
-    let agent =
-        AgentIds { circuit_id: "olt1 0/3/7".to_owned(), remote_id: "contract 17".to_owned() };
+    let agent = AgentIds::new(b"olt1 0/3/7", b"contract 17");
     assert_eq!((&pppoe.agent, pppoe.mtu, pppoe.mru), (&agent, 1500, 1500));
 }
 

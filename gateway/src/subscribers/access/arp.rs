@@ -1,0 +1,58 @@
+//! ARP replies from a group's virtual MAC address.
+
+use ether::{Arp, ArpOperation, Frame, ethertype};
+use model::{Attachment, Group, GroupId, SessionKind, Vlans};
+use raft_store::State;
+use std::net::Ipv4Addr;
+
+/// Returns the target address if an IPoE subscriber's ARP request needs proxy ARP (RFC 1027). The access network
+/// isolates subscribers, so the gateway answers for its neighbours. It also answers for unassigned addresses, because
+/// hosts use a pool's previous gateway until they renew.
+pub(super) fn proxy_arp_target(
+    group: GroupId,
+    from: Attachment,
+    arp: &[u8],
+    state: &State,
+) -> Option<Ipv4Addr> {
+    let arp = Arp::parse(arp).ok()?;
+    let ipoe = |address| {
+        let session = state.session_by_address(address).filter(|s| s.group == group)?;
+        (!matches!(session.kind, SessionKind::Pppoe(_))).then_some(session)
+    };
+    let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
+    let target = arp.target_ip;
+    let network = state.pool(&requester.pool)?.network()?;
+    // RADIUS may have given it another network and gateway.
+    let own = requester.authorisation.as_ref().and_then(|given| given.dhcp).unwrap_or_default();
+    let own_network = own.prefix_len.and_then(|len| model::Ipv4Net::around(requester.address, len));
+    let is_on_link = network.contains(target)
+        || own_network.is_some_and(|net| net.contains(target))
+        || own.gateway == Some(target);
+    let is_unassigned = is_on_link && state.session_by_address(target).is_none();
+    (target != requester.address && (is_unassigned || ipoe(target).is_some())).then_some(target)
+}
+
+/// Builds the virtual MAC's reply to an ARP request for one of `addresses`.
+pub(super) fn arp_reply(group: &Group, addresses: &[Ipv4Addr], bytes: &[u8]) -> Option<Vec<u8>> {
+    let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::ARP)?;
+    let request =
+        Arp::parse(frame.payload).ok().filter(|a| a.operation == ArpOperation::Request)?;
+    // A gratuitous ARP (sender equals target) needs no reply.
+    if !addresses.contains(&request.target_ip) || request.sender_ip == request.target_ip {
+        return None;
+    }
+    let vmac = group.virtual_mac();
+    let payload = request.answer(vmac).emit();
+    let vlans: Vlans = frame.vlans;
+    Some(
+        Frame {
+            dst: frame.src,
+            src: vmac,
+            vlans,
+            s_tag: frame.s_tag,
+            ethertype: ethertype::ARP,
+            payload: &payload,
+        }
+        .emit(),
+    )
+}

@@ -1,0 +1,139 @@
+//! Services that RADIUS switches on and off by name, as on Juniper's and Cisco's gateways. Each names a plan.
+
+use crate::{Session, Terms, UnixMs, Usage};
+use serde::{Deserialize, Serialize};
+
+/// An active service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// As the server has written it, with its parameters: `internet(50M,10M)`.
+    pub text: String,
+    /// Whether it came in one of Cisco's attributes.
+    pub is_cisco: bool,
+    /// Whether it is active beside the session's plan, instead of being that plan.
+    pub is_additive: bool,
+    /// The download rate from an additive service's parameters.
+    pub down_bps: Option<u64>,
+    /// The same for the upload.
+    pub up_bps: Option<u64>,
+}
+
+impl Service {
+    /// Maximum number of a session's services.
+    pub const ACTIVE_MAX: usize = 8;
+
+    /// Returns the name of its plan.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        name_in(&self.text)
+    }
+
+    /// Returns its parameters. Cisco's have the form `variable=value`.
+    pub fn parameters(&self) -> impl Iterator<Item = &str> {
+        parameters_in(&self.text)
+    }
+}
+
+fn name_in(text: &str) -> &str {
+    text.split_once('(').map_or(text, |(name, _)| name)
+}
+
+fn parameters_in(text: &str) -> impl Iterator<Item = &str> {
+    let list = text.split_once('(').map(|(_, list)| list.trim_end().trim_end_matches(')'));
+    let values = list.filter(|list| !list.is_empty()).into_iter().flat_map(|list| list.split(','));
+    values.map(|value| value.split_once('=').map_or(value, |(_, value)| value).trim())
+}
+
+/// The accounting session of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceAccount {
+    /// Its number within the session, from 1.
+    pub number: u32,
+    /// The service.
+    pub service: Service,
+    /// When it was activated.
+    pub started_at: UnixMs,
+    /// The session's counters then.
+    pub before: Usage,
+}
+
+impl ServiceAccount {
+    /// Returns its share of the session's counters.
+    #[must_use]
+    pub fn usage(&self, total: Usage) -> Usage {
+        Usage {
+            octets_up: total.octets_up.saturating_sub(self.before.octets_up),
+            packets_up: total.packets_up.saturating_sub(self.before.packets_up),
+            octets_down: total.octets_down.saturating_sub(self.before.octets_down),
+            packets_down: total.packets_down.saturating_sub(self.before.packets_down),
+        }
+    }
+}
+
+impl Session {
+    /// Returns its active services, oldest first.
+    #[must_use]
+    pub fn services(&self) -> &[Service] {
+        self.term(|terms| terms.sets_services().then_some(&terms.services[..])).unwrap_or_default()
+    }
+
+    /// Replaces the deactivations and activations in a CoA by their result. Deactivations come first.
+    pub fn resolve_services(&self, change: &mut Terms) {
+        let mut active = self.services().to_vec();
+        for text in std::mem::take(&mut change.deactivated) {
+            let (name, has_parameters) = (name_in(&text), parameters_in(&text).next().is_some());
+            // The server may have activated it with new parameters already.
+            let is_newer =
+                |one: &Service| one.name() == name && one.parameters().ne(parameters_in(&text));
+            if !(has_parameters && active.iter().any(is_newer)) {
+                active.retain(|one| one.name() != name);
+                change.clears_plan |= change.plan.is_none() && self.radius_plan().0 == Some(name);
+            }
+        }
+        let activated = std::mem::take(&mut change.services);
+        active.retain(|one| one.is_additive || change.plan.is_none() || activated.contains(one));
+        for new in activated {
+            if !active.contains(&new) {
+                active.retain(|one| one.name() != new.name());
+                active.push(new);
+            }
+        }
+        if active != self.services() {
+            (change.clears_services, change.services) = (active.is_empty(), active);
+        }
+    }
+
+    /// Opens and closes accounts to match the active services, and returns the closed and the opened ones.
+    pub fn update_service_accounts(
+        &mut self,
+        now: UnixMs,
+        usage: Usage,
+    ) -> [Vec<ServiceAccount>; 2] {
+        if !self
+            .authorisation
+            .as_ref()
+            .is_some_and(|given| given.is_accounted && given.accounts_services)
+        {
+            return Default::default();
+        }
+        let mut active = self.services().to_vec();
+        let policy = &mut self.policy;
+        let closed = policy
+            .service_accounts
+            .extract_if(.., |open| !active.contains(&open.service))
+            .collect();
+        active.retain(|one| policy.service_accounts.iter().all(|open| open.service != *one));
+        let open = |service| {
+            policy.services_opened = policy.services_opened.saturating_add(1);
+            ServiceAccount {
+                number: policy.services_opened,
+                service,
+                started_at: now,
+                before: usage,
+            }
+        };
+        let opened: Vec<_> = active.into_iter().map(open).collect();
+        policy.service_accounts.extend(opened.iter().cloned());
+        [closed, opened]
+    }
+}
