@@ -1,11 +1,12 @@
 //! Billing test: a real FreeRADIUS sends the attributes of Splynx with MikroTik, of ABillS with accel-ppp and of a Juniper
 //! site, and knows the cluster by one address. Plans, the walled garden and quotas are checked with real clients, also
-//! across a failover, and the assignment log with rsyslog and nfdump.
+//! across a failover, and the assignment log with rsyslog and nfdump. [`sites`] adds four other kinds of site.
 
 mod garden;
 mod logins;
 mod records;
 mod servers;
+mod sites;
 
 use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
 use crate::access::checks::{Checks, until};
@@ -126,7 +127,8 @@ async fn scenario(checks: &mut Checks) -> Result<()> {
     billing.check_garden(checks, &bob.0).await?;
     billing.check_quotas(checks, &bob.0).await?;
     billing.check_without_accept(checks).await?;
-    billing.check_records(checks).await
+    billing.check_records(checks).await?;
+    billing.check_sites(checks).await
 }
 
 /// Fetches a URL in a namespace. Returns the status with any redirect, and the body.

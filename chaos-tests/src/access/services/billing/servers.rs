@@ -30,6 +30,10 @@ pub(super) const ECHO_PORT: u16 = 81;
 /// Size of the page `/big`.
 pub(super) const BIG_BYTES: usize = 1_500_000;
 
+/// The number of addresses that the server assigns itself.
+pub(super) const SQL_POOL: usize = 12;
+const USERS_FILE: &str = "mods-config/files/authorize";
+
 const SITE: &str = "server lab {
 	listen {
 		type = auth
@@ -52,8 +56,10 @@ const SITE: &str = "server lab {
 	}
 	accounting {
 		detail
+		sqlippool
 	}
 	post-auth {
+		sqlippool
 		update reply {
 			&Message-Authenticator := 0x00
 		}
@@ -86,9 +92,11 @@ pub(super) fn ping_nas() -> Result<()> {
     })
 }
 
-fn users() -> String {
+/// Returns the users file. `more` has entries that come first.
+fn users(more: &str) -> String {
     let ipoe = "Cleartext-Password := \"ipoe\"";
     [
+        more.to_owned(),
         format!("{} {ipoe}\n\tMikrotik-Group = \"gold\"", user(ANN)),
         format!(
             "{} {ipoe}\n\tFramed-IP-Address = 100.99.0.7,\n\tFramed-IP-Netmask = 255.255.255.0,\n\tTandem-Gateway = 100.99.0.254,\n\
@@ -111,7 +119,53 @@ fn prepare(dir: &Path) -> Result<()> {
     )?;
     let own = include_str!("../../../../../deploy/freeradius/dictionary.tandem");
     fs::write(dir.join("dictionary"), [ACCEL_DICTIONARY, own].concat())?;
-    Ok(fs::write(dir.join("mods-config/files/authorize"), users())?)
+    prepare_sql_pool(dir)?;
+    Ok(fs::write(dir.join(USERS_FILE), users(""))?)
+}
+
+/// Enables Debian's `sqlippool` with SQLite, and [`SQL_POOL`] addresses in the pool `main`.
+fn prepare_sql_pool(dir: &Path) -> Result<()> {
+    let edit = |from: &Path, to: &Path, changes: &[(&str, &str)]| {
+        let text = changes
+            .iter()
+            .fold(fs::read_to_string(from)?, |text, (old, new)| text.replace(old, new));
+        fs::write(to, text)
+    };
+    let sql = dir.join("mods-config/sql/ippool/sqlite");
+    let (queries, schema, main) =
+        (sql.join("queries.conf"), sql.join("schema.sql"), dir.join("radiusd.conf"));
+    // A query of version 3.2.1 lacks an AND.
+    edit(&queries, &queries, &[("\n\texpiry_time < ", "\n\tAND expiry_time < ")])?;
+    let module = (dir.join("mods-available/sqlippool"), dir.join("mods-enabled/sqlippool"));
+    edit(&module.0, &module.1, &[("dialect = \"mysql\"", "dialect = \"sqlite\"")])?;
+    // SQLite has one writer at a time.
+    let threads = [
+        "start_servers = 5",
+        "max_servers = 32",
+        "min_spare_servers = 3",
+        "max_spare_servers = 10",
+    ];
+    let single = threads.map(|line| line.trim_end_matches(char::is_numeric).to_owned() + "1");
+    edit(
+        &main,
+        &main,
+        &Vec::from_iter(threads.into_iter().zip(single.iter().map(String::as_str))),
+    )?;
+    let row = |n| {
+        format!(
+            "INSERT INTO radippool (id, pool_name, framedipaddress, expiry_time) VALUES ({n}, 'main', '100.64.9.{n}', '2000-01-01');\n"
+        )
+    };
+    fs::write(
+        &schema,
+        fs::read_to_string(&schema)? + &(1..=SQL_POOL).map(row).collect::<String>(),
+    )?;
+    let (database, schema) = (dir.join("pool.db"), schema.display());
+    let module = format!(
+        "sql {{\ndriver = rlm_sql_sqlite\nsqlite {{\nfilename = {}\nbootstrap = {schema}\n}}\npool {{\nstart = 1\nmin = 1\nmax = 1\n}}\n}}\n",
+        database.display()
+    );
+    Ok(fs::write(dir.join("mods-enabled/sql"), module)?)
 }
 
 fn listen(port: u16) -> Result<TcpListener> {
@@ -154,6 +208,13 @@ impl Servers {
     pub(super) async fn resume_radius(&mut self) -> Result<()> {
         in_namespace(CORE, || self.radius.resume())?;
         until("FreeRADIUS is ready", TIMEOUT, || self.radius.ready()).await
+    }
+
+    /// Restarts the server with these entries before the usual ones.
+    pub(super) async fn set_users(&mut self, entries: &str) -> Result<()> {
+        self.radius.stop()?;
+        fs::write(self.radius.dir().join(USERS_FILE), users(entries))?;
+        self.resume_radius().await
     }
 
     fn records() -> PathBuf {
