@@ -3,6 +3,7 @@
 mod bugs;
 mod compare;
 mod generator;
+mod lab;
 mod manual;
 mod product;
 mod step;
@@ -32,6 +33,9 @@ struct Args {
     /// Test the model itself: plant each bug in turn, and fail unless it is found.
     #[arg(long, conflicts_with_all = ["from", "seeds", "show"])]
     bugs: bool,
+    /// Play on a real cluster for this long, instead of in virtual time. Needs root.
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["seeds", "show", "bugs"])]
+    lab: Option<u32>,
 }
 
 impl Args {
@@ -49,6 +53,12 @@ struct Counts {
     started: AtomicU64,
     steps: AtomicU64,
     differences: AtomicU64,
+}
+
+fn describe(seed: u64, sequence: &step::Sequence, difference: &anyhow::Error) -> String {
+    let policy = if sequence.restricts_rejected { "restrict" } else { "refuse" };
+    let steps: Vec<String> = sequence.steps.iter().map(|step| format!("  {step:?}")).collect();
+    format!("seed {seed}, on_reject {policy}:\n{}\n  {difference:#}", steps.join("\n"))
 }
 
 /// Plays seeds until none is left.
@@ -71,13 +81,7 @@ fn work(args: &Args, counts: &Counts) {
             && counts.differences.fetch_add(1, Ordering::Relaxed) < args.show
         {
             let difference = compare::shrink(&mut sequence, difference);
-            let policy = if sequence.restricts_rejected { "restrict" } else { "refuse" };
-            let steps: Vec<String> =
-                sequence.steps.iter().map(|step| format!("  {step:?}")).collect();
-            args.print(&format!(
-                "seed {seed}, on_reject {policy}:\n{}\n  {difference:#}",
-                steps.join("\n")
-            ));
+            args.print(&describe(seed, &sequence, &difference));
         }
     }
 }
@@ -101,6 +105,13 @@ fn main() -> ExitCode {
     let (args, counts) = (Args::parse(), Counts::default());
     if args.bugs {
         return find_bugs(&args);
+    }
+    if let Some(minutes) = args.lab {
+        let time = std::time::Duration::from_mins(minutes.into());
+        return lab::run(args.from, time, |text| args.print(text)).unwrap_or_else(|error| {
+            eprintln!("lab: {error:#}");
+            ExitCode::FAILURE
+        });
     }
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {

@@ -99,6 +99,18 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Compare a real cluster with the reference model of authorisation, on seeded sequences.
+    Model {
+        /// Print only a final line of JSON.
+        #[arg(long)]
+        json: bool,
+        /// The first seed.
+        #[arg(long, value_name = "S", default_value_t = 0)]
+        from: u64,
+        /// How long to run.
+        #[arg(long, value_name = "N", default_value_t = 5)]
+        minutes: u32,
+    },
     /// Test the cluster as user and accounting backend of FreeRADIUS while nodes crash and hang.
     Radius {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -168,6 +180,12 @@ impl LabTask {
                 let mut command =
                     host::command(build(&sets, Profile::of(*release), LogTarget::for_json(*json))?);
                 command.args(["routed", "--routes", &routes.to_string()]);
+                start(command, *json)
+            }
+            Self::Model { json, from, minutes } => {
+                debian::ensure(&[debian::LAB], LogTarget::for_json(*json))?;
+                let mut command = host::command(crate::model::build(LogTarget::for_json(*json))?);
+                command.args(["--lab", &minutes.to_string(), "--from", &from.to_string()]);
                 start(command, *json)
             }
             Self::Site { json } => scenario(&["site"], &[], *json),

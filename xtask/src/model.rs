@@ -19,15 +19,20 @@ pub(crate) fn binary() -> Result<PathBuf> {
     Ok(host::target_dir()?.join("debug/reference"))
 }
 
+/// Builds the program and the daemon, and returns the program's path.
+pub(crate) fn build(log: LogTarget) -> Result<PathBuf> {
+    crate::debian::ensure(&[crate::debian::BUILD], log)?;
+    // The same selection as in `cargo xtask test`, so that no dependency is compiled again with other features.
+    host::check(host::cargo().args(["build", "--workspace", "--all-targets", "--locked"]), log)?;
+    binary()
+}
+
 /// Builds the program and runs it.
 ///
 /// # Errors
 /// It does not build or start. A difference shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let log = LogTarget::for_json(options.flags.iter().any(|flag| flag == "--json"));
-    crate::debian::ensure(&[crate::debian::BUILD], log)?;
-    // The same selection as in `cargo xtask test`, so that no dependency is compiled again with other features.
-    host::check(host::cargo().args(["build", "--workspace", "--all-targets", "--locked"]), log)?;
-    let status = host::command(binary()?).args(&options.flags).status()?;
+    let status = host::command(build(log)?).args(&options.flags).status()?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -62,6 +62,7 @@ const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
     Step::new("long: site", steps::long_site),
+    Step::new("long: model", steps::long_model),
     Step::new("long: chaos", steps::long_chaos),
     Step::new("long: console", steps::long_console),
     Step::new("long: powercut", steps::long_powercut),

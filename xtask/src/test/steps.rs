@@ -339,6 +339,13 @@ pub(super) fn site(notes: &mut Notes) -> Result<Done> {
     in_lab(&["site", "--quick"], notes, verdicts::check_counts)
 }
 
+pub(super) fn long_model(notes: &mut Notes) -> Result<Done> {
+    if !host::is_root() {
+        return Ok(Done::Skipped(NEEDS_ROOT.into()));
+    }
+    run_logged(host::command(model::binary()?).args(["--lab", "5"]), notes)
+}
+
 pub(super) fn long_site(notes: &mut Notes) -> Result<Done> {
     in_lab(&["site"], notes, verdicts::check_counts)
 }
