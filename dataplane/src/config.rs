@@ -6,6 +6,7 @@ pub(crate) mod overhead;
 
 use crate::config::core::Core;
 use crate::config::overhead::Overhead;
+use ipnet::IpNet;
 use model::{
     Attachment, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock, NatPool, PortId, Rate,
     Session, SessionId, SessionKind, VlanSet,
@@ -222,11 +223,13 @@ pub struct SessionEntry {
 }
 
 fn networks6(session: &Session) -> Networks6 {
-    let mapped = |net: Ipv4Net| {
-        Ipv6Net::around(net.address().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
+    let mapped = |net: IpNet| match net {
+        IpNet::V4(net) => {
+            Ipv6Net::around(net.addr().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
+        }
+        IpNet::V6(net) => Ipv6Net::around(net.addr(), net.prefix_len()),
     };
-    let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-    ipv6.chain(session.routes().filter_map(mapped)).collect()
+    session.networks().skip(1).filter_map(mapped).collect()
 }
 
 impl From<&Session> for SessionEntry {

@@ -220,7 +220,12 @@ fn authorisation(given: &Authorisation) -> AuthorisationInfo {
         idle_timeout_s: terms.idle_timeout_s.filter(|s| *s < u32::MAX),
         interim_s: terms.interim_s,
         filters: terms.filters.clone(),
-        routes: given.routes.iter().map(ToString::to_string).collect(),
+        routes: given
+            .routes
+            .iter()
+            .map(ToString::to_string)
+            .chain(given.routes_v6.iter().map(ToString::to_string))
+            .collect(),
         services: terms.services.iter().map(|service| service.text.clone()).collect(),
     }
 }

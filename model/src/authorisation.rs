@@ -1,6 +1,6 @@
 //! Session authorisation attributes and usage counters.
 
-use crate::{Burst, Ipv4Net, Quota, Service, Session, SessionId, SessionKind, UnixMs};
+use crate::{Burst, Ipv4Net, Ipv6Net, Quota, Service, Session, SessionId, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -41,6 +41,9 @@ pub struct Authorisation {
     /// An IPoE host's User-Name in the Access-Request, if the server has replaced it.
     #[serde(default)]
     pub login: String,
+    /// Framed IPv6 routes.
+    #[serde(default)]
+    pub routes_v6: Vec<Ipv6Net>,
 }
 
 /// The attributes that name a session's line and host. An empty one has its default.
@@ -99,6 +102,14 @@ impl Authorisation {
             || self.accounts_services
             || self.has_line_kbps
             || !self.login.is_empty()
+            || !self.routes_v6.is_empty()
+    }
+
+    /// Returns it with what the server has said in `other`. Its identity in accounting stays.
+    #[must_use]
+    pub fn with_answer_of(&self, other: &Self) -> Self {
+        let Self { terms, dns, routes, routes_v6, dns_v6, dhcp, .. } = other.clone();
+        Self { terms, dns, routes, routes_v6, dns_v6, dhcp, ..self.clone() }
     }
 
     /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.

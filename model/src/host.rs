@@ -52,8 +52,19 @@ pub struct VlanLink {
 impl crate::Pool {
     /// Returns its IPv4 networks and its IPv6 ranges.
     pub fn ip_networks(&self) -> impl Iterator<Item = IpNet> {
-        let ipv4 = self.networks().map(|net| IpNet::new(net.address().into(), net.prefix_len()));
         let ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-        ipv4.chain(ipv6.map(|net| IpNet::new(net.address().into(), net.prefix_len()))).flatten()
+        self.networks().map(IpNet::from).chain(ipv6.map(IpNet::from))
+    }
+}
+
+impl From<crate::Ipv4Net> for IpNet {
+    fn from(net: crate::Ipv4Net) -> Self {
+        Self::new_assert(net.address().into(), net.prefix_len())
+    }
+}
+
+impl From<crate::Ipv6Net> for IpNet {
+    fn from(net: crate::Ipv6Net) -> Self {
+        Self::new_assert(net.address().into(), net.prefix_len())
     }
 }

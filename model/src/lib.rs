@@ -28,6 +28,7 @@ mod terms;
 mod time;
 mod vlans;
 
+pub use ipnet::IpNet;
 pub use addr::{Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local};
 pub use api_user::{ApiRole, ApiUser, Totp};
 pub use authorisation::{Authorisation, DhcpSettings, LoginResult, StationIds, Terms, Usage};

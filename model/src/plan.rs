@@ -218,7 +218,7 @@ pub struct SessionPolicy {
     pub restriction: Option<Restriction>,
     /// The networks that should be routed to it, but that another session has.
     #[serde(default)]
-    pub withheld_routes: Vec<Ipv4Net>,
+    pub withheld_routes: Vec<crate::IpNet>,
     /// The accounting sessions of its active services.
     #[serde(default)]
     pub service_accounts: Vec<ServiceAccount>,

@@ -4,8 +4,8 @@
 //! ([`Authorisation::terms`]), CoA-Requests ([`SessionPolicy::coa`](crate::SessionPolicy::coa)) and an operator's rate.
 
 use crate::{
-    Authorisation, Burst, Ipv4Net, LoginResult, Plan, PlanSet, Pool, Rate, Restriction, Service,
-    Session, Subscriber, Terms,
+    Authorisation, Burst, LoginResult, Plan, PlanSet, Pool, Rate, Restriction, Service, Session,
+    Subscriber, Terms,
 };
 use ipnet::IpNet;
 use std::borrow::Cow;
@@ -256,23 +256,22 @@ impl Session {
     }
 
     /// Returns the networks that RADIUS and its customer's record want routed to it.
-    pub fn claimed_routes(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
-        let framed = self.authorisation.iter().flat_map(|given| &given.routes);
-        framed.chain(&self.policy.routes).copied()
+    pub fn claimed_routes(&self) -> impl Iterator<Item = IpNet> + '_ {
+        let ipv4 =
+            self.authorisation.iter().flat_map(|given| &given.routes).chain(&self.policy.routes);
+        let ipv6 = self.authorisation.iter().flat_map(|given| &given.routes_v6);
+        ipv4.copied().map(IpNet::from).chain(ipv6.copied().map(IpNet::from))
     }
 
     /// Returns the networks that are routed to it.
-    pub fn routes(&self) -> impl Iterator<Item = Ipv4Net> + '_ {
+    pub fn routes(&self) -> impl Iterator<Item = IpNet> + '_ {
         self.claimed_routes().filter(|route| !self.policy.withheld_routes.contains(route))
     }
 
     /// Returns all that it can use as a source: its address, its IPv6 prefixes and its routed networks.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> + '_ {
-        let ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-        let ipv6 = ipv6.map(|net| (IpAddr::from(net.address()), net.prefix_len()));
-        let routes = self.routes().map(|net| (net.address().into(), net.prefix_len()));
-        let others = ipv6.chain(routes).filter_map(|(address, len)| IpNet::new(address, len).ok());
-        std::iter::once(IpAddr::from(self.address).into()).chain(others)
+        let ipv6 = self.ipv6.iter().flat_map(|ipv6| ipv6.networks()).map(IpNet::from);
+        std::iter::once(IpAddr::from(self.address).into()).chain(ipv6).chain(self.routes())
     }
 }
 

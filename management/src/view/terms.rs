@@ -1,6 +1,7 @@
 //! Explains a session's terms.
 
 use api::types::TermSources;
+use dataplane::Networks6;
 use model::{Session, Source};
 use raft_store::State;
 
@@ -24,6 +25,12 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
     for route in &session.policy.withheld_routes {
         let holder = state.session_by_route(*route).map_or("another session", Session::account);
         all.push(format!("{route} is routed to {holder}"));
+    }
+    for network in session.networks().skip(1 + Networks6::MAX) {
+        all.push(format!(
+            "{network} is not routed: a session has at most {} networks and prefixes",
+            Networks6::MAX
+        ));
     }
     let Some(terms) = state.resolve(session) else { return all };
     let named =

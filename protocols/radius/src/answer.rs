@@ -104,6 +104,8 @@ pub struct Accept {
     pub delegated_prefix_pool: Option<String>,
     /// Framed-Route.
     pub routes: Vec<Route>,
+    /// Framed-IPv6-Route, without next hop and metric.
+    pub routes_v6: Vec<Ipv6Net>,
     /// MS-Primary-DNS-Server and MS-Secondary-DNS-Server, or another vendor's.
     pub dns: Vec<Ipv4Addr>,
     /// DNS-Server-IPv6-Address.
@@ -193,6 +195,7 @@ impl Accept {
                 .one(attr::DELEGATED_IPV6_PREFIX_POOL)
                 .or(r.one(attr::MIKROTIK_DELEGATED_IPV6_POOL)),
             routes: r.all_with(attr::FRAMED_ROUTE, route),
+            routes_v6: r.all_with(attr::FRAMED_IPV6_ROUTE, route_v6),
             dns: DNS_SERVERS.into_iter().filter_map(|id| r.one(id)).collect(),
             dns_v6: r.all(attr::DNS_SERVER_IPV6_ADDRESS),
             mtu: r.number(attr::FRAMED_MTU, MTU_RANGE.0, MTU_RANGE.1),
@@ -266,6 +269,13 @@ fn route(text: String) -> Result<Route, BadValue> {
         Some(Route { network, gateway: gateway.filter(|a| !a.is_unspecified()), metric })
     };
     parse().ok_or(BadValue::Syntax(text))
+}
+
+/// `PREFIX [GATEWAY [METRIC...]]`, RFC 3162 §2.5. An address without a length is a host.
+fn route_v6(text: String) -> Result<Ipv6Net, BadValue> {
+    let first = text.split_whitespace().next().unwrap_or_default();
+    let net = first.parse().map(Ipv6Net::host).ok().or_else(|| first.parse().ok());
+    net.ok_or(BadValue::Syntax(text))
 }
 
 /// Returns the text after the leading identifier of an MS-CHAP attribute.

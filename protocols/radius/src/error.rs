@@ -213,6 +213,9 @@ pub enum BadValue {
     /// A pool attribute names no pool.
     #[error("there is no pool of this name for the subscriber's group and service")]
     NoPool,
+    /// A network that cannot be routed to the subscriber.
+    #[error("it overlaps a pool, a node or another subscriber's prefix, or is larger than a /32")]
+    Unroutable,
     /// A plan attribute names no plan.
     #[error("there is no plan of this name")]
     NoPlan,

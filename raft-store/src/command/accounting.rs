@@ -55,7 +55,7 @@ pub struct ChangeTerms {
 
 message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
-    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login,
+    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6,
 });
 message!(Terms = Terms, "terms" {
     session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,
@@ -103,5 +103,15 @@ impl Field<proto::SessionUsage> for (SessionId, Usage) {
 
     fn read(total: proto::SessionUsage, _field: &'static str) -> Result<Self, CommandError> {
         Ok((SessionId(total.session), Field::read(total.usage, "session_usage.usage")?))
+    }
+}
+
+impl Field<String> for model::IpNet {
+    fn to_wire(&self) -> String {
+        self.to_string()
+    }
+
+    fn read(text: String, field: &'static str) -> Result<Self, CommandError> {
+        text.parse().map_err(|_| CommandError::Missing(field))
     }
 }

@@ -78,6 +78,7 @@ fn session_size(session: &Session) -> usize {
             + of_terms(&auth.terms)
             + size_of_val(auth.dns.as_slice())
             + size_of_val(auth.routes.as_slice())
+            + size_of_val(auth.routes_v6.as_slice())
             + size_of_val(auth.dns_v6.as_slice())
     });
     let ipv6 = session.ipv6.as_deref().map_or(0, |ipv6| {

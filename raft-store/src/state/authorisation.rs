@@ -94,10 +94,10 @@ impl State {
         let mut new = Session::clone(session);
         let (old, policy) =
             (new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?, &mut new.policy);
-        let Authorisation { terms, dns, routes, dns_v6, dhcp, .. } = given.clone();
+        let terms = &given.terms;
         if self.level >= LEVEL_SOURCES {
-            policy.coa.iter_mut().for_each(|coa| coa.forget_changed(&old.terms, &terms));
-            policy.own_rate = rate.or(policy.own_rate.filter(|_| old.terms.has_same_rates(&terms)));
+            policy.coa.iter_mut().for_each(|coa| coa.forget_changed(&old.terms, terms));
+            policy.own_rate = rate.or(policy.own_rate.filter(|_| old.terms.has_same_rates(terms)));
             // The server has subtracted the traffic that it knows of, which is at most the last checkpoint.
             if old.terms.quota != terms.quota {
                 let reported = self.checkpoint(session.id);
@@ -109,7 +109,7 @@ impl State {
             let inherited = inherited.or_else(|| Some(self.pool(&session.pool)?.rate));
             (new.rate, policy.own_rate) = (rate.or(inherited).unwrap_or(session.rate), rate);
         }
-        (old.terms, old.dns, old.routes, old.dns_v6, old.dhcp) = (terms, dns, routes, dns_v6, dhcp);
+        **old = old.with_answer_of(given);
         self.derive_policy(&mut new);
         self.store_with_services(new, self.checkpoint(session.id), effects);
         Ok(OpReply::Done)

@@ -116,6 +116,13 @@ impl State {
         inside.chain(self.session_by_ipv6(net.address()).map(|session| session.id))
     }
 
+    /// Returns whether a network may be routed to `account`: it lies outside the pools and other customers' prefixes.
+    #[must_use]
+    pub fn can_route_ipv6(&self, net: Ipv6Net, account: &str) -> bool {
+        let mut holders = self.holders_of(net).filter_map(|id| self.session(id));
+        self.is_external_prefix(net) && holders.all(|holder| holder.account() == account)
+    }
+
     /// Returns whether `net` belongs to a pool and is unassigned.
     pub(super) fn is_free_prefix(&self, net: Ipv6Net) -> bool {
         let candidate = self.ipv6_spaces.get_prev(&net.address());
@@ -258,8 +265,9 @@ impl State {
             return self.check_ipv6(other.unwrap_or(pool), purpose, net, replaced);
         }
         let is_replaced = |id: SessionId| replaced.iter().any(|session| session.id == id);
+        let routed = self.session_by_route(net.into()).map(|session| session.id);
         let is_free =
-            self.holders_of(net).all(is_replaced) && !own.held().any(|held| held.overlaps(net));
+            self.holders_of(net).chain(routed).all(is_replaced) && !own.held().any(|held| held.overlaps(net));
         if is_free { Ok(()) } else { Err(Refusal::AddressTaken) }
     }
 

@@ -7,15 +7,15 @@ use super::State;
 use super::apply::Effects;
 use crate::command::LEVEL_SOURCES;
 use imbl::OrdSet;
-use model::{Ipv4Net, Session, SessionId};
+use model::{IpNet, Session, SessionId};
 use platform::Bug;
 
 /// Each session's networks, and whether it only waits for them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RouteClaims(OrdSet<(Ipv4Net, bool, SessionId)>);
+pub(super) struct RouteClaims(OrdSet<(IpNet, bool, SessionId)>);
 
-fn claims(session: &Session) -> impl Iterator<Item = (Ipv4Net, bool, SessionId)> + '_ {
-    let is_withheld = |route: &Ipv4Net| session.policy.withheld_routes.contains(route);
+fn claims(session: &Session) -> impl Iterator<Item = (IpNet, bool, SessionId)> + '_ {
+    let is_withheld = |route: &IpNet| session.policy.withheld_routes.contains(route);
     session.claimed_routes().map(move |route| (route, is_withheld(&route), session.id))
 }
 
@@ -28,7 +28,7 @@ impl RouteClaims {
         claims(session).for_each(|claim| _ = self.0.remove(&claim));
     }
 
-    fn sessions(&self, route: Ipv4Net, is_waiting: bool) -> impl Iterator<Item = SessionId> + '_ {
+    fn sessions(&self, route: IpNet, is_waiting: bool) -> impl Iterator<Item = SessionId> + '_ {
         let all = (route, is_waiting, SessionId(0))..=(route, is_waiting, SessionId(u64::MAX));
         self.0.range(all).map(|(.., id)| *id)
     }
@@ -37,13 +37,13 @@ impl RouteClaims {
 impl State {
     /// Returns the session to which exactly this network is routed.
     #[must_use]
-    pub fn session_by_route(&self, route: Ipv4Net) -> Option<&Session> {
+    pub fn session_by_route(&self, route: IpNet) -> Option<&Session> {
         self.route_claims.sessions(route, false).find_map(|id| Some(&**self.session(id)?))
     }
 
     /// Returns those of a session's networks that another has.
-    pub(super) fn withheld_routes(&self, session: &Session) -> Vec<Ipv4Net> {
-        let is_taken = |route: &Ipv4Net| {
+    pub(super) fn withheld_routes(&self, session: &Session) -> Vec<IpNet> {
+        let is_taken = |route: &IpNet| {
             let mut holders =
                 self.route_claims.sessions(*route, false).filter_map(|id| self.session(id));
             holders.any(|other| other.id > session.id || other.account() != session.account())

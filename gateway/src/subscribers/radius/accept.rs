@@ -5,7 +5,7 @@ use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, Request, attr};
 use api::types::config::{OnUnusable, ServiceParameter};
-use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, LoginResult};
+use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult};
 use platform::Bug;
 use ppp::Credentials;
 use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, LEVEL_SOURCES, State};
@@ -39,6 +39,7 @@ pub fn outcome(
     accept.limits.deactivated.clear();
     problems.extend(resolve_names(&mut accept.limits, state));
     problems.extend(unfit(&accept, login, state));
+    problems.extend(remove_unroutable(&mut accept, login, state));
     if state.level() < LEVEL_DNS_V6 {
         accept.dns_v6.clear();
     }
@@ -104,6 +105,17 @@ fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
     all.into_iter()
         .filter_map(|(attribute, value, why)| Some(Problem { attribute, value: value?, why }))
         .collect()
+}
+
+/// Removes and returns the IPv6 routes that the session cannot have. Servers also send one for the delegated prefix itself.
+fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
+    let own = [accept.delegated_prefixes.first(), accept.link_prefixes.first()];
+    accept.routes_v6.retain(|net| !own.iter().flatten().any(|own| own.covers(*net)));
+    let account = accept.username.as_ref().unwrap_or(&login.names.username);
+    let why = if state.level() < LEVEL_SOURCES { BadValue::NoEffect } else { BadValue::Unroutable };
+    let problem = |net: Ipv6Net| Problem { attribute: attr::FRAMED_IPV6_ROUTE, value: net.to_string(), why: why.clone() };
+    let is_refused = |net: &mut Ipv6Net| state.level() < LEVEL_SOURCES || !state.can_route_ipv6(*net, account);
+    accept.routes_v6.extract_if(.., is_refused).map(problem).collect()
 }
 
 /// Returns whether a problem leaves the session without a rate, plan or pool that the server has meant it to have.
@@ -179,10 +191,10 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
     let is_named = accept.username.is_some();
     let username = accept.username.unwrap_or_else(|| names.username.clone());
-    let (dns, dns_v6) = (accept.dns, accept.dns_v6);
+    let (dns, dns_v6, routes_v6) = (accept.dns, accept.dns_v6, accept.routes_v6);
     Grant {
         message: accept.ms_chap2_success.unwrap_or(accept.message),
-        authorisation: Authorisation { username, terms, dns, routes, dns_v6, dhcp, ..names },
+        authorisation: Authorisation { username, terms, dns, routes, routes_v6, dns_v6, dhcp, ..names },
         is_named,
         down_bps: rate.down_bps,
         up_bps: rate.up_bps,

@@ -118,17 +118,11 @@ impl Radius {
 
 /// Returns what a session was granted, apart from its IPv4 address, for a new one with the identifiers `names`.
 fn last_grant(last: &Session, names: &Authorisation) -> Grant {
-    let Authorisation { username, terms, dns, routes, dns_v6, dhcp, .. } =
-        *last.current_authorisation().unwrap_or_default();
+    let given = last.current_authorisation().unwrap_or_default();
     Grant {
         authorisation: Authorisation {
-            username,
-            terms,
-            dns,
-            routes,
-            dns_v6,
-            dhcp,
-            ..names.clone()
+            username: given.username.clone(),
+            ..names.with_answer_of(&given)
         },
         down_bps: last.policy.own_rate.map(|rate| rate.down_bps),
         up_bps: last.policy.own_rate.map(|rate| rate.up_bps),

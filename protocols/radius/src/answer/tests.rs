@@ -31,6 +31,8 @@ fn accept_attributes_are_parsed() {
         (attr::STATEFUL_IPV6_ADDRESS_POOL, text("hosts")),
         (attr::FRAMED_ROUTE, text("192.0.2.64/28 0.0.0.0 1")),
         (attr::FRAMED_ROUTE, text("192.0.2.80/28")),
+        (attr::FRAMED_IPV6_ROUTE, text("2001:db8:2::/48 :: 1")),
+        (attr::FRAMED_IPV6_ROUTE, text("2001:db8:3::1")),
         (attr::MS_SECONDARY_DNS_SERVER, Ipv4Addr::new(192, 0, 2, 54).write()),
         (attr::MS_PRIMARY_DNS_SERVER, Ipv4Addr::new(192, 0, 2, 53).write()),
         (attr::DNS_SERVER_IPV6_ADDRESS, v6.write()),
@@ -63,6 +65,7 @@ fn accept_attributes_are_parsed() {
         routes: vec![route("192.0.2.64/28", None, Some(1)), route("192.0.2.80/28", None, None)],
         dns: vec![Ipv4Addr::new(192, 0, 2, 53), Ipv4Addr::new(192, 0, 2, 54)],
         dns_v6: vec![v6],
+        routes_v6: vec![net("2001:db8:2::/48"), net("2001:db8:3::1/128")],
         mtu: Some(1480),
         limits: Limits {
             rate: RateLimit::default(),
@@ -186,8 +189,6 @@ fn unsupported_attributes_are_reported_except_harmless_ones() {
     let unknown = AttributeId { vendor: 8, number: 1 };
     assert_only_reported(unknown, b"x", "Attr-26.8.1: has no effect here");
     assert_only_reported(attr::CISCO_AVPAIR, b"ip:vrf-id=a", "Cisco-AVPair: has no effect here");
-    let route = "Framed-IPv6-Route: has no effect here";
-    assert_only_reported(attr::FRAMED_IPV6_ROUTE, b"2001:db8:2::/48", route);
     let ignored = [
         (attr::SERVICE_TYPE, 2_u32.write()),
         (attr::FRAMED_COMPRESSION, 1_u32.write()),

@@ -123,7 +123,10 @@ fn a_customers_new_session_takes_its_network_from_the_old_one() {
     assert_eq!(ids.map(|id| session(&c, id).routes().count()), [0, 0, 1]);
     for (ended, holder) in [(2, 0), (0, 1)] {
         c.down(ids[ended]);
-        assert_eq!(c.state.session_by_route(route).map(|session| session.id), Some(ids[holder]));
+        assert_eq!(
+            c.state.session_by_route(route.into()).map(|session| session.id),
+            Some(ids[holder])
+        );
     }
 }
 

@@ -163,8 +163,7 @@ pub(super) fn reauthorisation(
     let has_changed = if state.level() < LEVEL_SOURCES || Bug::RenewalIgnoresReply.is_planted() {
         old.terms.result != new.terms.result
     } else {
-        (&old.terms, &old.dns, &old.routes, &old.dns_v6, old.dhcp)
-            != (&new.terms, &new.dns, &new.routes, &new.dns_v6, new.dhcp)
+        old.with_answer_of(new) != *old
     };
     has_changed.then(|| SessionOp::Reauthorise {
         session: session.id,
