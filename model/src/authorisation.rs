@@ -44,6 +44,27 @@ pub struct Authorisation {
     /// Framed IPv6 routes.
     #[serde(default)]
     pub routes_v6: Vec<Ipv6Net>,
+    /// The Acct-Session-Id of the Access-Request. A new session moves it to its policy, so that no successor inherits it.
+    #[serde(default)]
+    pub early_id: Option<EarlyId>,
+}
+
+/// A random Acct-Session-Id, chosen before the session has an ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyId(pub u64);
+
+impl EarlyId {
+    /// Parses an Acct-Session-Id of this form.
+    #[must_use]
+    pub fn of_accounting_id(text: &str) -> Option<Self> {
+        u64::from_str_radix(text.strip_prefix(ACCOUNTING_ID_PREFIX)?, 16).ok().map(Self)
+    }
+}
+
+impl std::fmt::Display for EarlyId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{ACCOUNTING_ID_PREFIX}{:016x}", self.0)
+    }
 }
 
 /// The attributes that name a session's line and host. An empty one has its default.
@@ -103,6 +124,7 @@ impl Authorisation {
             || self.has_line_kbps
             || !self.login.is_empty()
             || !self.routes_v6.is_empty()
+            || self.early_id.is_some()
     }
 
     /// Returns it with what the server has said in `other`. Its identity in accounting stays.
@@ -321,7 +343,10 @@ impl Session {
     /// Returns the Acct-Session-Id, which is never reused.
     #[must_use]
     pub fn accounting_id(&self) -> String {
-        format!("{ACCOUNTING_ID_PREFIX}{}-{}", self.started_at.as_secs(), self.id)
+        match self.policy.early_id {
+            Some(id) => id.to_string(),
+            None => format!("{ACCOUNTING_ID_PREFIX}{}-{}", self.started_at.as_secs(), self.id),
+        }
     }
 
     /// Returns the accounting user name: the one in the authorisation if set, otherwise the login name.

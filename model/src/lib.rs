@@ -31,7 +31,7 @@ mod vlans;
 pub use ipnet::IpNet;
 pub use addr::{Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local};
 pub use api_user::{ApiRole, ApiUser, Totp};
-pub use authorisation::{Authorisation, DhcpSettings, LoginResult, StationIds, Terms, Usage};
+pub use authorisation::{Authorisation, DhcpSettings, EarlyId, LoginResult, StationIds, Terms, Usage};
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
     AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,

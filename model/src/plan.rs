@@ -225,4 +225,7 @@ pub struct SessionPolicy {
     /// How many of those it has had.
     #[serde(default)]
     pub services_opened: u32,
+    /// Its Acct-Session-Id, if the Access-Request had one.
+    #[serde(default)]
+    pub early_id: Option<crate::EarlyId>,
 }

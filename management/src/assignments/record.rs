@@ -93,6 +93,7 @@ pub(super) struct Record {
     pub(super) kind: Kind,
     pub(super) at: UnixMs,
     pub(super) revision: Revision,
+    pub(super) id: SessionId,
     /// Acct-Session-Id.
     pub(super) session: String,
     pub(super) username: String,
@@ -128,6 +129,7 @@ impl Record {
             kind: Kind::Assign,
             at,
             revision,
+            id: session.id,
             session: session.accounting_id(),
             username: printable(session.account()),
             mac: session.attachment.mac,
@@ -143,10 +145,6 @@ impl Record {
     pub(super) fn has_same_holder(&self, other: &Self) -> bool {
         (&self.username, self.mac, &self.line, &self.circuit_id, &self.remote_id)
             == (&other.username, other.mac, &other.line, &other.circuit_id, &other.remote_id)
-    }
-
-    pub(super) fn session_id(&self) -> SessionId {
-        SessionId::of_accounting_id(&self.session).unwrap_or(SessionId(0))
     }
 }
 
@@ -186,11 +184,12 @@ impl Line {
                 .into_iter()
                 .find(|kind| kind.label() == label)?,
         };
+        let session = fields.next()?;
         Some(Self::Record(Record {
             kind,
             at,
             revision: Revision(number),
-            session: fields.next()?.to_owned(),
+            session: session.to_owned(),
             username: fields.next()?.to_owned(),
             mac: fields.next()?.parse().ok()?,
             line: fields.next()?.to_owned(),
@@ -198,6 +197,9 @@ impl Line {
             remote_id: fields.next()?.to_owned(),
             address: fields.next()?.parse().ok()?,
             resources: fields.next()?.split(' ').map(Resource::parse).collect::<Option<_>>()?,
+            id: (fields.next().and_then(|id| id.parse().ok().map(SessionId)))
+                .or_else(|| SessionId::of_accounting_id(session))
+                .unwrap_or(SessionId(0)),
         }))
     }
 }
@@ -220,6 +222,7 @@ impl fmt::Display for Line {
                 kind,
                 at,
                 revision,
+                id,
                 session,
                 username,
                 mac,
@@ -237,10 +240,13 @@ impl fmt::Display for Line {
                     revision.0
                 )?;
                 write!(f, "\t{circuit_id}\t{remote_id}\t{address}")?;
-                resources
-                    .iter()
-                    .enumerate()
-                    .try_for_each(|(i, one)| write!(f, "{}{one}", if i == 0 { '\t' } else { ' ' }))
+                resources.iter().enumerate().try_for_each(|(i, one)| {
+                    write!(f, "{}{one}", if i == 0 { '\t' } else { ' ' })
+                })?;
+                if SessionId::of_accounting_id(session).is_none() {
+                    write!(f, "\t{id}")?;
+                }
+                Ok(())
             }
         }
     }

@@ -39,7 +39,7 @@ fn holder(record: &Record, resource: Resource, until: Option<UnixMs>) -> NatHold
         Resource::Network(_) => (0, u16::MAX),
     };
     NatHolder {
-        id: record.session_id(),
+        id: record.id,
         username: record.username.clone(),
         mac_address: record.mac,
         private_ip: record.address,

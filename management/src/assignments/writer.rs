@@ -64,7 +64,7 @@ impl Ledger {
             Line::Nat(_, rules) => return self.nat_rules = rules,
             Line::Mark { .. } | Line::Gap(..) => return,
         };
-        let id = record.session_id();
+        let id = record.id;
         let open = self.open.entry(id).or_default();
         if record.kind == Kind::Release {
             open.iter_mut()
@@ -156,14 +156,13 @@ impl Ledger {
         self.push(Line::Gap(from, self.at));
         (self.gap, self.committed_at) = (Some(Line::Gap(from, self.at)), self.at);
         let is_running = |held: &Record| {
-            state.session(held.session_id()).is_some_and(|s| s.accounting_id() == held.session)
+            state.session(held.id).is_some_and(|s| s.accounting_id() == held.session)
         };
         let ended =
             self.open.values().filter_map(|open| open.last()).filter(|held| !is_running(held));
         let end = |held: &Record| {
-            let past =
-                state.past_sessions_of(&held.username).find(|past| past.id == held.session_id());
-            (held.session_id(), past.map_or(self.at, |past| past.ended_at))
+            let past = state.past_sessions_of(&held.username).find(|past| past.id == held.id);
+            (held.id, past.map_or(self.at, |past| past.ended_at))
         };
         for (id, at) in ended.map(end).collect::<Vec<_>>() {
             self.release(id, &[], at);

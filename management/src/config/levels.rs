@@ -94,6 +94,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("radius.accounting.services", 11),
     ("radius.formats.first_packet_username", 11),
     ("radius.formats.line_rate_kbit", 11),
+    ("radius.formats.session_id_in_request", 11),
     ("radius.on_unusable", 11),
 ];
 

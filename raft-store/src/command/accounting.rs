@@ -55,7 +55,7 @@ pub struct ChangeTerms {
 
 message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
-    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6,
+    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6, early_id,
 });
 message!(Terms = Terms, "terms" {
     session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,

@@ -2,8 +2,9 @@
 
 use super::CommandError;
 use model::{
-    Arrival, BanScope, ClusterId, DownReason, Epoch, GroupId, GroupService, LoginResult, MacAddr,
-    MoveReason, NodeId, NodeRole, PortId, Restriction, Revision, Secret, SessionId, UnixMs,
+    Arrival, BanScope, ClusterId, DownReason, EarlyId, Epoch, GroupId, GroupService, LoginResult,
+    MacAddr, MoveReason, NodeId, NodeRole, PortId, Restriction, Revision, Secret, SessionId,
+    UnixMs,
 };
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -171,7 +172,7 @@ macro_rules! newtype {
     )+};
 }
 
-newtype!(NodeId: u64, SessionId: u64, GroupId: u32, Epoch: u64, Revision: u64, UnixMs: u64);
+newtype!(NodeId: u64, SessionId: u64, GroupId: u32, Epoch: u64, Revision: u64, UnixMs: u64, EarlyId: u64);
 
 /// Implements [`Field`] for integers that are widened to `u32` on the wire.
 macro_rules! narrow {

@@ -52,9 +52,10 @@ fn authorisation_changed(
     authorisation: Option<&Authorisation>,
     rate: Option<Rate>,
 ) -> bool {
+    let stored = || authorisation.map(|given| Authorisation { early_id: None, ..given.clone() });
     session.waits_for_dhcp()
         && authorisation.is_some()
-        && (session.authorisation.as_deref() != authorisation
+        && (session.authorisation.as_deref() != stored().as_ref()
             || rate.is_some_and(|rate| rate != session.rate))
 }
 
@@ -356,6 +357,7 @@ impl State {
             modified: effects.revision,
             policy: Default::default(),
         };
+        session.policy.early_id = session.authorisation.as_mut().and_then(|given| given.early_id.take());
         own_rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut session, rate));
         self.derive_policy(&mut session);
         session.update_service_accounts(self.time, Default::default());

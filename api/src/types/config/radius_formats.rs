@@ -45,6 +45,9 @@ pub struct RadiusFormats {
     /// Send the access line's rates in kbit/s, instead of RFC 4679's bit/s.
     #[serde(skip_serializing_if = "is_default")]
     pub line_rate_kbit: bool,
+    /// Send Acct-Session-Id in Access-Requests too. New sessions then have random IDs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub session_id_in_request: bool,
 }
 
 /// The values of a template's placeholders.

@@ -56,7 +56,7 @@ pub(super) struct DhcpAccess {
     /// Lease time for new clients that do not support FORCERENEW.
     first_lease_s: Option<u32>,
     is_stopped: bool,
-    host_logins: HostLogins,
+    pub(super) host_logins: HostLogins,
     exhausted: ExhaustedPools,
     /// IPv6-only hosts whose sessions are being committed.
     pending_ipv6: BTreeSet<Attachment>,

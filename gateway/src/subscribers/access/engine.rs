@@ -448,6 +448,9 @@ impl Engine {
             {
                 self.pending_hosts.forget(session.group, session.address);
                 log_withheld_routes(session, state);
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.host_logins.on_up(session);
+                }
                 if let Some(pppoe) = &mut self.pppoe {
                     pppoe.on_up(session);
                 }

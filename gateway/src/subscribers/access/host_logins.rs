@@ -116,6 +116,14 @@ impl HostLogins {
         }
     }
 
+    /// Keeps a second session from getting the Acct-Session-Id of this new one.
+    pub(super) fn on_up(&mut self, session: &Session) {
+        let cached = self.cache.get_mut(&session.attachment).map(|entry| &mut entry.auth);
+        if let (Some(AuthState::Accepted(grant)), Some(_)) = (cached, session.policy.early_id) {
+            Arc::make_mut(grant).authorisation.early_id = None;
+        }
+    }
+
     /// Returns a host's RADIUS username and password, unless its line lacks an ID that they need.
     fn login_of(&self, values: TemplateValues<'_>) -> Option<(String, String)> {
         let formats = self.checker.formats();
@@ -261,7 +269,8 @@ impl HostLogins {
                 self.by_expiry.iter().map(|(_, host)| *host).find(|host| !is_pending(host));
             oldest.into_iter().for_each(|oldest| self.forget(wire, oldest));
         }
-        let names = self.checker.names(&username, values, state);
+        let mut names = self.checker.names(&username, values, state);
+        names.early_id.take_if(|_| state.sessions_by_attachment(wire.group, &host).next().is_some());
         let credentials = Credentials::Pap { password: SecretOctets::new(&*password), username };
         let id = self.checker.next_id(0);
         let service = GroupService::Dhcp;

@@ -7,7 +7,7 @@ use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
 use api::types::config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Ipv6Request, Ipv6Use,
+    AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request, Ipv6Use,
     LoginResult, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
@@ -323,6 +323,7 @@ impl LoginChecker {
             station_ids: station_ids.map(Box::new),
             accounts_services: self.cfg.accounting.services,
             has_line_kbps: formats.line_rate_kbit,
+            early_id: formats.session_id_in_request.then(|| EarlyId(rand::random())),
             ..Authorisation::default()
         }
     }

@@ -18,10 +18,17 @@ const ETHERNET_MTU: u32 = 1500;
 #[must_use]
 pub fn request(login: &LoginRequest, state: &State) -> Request {
     let LoginRequest { credentials, attachment, service, agent, names, .. } = login.clone();
-    // There is no session ID yet. Use the credentials' username, because a server may have replaced the accounting name.
+    let formats = &running(state).config.radius.formats;
+    let of_session = || {
+        let mut here = state.sessions_by_attachment(login.group, &attachment);
+        let session = here.find(|s| s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port));
+        session.filter(|_| formats.session_id_in_request).map(|session| session.accounting_id())
+    };
+    let id = names.early_id.map(|id| id.to_string()).or_else(of_session).unwrap_or_default();
+    // Use the credentials' username, because a server may have replaced the accounting name.
     let names = Authorisation { username: credentials.username().to_owned(), ..names };
-    let mut identity = attributes::identity(&names, attachment, service, &agent, String::new());
-    identity.has_accel_ids = running(state).config.radius.formats.accel_ids;
+    let mut identity = attributes::identity(&names, attachment, service, &agent, id);
+    identity.has_accel_ids = formats.accel_ids;
     Request::access(&identity, to_radius(credentials)).with_address(login.address)
 }
 

@@ -164,7 +164,7 @@ async fn select<T: Send + 'static>(
     selector: Selector,
     find: fn(&State, &Selector) -> Result<T, ErrorCause>,
 ) -> Result<T, ErrorCause> {
-    if selector.session_id.is_some() || selector.ipv4.is_some() {
+    if dynamic::is_indexed(&selector) {
         return find(&state, &selector);
     }
     scan(move || find(&state, &selector)).await.map_err(|_| ErrorCause::ResourcesUnavailable)?
