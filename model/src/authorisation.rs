@@ -47,6 +47,23 @@ pub struct Authorisation {
     /// The Acct-Session-Id of the Access-Request. A new session moves it to its policy, so that no successor inherits it.
     #[serde(default)]
     pub early_id: Option<EarlyId>,
+    /// Set if a PPP peer is authenticated again at its Session-Timeout.
+    #[serde(default)]
+    pub rechallenge: Option<Box<Rechallenge>>,
+}
+
+/// What another authentication of a PPP peer needs: Termination-Action = RADIUS-Request, RFC 2865 §5.29.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rechallenge {
+    /// Whether the peer uses MS-CHAPv2, and not CHAP.
+    pub is_ms_chap: bool,
+    /// The State attribute, which the next Access-Request returns.
+    pub state: Vec<u8>,
+}
+
+impl Rechallenge {
+    /// How long a session outlives its Session-Timeout while it is authenticated, in seconds.
+    pub const GRACE_S: u64 = 60;
 }
 
 /// A random Acct-Session-Id, chosen before the session has an ID.
@@ -125,13 +142,14 @@ impl Authorisation {
             || !self.login.is_empty()
             || !self.routes_v6.is_empty()
             || self.early_id.is_some()
+            || self.rechallenge.is_some()
     }
 
     /// Returns it with what the server has said in `other`. Its identity in accounting stays.
     #[must_use]
     pub fn with_answer_of(&self, other: &Self) -> Self {
-        let Self { terms, dns, routes, routes_v6, dns_v6, dhcp, .. } = other.clone();
-        Self { terms, dns, routes, routes_v6, dns_v6, dhcp, ..self.clone() }
+        let Self { terms, dns, routes, routes_v6, dns_v6, dhcp, rechallenge, .. } = other.clone();
+        Self { terms, dns, routes, routes_v6, dns_v6, dhcp, rechallenge, ..self.clone() }
     }
 
     /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.
@@ -373,8 +391,16 @@ impl Session {
         if let SessionKind::Dhcp(lease) = &self.kind {
             return Some(lease.expires_at);
         }
-        let timeout_s = self.authorisation.as_ref()?.terms.session_timeout_s?;
-        Some(self.started_at.plus_secs(timeout_s.into()))
+        let given = self.authorisation.as_ref()?;
+        let grace_s = if given.rechallenge.is_some() { Rechallenge::GRACE_S } else { 0 };
+        Some(self.started_at.plus_secs(u64::from(given.terms.session_timeout_s?) + grace_s))
+    }
+
+    /// Returns when a PPP peer is to be authenticated again.
+    #[must_use]
+    pub fn rechallenge_at(&self) -> Option<UnixMs> {
+        let given = self.authorisation.as_ref().filter(|given| given.rechallenge.is_some())?;
+        Some(self.started_at.plus_secs(given.terms.session_timeout_s?.into()))
     }
 }
 

@@ -28,10 +28,11 @@ mod terms;
 mod time;
 mod vlans;
 
-pub use ipnet::IpNet;
 pub use addr::{Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local};
 pub use api_user::{ApiRole, ApiUser, Totp};
-pub use authorisation::{Authorisation, DhcpSettings, EarlyId, LoginResult, StationIds, Terms, Usage};
+pub use authorisation::{
+    Authorisation, DhcpSettings, EarlyId, LoginResult, Rechallenge, StationIds, Terms, Usage,
+};
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
     AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,
@@ -39,6 +40,7 @@ pub use domain::{
 };
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};
+pub use ipnet::IpNet;
 pub use ipv6::{
     Ipv6Binding, Ipv6Lease, Ipv6Request, Ipv6Subnets, Ipv6Use, PoolIpv6, PoolIpv6Error, SessionIpv6,
 };

@@ -65,8 +65,10 @@ pub struct Server {
     ipcp: Automaton<ipcp::ServerOptions>,
     /// `None` if IPv6 is disabled or not granted.
     ipv6: Option<Box<Ipv6>>,
-    /// `None` in a resumed engine.
+    /// `None` in a resumed engine, until it challenges the peer again.
     auth: Option<Authenticator>,
+    /// Whether another node has negotiated the link.
+    is_resumed: bool,
     keepalive: Option<Keepalive>,
     /// Per-link override of the configured MRU.
     mru_octets: Option<u16>,
@@ -101,6 +103,7 @@ impl Server {
             ipcp: Automaton::new(ipcp::ServerOptions::new(None)),
             ipv6: None,
             auth: Some(Authenticator::new(seed)),
+            is_resumed: false,
             keepalive: None,
             mru_octets: None,
             establish_by: None,
@@ -153,6 +156,7 @@ impl Server {
             ipcp,
             ipv6: ipv6.map(Box::new),
             auth: None,
+            is_resumed: true,
             keepalive: (!cfg.echo_interval.is_zero()).then(|| Keepalive::new(first_echo, id)),
             mru_octets: None,
             establish_by: None,
@@ -186,6 +190,7 @@ impl Server {
             }
             Event::Auth(outcome) => self.auth_decided(&outcome, &mut run),
             Event::Session(outcome) => self.session_decided(outcome, &mut run),
+            Event::Rechallenge(protocol, seed) => self.rechallenge(protocol, seed, &mut run),
             Event::Close(reason) => self.close(reason, "", &mut run),
         }
         run.actions
@@ -289,7 +294,7 @@ impl Server {
 
     fn lcp_frame(&mut self, packet: Packet<'_>, run: &mut Run<'_>) -> Result<(), WireError> {
         let renegotiates = matches!(packet.code, code::CONFIGURE_REQUEST | code::TERMINATE_ACK);
-        if renegotiates && self.auth.is_none() && !self.is_ending() {
+        if renegotiates && self.is_resumed && !self.is_ending() {
             self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             return Ok(());
         }

@@ -44,6 +44,9 @@ const DNS_SERVERS: [AttributeId; 8] = [
     attr::NETELASTIC_SECONDARY_DNS,
 ];
 
+/// The Termination-Action that asks for another Access-Request. RFC 2865 §5.29.
+const RADIUS_REQUEST: u32 = 1;
+
 /// An interpreted response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -114,6 +117,8 @@ pub struct Accept {
     pub mtu: Option<u32>,
     /// Rates, timeouts, filters and Class.
     pub limits: Limits,
+    /// Set by Termination-Action = RADIUS-Request: the State for the next request, which may be empty. RFC 2865 §5.24.
+    pub next_state: Option<Vec<u8>>,
     /// Reply-Message, for the subscriber.
     pub message: String,
     /// MS-CHAP2-Success without its identifier: the message of the CHAP Success. RFC 2548 §2.3.3.
@@ -200,6 +205,9 @@ impl Accept {
             dns_v6: r.all(attr::DNS_SERVER_IPV6_ADDRESS),
             mtu: r.number(attr::FRAMED_MTU, MTU_RANGE.0, MTU_RANGE.1),
             limits,
+            next_state: (r.number(attr::TERMINATION_ACTION, 0, RADIUS_REQUEST)
+                == Some(RADIUS_REQUEST))
+            .then(|| r.one(attr::STATE).unwrap_or_default()),
             message: r.all::<String>(attr::REPLY_MESSAGE).concat(),
             ms_chap2_success: r.one_with(attr::MS_CHAP2_SUCCESS, after_id),
             problems: vec![],

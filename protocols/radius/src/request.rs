@@ -79,6 +79,13 @@ impl Request {
         self
     }
 
+    /// Adds the State of the previous Access-Accept, unless it is empty.
+    #[must_use]
+    pub fn with_state(mut self, state: &[u8]) -> Self {
+        self.attributes.push(attr::STATE, &state.to_vec());
+        self
+    }
+
     /// Builds an Accounting-Request for an event that happened `age` ago.
     pub(crate) fn accounting(attributes: Attributes, age: Duration) -> Self {
         Self { code: Code::AccountingRequest, attributes, password: None, age: Some(age) }

@@ -3,7 +3,9 @@
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, KeptLease, SessionEnd};
-use model::{Authorisation, Ipv4Net, Service, ServiceAccount, SessionId, Terms, Usage};
+use model::{
+    Authorisation, Ipv4Net, Rechallenge, Service, ServiceAccount, SessionId, Terms, Usage,
+};
 
 /// Progress of queued accounting records and of running sessions' counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,8 +57,9 @@ pub struct ChangeTerms {
 
 message!(Authorisation = Authorisation, "authorisation" {
     username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
-    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6, early_id,
+    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6, early_id, rechallenge,
 });
+message!(Rechallenge = Rechallenge, "rechallenge" { is_ms_chap = ms_chap, state, });
 message!(Terms = Terms, "terms" {
     session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,
     clears_filters, pool, unusable, upload_plan, clears_plan, services, clears_services, deactivated,

@@ -151,7 +151,8 @@ pub enum SessionOp {
         /// Whether it has.
         is_used_up: bool,
     },
-    /// Replaces the attributes of a DHCP session by those of a later login. Its identity in accounting stays.
+    /// Replaces the attributes of a session by those of a later login. Its identity in accounting stays, and a PPPoE
+    /// session's Session-Timeout counts from this entry.
     Reauthorise {
         /// The session.
         session: SessionId,

@@ -110,6 +110,12 @@ impl State {
             (new.rate, policy.own_rate) = (rate.or(inherited).unwrap_or(session.rate), rate);
         }
         **old = old.with_answer_of(given);
+        if let (SessionKind::Pppoe(_), Some(timeout_s)) =
+            (&session.kind, &mut old.terms.session_timeout_s)
+        {
+            let online_s = self.time.0.saturating_sub(session.started_at.0).div_ceil(1000);
+            *timeout_s = timeout_s.saturating_add(u32::try_from(online_s).unwrap_or(u32::MAX));
+        }
         self.derive_policy(&mut new);
         self.store_with_services(new, self.checkpoint(session.id), effects);
         Ok(OpReply::Done)

@@ -455,6 +455,9 @@ impl Engine {
                     pppoe.on_up(session);
                 }
             }
+            if let (Change::SessionChanged(session), Some(pppoe)) = (change, &mut self.pppoe) {
+                pppoe.on_changed(session, state, now);
+            }
             if let Change::SessionDown { session, reason } = change
                 && session.group == self.wire.group
             {

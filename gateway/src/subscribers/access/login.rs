@@ -7,8 +7,8 @@ use crate::settings::users::is_suspended;
 use crate::settings::users::{account, is_known};
 use api::types::config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request, Ipv6Use,
-    LoginResult, Rate, Session, StationIds, Terms,
+    AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request,
+    Ipv6Use, LoginResult, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
 use raft_store::{
@@ -179,6 +179,11 @@ impl Login {
         self.pending.as_ref().map(|pending| pending.credentials.username())
     }
 
+    /// Takes the grant of a link that has a session already.
+    pub(super) fn take_grant(&mut self) -> Option<Grant> {
+        self.granted.take().map(|granted| *granted)
+    }
+
     /// Builds the operation that creates the session with the granted attributes.
     pub(super) fn session(
         &mut self,
@@ -189,7 +194,7 @@ impl Login {
         line: LineLimits,
         state: &State,
     ) -> SessionOp {
-        let granted = self.granted.take().map(|granted| *granted).unwrap_or_default();
+        let granted = self.take_grant().unwrap_or_default();
         let has_level = state.level() >= LEVEL_ACCESS;
         let LineLimits { mut agent, limits } = if has_level { line } else { LineLimits::default() };
         agent.line.retain(|_| state.level() >= LEVEL_SOURCES);

@@ -11,14 +11,14 @@ use super::pppoe_setup::SetupTable;
 use crate::peer::counters::Echo;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
+use authentication::{random_seed, rechallenge_at};
 use ether::{Frame, ethertype};
 use model::{
     AgentIds, Attachment, DownReason, Group, GroupId, Session, SessionId, SessionKind, Tick, UnixMs,
 };
-use ppp::{Action, Event, InterfaceIds, LinkParameters, Networks, Seed, SessionOutcome};
+use ppp::{Action, Event, InterfaceIds, LinkParameters, Networks, SessionOutcome};
 use pppoe::{Packet, Padr, PadsError};
 use raft_store::{OpReply, Refusal, SessionLimits, SessionOp, State};
-use rand::Rng as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tracing::warn;
@@ -48,6 +48,8 @@ struct Link {
     login: Login,
     /// The peer's interface ID while IPv6CP is open, as last proposed.
     interface_id: Option<u64>,
+    /// When the peer is authenticated again.
+    rechallenge_at: Option<Tick>,
 }
 
 /// PPPoE and PPP of one group.
@@ -182,18 +184,12 @@ impl PppoeAccess {
         };
         let pads = pppoe::pads(&self.discovery.cfg, request, sid);
         wire.send(from, s_tag, from.mac, ethertype::PPPOE_DISCOVERY, &pads);
-        let mut rng = rand::rng();
-        let seed = Seed {
-            magic: rng.random_range(1..=u32::MAX),
-            challenge: rng.random(),
-            chap_id: rng.random(),
-        };
         let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
         let mru = self.discovery.mru(request).unwrap_or(self.ppp_cfg.mru_octets);
         let link = Link {
             attachment: from,
             s_tag,
-            ppp: ppp::Server::new(seed).with_mru(mru),
+            ppp: ppp::Server::new(random_seed()).with_mru(mru),
             session: None,
             timer: None,
             offer: Some((request.offered_at, request.host_uniq.clone())),
@@ -202,6 +198,7 @@ impl PppoeAccess {
             packets_sent: 0,
             login: Login::for_service(&request.service),
             interface_id: None,
+            rechallenge_at: None,
         };
         self.links.insert(sid, link);
         self.setups.begin(sid, from, is_prompt, now);
@@ -307,10 +304,11 @@ impl PppoeAccess {
             timer: None,
             offer: None,
             ended: None,
-            agent: AgentIds::default(),
+            agent: saved.agent.clone(),
             packets_sent: (self.shared.packets_sent)(session.id).unwrap_or(0),
             login: Login::default(),
             interface_id: session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id),
+            rechallenge_at: rechallenge_at(session, state, now),
         };
         self.links.insert(saved.sid, link);
         self.arm(saved.sid);
@@ -414,6 +412,7 @@ impl PppoeAccess {
                     return self.finish(wire, sid, DownReason::Replaced, true);
                 }
                 link.session = Some(session.id);
+                link.rechallenge_at = rechallenge_at(session, state, now);
                 log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
                 self.setups.end(sid);
                 self.exhausted.on_session(&session.pool, state);
@@ -502,6 +501,7 @@ impl PppoeAccess {
             if self.has_recent_traffic(sid, now) || wire.quorum.is_lost() {
                 self.step(wire, sid, Event::TrafficSeen, state, now);
             }
+            self.rechallenge_if_due(wire, sid, state, now);
             self.step(wire, sid, Event::Deadline, state, now);
         }
         if self.is_resuming() && now >= self.resume_at {
@@ -578,7 +578,7 @@ impl PppoeAccess {
 
     fn arm(&mut self, sid: u16) {
         let Some(link) = self.links.get_mut(&sid) else { return };
-        let next = link.ppp.deadline();
+        let next = link.ppp.deadline().into_iter().chain(link.rechallenge_at).min();
         if next == link.timer {
             return;
         }

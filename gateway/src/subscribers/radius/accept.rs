@@ -5,7 +5,7 @@ use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, Request, attr};
 use api::types::config::{OnUnusable, ServiceParameter};
-use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult};
+use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Rechallenge};
 use platform::Bug;
 use ppp::Credentials;
 use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, LEVEL_SOURCES, State};
@@ -29,7 +29,8 @@ pub fn request(login: &LoginRequest, state: &State) -> Request {
     let names = Authorisation { username: credentials.username().to_owned(), ..names };
     let mut identity = attributes::identity(&names, attachment, service, &agent, id);
     identity.has_accel_ids = formats.accel_ids;
-    Request::access(&identity, to_radius(credentials)).with_address(login.address)
+    let request = Request::access(&identity, to_radius(credentials)).with_address(login.address);
+    request.with_state(&names.rechallenge.unwrap_or_default().state)
 }
 
 /// Returns the outcome of an Access-Accept, and the attributes that have no effect.
@@ -40,9 +41,9 @@ pub fn outcome(
     state: &State,
 ) -> (LoginOutcome, Vec<Problem>) {
     let mut problems = std::mem::take(&mut accept.problems);
-    // That is what a lease's renewal does.
-    let is_lease = login.service == GroupService::Dhcp && login.address.is_none();
-    problems.retain(|problem| !(is_lease && problem.attribute == attr::TERMINATION_ACTION));
+    let rechallenge = rechallenge(accept.next_state.take(), login, state)
+        .map_err(|problem| problems.push(problem))
+        .unwrap_or_default();
     accept.limits.deactivated.clear();
     problems.extend(resolve_names(&mut accept.limits, state));
     problems.extend(unfit(&accept, login, state));
@@ -57,6 +58,7 @@ pub fn outcome(
         .map(|Problem { attribute, value, why }| format!("{attribute} {value}: {why}"))
         .collect();
     let mut grant = grant(accept, login.names.clone());
+    grant.authorisation.rechallenge = rechallenge;
     grant.authorisation.dhcp.take_if(|_| login.service != GroupService::Dhcp);
     if state.level() < LEVEL_PLANS {
         grant.authorisation = grant.authorisation.without_level_9();
@@ -91,6 +93,17 @@ pub fn outcome(
         terms.unusable = unusable;
     }
     (LoginOutcome::Accepted(Box::new(grant)), problems)
+}
+
+/// Interprets Termination-Action. An IPoE host is authorised again in any case, and PAP cannot be repeated.
+fn rechallenge(next_state: Option<Vec<u8>>, login: &LoginRequest, state: &State) -> Result<Option<Box<Rechallenge>>, Problem> {
+    let Some(next_state) = next_state.filter(|_| login.service == GroupService::Pppoe) else { return Ok(None) };
+    if matches!(login.credentials, Credentials::Pap { .. }) || state.level() < LEVEL_SOURCES {
+        let value = "RADIUS-Request".to_owned();
+        return Err(Problem { attribute: attr::TERMINATION_ACTION, value, why: BadValue::NoEffect });
+    }
+    let is_ms_chap = matches!(login.credentials, Credentials::MsChapV2 { .. });
+    Ok(Some(Box::new(Rechallenge { is_ms_chap, state: next_state })))
 }
 
 /// Returns the attributes that do not fit the login's group or service.

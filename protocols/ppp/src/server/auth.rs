@@ -2,6 +2,7 @@
 
 use super::{Action, AuthOutcome, Phase, RECONNECT_MESSAGE, Run, Server};
 use crate::auth::{self, Authenticator};
+use crate::config::{AuthProtocol, Seed};
 use crate::error::WireError;
 use crate::wire::Packet;
 use model::DownReason;
@@ -29,6 +30,16 @@ impl Server {
         let output = auth.receive(protocol, packet)?;
         self.auth_output(Some(output), run);
         Ok(())
+    }
+
+    pub(super) fn rechallenge(&mut self, protocol: AuthProtocol, seed: Seed, run: &mut Run<'_>) {
+        if self.phase == Phase::Network && protocol != AuthProtocol::Pap {
+            // An existing authenticator goes on with its identifiers, since a peer may take a repeated one for a duplicate.
+            let auth = self.auth.get_or_insert_with(|| Authenticator::new(seed));
+            auth.reset();
+            let output = auth.begin(protocol, &run.cfg.name, run.now, &run.policy);
+            self.auth_output(output, run);
+        }
     }
 
     pub(super) fn auth_output(&mut self, output: Option<auth::Output>, run: &mut Run<'_>) {
@@ -75,6 +86,7 @@ impl Server {
             Some(link) if self.lcp.options.peer_mru < link.mtu => {
                 self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             }
+            Some(_) if self.phase == Phase::Network => {}
             Some(_) if self.granted => self.start_networks(run),
             Some(_) => self.phase = Phase::Authorize,
         }

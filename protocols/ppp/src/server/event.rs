@@ -1,6 +1,7 @@
 //! Events and actions of the PPP server.
 
 use crate::auth::Credentials;
+use crate::config::{AuthProtocol, Seed};
 use crate::ipcp::Addresses;
 use crate::networks::{Networks, OpenNetworks};
 use model::DownReason;
@@ -20,6 +21,8 @@ pub enum Event<'a> {
     Auth(AuthOutcome),
     /// The result of [`Action::RequestSession`].
     Session(SessionOutcome),
+    /// Authenticate the peer again while its network protocols stay open. RFC 1994 §2. Ignored in other phases, and for PAP.
+    Rechallenge(AuthProtocol, Seed),
     /// End the session, for this reason.
     Close(DownReason),
 }

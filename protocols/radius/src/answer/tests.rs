@@ -37,6 +37,8 @@ fn accept_attributes_are_parsed() {
         (attr::MS_PRIMARY_DNS_SERVER, Ipv4Addr::new(192, 0, 2, 53).write()),
         (attr::DNS_SERVER_IPV6_ADDRESS, v6.write()),
         (attr::FRAMED_MTU, 1480_u32.write()),
+        (attr::TERMINATION_ACTION, 1_u32.write()),
+        (attr::STATE, vec![7]),
         (attr::SESSION_TIMEOUT, 3600_u32.write()),
         (attr::IDLE_TIMEOUT, 600_u32.write()),
         (attr::ACCT_INTERIM_INTERVAL, 300_u32.write()),
@@ -67,6 +69,7 @@ fn accept_attributes_are_parsed() {
         dns_v6: vec![v6],
         routes_v6: vec![net("2001:db8:2::/48"), net("2001:db8:3::1/128")],
         mtu: Some(1480),
+        next_state: Some(vec![7]),
         limits: Limits {
             rate: RateLimit::default(),
             session_timeout_s: Some(3600),

@@ -3,17 +3,85 @@
 
 use super::PppoeAccess;
 use crate::subscribers::access::engine::{Output, Pending, Wire};
-use crate::subscribers::access::login::{HostLine, LoginId, LoginOutcome, Step};
-use crate::subscribers::access::pppoe_session::is_pppoe;
-use model::{AgentIds, Attachment, DownReason, Session, SessionId, Tick};
-use ppp::{Credentials, Event};
-use raft_store::{SessionOp, State};
+use crate::subscribers::access::login::{Grant, HostLine, LoginId, LoginOutcome, Step};
+use crate::subscribers::access::pppoe_session::{is_pppoe, sid_of};
+use model::{AgentIds, Attachment, DownReason, GroupService, Session, SessionId, Tick, fold_name};
+use ppp::{AuthOutcome, AuthProtocol, Credentials, Event, Seed};
+use raft_store::{LEVEL_SOURCES, SessionOp, State};
+use rand::Rng as _;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Maximum number of ended sessions searched for a rejected user.
 const ENDED_SCAN_MAX: usize = 1000;
+/// How often a due authentication checks whether the quorum is back.
+const QUORUM_POLL: Duration = Duration::from_secs(5);
+
+pub(super) fn random_seed() -> Seed {
+    let mut rng = rand::rng();
+    Seed { magic: rng.random_range(1..=u32::MAX), challenge: rng.random(), chap_id: rng.random() }
+}
+
+/// Returns when a session's peer is to be authenticated again, on the local clock.
+pub(super) fn rechallenge_at(session: &Session, state: &State, now: Tick) -> Option<Tick> {
+    Some(now + Duration::from_millis(session.rechallenge_at()?.0.saturating_sub(state.time().0)))
+}
+
+/// Returns whether a later answer names another address, pool or customer than that of the session.
+fn needs_new_session(session: &Session, grant: &Grant, state: &State) -> bool {
+    let (old, new) = (session.authorisation.as_deref(), Some(&grant.authorisation));
+    let [old_pools, new_pools] = [old, new].map(|given| {
+        let named = state.named_pool((session.group, GroupService::Pppoe), given, None);
+        given.and_then(|given| given.terms.pool.as_deref()).or(named)
+    });
+    grant.address.is_some_and(|address| address != session.address)
+        || (old_pools != new_pools && new_pools != Some(&session.pool))
+        || fold_name(session.account()) != fold_name(&grant.authorisation.username)
+}
 
 impl PppoeAccess {
+    /// Follows a change of a session's Session-Timeout.
+    pub(in crate::subscribers::access) fn on_changed(
+        &mut self,
+        session: &Session,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some(sid) = sid_of(session) else { return };
+        let Some(link) = self.links.get_mut(&sid).filter(|link| link.session == Some(session.id))
+        else {
+            return;
+        };
+        // A time in the past has been handled, or is about to be.
+        if session.rechallenge_at().is_none_or(|at| at > state.time()) {
+            link.rechallenge_at = rechallenge_at(session, state, now);
+            self.arm(sid);
+        }
+    }
+
+    pub(super) fn rechallenge_if_due(
+        &mut self,
+        wire: &mut Wire,
+        sid: u16,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some(link) = self.links.get_mut(&sid) else { return };
+        if link.rechallenge_at.is_none_or(|at| at > now) {
+            return;
+        }
+        // Without a quorum the answer could not be stored, and a subscriber who is dropped could not reconnect.
+        link.rechallenge_at = wire.quorum.is_lost().then(|| now + QUORUM_POLL);
+        let given = link
+            .session
+            .and_then(|id| state.session(id)?.authorisation.as_ref()?.rechallenge.as_ref());
+        if let Some(given) = given.filter(|_| link.rechallenge_at.is_none()) {
+            let protocol =
+                if given.is_ms_chap { AuthProtocol::MsChapV2 } else { AuthProtocol::ChapMd5 };
+            self.step(wire, sid, Event::Rechallenge(protocol, random_seed()), state, now);
+        }
+    }
+
     pub(super) fn authenticate(
         &mut self,
         wire: &mut Wire,
@@ -49,6 +117,10 @@ impl PppoeAccess {
             refused.map(|username| (link.attachment, link.agent.clone(), username.to_owned()));
         let from = HostLine { host: &link.attachment, agent: &link.agent };
         if let Some(event) = self.checker.answer(&mut link.login, from, id, outcome, state) {
+            if let Some(session) = link.session.and_then(|id| state.session(id)) {
+                let event = reauthorise(wire, session, event, link.login.take_grant(), state);
+                return self.step(wire, id.sid, event, state, now);
+            }
             // A simultaneous-use check may have rejected the user because of a stale session. Avoid an authentication
             // failure then, since it makes some routers stop retrying.
             let has_stale_session = refused.is_some_and(|(host, agent, username)| {
@@ -85,6 +157,34 @@ impl PppoeAccess {
             wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
         }
         !stale.is_empty()
+    }
+}
+
+/// Stores the answer to a running session's authentication. Returns the event for its link.
+fn reauthorise(
+    wire: &mut Wire,
+    session: &Session,
+    event: Event<'static>,
+    grant: Option<Grant>,
+    state: &State,
+) -> Event<'static> {
+    // Some routers stop retrying after an authentication failure.
+    let end = Event::Close(DownReason::SessionTimeout);
+    let is_accepted = matches!(event, Event::Auth(AuthOutcome::Accepted { .. }));
+    match grant.filter(|_| {
+        is_accepted && session.authorisation.is_some() && state.level() >= LEVEL_SOURCES
+    }) {
+        Some(grant) if needs_new_session(session, &grant, state) => end,
+        Some(grant) => {
+            let authorisation = Box::new(grant.authorisation);
+            wire.propose(
+                Pending::Nothing,
+                SessionOp::Reauthorise { session: session.id, rate: None, authorisation },
+            );
+            event
+        }
+        None if !is_accepted && session.rechallenge_at().is_some() => end,
+        None => event,
     }
 }
 
