@@ -385,6 +385,12 @@ impl Session {
         self.authorisation.as_ref().is_some_and(|authorisation| authorisation.is_accounted)
     }
 
+    /// Whether RADIUS has given it a Session-Timeout.
+    #[must_use]
+    pub fn has_timeout(&self) -> bool {
+        self.authorisation.as_ref().is_some_and(|given| given.terms.session_timeout_s.is_some())
+    }
+
     /// Returns the expiry time: the end of the DHCP lease, or of the Session-Timeout for other sessions.
     #[must_use]
     pub fn ends_at(&self) -> Option<UnixMs> {

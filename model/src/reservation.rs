@@ -52,6 +52,18 @@ impl AgentIds {
         let line = crate::line_rate::in_relay_info(relay_info).unwrap_or_default();
         Self::new(name(CIRCUIT_ID), name(REMOTE_ID)).with_characteristics(line)
     }
+
+    /// Returns the IDs in the form of option 82.
+    #[must_use]
+    pub fn to_relay_info(&self) -> Vec<u8> {
+        let mut all = Vec::new();
+        for (code, id) in [CIRCUIT_ID, REMOTE_ID].into_iter().zip(self.octets()) {
+            if let Ok(len @ 1..) = u8::try_from(id.len()) {
+                all.extend([code, len].into_iter().chain(id));
+            }
+        }
+        all
+    }
 }
 
 /// The identifiers of a DHCP client, from its own message and from the access node.

@@ -84,6 +84,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("proxy", 9),
     ("assignment_log.syslog_framing", 11),
     ("dhcp.managed_flag", 11),
+    ("dhcp.routed_ipv6_only", 11),
     ("plans.*.additive", 11),
     ("plans.*.line_rate", 11),
     ("plans.*.parameters", 11),

@@ -28,6 +28,10 @@ pub struct HostUp {
     pub authorisation: Option<Box<Authorisation>>,
     /// Requested IPv6 prefixes. `None` allocates them from the pool.
     pub ipv6: Option<Box<Ipv6Request>>,
+    /// The IDs of its access line, in the form of option 82.
+    pub relay_info: Vec<u8>,
+    /// The router in front of it.
+    pub router: Option<model::MacAddr>,
 }
 
 /// The complete DHCPv6 bindings of a session after a request, renewal or release.
@@ -56,7 +60,7 @@ message!(Ipv6Lease = Ipv6Lease, "ipv6_lease" {
 message!(Ipv6Binding = Ipv6Binding, "ipv6_binding" { iaid, net, });
 message!(LeaseIpv6 = LeaseIpv6, "lease_ipv6" { session, duid, address, prefix, lease_s, });
 message!(HostUp = HostUp, "host_up" {
-    attachment, interface_id, address, lease_s, pool, rate, authorisation, ipv6,
+    attachment, interface_id, address, lease_s, pool, rate, authorisation, ipv6, relay_info, router,
 });
 
 impl From<&Ipv6Net> for proto::Ipv6Net {

@@ -37,6 +37,9 @@ impl SessionBatch {
                 LEVEL_SOURCES
             }
             SessionOp::PppoeUp(up) if !up.agent.line.is_empty() => LEVEL_SOURCES,
+            SessionOp::HostUp(host) if !host.relay_info.is_empty() || host.router.is_some() => {
+                LEVEL_SOURCES
+            }
             SessionOp::SourceUp { .. } | SessionOp::SetRelayInfo { .. } => LEVEL_SOURCES,
             SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })

@@ -266,8 +266,8 @@ impl State {
         }
         let is_replaced = |id: SessionId| replaced.iter().any(|session| session.id == id);
         let routed = self.session_by_route(net.into()).map(|session| session.id);
-        let is_free =
-            self.holders_of(net).chain(routed).all(is_replaced) && !own.held().any(|held| held.overlaps(net));
+        let is_free = self.holders_of(net).chain(routed).all(is_replaced)
+            && !own.held().any(|held| held.overlaps(net));
         if is_free { Ok(()) } else { Err(Refusal::AddressTaken) }
     }
 
@@ -349,9 +349,9 @@ impl State {
         let kind = SessionKind::Dhcp(DhcpSession {
             client_id: vec![],
             hostname: String::new(),
-            relay_info: vec![],
+            relay_info: host.relay_info.iter().copied().take(OPTION_MAX).collect(),
             expires_at: self.lease_end(host.lease_s)?,
-            router: None,
+            router: host.router,
             disallowed: false,
         });
         let client = DhcpClient { attachment: *attachment, client_id: &[], relay_info: &[] };
@@ -390,6 +390,11 @@ impl State {
         Ok(self.change(&session, effects, |session| session.ipv6 = Some(new)))
     }
 
+    /// Returns whether a DHCPv6 lease keeps a session alive. With a Session-Timeout, only the server's answer does.
+    pub(super) fn is_extended_by_dhcpv6(&self, session: &Session) -> bool {
+        self.level < crate::command::LEVEL_SOURCES || !session.has_timeout()
+    }
+
     pub(super) fn ipv6_lease(
         &mut self,
         group: GroupId,
@@ -414,11 +419,12 @@ impl State {
         let is_bound = address_iaid.or(prefix_iaid).is_some();
         let duid = lease.duid.clone();
         new.lease = is_bound.then_some(Ipv6Lease { duid, address_iaid, prefix_iaid, expires_at });
+        let is_extended = is_bound && self.is_extended_by_dhcpv6(&session);
         Ok(self.change(&session, effects, |session| {
             session.ipv6 = Some(new);
             // An IPoE session lasts as long as its longest lease.
             if let SessionKind::Dhcp(dhcp) = &mut session.kind
-                && is_bound
+                && is_extended
             {
                 dhcp.expires_at = dhcp.expires_at.max(expires_at);
             }

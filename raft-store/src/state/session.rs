@@ -357,7 +357,8 @@ impl State {
             modified: effects.revision,
             policy: Default::default(),
         };
-        session.policy.early_id = session.authorisation.as_mut().and_then(|given| given.early_id.take());
+        session.policy.early_id =
+            session.authorisation.as_mut().and_then(|given| given.early_id.take());
         own_rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut session, rate));
         self.derive_policy(&mut session);
         session.update_service_accounts(self.time, Default::default());
@@ -389,6 +390,7 @@ impl State {
         }
         // The DHCPv6 lease may last longer.
         let ipv6_until = ipv6.iter().find_map(|ipv6| Some(ipv6.lease.as_ref()?.expires_at));
+        let ipv6_until = ipv6_until.filter(|_| self.is_extended_by_dhcpv6(session));
         let expires_at = lease.expires_at.max(ipv6_until.unwrap_or_default());
         let disallowed = self.is_blocked(session.address, session.attachment.mac);
         self.change(session, effects, |new| {

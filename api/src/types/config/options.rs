@@ -23,6 +23,9 @@ pub struct DhcpConfig {
     /// Set the M flag in router advertisements of pools that only delegate prefixes, for routers that otherwise ask for none.
     #[serde(skip_serializing_if = "super::is_default")]
     pub managed_flag: bool,
+    /// Give a session to a routed subscriber that asks by DHCPv6 and has no DHCPv4 lease.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub routed_ipv6_only: bool,
     /// Initial lease time in seconds for clients that do not support FORCERENEW. Such clients pick up an early change
     /// sooner, at the cost of one extra renewal. If absent, the pool's lease time applies.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -309,7 +309,16 @@ impl DhcpAccess {
                     let grant = self.host_logins.grant(&previous.attachment);
                     self.propose_reconnect(wire, &previous, grant.as_deref(), state);
                 }
-                Trigger::Ipv6(_) | Trigger::Ended(_) => {}
+                Trigger::Renewal(id) => {
+                    let grant = self.host_logins.grant(&from);
+                    // A RADIUS outage must not end an authorised session.
+                    if let Some(session) =
+                        state.session(id).filter(|_| grant.is_some() || label == "radius_silent")
+                    {
+                        ipv6_only::extend(wire, session, grant.as_deref(), state);
+                    }
+                }
+                Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Ended(_) => {}
             }
         }
     }

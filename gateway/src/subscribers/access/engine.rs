@@ -1,5 +1,6 @@
 //! The sans-I/O access engine of one group: dispatches frames to PPPoE, DHCP, IPv6 and static access.
 
+mod ipv6_events;
 mod no_quorum;
 
 use super::arp::{arp_reply, proxy_arp_target};
@@ -268,15 +269,14 @@ impl Engine {
         if self.wire.quorum.is_lost() && no_quorum::starts_pppoe_session(&frame) {
             return self.counters.add("pppoe_drop", NO_QUORUM);
         }
-        if let Some(ipv6) = &mut self.ipv6
-            && ipv6.on_router_frame(&mut self.wire, from, &frame, state, now)
-        {
+        if self.on_router_frame(from, &frame, state, now) {
             return;
         }
         if let Some(ipv6) = &mut self.ipv6
             && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
         {
-            return ipv6.on_packet(&mut self.wire, &incoming, state, now);
+            ipv6.on_packet(&mut self.wire, &incoming, state, now);
+            return self.extend_ipv6_hosts(state, now);
         }
         match frame.ethertype {
             ethertype::PPPOE_DISCOVERY => {
@@ -393,6 +393,7 @@ impl Engine {
                     let wire = &mut self.wire;
                     ipv6.on_outcome(wire, session, &pool, token, s_tag, outcome, state, now);
                 }
+                self.extend_ipv6_hosts(state, now);
             }
             Pending::StaticSeen { address } => self.statics.on_outcome(address, outcome),
             Pending::Source { source, username } => {
@@ -472,20 +473,6 @@ impl Engine {
         }
     }
 
-    fn on_ipv6_change(&mut self, change: &Change, state: &State, now: Tick) {
-        let Some(ipv6) = &mut self.ipv6 else { return };
-        if let Change::SessionUp(session) | Change::SessionChanged(session) = change
-            && session.group == self.wire.group
-        {
-            ipv6.on_session(&mut self.wire, session, state, now);
-        }
-        if let Change::SessionDown { session, reason } = change
-            && session.group == self.wire.group
-        {
-            ipv6.on_down(&mut self.wire, session, *reason, state, now);
-        }
-    }
-
     /// Handles due timers. Call it before [`Engine::take_output`]. Early and repeated calls are harmless.
     pub fn on_time(&mut self, state: &State, now: Tick) {
         if let Some(pppoe) = &mut self.pppoe {
@@ -497,6 +484,7 @@ impl Engine {
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.on_time(&mut self.wire, state, now);
         }
+        self.extend_ipv6_hosts(state, now);
         self.first_packet.presence.on_time(&mut self.wire, &*self.packets_sent, state, now);
         for session in self.wire.unconfirmed.on_time(self.wire.group, state, now) {
             let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };

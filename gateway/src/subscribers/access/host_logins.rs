@@ -9,8 +9,8 @@ use api::types::config::{DhcpLogin, TemplateValues};
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
 use model::{
-    AgentIds, Attachment, Authorisation, GroupId, GroupService, SecretOctets, Session, SessionKind,
-    Tick,
+    AgentIds, Attachment, Authorisation, GroupId, GroupService, SecretOctets, Session, SessionId,
+    SessionKind, Tick,
 };
 use ppp::Credentials;
 use raft_store::State;
@@ -46,6 +46,10 @@ pub(super) enum Trigger {
     Dhcp { src: Ipv4Addr, dst: Ipv4Addr, payload: Vec<u8> },
     /// An IPv6 packet from this link-local address.
     Ipv6(Ipv6Addr),
+    /// A DHCPv6 message that a router has relayed. The client repeats it.
+    Relayed,
+    /// An IPv6-only session is due for a renewal.
+    Renewal(SessionId),
     /// A disconnected session whose client still holds its lease.
     Ended(Arc<Session>),
 }
@@ -62,7 +66,7 @@ impl Trigger {
                 .ok()
                 .and_then(|message| message.options.get(code::RELAY_INFO).map(<[u8]>::to_vec)),
             Self::Ended(session) => of_session(session),
-            Self::Ipv6(_) => None,
+            Self::Ipv6(_) | Self::Relayed | Self::Renewal(_) => None,
         };
         let relay_info = relay_info.or_else(|| of_session(lease?)).unwrap_or_default();
         model::relay_sub_option(&relay_info, SUBSCRIBER_ID)
@@ -114,6 +118,11 @@ impl HostLogins {
             AuthState::Accepted(grant) => Some(grant.clone()),
             AuthState::Pending(..) | AuthState::Rejected => None,
         }
+    }
+
+    /// Returns the access line for which a host has been authorised.
+    pub(super) fn line(&self, host: &Attachment) -> Option<&AgentIds> {
+        self.cache.get(host).map(|entry| &entry.agent)
     }
 
     /// Keeps a second session from getting the Acct-Session-Id of this new one.
@@ -270,7 +279,9 @@ impl HostLogins {
             oldest.into_iter().for_each(|oldest| self.forget(wire, oldest));
         }
         let mut names = self.checker.names(&username, values, state);
-        names.early_id.take_if(|_| state.sessions_by_attachment(wire.group, &host).next().is_some());
+        names
+            .early_id
+            .take_if(|_| state.sessions_by_attachment(wire.group, &host).next().is_some());
         let credentials = Credentials::Pap { password: SecretOctets::new(&*password), username };
         let id = self.checker.next_id(0);
         let service = GroupService::Dhcp;

@@ -14,6 +14,7 @@ mod successor;
 pub(crate) use core::announcement;
 pub(super) use core::core_reply;
 pub(super) use reconfigure::Reconfigure;
+pub(super) use relayed::RouterFrame;
 pub(super) use successor::transfer_lease;
 
 use super::engine::{Pending, Shared, Wire};
@@ -193,6 +194,8 @@ pub(super) struct Ipv6Access {
     resume_at: Option<Tick>,
     resumed: Option<SessionId>,
     pub(super) renewals: Reconfigure,
+    /// IPv6-only sessions that are in use, and to be extended.
+    pub(super) to_extend: Vec<SessionId>,
     /// Lease time for new clients that do not support Reconfigure.
     first_lease_s: Option<u32>,
     counters: Arc<EventCounters>,
@@ -238,6 +241,7 @@ impl Ipv6Access {
             resume_at: Some(now),
             resumed: None,
             renewals: Reconfigure::default(),
+            to_extend: Vec::new(),
             first_lease_s: settings(state).dhcp.first_lease_s,
             counters: shared.counters,
             packets_sent: shared.packets_sent,
@@ -268,7 +272,7 @@ impl Ipv6Access {
                 if !self.hosts.contains_key(&incoming.session.id) {
                     self.begin(wire, incoming.session, nd::Event::Resume, state, now);
                 }
-                if self.on_probe_reply(wire, incoming.session, incoming.packet, state) {
+                if self.on_probe_reply(wire, incoming.session, incoming.packet) {
                     return;
                 }
                 let event = nd::Event::Packet(incoming.packet);
@@ -390,6 +394,11 @@ impl Ipv6Access {
             self.act(wire, session, s_tag, pool, state.time(), actions);
             if outcome == Outcome::Done {
                 presence::end_if_empty(wire, session);
+                let is_bound = lease_of(session).is_some();
+                self.to_extend.extend(
+                    (is_bound && session.waits_for_dhcp() && session.has_timeout())
+                        .then_some(session.id),
+                );
             }
         }
     }
@@ -503,7 +512,7 @@ impl Ipv6Access {
             match state.session(id) {
                 Some(session) => {
                     let s_tag = session.attachment.vlans.has_service_tag();
-                    self.check_presence(wire, session, state, now);
+                    self.check_presence(wire, session, now);
                     self.step(wire, session, s_tag, nd::Event::Deadline, state, now);
                 }
                 None => self.forget(id),

@@ -136,7 +136,8 @@ impl Relayed {
     }
 
     /// Returns the link address from the relay agent nearest to the client that supplies one.
-    pub(crate) fn link(&self) -> Option<Ipv6Addr> {
+    #[must_use]
+    pub fn link(&self) -> Option<Ipv6Addr> {
         self.relays.iter().rev().map(|relay| relay.link).find(|link| !link.is_unspecified())
     }
 }

@@ -19,6 +19,8 @@ pub(super) fn host() -> HostUp {
     let requested =
         Ipv6Request { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Request::default() };
     HostUp {
+        relay_info: vec![],
+        router: None,
         attachment: attachment(),
         interface_id: 0x0000_00ff_fe00_abcd,
         address: Some(Ipv4Addr::new(100, 64, 0, 5)),

@@ -61,6 +61,8 @@ pub(super) fn ipv6_op(session: SessionId, m: u8) -> SessionOp {
 /// Returns the operation that starts an IPv6-only host.
 pub(super) fn host(n: u8) -> SessionOp {
     SessionOp::HostUp(HostUp {
+        relay_info: vec![],
+        router: None,
         attachment: at(n),
         interface_id: n.into(),
         address: None,

@@ -88,7 +88,8 @@ pub(super) fn needs_new_session(
     payload: &[u8],
     state: &State,
 ) -> bool {
-    has_moved(session, payload)
+    // A DHCPv6 Interface-Id need not equal the line's circuit ID.
+    (!session.waits_for_dhcp() && has_moved(session, payload))
         || is_renamed(session, grant, state)
         || super::pool_choice::needs_other_pool(session, grant, state)
 }

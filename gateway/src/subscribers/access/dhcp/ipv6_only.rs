@@ -3,7 +3,9 @@
 //! The host is probed with a neighbour solicitation and gets a session when it replies. No state is kept until then, so
 //! spoofed hosts exhaust neither the pool nor memory, and the next owner can handle the reply.
 
+use super::grants::{needs_new_session, reauthorisation};
 use super::{DhcpAccess, lease_s, reconnect};
+use crate::settings::running;
 use crate::subscribers::access::engine::{Ingress, Pending, Wire};
 use crate::subscribers::access::host_logins::{Admission, PendingLogin, Trigger};
 use crate::subscribers::access::ipv6::{interface_id, probe_host};
@@ -13,8 +15,10 @@ use dhcp::nd::wire::{Message, Packet};
 use dhcp::v6::Relayed;
 use dhcp::v6::wire::{MessageType, SERVER_PORT};
 use ether::{Frame, Udp6};
-use model::{AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, Tick};
-use raft_store::{HostUp, LEVEL_HOSTS, OpReply, SessionOp, State};
+use model::{
+    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Ipv6Net, Pool, Session, Tick,
+};
+use raft_store::{HostUp, LEVEL_HOSTS, LEVEL_SOURCES, OpReply, SessionOp, State};
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
@@ -53,7 +57,7 @@ impl Ipv6Host {
             },
             None => {
                 let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
-                (udp.src, dhcpv6_line(udp.payload)?, false)
+                (udp.src, dhcpv6_line(&Relayed::decode(udp.payload).ok()?)?, false)
             }
         };
         address.is_unicast_link_local().then_some(Self { address, agent, is_confirmed })
@@ -61,8 +65,7 @@ impl Ipv6Host {
 }
 
 /// Returns the line IDs in a DHCPv6 message that requests or extends service.
-fn dhcpv6_line(payload: &[u8]) -> Option<AgentIds> {
-    let relayed = Relayed::decode(payload).ok()?;
+fn dhcpv6_line(relayed: &Relayed) -> Option<AgentIds> {
     match relayed.message.kind {
         MessageType::Solicit
         | MessageType::Request
@@ -81,7 +84,128 @@ fn dhcpv6_line(payload: &[u8]) -> Option<AgentIds> {
     Some(AgentIds::new(&info.interface_id, remote_id))
 }
 
+/// Extends an IPv6-only session, with the server's new answer if there is one.
+pub(super) fn extend(wire: &mut Wire, session: &Session, grant: Option<&Grant>, state: &State) {
+    let Some(pool) = state.pool(&session.pool) else { return };
+    if grant.is_some_and(|grant| needs_new_session(session, grant, &[], state)) {
+        return wire.propose(
+            Pending::Nothing,
+            SessionOp::Down { session: session.id, reason: DownReason::SessionTimeout },
+        );
+    }
+    let lease_s =
+        lease_s(pool, grant.map(|grant| &grant.authorisation).or(session.authorisation.as_deref()));
+    let answer = grant.and_then(|grant| reauthorisation(session, grant, state));
+    for op in answer.into_iter().chain([SessionOp::LeaseRenew { session: session.id, lease_s }]) {
+        wire.propose(Pending::Nothing, op);
+    }
+}
+
+/// Returns the request for the session of a host with this link-local address.
+fn host_up(
+    (attachment, address): (Attachment, Ipv6Addr),
+    pool: &Pool,
+    grant: Option<&Grant>,
+    agent: &AgentIds,
+    state: &State,
+) -> HostUp {
+    HostUp {
+        attachment,
+        interface_id: interface_id(address),
+        address: grant.and_then(|grant| grant.address),
+        lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
+        pool: Some(pool.name.clone()),
+        rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
+        authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
+        ipv6: grant.and_then(|grant| grant.ipv6.clone()).map(Box::new),
+        relay_info: if state.level() < LEVEL_SOURCES { Vec::new() } else { agent.to_relay_info() },
+        router: None,
+    }
+}
+
+/// Returns the one pool that a router's relayed message can belong to. The link address chooses among several.
+fn routed_pool<'a>(
+    wire: &Wire,
+    router: &Attachment,
+    link: Option<Ipv6Addr>,
+    state: &'a State,
+) -> Option<&'a Pool> {
+    let is_behind = |pool: &&Pool| {
+        pool.ipv6.is_some() && pool.relays.values().any(|relay| relay.admits(router))
+    };
+    let mut pools: Vec<&Pool> =
+        state.pools_of(wire.group, GroupService::Dhcp).filter(is_behind).collect();
+    if pools.len() > 1 {
+        let network = Ipv6Net::around(link?, 64)?;
+        pools.retain(|pool| {
+            pool.ipv6
+                .as_ref()
+                .and_then(|ipv6| ipv6.addresses)
+                .is_some_and(|net| net.overlaps(network))
+        });
+    }
+    pools.pop().filter(|_| pools.is_empty())
+}
+
 impl DhcpAccess {
+    /// Extends an IPv6-only session that is in use. One with a Session-Timeout is authorised again first.
+    pub(in crate::subscribers::access) fn renew_host(
+        &mut self,
+        wire: &mut Wire,
+        session: &Session,
+        state: &State,
+        now: Tick,
+    ) {
+        if !session.has_timeout() || state.level() < LEVEL_SOURCES || wire.quorum.is_lost() {
+            return extend(wire, session, None, state);
+        }
+        let from = session.attachment;
+        let login = PendingLogin {
+            from,
+            s_tag: from.vlans.has_service_tag(),
+            trigger: Trigger::Renewal(session.id),
+        };
+        match self.host_logins.admit(wire, from, &session.agent_ids(), login, state, now) {
+            Admission::Admit(grant) => extend(wire, session, grant.as_deref(), state),
+            Admission::Deny(reason) => {
+                reason.into_iter().for_each(|reason| self.counters.add("ipv6_drop", reason))
+            }
+        }
+    }
+
+    /// Handles a trusted router's message from a client without a session. The client gets its leases when it asks again.
+    pub(in crate::subscribers::access) fn on_relayed(
+        &mut self,
+        wire: &mut Wire,
+        Ingress { from: router, s_tag }: Ingress,
+        relayed: &Relayed,
+        state: &State,
+        now: Tick,
+    ) {
+        let pool = routed_pool(wire, &router, relayed.link(), state)
+            .filter(|_| running(state).config.dhcp.routed_ipv6_only);
+        let (Some(pool), Some(agent), Some(&mac)) =
+            (pool, dhcpv6_line(relayed), relayed.client_macs().first())
+        else {
+            return self.counters.add("dhcpv6_drop", "no_session");
+        };
+        let from = Attachment { mac, ..router };
+        let leased = state.kept_lease_of(wire.group, from).map(|lease| lease.session.address);
+        if leased.is_some_and(|address| self.on_source(wire, (address, router), state, now)) {
+            return;
+        }
+        let login = PendingLogin { from, s_tag, trigger: Trigger::Relayed };
+        match self.host_logins.admit(wire, from, &agent, login, state, now) {
+            Admission::Admit(grant) => {
+                let host = host_up((from, mac.link_local()), pool, grant.as_deref(), &agent, state);
+                self.propose(wire, HostUp { router: Some(router.mac), ..host }, now);
+            }
+            Admission::Deny(reason) => {
+                reason.into_iter().for_each(|reason| self.counters.add("dhcpv6_drop", reason))
+            }
+        }
+    }
+
     /// Handles an IPv6 packet from a host without an IPv6 session.
     pub(in crate::subscribers::access) fn on_ipv6(
         &mut self,
@@ -122,8 +246,11 @@ impl DhcpAccess {
         self.renewals.forget(&session.attachment);
         let has_left = matches!(reason, DownReason::UserRequest | DownReason::Replaced);
         let address = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local());
-        if let Some(address) = address.filter(|_| session.waits_for_dhcp() && !has_left) {
-            let host = Ipv6Host { address, agent: AgentIds::default(), is_confirmed: false };
+        let is_on_link = session.station() == session.attachment;
+        if let Some(address) =
+            address.filter(|_| session.waits_for_dhcp() && is_on_link && !has_left)
+        {
+            let host = Ipv6Host { address, agent: session.agent_ids(), is_confirmed: false };
             let from = session.attachment;
             let ingress = Ingress { from, s_tag: from.vlans.has_service_tag() };
             self.receive(wire, ingress, host, state, now);
@@ -214,22 +341,19 @@ impl DhcpAccess {
         if !has_own_address && !self.limiter.admits_ipv6_host(from, state, now) {
             return;
         }
+        let agent = self.host_logins.line(&from).cloned().unwrap_or_default();
+        let host = host_up((from, address), pool, grant, &agent, state);
+        self.propose(wire, HostUp { address: host.address.or(offered), ..host }, now);
+    }
+
+    fn propose(&mut self, wire: &mut Wire, host: HostUp, now: Tick) {
+        let at = host.attachment;
         // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
-        if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(from) {
+        if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(at) {
             return self.counters.add("ipv6_drop", "busy");
         }
-        self.limiter.on_proposed(from, String::new(), now);
-        let host = HostUp {
-            attachment: from,
-            interface_id: interface_id(address),
-            address: grant.and_then(|grant| grant.address).or(offered),
-            lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
-            pool: Some(pool.name.clone()),
-            rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
-            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
-            ipv6: grant.and_then(|grant| grant.ipv6.clone()).map(Box::new),
-        };
-        wire.propose(Pending::Host { at: from }, SessionOp::HostUp(host));
+        self.limiter.on_proposed(at, String::new(), now);
+        wire.propose(Pending::Host { at }, SessionOp::HostUp(host));
     }
 
     /// Handles the outcome of a host's session proposal.

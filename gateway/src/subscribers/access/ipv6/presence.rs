@@ -4,10 +4,9 @@
 //! other host is probed repeatedly until its session ends, which after an outage is later than its expiry time.
 
 use super::{Ipv6Access, interface_id, probe_host};
-use crate::subscribers::access::dhcp::lease_s;
 use crate::subscribers::access::engine::{Pending, Wire};
 use dhcp::nd::wire::{Message, Packet};
-use model::{DownReason, Session, Tick, UnixMs};
+use model::{DownReason, Session, SessionId, Tick, UnixMs};
 use raft_store::{SessionOp, State};
 use std::time::Duration;
 
@@ -42,15 +41,13 @@ impl Presence {
         self.check_at = now + if wait < left { wait } else { OVERDUE_INTERVAL };
     }
 
-    /// Proposes a session renewal, and records the interface ID so that the next owner can probe the host.
-    fn renew(&self, wire: &mut Wire, session: &Session, state: &State) {
-        let Some(pool) = state.pool(&session.pool) else { return };
+    /// Records the interface ID so that the next owner can probe the host. Returns the session's ID.
+    fn record(&self, wire: &mut Wire, session: &Session) -> SessionId {
         let (interface_id, id) = (Some(self.interface_id), session.id);
         if session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id != interface_id) {
             wire.propose(Pending::Nothing, SessionOp::Ipv6Link { session: id, interface_id });
         }
-        let lease_s = lease_s(pool, session.authorisation.as_deref());
-        wire.propose(Pending::Nothing, SessionOp::LeaseRenew { session: id, lease_s });
+        id
     }
 }
 
@@ -84,20 +81,14 @@ impl Ipv6Access {
     }
 
     /// Checks a host if due: renews its session if it sent traffic, otherwise probes it.
-    pub(crate) fn check_presence(
-        &mut self,
-        wire: &mut Wire,
-        session: &Session,
-        state: &State,
-        now: Tick,
-    ) {
+    pub(crate) fn check_presence(&mut self, wire: &mut Wire, session: &Session, now: Tick) {
         let host = self.hosts.get_mut(&session.id);
         let presence = host.and_then(|host| host.presence.as_mut());
         let Some(presence) = presence.filter(|presence| presence.check_at <= now) else { return };
         presence.schedule(now);
         let packets_sent = (self.packets_sent)(session.id).unwrap_or(presence.packets_sent);
         if std::mem::replace(&mut presence.packets_sent, packets_sent) < packets_sent {
-            return presence.renew(wire, session, state);
+            return self.to_extend.push(presence.record(wire, session));
         }
         presence.is_probed = true;
         let to = session.attachment;
@@ -110,7 +101,6 @@ impl Ipv6Access {
         wire: &mut Wire,
         session: &Session,
         packet: &[u8],
-        state: &State,
     ) -> bool {
         let host = self.hosts.get_mut(&session.id);
         let Some(presence) = host.and_then(|host| host.presence.as_mut()) else { return false };
@@ -122,7 +112,7 @@ impl Ipv6Access {
         if !is_reply || !std::mem::take(&mut presence.is_probed) {
             return false;
         }
-        presence.renew(wire, session, state);
+        self.to_extend.push(presence.record(wire, session));
         true
     }
 }

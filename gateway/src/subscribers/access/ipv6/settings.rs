@@ -2,6 +2,7 @@
 
 use super::{Ipv6Access, LINK_PREFERRED_S, LINK_VALID_S, dns};
 use crate::settings::running;
+use crate::subscribers::access::dhcp::lease_s;
 use crate::subscribers::access::renewal_requests::waker;
 use dhcp::nd::RouterConfig;
 use dhcp::v6::LinkConfig;
@@ -57,14 +58,19 @@ impl Ipv6Access {
                 .then_some(model::Ipv6Subnets { net, len: net.prefix_len() })
         };
         let parts = |purpose| outside(purpose).or(parts(purpose));
+        // An IPv6-only session is authorised again at its renewals.
+        let given = session
+            .filter(|session| session.waits_for_dhcp())
+            .and_then(|session| session.authorisation.as_deref());
+        let valid_s = lease_s(pool, given).min(pool.lease_s);
         LinkConfig {
             server_id: self.server_id.clone(),
             on_link: parts(Ipv6Use::Address).map(|parts| parts.net),
             is_routed: session.is_some_and(|session| session.station() != session.attachment),
             addresses: parts(Ipv6Use::Address),
             prefixes: parts(Ipv6Use::Delegated),
-            preferred_s: pool.lease_s - pool.lease_s / 5,
-            valid_s: pool.lease_s,
+            preferred_s: valid_s - valid_s / 5,
+            valid_s,
             dns: dns(session, pool),
             captive_portal: captive_portal(session, state),
             domain: String::new(),
