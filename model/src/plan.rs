@@ -114,6 +114,8 @@ pub struct PoolOptions {
     pub line_share: Option<LineShare>,
     /// Its place among the default pools. One that is added later has a higher number.
     pub order: u32,
+    /// Whether a DHCP pool serves PPPoE too.
+    pub has_pppoe: bool,
 }
 
 /// The attributes of a login that a pool's selectors match.
@@ -131,7 +133,7 @@ impl PoolOptions {
     /// Whether they have a setting that release 0.3.0 cannot store.
     #[must_use]
     pub fn needs_level_11(&self) -> bool {
-        self.has_first_packet_login || self.line_share.is_some() || self.order > 0
+        self.has_first_packet_login || self.line_share.is_some() || self.order > 0 || self.has_pppoe
     }
 
     /// Whether the pool is limited to certain VLANs, service names or realms.

@@ -24,6 +24,18 @@ impl Relay {
 }
 
 impl Pool {
+    /// Returns the access types that get addresses from the pool.
+    pub fn services(&self) -> impl Iterator<Item = crate::GroupService> + use<> {
+        std::iter::once(self.service)
+            .chain(self.options.has_pppoe.then_some(crate::GroupService::Pppoe))
+    }
+
+    /// Whether the pool has addresses for this group and access type.
+    #[must_use]
+    pub fn serves(&self, (group, service): (crate::GroupId, crate::GroupService)) -> bool {
+        self.group == group && self.services().any(|own| own == service)
+    }
+
     /// Whether the pool's subscribers are behind routers.
     #[must_use]
     pub fn is_routed(&self) -> bool {

@@ -387,6 +387,9 @@ pub struct PoolConfig {
     /// Stay below the rates that the access node reports for each line.
     #[serde(default, skip_serializing_if = "is_default")]
     pub line_rate: Option<LineRateConfig>,
+    /// Let PPPoE subscribers use this DHCP pool too, after the group's PPPoE pools.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pppoe: bool,
 }
 
 /// The treatment of an unknown source address.

@@ -36,7 +36,8 @@ struct Destination {
     net: IpNet,
     /// Source address of ICMP errors.
     source: Option<IpAddr>,
-    is_external: bool,
+    /// The MTU of its pool's route; `None` outside the pools.
+    pool_mtu: Option<u16>,
 }
 
 /// Returns the addresses and networks of a session that may get a route.
@@ -48,9 +49,9 @@ fn destinations(entry: &SessionEntry, group: &GroupConfig) -> Vec<Destination> {
         let to = Destination {
             net: net.into(),
             source: source.map(IpAddr::V4),
-            is_external: pool.is_none(),
+            pool_mtu: pool.map(|pool| pool.mtu),
         };
-        (to.is_external || net.addr() == entry.address && net.prefix_len() == 32).then_some(to)
+        (pool.is_none() || net.addr() == entry.address && net.prefix_len() == 32).then_some(to)
     };
     let prefix = |net: Ipv6Net| {
         if let Some(address) = net.address().to_ipv4_mapped() {
@@ -63,7 +64,7 @@ fn destinations(entry: &SessionEntry, group: &GroupConfig) -> Vec<Destination> {
         pool.is_none_or(|pool| !net.covers(pool.network)).then_some(Destination {
             net: to,
             source,
-            is_external: pool.is_none(),
+            pool_mtu: pool.map(|pool| pool.mtu),
         })
     };
     ipv4(entry.address.into())
@@ -92,8 +93,11 @@ impl Kernel {
             let Some(group) = groups.get(&entry.group) else { continue };
             let mut destinations = destinations(entry, group);
             // A pool route serves a session with the usual MTU.
-            destinations.retain(|to| {
-                if to.is_external { is_safe(to.net, group, &members) } else { entry.mtu.is_some() }
+            destinations.retain(|to| match to.pool_mtu {
+                None => is_safe(to.net, group, &members),
+                Some(mtu) => {
+                    entry.mtu.is_some() || (entry.pppoe_sid.is_some() && mtu > PoolRoute::MTU_PPPOE)
+                }
             });
             if destinations.is_empty() {
                 continue;
@@ -108,7 +112,8 @@ impl Kernel {
                     .min(pppoe_mtu(link, entry.attachment.vlans)),
                 None => entry.mtu.unwrap_or(ETHERNET_MTU),
             };
-            for Destination { net, source, is_external } in destinations {
+            for Destination { net, source, pool_mtu } in destinations {
+                let is_external = pool_mtu.is_none();
                 let (mtu, next_hop) = match net {
                     IpNet::V4(_) => (mtu.max(MTU_MIN), self.routes.next_hop(group).into()),
                     // FRR tells the group of a route by its next hop.

@@ -73,6 +73,7 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             FirstPacket::List
         },
         line_rate: pool.options.line_share.map(Into::into),
+        pppoe: pool.options.has_pppoe,
     }
 }
 

@@ -36,7 +36,7 @@ macro_rules! optional_message {
 optional_message!(PoolOptions, "pool_options" {
     plan = plan, is_on_request = on_request, is_restricted = restricted, next = next, vlans = vlans,
     service_names = service_names, realms = realms, extra_ranges = extra_ranges,
-    has_first_packet_login = first_packet_login, line_share = line_share, order = order
+    has_first_packet_login = first_packet_login, line_share = line_share, order = order, has_pppoe = pppoe
 });
 optional_message!(SessionPolicy, "session_policy" {
     own_rate = own_rate, is_over_quota = over_quota, plan = plan, burst = burst, filters = filters, routes = routes,

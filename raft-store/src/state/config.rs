@@ -275,7 +275,9 @@ impl State {
     fn detach_pool(&mut self, name: &str) -> Option<PoolState> {
         let state = self.pools.remove(name)?;
         let pool = &state.pool;
-        self.pools_by_use.remove(&(pool.group, pool.service, pool.name.clone()));
+        for service in pool.services() {
+            self.pools_by_use.remove(&(pool.group, service, pool.name.clone()));
+        }
         for range in pool.ranges() {
             self.pools_by_first.remove(&range.first);
         }
@@ -342,13 +344,14 @@ impl State {
                 true => session.nat.is_some() == pool.nat.is_some(),
                 false => was_external,
             };
-            if session.group != pool.group || session.kind.service() != pool.service || !fits {
+            if !pool.serves((session.group, session.kind.service())) || !fits {
                 return Err(Refusal::InUse(format!("session {} would fall out of it", session.id)));
             }
         }
         state.sessions = u64::try_from(sessions.len()).unwrap_or(u64::MAX);
         self.pools.insert(pool.name.clone(), state);
-        self.pools_by_use.insert((pool.group, pool.service, pool.name.clone()));
+        self.pools_by_use
+            .extend(pool.services().map(|service| (pool.group, service, pool.name.clone())));
         self.pools_by_first.extend(pool.ranges().map(|range| (range.first, pool.name.clone())));
         self.refresh_address(pool.gateway);
         self.retain_nat_blocks(pool, &sessions, space_existed)

@@ -19,9 +19,8 @@ impl State {
         authorisation: Option<&Authorisation>,
         user: Option<&'a Subscriber>,
     ) -> Option<&'a str> {
-        let fits = |name: &&String| {
-            self.pool(name).is_some_and(|pool| (pool.group, pool.service) == (group, service))
-        };
+        let fits =
+            |name: &&String| self.pool(name).is_some_and(|pool| pool.serves((group, service)));
         let of_plan = || self.named_plan(authorisation, user)?.pools.iter().find(fits);
         user.and_then(|user| user.pool.as_ref()).or_else(of_plan).map(String::as_str)
     }
@@ -52,7 +51,7 @@ impl State {
                     || continued.contains(&name))
             }));
         }
-        first.sort_by_key(|pool| pool.options.order);
+        first.sort_by_key(|pool| (pool.service != service, pool.options.order));
         if first.iter().all(|pool| pool.options.next.is_none()) {
             return first;
         }

@@ -180,8 +180,9 @@ impl Configuration {
     ) -> Result<PoolOptions, (&'static str, String)> {
         let next_of = |pool: &PoolConfig| self.pools.get_key_value(pool.next.as_ref()?);
         if pool.next.is_some()
-            && next_of(pool)
-                .is_none_or(|(_, next)| (&next.group, next.service) != (&pool.group, pool.service))
+            && next_of(pool).is_none_or(|(_, next)| {
+                next.group != pool.group || (next.service != pool.service && !next.pppoe)
+            })
         {
             return Err(("next", "must be a pool of the same group and service".to_owned()));
         }
@@ -191,6 +192,19 @@ impl Configuration {
         }
         if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
             return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
+        }
+        let has_service = self
+            .groups
+            .get(&pool.group)
+            .is_some_and(|group| group.services.contains(&ServiceName::Pppoe));
+        if pool.pppoe
+            && (pool.service != ServiceName::Dhcp || !pool.relays.is_empty() || !has_service)
+        {
+            return Err((
+                "pppoe",
+                "applies only to a DHCP pool without relays, in a group that serves PPPoE"
+                    .to_owned(),
+            ));
         }
         let has_first_packet_login = pool.first_packet == super::FirstPacket::Radius;
         if has_first_packet_login && pool.service != ServiceName::Dhcp {
@@ -219,6 +233,7 @@ impl Configuration {
             has_first_packet_login,
             line_share: pool.line_rate.map(Into::into),
             order: 0,
+            has_pppoe: pool.pppoe,
         })
     }
 

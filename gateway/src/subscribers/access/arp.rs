@@ -28,8 +28,9 @@ pub(super) fn proxy_arp_target(
     let is_on_link = network.contains(target)
         || own_network.is_some_and(|net| net.contains(target))
         || own.gateway == Some(target);
-    let is_unassigned = is_on_link && state.session_by_address(target).is_none();
-    (target != requester.address && (is_unassigned || ipoe(target).is_some())).then_some(target)
+    let is_neighbour =
+        is_on_link && state.session_by_address(target).is_none_or(|other| other.group == group);
+    (target != requester.address && (is_neighbour || ipoe(target).is_some())).then_some(target)
 }
 
 /// Builds the virtual MAC's reply to an ARP request for one of `addresses`.

@@ -5,7 +5,10 @@ use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, Request, attr};
 use api::types::config::{OnUnusable, ServiceParameter};
-use model::{Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Rechallenge};
+use model::{
+    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult,
+    Rechallenge,
+};
 use platform::Bug;
 use ppp::Credentials;
 use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, LEVEL_SOURCES, State};
@@ -21,7 +24,8 @@ pub fn request(login: &LoginRequest, state: &State) -> Request {
     let formats = &running(state).config.radius.formats;
     let of_session = || {
         let mut here = state.sessions_by_attachment(login.group, &attachment);
-        let session = here.find(|s| s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port));
+        let session = here
+            .find(|s| s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port));
         session.filter(|_| formats.session_id_in_request).map(|session| session.accounting_id())
     };
     let id = names.early_id.map(|id| id.to_string()).or_else(of_session).unwrap_or_default();
@@ -96,11 +100,21 @@ pub fn outcome(
 }
 
 /// Interprets Termination-Action. An IPoE host is authorised again in any case, and PAP cannot be repeated.
-fn rechallenge(next_state: Option<Vec<u8>>, login: &LoginRequest, state: &State) -> Result<Option<Box<Rechallenge>>, Problem> {
-    let Some(next_state) = next_state.filter(|_| login.service == GroupService::Pppoe) else { return Ok(None) };
+fn rechallenge(
+    next_state: Option<Vec<u8>>,
+    login: &LoginRequest,
+    state: &State,
+) -> Result<Option<Box<Rechallenge>>, Problem> {
+    let Some(next_state) = next_state.filter(|_| login.service == GroupService::Pppoe) else {
+        return Ok(None);
+    };
     if matches!(login.credentials, Credentials::Pap { .. }) || state.level() < LEVEL_SOURCES {
         let value = "RADIUS-Request".to_owned();
-        return Err(Problem { attribute: attr::TERMINATION_ACTION, value, why: BadValue::NoEffect });
+        return Err(Problem {
+            attribute: attr::TERMINATION_ACTION,
+            value,
+            why: BadValue::NoEffect,
+        });
     }
     let is_ms_chap = matches!(login.credentials, Credentials::MsChapV2 { .. });
     Ok(Some(Box::new(Rechallenge { is_ms_chap, state: next_state })))
@@ -109,9 +123,7 @@ fn rechallenge(next_state: Option<Vec<u8>>, login: &LoginRequest, state: &State)
 /// Returns the attributes that do not fit the login's group or service.
 fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
     let fits = |name: &&String| {
-        state
-            .pool(name)
-            .is_some_and(|pool| (pool.group, pool.service) == (login.group, login.service))
+        state.pool(name).is_some_and(|pool| pool.serves((login.group, login.service)))
     };
     let is_dhcp = login.service == GroupService::Dhcp;
     let pool = accept.pool.as_ref().filter(|name| !fits(name)).map(|name| format!("{name:?}"));
@@ -133,8 +145,13 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
     accept.routes_v6.retain(|net| !own.iter().flatten().any(|own| own.covers(*net)));
     let account = accept.username.as_ref().unwrap_or(&login.names.username);
     let why = if state.level() < LEVEL_SOURCES { BadValue::NoEffect } else { BadValue::Unroutable };
-    let problem = |net: Ipv6Net| Problem { attribute: attr::FRAMED_IPV6_ROUTE, value: net.to_string(), why: why.clone() };
-    let is_refused = |net: &mut Ipv6Net| state.level() < LEVEL_SOURCES || !state.can_route_ipv6(*net, account);
+    let problem = |net: Ipv6Net| Problem {
+        attribute: attr::FRAMED_IPV6_ROUTE,
+        value: net.to_string(),
+        why: why.clone(),
+    };
+    let is_refused =
+        |net: &mut Ipv6Net| state.level() < LEVEL_SOURCES || !state.can_route_ipv6(*net, account);
     accept.routes_v6.extract_if(.., is_refused).map(problem).collect()
 }
 
@@ -214,7 +231,16 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
     let (dns, dns_v6, routes_v6) = (accept.dns, accept.dns_v6, accept.routes_v6);
     Grant {
         message: accept.ms_chap2_success.unwrap_or(accept.message),
-        authorisation: Authorisation { username, terms, dns, routes, routes_v6, dns_v6, dhcp, ..names },
+        authorisation: Authorisation {
+            username,
+            terms,
+            dns,
+            routes,
+            routes_v6,
+            dns_v6,
+            dhcp,
+            ..names
+        },
         is_named,
         down_bps: rate.down_bps,
         up_bps: rate.up_bps,

@@ -138,6 +138,7 @@ fn subnet_change(
             service_names: Default::default(),
             realms: Default::default(),
             first_packet: Default::default(),
+            pppoe: false,
             line_rate: None,
         };
         more.push(Amendment::put(&["pools", name], &config)?);
