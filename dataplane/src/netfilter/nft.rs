@@ -19,6 +19,10 @@ use std::net::Ipv4Addr;
 /// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
 const IPSEC_MSS_BYTES: u16 = 1360;
 
+/// The chain that decides whether conntrack sees the replies of the node's services.
+pub(super) const REPLIES_CHAIN: &str =
+    "answers { type filter hook output priority raw ; policy accept ; }";
+
 /// The script that loads the firewall table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Script {
@@ -422,10 +426,7 @@ fn untrack_replies(s: &mut String, t: &str, services: &BTreeSet<u16>) {
     if services.is_empty() {
         return;
     }
-    let _ = writeln!(
-        s,
-        "add chain inet {t} answers {{ type filter hook output priority raw ; policy accept ; }}"
-    );
+    let _ = writeln!(s, "add chain inet {t} {REPLIES_CHAIN}");
     let ports = port_set(services);
     let _ = writeln!(
         s,

@@ -4,6 +4,7 @@
 //! sessions. They see every packet, including those of flows that the firewall has accepted. Towards the session, eBPF
 //! drops what these rules have not marked.
 
+use super::nft::REPLIES_CHAIN;
 use crate::config::{GroupConfig, WalledGarden};
 use crate::ebpf::abi::{MARK_GARDEN, MARK_RESTRICTED, MARK_SIGN, MARK_SIGN_MASK};
 use ipnet::IpNet;
@@ -11,6 +12,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 const DNS: &str = "meta l4proto { tcp, udp } th";
+/// How many restricted subscribers' queries are redirected at a time, for each IP version.
+const DNS_CLIENTS_MAX: u32 = 262_144;
 
 /// Returns the match for packets from a restricted session.
 pub(super) fn restricted() -> String {
@@ -102,5 +105,38 @@ pub(super) fn commands<'a>(
         rules.push(format!("input tcp dport {port} counter drop"));
     }
     let chains = chains.into_iter().map(|chain| format!("add chain inet {t} {chain}"));
-    chains.chain(rules.into_iter().map(|rule| format!("add rule inet {t} {rule}"))).collect()
+    let rules = rules.into_iter().map(|rule| format!("add rule inet {t} {rule}"));
+    chains.chain(rules).chain(dns_redirect(t, garden)).collect()
+}
+
+/// Returns the commands that send queries for other DNS servers to one of the garden's, for each IP version that has one.
+///
+/// The replies need conntrack too. A set of the recent clients keeps it off for all other subscribers' DNS.
+fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
+    let query = format!("{} {DNS} dport 53", restricted());
+    let direct: BTreeSet<IpNet> = garden.dns_servers.union(&garden.allowed).copied().collect();
+    let mut lines = Vec::new();
+    for (ip, kind, is_v4) in [("ip", "ipv4_addr", true), ("ip6", "ipv6_addr", false)] {
+        let of_version = |net: &&IpNet| net.addr().is_ipv4() == is_v4;
+        let mut servers = garden.dns_servers.iter().filter(of_version);
+        let Some(server) =
+            servers.find(|net| net.prefix_len() == net.max_prefix_len()).map(IpNet::addr)
+        else {
+            continue;
+        };
+        let direct = direct.iter().filter(of_version).copied().collect();
+        let elsewhere =
+            format!("{query} {} fib daddr type != local", matches(&direct, "daddr !=").concat());
+        let reply = format!("{ip} saddr {server} {DNS} sport 53 {ip} daddr @dns_{ip} accept");
+        lines.extend([
+            format!("add set inet {t} dns_{ip} {{ type {kind} ; size {DNS_CLIENTS_MAX} ; flags dynamic, timeout ; timeout 1m ; }}"),
+            format!("add chain inet {t} redirect_dns {{ type nat hook prerouting priority dstnat - 10 ; policy accept ; }}"),
+            format!("add chain inet {t} {REPLIES_CHAIN}"),
+            format!("add rule inet {t} plain {elsewhere} update @dns_{ip} {{ {ip} saddr }} accept"),
+            format!("add rule inet {t} plain {reply}"),
+            format!("add rule inet {t} answers {reply}"),
+            format!("add rule inet {t} redirect_dns {elsewhere} dnat {ip} to {server}"),
+        ]);
+    }
+    lines
 }

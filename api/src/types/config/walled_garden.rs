@@ -24,7 +24,7 @@ pub struct WalledGardenConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 4096)]
     pub allowed: Vec<String>,
-    /// The DNS servers that stay reachable. If empty, port 53 of every host does.
+    /// The DNS servers that stay reachable, and answer the queries for all others. If empty, port 53 of every host is reachable.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 64)]
     pub dns_servers: Vec<String>,
