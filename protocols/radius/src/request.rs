@@ -103,6 +103,12 @@ impl Request {
         Self { code, attributes, password: None, age: None }
     }
 
+    /// Returns its attributes, except User-Password and Message-Authenticator.
+    #[must_use]
+    pub fn attributes(&self) -> &Attributes {
+        &self.attributes
+    }
+
     pub(crate) fn code(&self) -> Code {
         self.code
     }

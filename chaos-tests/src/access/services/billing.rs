@@ -104,7 +104,7 @@ fn settings() -> [(&'static str, Value); 5] {
         ("plans", plans),
         (
             "walled_garden",
-            json!({ "url": PORTAL_URL, "allowed": [PORTAL], "filters": ["Reject_1"] }),
+            json!({ "url": PORTAL_URL, "allowed": [PORTAL], "dns_servers": [PORTAL, crate::lab::topology::TARGET6], "filters": ["Reject_1"] }),
         ),
         (
             "assignment_log",

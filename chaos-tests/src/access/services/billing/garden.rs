@@ -46,6 +46,18 @@ pub(super) async fn is_restricted(ns: &str, host: &str) -> Result<String> {
     }
 }
 
+/// Queries a DNS server that does not exist.
+async fn is_dns_redirected(ns: &str, host: &str) -> Result<String> {
+    let (own, server) =
+        if host.starts_with('[') { ("::", "2001:db8:dead::53") } else { ("0.0.0.0", "192.0.2.53") };
+    let socket = in_namespace(ns, || Ok(std::net::UdpSocket::bind((own, 0))?))?;
+    socket.connect((server, 53))?;
+    socket.set_read_timeout(Some(IO_TIMEOUT))?;
+    socket.send(b"query")?;
+    tokio::task::block_in_place(|| socket.recv(&mut [0; 64]))?;
+    Ok(String::new())
+}
+
 async fn is_online(ns: &str, host: &str) -> Result<String> {
     until("HTTP works", TIMEOUT, || {
         let (status, _) = curl(ns, &format!("http://{host}/news"))?;
@@ -111,6 +123,11 @@ impl Billing {
                 section,
                 "the restriction survives a failover",
                 everywhere(clients, is_restricted).await,
+            );
+            checks.note(
+                section,
+                "the garden's DNS server answers for others",
+                everywhere(clients, is_dns_redirected).await,
             );
             set_lists("paid")?;
             checks.note(section, "another CoA lifts it", everywhere(clients, is_online).await);

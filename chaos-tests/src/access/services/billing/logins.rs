@@ -7,7 +7,7 @@ use crate::access::dhclient6::Dhclient6;
 use crate::lab::cluster::user_name;
 use crate::lab::netns::{ip_batch, run};
 use crate::lab::subscribers::{Plan, Subscribers, mac_of};
-use crate::lab::topology::TARGET;
+use crate::lab::topology::{TARGET, TARGET6};
 use anyhow::{Result, ensure};
 use dataplane::boottime_now;
 use serde_json::json;
@@ -49,11 +49,16 @@ impl Billing {
             );
             until("the delegated prefix works", TIMEOUT, || bob6.ping().map(drop)).await?;
             ensure!(bob6.events().contains("2001:db8:7f00:100::/56"), "{}", bob6.events());
-            ip_batch(Some(&bob.ns), "addr add 100.99.8.1/32 dev lo\n")?;
-            let routed = inside(&bob.ns)
-                .args(["fping", "-q", "-S", "100.99.8.1", &TARGET.to_string()])
-                .status()?;
-            ensure!(routed.success(), "no reply to the routed network");
+            for (source, target) in
+                [("100.99.8.1", TARGET.to_string()), ("2001:db8:7f00:200::1", TARGET6.to_string())]
+            {
+                ip_batch(Some(&bob.ns), &format!("addr add {source} dev lo\n"))?;
+                let routed =
+                    inside(&bob.ns).args(["fping", "-q", "-S", source, &target]).status()?;
+                // Otherwise it would be the source of later checks.
+                ip_batch(Some(&bob.ns), &format!("addr flush dev lo to {source}\n"))?;
+                ensure!(routed.success(), "no reply to the routed address {source}");
+            }
             Ok(session.ip_address.to_string())
         };
         checks.note(

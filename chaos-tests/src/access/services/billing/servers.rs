@@ -6,7 +6,7 @@ use crate::access::clients::inside;
 use crate::lab::cluster::{PASSWORD, user_name};
 use crate::lab::freeradius::FreeRadius;
 use crate::lab::netns::{enter, ip_batch, run};
-use crate::lab::topology::{CORE_VIP, WORK_DIR};
+use crate::lab::topology::{CORE_VIP, TARGET6, WORK_DIR};
 use anyhow::{Result, anyhow};
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -14,10 +14,10 @@ use axum::routing::get;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 
 pub(super) const CORE: &str = "tdm-core";
@@ -101,6 +101,7 @@ fn users(more: &str) -> String {
         format!(
             "{} {ipoe}\n\tFramed-IP-Address = 100.99.0.7,\n\tFramed-IP-Netmask = 255.255.255.0,\n\tTandem-Gateway = 100.99.0.254,\n\
              \tFramed-Route = \"100.99.8.0 255.255.255.248 0.0.0.0 1\",\n\tDelegated-IPv6-Prefix = 2001:db8:7f00:100::/56,\n\
+             \tFramed-IPv6-Route = \"2001:db8:7f00:200::/56 :: 1\",\n\
              \tPPPD-Downstream-Speed-Limit = 40000,\n\tPPPD-Upstream-Speed-Limit = 8000",
             user(BOB)
         ),
@@ -202,6 +203,17 @@ impl Servers {
                 tokio::spawn(async move { tokio::io::copy(&mut input, &mut output).await });
             }
         });
+        for address in [PORTAL.parse()?, IpAddr::from(TARGET6)] {
+            let socket = in_namespace(CORE, || Ok(std::net::UdpSocket::bind((address, 53))?))?;
+            socket.set_nonblocking(true)?;
+            let socket = UdpSocket::from_std(socket)?;
+            tasks.spawn(async move {
+                loop {
+                    let from = socket.recv_from(&mut [0; 64]).await?.1;
+                    socket.send_to(b"answer", from).await?;
+                }
+            });
+        }
         Ok(Self { radius, collectors: Vec::new(), _tasks: tasks })
     }
 

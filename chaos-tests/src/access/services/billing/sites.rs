@@ -7,7 +7,7 @@ use crate::access::checks::{Checks, until};
 use crate::access::clients::{RealClient, inside};
 use crate::lab::cluster::{PASSWORD, eventually};
 use crate::lab::netns::ip_batch;
-use crate::lab::subscribers::{Plan, Subscribers};
+use crate::lab::subscribers::{Plan, Subscribers, mac_of};
 use crate::lab::topology::TARGET;
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -18,6 +18,8 @@ const RENEWING: u8 = 32;
 const JUNIPER: u8 = 33;
 const FIXED: u8 = 34;
 const FIXED_ADDRESS: &str = "100.65.200.9";
+/// The Session-Timeout of the PPPoE subscribers.
+const TIMEOUT_S: u32 = 4;
 
 /// Returns the server's entries, with these attributes for [`RENEWING`].
 fn users(renewing: &str) -> String {
@@ -26,7 +28,10 @@ fn users(renewing: &str) -> String {
         format!("{} {ipoe}\n\tSession-Timeout = 600,\n\t{renewing}", user(RENEWING)),
         format!("{} {ipoe}\n\tERX-Service-Activate:1 = \"inet(30M,6M)\",\n\tERX-Service-Statistics:1 = time-volume", user(JUNIPER)),
         format!("{FIXED_ADDRESS} Framed-IP-Address == {FIXED_ADDRESS}, {ipoe}\n\tMikrotik-Group = \"basic\""),
-        format!("DEFAULT User-Name =~ \"-pool$\", Cleartext-Password := \"{PASSWORD}\", Pool-Name := \"main\"\n"),
+        format!(
+            "DEFAULT User-Name =~ \"-pool$\", Acct-Session-Id =~ \"^tandem-\", Cleartext-Password := \"{PASSWORD}\", Pool-Name := \"main\"\n\
+             \tSession-Timeout = {TIMEOUT_S},\n\tTermination-Action = RADIUS-Request\n"
+        ),
     ]
     .join("\n")
 }
@@ -55,6 +60,7 @@ impl Billing {
         self.site.set("plans.redirect", json!({ "additive": true, "restricted": true })).await?;
         self.site.set("radius.accounting.services", json!(true)).await?;
         self.site.set("pools.dhcp.first_packet", json!("radius")).await?;
+        self.site.set("radius.formats.session_id_in_request", json!(true)).await?;
         let (mut renewing, juniper) = (self.connect(RENEWING)?, self.connect(JUNIPER)?);
         let fixed = self.site.cluster.topology().add_client("fixed", mac(FIXED))?;
         ip_batch(
@@ -83,6 +89,15 @@ impl Billing {
             "sites",
             "a static address logs in once, and again after a disconnect",
             self.first_packet(&fixed).await,
+        );
+        let is_extended = |s: &api::types::SubscriberDetail| {
+            s.authorisation.as_ref().and_then(|given| given.session_timeout_s) > Some(2 * TIMEOUT_S)
+        };
+        let extended = self.session(mac_of(0), "a later Session-Timeout", is_extended).await;
+        checks.note(
+            "sites",
+            "PPPoE is authenticated again at its timeout",
+            extended.map(|_| String::new()),
         );
         checks.note(
             "sites",

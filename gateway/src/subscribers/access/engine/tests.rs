@@ -21,6 +21,7 @@ mod line_rate;
 mod logins;
 mod no_quorum;
 mod pools;
+mod reauthorisation;
 mod reconfigure;
 mod relay;
 mod settings;

@@ -8,7 +8,7 @@ use serde_json::json;
 
 impl Fixture {
     /// Creates a fixture with a RADIUS server and the login order `login`.
-    fn with_radius(login: &str) -> Self {
+    pub(super) fn with_radius(login: &str) -> Self {
         Self::with(&radius(login))
     }
 
@@ -22,7 +22,7 @@ impl Fixture {
         self.configure(&json!({"radius": radius}));
     }
 
-    fn configure(&mut self, config: &serde_json::Value) {
+    pub(super) fn configure(&mut self, config: &serde_json::Value) {
         put(self, Collection::Config, "running", &json!({"config": config}));
         self.take_over();
     }
@@ -45,7 +45,7 @@ fn radius(login: &str) -> serde_json::Value {
 
 impl PppoeClient {
     /// Delivers a RADIUS outcome and continues the PPP exchange.
-    fn answered(&mut self, fixture: &mut Fixture, id: LoginId, outcome: LoginOutcome) {
+    pub(super) fn answered(&mut self, fixture: &mut Fixture, id: LoginId, outcome: LoginOutcome) {
         fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
         let frames = fixture.settle();
         let replies = frames.iter().flat_map(|frame| self.on_frame(frame, fixture.now)).collect();

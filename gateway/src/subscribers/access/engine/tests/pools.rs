@@ -68,3 +68,31 @@ fn proxy_arp_answers_only_known_subscribers() {
         }
     }
 }
+
+#[test]
+fn a_shared_pool_continues_the_pppoe_pool_and_its_subscribers_reach_each_other() {
+    let mut fixture = Fixture::new(2);
+    let mut shared = pool("dhcp", GroupService::Dhcp, 65, 3);
+    shared.options.has_pppoe = true;
+    fixture.run(Command::PutPool(shared));
+    fixture.take_over();
+    let dial = |fixture: &mut Fixture, n| {
+        let mut client =
+            PppoeClient { mac: MacAddr([2, 0, 0, 0, 1, n]), ..PppoeClient::new("right") };
+        client.connect(fixture);
+        client.address
+    };
+    let second = Ipv4Addr::new(100, 65, 0, 2);
+    assert_eq!(
+        [1, 2].map(|n| dial(&mut fixture, n)),
+        [Some(Ipv4Addr::new(100, 64, 0, 2)), Some(second)]
+    );
+    let mut client = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
+    let actions = client.step(dhcp::client::Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    assert_eq!(
+        (client.address(), dial(&mut fixture, 3)),
+        (Some(Ipv4Addr::new(100, 65, 0, 3)), None)
+    );
+    assert_eq!(fixture.frame(&statics::arp(MAC, client.address().unwrap(), second)).len(), 1);
+}

@@ -278,3 +278,58 @@ fn a_trusted_router_resolves_the_ipv6_gateway_without_a_session() {
     }
     assert_eq!(fixture.state.sessions().len(), 0);
 }
+
+#[test]
+fn a_routed_client_without_dhcpv4_gets_a_session_that_its_later_lease_joins() {
+    let mut fixture = fixture();
+    fixture.configure(&serde_json::json!({"dhcp": {"routed_ipv6_only": true}}));
+    let (mut client, prefix) = AGENT6.start(&mut fixture);
+    assert_eq!(prefix, None, "its first message only creates the session");
+    fixture.now = client.deadline().expect("a retransmission");
+    let prefix = AGENT6.lease(&mut fixture, &mut client, Event::Deadline).expect("bound");
+    let session = fixture.state.session_by_ipv6(prefix.address()).unwrap().clone();
+    assert_eq!((&*session.pool, session.station().mac), ("behind", ROUTER));
+    assert_eq!(bound(&mut fixture, MAC).address(), Some(session.address));
+    assert_eq!(Vec::from_iter(fixture.state.sessions().map(|session| session.id)), [session.id]);
+}
+
+/// RFC 6221 §6.1: the access node keeps the client's addresses, and adds an Interface-Id.
+#[test]
+fn a_lightweight_relay_agent_names_the_line_of_an_ipv6_only_host() {
+    let mut fixture = ipv6::fixture();
+    let server = serde_json::json!({"address": "192.0.2.10", "secret": "shared with it"});
+    fixture.set_radius(
+        &serde_json::json!({"dhcp": "circuit-id", "authentication": {"servers": {"a": server}}}),
+    );
+    let actions = Client::new(Config::new(ipv6::DUID.to_vec()), 7).step(Event::Start, fixture.now);
+    let [Action::Send(solicit)] = &actions[..] else { panic!("{actions:?}") };
+    let (mut options, src) = (Options::default(), ipv6::link_local());
+    options.push(code::INTERFACE_ID, b"olt 1/7");
+    let relays =
+        vec![dhcp::v6::Relay { hop_count: 0, link: Ipv6Addr::UNSPECIFIED, peer: src, options }];
+    let payload = &Relayed { relays, ..Relayed::decode(solicit).unwrap() }.encode_forward();
+    let packet = Udp6 {
+        src,
+        dst: ALL_SERVERS,
+        src_port: SERVER_PORT,
+        dst_port: SERVER_PORT,
+        hop_limit: 1,
+        payload,
+    };
+    let frame = ipv6_frame(MAC, &packet.emit());
+    fixture.frame(&frame);
+    let (id, request) = fixture.take_login();
+    let grant = Box::new(Grant { authorisation: request.names, ..Grant::default() });
+    fixture.engine.on_login(id, LoginOutcome::Accepted(grant), &fixture.state, fixture.now);
+    fixture.settle();
+    fixture.reply_to_probe();
+    let session = fixture.state.sessions().next().expect("a session");
+    assert_eq!((session.account(), &*session.agent_ids().circuit_id), ("olt 1/7", "olt 1/7"));
+    let replies = fixture.frame(&frame);
+    let reply = Udp6::parse(Frame::parse(&replies[0]).unwrap().payload).unwrap().unwrap();
+    let relay = &Relayed::decode(reply.payload).unwrap().relays[0];
+    assert_eq!(
+        (reply.dst, reply.dst_port, relay.options.get(code::INTERFACE_ID)),
+        (src, SERVER_PORT, Some(&b"olt 1/7"[..]))
+    );
+}

@@ -1,0 +1,185 @@
+//! Tests what a server's later answers do to running sessions, and the Acct-Session-Id of its requests.
+
+use super::ipv6::{DUID, Line};
+use super::*;
+use crate::subscribers::radius::accept;
+use ::dhcp::v6::client::{Client, Config, Event};
+use ::radius::{Accept, FramedIp, Limits, attr};
+use model::Session;
+use serde_json::json;
+
+const REJECTED: LoginOutcome = LoginOutcome::Rejected { message: String::new() };
+
+fn fixture() -> Fixture {
+    let mut fixture = ipv6::fixture();
+    let server = json!({"address": "192.0.2.10", "secret": "shared with it"});
+    fixture.set_radius(&json!({
+        "login": "radius", "dhcp": "mac", "authentication": {"servers": {"a": server}},
+        "formats": {"session_id_in_request": true},
+    }));
+    fixture
+}
+
+/// Returns an Access-Accept for a minute, which asks for another request then.
+fn for_a_minute(down_bps: u64) -> Accept {
+    let mut limits = Limits { session_timeout_s: Some(60), ..Limits::default() };
+    limits.rate.down_bps = Some(down_bps);
+    Accept { limits, next_state: Some(vec![7]), ..Accept::default() }
+}
+
+impl Fixture {
+    /// Takes the outstanding request. Returns its attributes, and the outcome of this answer.
+    fn accept(&mut self, answer: Accept) -> (::radius::Attributes, LoginId, LoginOutcome) {
+        let (id, login) = self.take_login();
+        let (outcome, problems) = accept::outcome(answer, &login, &self.state);
+        assert_eq!(problems, []);
+        (accept::request(&login, &self.state).attributes().clone(), id, outcome)
+    }
+
+    fn answer_host(&mut self, id: LoginId, outcome: LoginOutcome) -> Vec<Vec<u8>> {
+        self.engine.on_login(id, outcome, &self.state, self.now);
+        self.settle()
+    }
+
+    fn only_session(&self) -> Arc<Session> {
+        assert_eq!(self.state.sessions().len(), 1);
+        self.state.sessions().next().unwrap().clone()
+    }
+}
+
+fn session_id(attributes: &::radius::Attributes) -> String {
+    String::from_utf8(attributes.all(attr::ACCT_SESSION_ID).next().unwrap().to_vec()).unwrap()
+}
+
+impl PppoeClient {
+    /// Answers the gateway's frames until it sends an Access-Request. Returns the time in seconds.
+    fn until_login(&mut self, fixture: &mut Fixture) -> u64 {
+        while fixture.logins.is_empty() {
+            assert!(fixture.now.as_ms() < 300_000 && !self.down, "no request");
+            let frames = fixture.until(fixture.now.as_ms() + 1000);
+            let replies =
+                frames.iter().flat_map(|frame| self.on_frame(frame, fixture.now)).collect();
+            self.exchange_frames(fixture, replies);
+        }
+        fixture.now.as_ms() / 1000
+    }
+
+    fn online(fixture: &mut Fixture) -> Self {
+        let mut client = Self::new("any");
+        client.connect(fixture);
+        let (request, id, outcome) = fixture.accept(for_a_minute(5_000_000));
+        client.answered(fixture, id, outcome);
+        assert_eq!(session_id(&request), fixture.only_session().accounting_id());
+        client
+    }
+}
+
+#[test]
+fn a_pppoe_session_is_authenticated_at_each_timeout_also_by_the_next_node() {
+    let mut fixture = fixture();
+    let mut client = PppoeClient::online(&mut fixture);
+    let first = fixture.only_session();
+    for (at_s, down_bps) in [(61, 1_000_000), (121, 9_000_000), (181, 2_000_000)] {
+        assert!((at_s..at_s + 3).contains(&client.until_login(&mut fixture)), "{at_s}");
+        let (request, id, outcome) = fixture.accept(for_a_minute(down_bps));
+        assert_eq!(
+            (session_id(&request), request.all(attr::STATE).next()),
+            (first.accounting_id(), Some(&[7][..]))
+        );
+        client.answered(&mut fixture, id, outcome);
+        fixture.deliver();
+        let session = fixture.only_session();
+        assert_eq!((session.id, session.rate.down_bps, client.down), (first.id, down_bps, false));
+        if at_s == 121 {
+            fixture.take_over();
+        }
+    }
+}
+
+#[test]
+fn a_pppoe_session_ends_without_an_accept_that_fits_it() {
+    let moved =
+        Accept { address: FramedIp::Fixed(Ipv4Addr::new(100, 64, 0, 9)), ..for_a_minute(0) };
+    let renamed = Accept { username: Some("other".into()), ..for_a_minute(0) };
+    for answer in [Ok(moved), Ok(renamed), Err(REJECTED), Err(LoginOutcome::Timeout)] {
+        let mut fixture = fixture();
+        let mut client = PppoeClient::online(&mut fixture);
+        client.until_login(&mut fixture);
+        let (_, id, outcome) = fixture.accept(answer.clone().unwrap_or_default());
+        client.answered(&mut fixture, id, answer.err().unwrap_or(outcome));
+        let reason = |change: &Change| {
+            matches!(change, Change::SessionDown { reason: DownReason::SessionTimeout, .. })
+        };
+        assert!(client.down && fixture.committed.iter().any(reason));
+    }
+}
+
+#[test]
+fn an_ipv6_only_host_is_extended_by_the_server_and_not_by_dhcpv6() {
+    let mut fixture = fixture();
+    fixture.frame(&ipv6_only::solicitation(MAC));
+    let (request, id, outcome) = fixture.accept(for_a_minute(5_000_000));
+    fixture.answer_host(id, outcome);
+    fixture.reply_to_probe();
+    fixture.deliver();
+    let first = fixture.only_session();
+    assert_eq!(session_id(&request), first.accounting_id());
+    let mut client = Client::new(Config::new(DUID.to_vec()), 7);
+    Line { sid: None }.lease(&mut fixture, &mut client, Event::Start).expect("bound");
+    for (outcome, is_extended) in
+        [(None, true), (Some(LoginOutcome::Timeout), true), (Some(REJECTED), false)]
+    {
+        let before_s = fixture.expires_s(&first);
+        fixture.now = client.deadline().expect("T1") + std::time::Duration::from_secs(1);
+        Line { sid: None }.lease(&mut fixture, &mut client, Event::Deadline).expect("renewed");
+        assert_eq!(fixture.expires_s(&first), before_s);
+        let (request, id, accepted) = fixture.accept(for_a_minute(1_000_000));
+        assert_eq!(session_id(&request), first.accounting_id());
+        fixture.answer_host(id, outcome.unwrap_or(accepted));
+        assert_eq!(
+            (fixture.expires_s(&first) > before_s, fixture.only_session().rate.down_bps),
+            (is_extended, 1_000_000)
+        );
+    }
+}
+
+#[test]
+fn two_sessions_under_one_accept_have_different_accounting_ids() {
+    let mut fixture = fixture();
+    fixture.frame(&ipv6_only::solicitation(MAC));
+    let (_, id, outcome) = fixture.accept(Accept::default());
+    fixture.answer_host(id, outcome);
+    let [first, second] = [(); 2].map(|()| {
+        fixture.reply_to_probe();
+        fixture.deliver();
+        let session = fixture.only_session();
+        let op = SessionOp::Down { session: session.id, reason: DownReason::UserRequest };
+        fixture.engine.wire.propose(Pending::Nothing, op);
+        fixture.settle();
+        session.accounting_id()
+    });
+    assert_ne!(first, second);
+}
+
+#[test]
+fn ipv6_routes_are_kept_only_outside_the_pools_and_the_own_prefix() {
+    let mut fixture = fixture();
+    let mut client = PppoeClient::new("any");
+    client.connect(&mut fixture);
+    let net = |text| ipv6::net(text).unwrap();
+    let (own, outside, in_pool) =
+        (net("2001:db8:f000::/56"), net("2001:db8:f100::/48"), net("2001:db8:7000:100::/56"));
+    let answer = Accept {
+        delegated_prefixes: vec![own],
+        routes_v6: vec![own, outside, in_pool],
+        ..Accept::default()
+    };
+    let (id, login) = fixture.take_login();
+    let (outcome, problems) = accept::outcome(answer, &login, &fixture.state);
+    assert_eq!(
+        Vec::from_iter(problems.into_iter().map(|problem| problem.value)),
+        [in_pool.to_string()]
+    );
+    client.answered(&mut fixture, id, outcome);
+    assert_eq!(Vec::from_iter(fixture.only_session().routes()), [outside.into()]);
+}
