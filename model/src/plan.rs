@@ -230,4 +230,7 @@ pub struct SessionPolicy {
     /// Its Acct-Session-Id, if the Access-Request had one.
     #[serde(default)]
     pub early_id: Option<crate::EarlyId>,
+    /// Whether RADIUS has rejected its DHCP client since, so that only an accept extends or restores it.
+    #[serde(default)]
+    pub is_rejected: bool,
 }

@@ -284,4 +284,5 @@ one_of!(SessionOp = session_op, "session_op" {
     Reauthorise "reauthorise" { session, rate, authorisation },
     SourceUp "source_up" { address, attachment, authorisation },
     SetRelayInfo "set_relay_info" { session, relay_info },
+    MarkRejected "mark_rejected" { address },
 });

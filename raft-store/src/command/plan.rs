@@ -42,7 +42,8 @@ optional_message!(SessionPolicy, "session_policy" {
     own_rate = own_rate, is_over_quota = over_quota, plan = plan, burst = burst, filters = filters, routes = routes,
     restriction = restriction, coa = coa, before_quota_down_bytes = before_quota_down_bytes,
     before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes,
-    service_accounts = service_accounts, services_opened = services_opened, early_id = early_id
+    service_accounts = service_accounts, services_opened = services_opened, early_id = early_id,
+    is_rejected = rejected
 });
 
 impl Field<String> for model::Ipv4Range {

@@ -40,7 +40,9 @@ impl SessionBatch {
             SessionOp::HostUp(host) if !host.relay_info.is_empty() || host.router.is_some() => {
                 LEVEL_SOURCES
             }
-            SessionOp::SourceUp { .. } | SessionOp::SetRelayInfo { .. } => LEVEL_SOURCES,
+            SessionOp::SourceUp { .. }
+            | SessionOp::SetRelayInfo { .. }
+            | SessionOp::MarkRejected { .. } => LEVEL_SOURCES,
             SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
             | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
@@ -164,6 +166,11 @@ pub enum SessionOp {
         /// Its other attributes.
         authorisation: Box<Authorisation>,
     },
+    /// Notes that RADIUS has rejected a DHCP client, with or without a session.
+    MarkRejected {
+        /// The address of its lease.
+        address: Ipv4Addr,
+    },
     /// Starts a session for a host that RADIUS has admitted at its first packet.
     SourceUp {
         /// Its address.
@@ -201,6 +208,7 @@ impl SessionOp {
             Self::Reauthorise { .. } => "reauthorise",
             Self::SourceUp { .. } => "source_up",
             Self::SetRelayInfo { .. } => "set_relay_info",
+            Self::MarkRejected { .. } => "mark_rejected",
         }
     }
 }

@@ -341,6 +341,7 @@ fn variant_index(command: &Command) -> usize {
             SessionOp::Reauthorise { .. } => 53,
             SessionOp::SourceUp { .. } => 54,
             SessionOp::SetRelayInfo { .. } => 55,
+            SessionOp::MarkRejected { .. } => 56,
         },
         Command::Documents(batch) => match batch.ops[0] {
             DocumentOp::Put { .. } => 23,

@@ -110,6 +110,7 @@ impl State {
             (new.rate, policy.own_rate) = (rate.or(inherited).unwrap_or(session.rate), rate);
         }
         **old = old.with_answer_of(given);
+        policy.is_rejected = false;
         if let (SessionKind::Pppoe(_), Some(timeout_s)) =
             (&session.kind, &mut old.terms.session_timeout_s)
         {

@@ -3,7 +3,8 @@
 //! The client goes on using its address, so no other client is offered it, and any node can give it a new session.
 
 use super::State;
-use crate::command::LEVEL_SOURCES;
+use super::apply::Effects;
+use crate::command::{LEVEL_SOURCES, OpReply, Refusal};
 use imbl::{OrdMap, OrdSet};
 use model::{Attachment, DownReason, GroupId, Session, SessionKind, UnixMs};
 use std::net::Ipv4Addr;
@@ -17,6 +18,14 @@ pub struct KeptLease {
     pub session: Arc<Session>,
     /// Why it ended.
     pub reason: DownReason,
+}
+
+impl KeptLease {
+    /// Whether its last Access-Accept still holds while no server responds.
+    #[must_use]
+    pub fn is_authorised(&self) -> bool {
+        self.reason != DownReason::QuotaUsedUp && !self.session.policy.is_rejected
+    }
 }
 
 /// The kept leases and their indexes. A host has at most one.
@@ -97,6 +106,26 @@ impl State {
             session.ends_at().map(|at| leases.by_end.remove(&(at, address)));
             self.refresh_address(address);
         }
+    }
+
+    pub(super) fn mark_rejected(
+        &mut self,
+        group: GroupId,
+        address: Ipv4Addr,
+        effects: &mut Effects,
+    ) -> Result<OpReply, Refusal> {
+        if let Some(session) =
+            self.session_by_address(address).filter(|s| s.group == group).cloned()
+        {
+            return Ok(self.change(&session, effects, |new| new.policy.is_rejected = true));
+        }
+        let kept = self
+            .kept_leases
+            .by_address
+            .get_mut(&address)
+            .filter(|kept| kept.session.group == group);
+        Arc::make_mut(&mut kept.ok_or(Refusal::UnknownSession)?.session).policy.is_rejected = true;
+        Ok(OpReply::Done)
     }
 
     pub(super) fn forget_leases_of_pool(&mut self, pool: &str) {

@@ -134,6 +134,7 @@ impl State {
             SessionOp::SourceUp { address, attachment, authorisation } => {
                 self.source_up((group, id), (*address, attachment), authorisation, effects)
             }
+            SessionOp::MarkRejected { address } => self.mark_rejected(group, *address, effects),
             SessionOp::SetRelayInfo { session, relay_info } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
                 let SessionKind::Dhcp(lease) = &session.kind else {

@@ -20,7 +20,9 @@ pub(super) use settings::lease_s;
 use super::engine::{Ingress, NO_QUORUM, Pending, Wire};
 use super::events::EventCounters;
 use super::exhausted::ExhaustedPools;
-use super::host_logins::{Admission, HostLogins, PendingLogin, Trigger, lease_of};
+use super::host_logins::{
+    Admission, HostLogins, PendingLogin, Trigger, has_authorised_lease, lease_of,
+};
 use super::ipv6::probe_host;
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, SUSPENDED, log_ipv6_mismatch,
@@ -280,7 +282,8 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if let Some((pending_login, label)) = self.host_logins.answer(id, outcome, state, now) {
+        if let Some((pending_login, label)) = self.host_logins.answer(wire, id, outcome, state, now)
+        {
             self.counters.add("auth", label);
             let PendingLogin { from, s_tag, trigger } = *pending_login;
             match trigger {
@@ -291,7 +294,7 @@ impl DhcpAccess {
                     if self.host_logins.grant(&host).is_some() {
                         self.on_message(wire, from, s_tag, &udp, state, now);
                     } else if label == "radius_silent"
-                        && lease_of(state, wire.group, &host).is_some()
+                        && has_authorised_lease(state, wire.group, &host)
                     {
                         // A RADIUS outage must not end an authorised lease.
                         self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
@@ -312,9 +315,9 @@ impl DhcpAccess {
                 Trigger::Renewal(id) => {
                     let grant = self.host_logins.grant(&from);
                     // A RADIUS outage must not end an authorised session.
-                    if let Some(session) =
-                        state.session(id).filter(|_| grant.is_some() || label == "radius_silent")
-                    {
+                    if let Some(session) = state.session(id).filter(|s| {
+                        grant.is_some() || (label == "radius_silent" && !s.policy.is_rejected)
+                    }) {
                         ipv6_only::extend(wire, session, grant.as_deref(), state);
                     }
                 }

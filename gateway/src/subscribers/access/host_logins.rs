@@ -1,7 +1,7 @@
 //! RADIUS authorisation of IPoE hosts. A host is authorised once, before its first OFFER, ACK or IPv6 session, and
 //! again at each renewal if it has a Session-Timeout.
 
-use super::engine::{Ingress, Output, Wire};
+use super::engine::{Ingress, Output, Pending, Wire};
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
 };
@@ -13,7 +13,7 @@ use model::{
     SessionKind, Tick,
 };
 use ppp::Credentials;
-use raft_store::State;
+use raft_store::{LEVEL_SOURCES, SessionOp, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -176,6 +176,7 @@ impl HostLogins {
         let stays_authorised = lease_of(state, wire.group, &host).is_some_and(|session| {
             let login = session.authorisation.as_ref();
             login.is_none_or(|login| login.terms.session_timeout_s.is_none())
+                && !session.policy.is_rejected
                 && !session.agent_ids().is_other_line(&agent)
         });
         if !wants_lease || stays_authorised {
@@ -263,8 +264,7 @@ impl HostLogins {
         }
         if self.requests.len() >= REQUESTS_MAX {
             // As in a RADIUS outage, an authorised lease continues.
-            let has_lease = lease_of(state, wire.group, &host).is_some();
-            return if has_lease {
+            return if has_authorised_lease(state, wire.group, &host) {
                 Admission::Admit(None)
             } else {
                 Admission::Deny(Some("radius_busy"))
@@ -305,6 +305,7 @@ impl HostLogins {
     /// Records the outcome of a request. Returns the waiting login and a counter label.
     pub(super) fn answer(
         &mut self,
+        wire: &mut Wire,
         id: LoginId,
         outcome: LoginOutcome,
         state: &State,
@@ -336,6 +337,20 @@ impl HostLogins {
             LoginOutcome::Rejected { message } => {
                 self.checker.refuse(&names.username, from, &refusal(&message), state);
                 let restricted = self.checker.restricted_grant(*names).map(Arc::new);
+                let kept = || Some(&state.kept_lease_of(wire.group, host)?.session);
+                let lease = state
+                    .sessions_by_attachment(wire.group, &host)
+                    .find(|s| matches!(s.kind, SessionKind::Dhcp(_)));
+                if let Some(session) = lease.or_else(kept)
+                    && (restricted.is_none()
+                        && !session.policy.is_rejected
+                        && state.level() >= LEVEL_SOURCES)
+                {
+                    wire.propose(
+                        Pending::Nothing,
+                        SessionOp::MarkRejected { address: session.address },
+                    );
+                }
                 let (auth, until) =
                     (restricted.map_or(AuthState::Rejected, AuthState::Accepted), now + REJECT_TTL);
                 self.insert(host, CacheEntry { agent, auth, until });
@@ -375,4 +390,9 @@ pub(super) fn lease_of<'a>(
         matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
     };
     sessions.find(has_lease).map(|session| &**session)
+}
+
+/// Returns whether a host's lease continues while no server responds.
+pub(super) fn has_authorised_lease(state: &State, group: GroupId, host: &Attachment) -> bool {
+    lease_of(state, group, host).is_some_and(|session| !session.policy.is_rejected)
 }

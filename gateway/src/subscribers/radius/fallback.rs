@@ -7,8 +7,8 @@ use super::Radius;
 use crate::subscribers::access::{Grant, LoginRequest};
 use api::types::config::OnTimeout;
 use model::{
-    Attachment, Authorisation, GroupService, Ipv6Request, LoginResult, Session, SessionId,
-    SessionKind, Terms,
+    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Session,
+    SessionId, SessionKind, Terms,
 };
 use raft_store::Change;
 use std::collections::BTreeMap;
@@ -33,9 +33,12 @@ impl LastReplies {
         self.by_host.remove(host).map(|old| self.by_age.remove(&old.id));
     }
 
-    fn insert(&mut self, session: &Arc<Session>) {
+    fn insert(&mut self, session: &Arc<Session>, reason: DownReason) {
         let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
         self.remove(&host);
+        if session.policy.is_rejected || reason == DownReason::QuotaUsedUp {
+            return;
+        }
         self.by_age.insert(session.id, host);
         self.by_host.insert(host, session.clone());
         if let Some(oldest) =
@@ -58,11 +61,11 @@ pub(super) async fn remember(radius: Arc<Radius>) {
                 break;
             }
             for change in &batch.changes {
-                if let Change::SessionDown { session, .. } = change
+                if let Change::SessionDown { session, reason } = change
                     && session.authorisation.is_some()
                     && !matches!(session.kind, SessionKind::Pppoe(_))
                 {
-                    radius.last_replies().insert(session);
+                    radius.last_replies().insert(session, *reason);
                 }
             }
         }
@@ -91,7 +94,15 @@ impl Radius {
         {
             return None;
         }
-        let last = self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
+        let kept = state
+            .kept_lease_of(request.group, request.attachment)
+            .filter(|_| request.address.is_none());
+        if kept.is_some_and(|kept| !kept.is_authorised()) {
+            return None;
+        }
+        let remembered =
+            || self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
+        let last = kept.map(|kept| kept.session.clone()).or_else(remembered);
         let mut grant = match last.filter(|last| !last.agent_ids().is_other_line(&request.agent)) {
             Some(last) => Grant {
                 address: Some(last.address)

@@ -87,6 +87,7 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::Reauthorise { .. }
             | SessionOp::SourceUp { .. }
             | SessionOp::SetRelayInfo { .. }
+            | SessionOp::MarkRejected { .. }
             | SessionOp::StaticSeen { .. } => continue,
         }
         let command = batch(op);

@@ -40,7 +40,7 @@ fn with_services() -> Authorisation {
 }
 
 /// Returns one sample of each command and operation.
-pub(super) fn commands() -> [Command; 5] {
+pub(super) fn commands() -> [Command; 6] {
     let plan = Plan {
         name: "gold".into(),
         down_bps: Some(7),
@@ -91,6 +91,7 @@ pub(super) fn commands() -> [Command; 5] {
             authorisation: Box::new(with_services()),
         }),
         batch(SessionOp::SetRelayInfo { session: SessionId(9), relay_info: vec![1, 1, 7] }),
+        batch(SessionOp::MarkRejected { address: Ipv4Addr::new(192, 0, 2, 9) }),
     ]
 }
 

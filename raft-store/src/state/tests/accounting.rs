@@ -42,6 +42,7 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::Reauthorise { .. }
         | SessionOp::SourceUp { .. }
         | SessionOp::SetRelayInfo { .. }
+        | SessionOp::MarkRejected { .. }
         | SessionOp::StaticSeen { .. } => panic!("{op:?} does not start a session"),
     }
     op

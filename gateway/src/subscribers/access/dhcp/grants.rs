@@ -164,7 +164,7 @@ pub(super) fn reauthorisation(
     let has_changed = if state.level() < LEVEL_SOURCES || Bug::RenewalIgnoresReply.is_planted() {
         old.terms.result != new.terms.result
     } else {
-        old.with_answer_of(new) != *old
+        old.with_answer_of(new) != *old || session.policy.is_rejected
     };
     has_changed.then(|| SessionOp::Reauthorise {
         session: session.id,

@@ -6,14 +6,16 @@
 
 use super::pool_choice::needs_other_pool;
 use super::{Admission, DhcpAccess, Grant};
+use crate::settings::running;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
+use api::types::config::DhcpLogin;
 use model::{
     Attachment, DhcpClient, DownReason, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
     SessionKind, Tick,
 };
 use platform::Bug;
-use raft_store::{CustomerNames, LeaseGrant, SessionOp, State};
+use raft_store::{CustomerNames, KeptLease, LeaseGrant, SessionOp, State};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -146,7 +148,7 @@ impl DhcpAccess {
     }
 
     /// Proposes the successor of an ended session, with the client's existing leases. Without an answer from RADIUS it has the
-    /// last one, unless that volume is used up.
+    /// last one until its next renewal, unless that volume is used up or it has been rejected since.
     pub(super) fn propose_reconnect(
         &self,
         wire: &mut Wire,
@@ -157,12 +159,11 @@ impl DhcpAccess {
         let SessionKind::Dhcp(lease) = &previous.kind else { return };
         let (until, now) = (lease.expires_at.as_secs(), state.time().as_secs());
         let is_other = |address| address != previous.address;
-        let is_used_up = state
-            .kept_lease(previous.address)
-            .is_some_and(|lease| lease.reason == DownReason::QuotaUsedUp);
+        let uses_radius = running(state).config.radius.dhcp != DhcpLogin::Open;
+        let is_authorised = state.kept_lease(previous.address).is_none_or(KeptLease::is_authorised);
         // The client may have reconnected by itself.
         if state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some()
-            || (is_used_up && grant.is_none())
+            || (!is_authorised && uses_radius && grant.is_none())
         {
             return;
         }
@@ -171,7 +172,10 @@ impl DhcpAccess {
         }) {
             return self.force_renew(wire, previous, state);
         }
-        let last = previous.current_authorisation().filter(|_| grant.is_none());
+        let mut last = previous.current_authorisation().filter(|_| grant.is_none());
+        if let Some(last) = last.as_mut().filter(|_| uses_radius) {
+            last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
+        }
         let Some(pool) = state.pool(&previous.pool) else { return };
         let old_ipv6 = previous.ipv6.as_deref();
         let same_ipv6 = old_ipv6.map(|old_ipv6| Ipv6Request {

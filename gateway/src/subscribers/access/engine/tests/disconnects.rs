@@ -6,7 +6,7 @@ use ::dhcp::client::{Client, Config, Event};
 
 impl Fixture {
     /// Ends a session and executes the engine's outputs.
-    fn end(&mut self, session: &Session, reason: DownReason) {
+    pub(super) fn end(&mut self, session: &Session, reason: DownReason) {
         self.run(Command::Disconnect { session: session.id, reason });
         self.settle();
     }

@@ -183,3 +183,26 @@ fn ipv6_routes_are_kept_only_outside_the_pools_and_the_own_prefix() {
     client.answered(&mut fixture, id, outcome);
     assert_eq!(Vec::from_iter(fixture.only_session().routes()), [outside.into()]);
 }
+
+#[test]
+fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject() {
+    for was_rejected in [false, true] {
+        let mut fixture = fixture();
+        let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
+        let discover = client.step(::dhcp::client::Event::Start, fixture.now);
+        dhcp_round_trip(&mut fixture, &mut client, &discover);
+        let (_, id, outcome) = fixture.accept(Accept::default());
+        fixture.answer_host(id, outcome);
+        dhcp_exchange(&mut fixture, &mut client, discover);
+        let first = fixture.only_session();
+        fixture.end(&first, DownReason::AdminReset);
+        for outcome in was_rejected.then_some(REJECTED).into_iter().chain([LoginOutcome::Timeout]) {
+            fixture.take_over();
+            fixture.frame(&statics::arp(MAC, first.address, Ipv4Addr::new(100, 65, 0, 1)));
+            let (id, _) = fixture.take_login();
+            fixture.answer_host(id, outcome);
+        }
+        let restored = fixture.state.sessions().next().map(|session| session.has_timeout());
+        assert_eq!(restored, (!was_rejected).then_some(true));
+    }
+}
