@@ -494,7 +494,8 @@ impl Access {
                     self.counters.tracer.on_frame(Direction::Out, port, &frame);
                     frames.push((port, frame));
                 }
-                Output::Propose { pending, op } => {
+                Output::Propose { pending, mut op } => {
+                    self.radius.add_usage(&mut op);
                     in_flight.change(
                         pending,
                         self.proposer.propose(epoch, op),

@@ -281,7 +281,7 @@ one_of!(SessionOp = session_op, "session_op" {
     Ipv6Decline "ipv6_decline" { session },
     HostUp(host),
     MarkQuota "mark_quota" { session, is_used_up },
-    Reauthorise "reauthorise" { session, rate, authorisation },
+    Reauthorise "reauthorise" { session, rate, authorisation, usage },
     SourceUp "source_up" { address, attachment, authorisation },
     SetRelayInfo "set_relay_info" { session, relay_info },
     MarkRejected "mark_rejected" { address },

@@ -36,6 +36,7 @@ impl SessionBatch {
             {
                 LEVEL_SOURCES
             }
+            SessionOp::Reauthorise { usage: Some(_), .. } => LEVEL_SOURCES,
             SessionOp::PppoeUp(up) if !up.agent.line.is_empty() => LEVEL_SOURCES,
             SessionOp::HostUp(host) if !host.relay_info.is_empty() || host.router.is_some() => {
                 LEVEL_SOURCES
@@ -165,6 +166,8 @@ pub enum SessionOp {
         rate: Option<Rate>,
         /// Its other attributes.
         authorisation: Box<Authorisation>,
+        /// The session's counters, if accounts of services may open or close.
+        usage: Option<model::Usage>,
     },
     /// Notes that RADIUS has rejected a DHCP client, with or without a session.
     MarkRejected {

@@ -87,7 +87,7 @@ impl State {
         &mut self,
         session: &Arc<Session>,
         rate: Option<Rate>,
-        given: &Authorisation,
+        (given, usage): (&Authorisation, Option<model::Usage>),
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         check_authorisation(Some(given))?;
@@ -118,7 +118,11 @@ impl State {
             *timeout_s = timeout_s.saturating_add(u32::try_from(online_s).unwrap_or(u32::MAX));
         }
         self.derive_policy(&mut new);
-        self.store_with_services(new, self.checkpoint(session.id), effects);
+        self.store_with_services(
+            new,
+            usage.unwrap_or_else(|| self.checkpoint(session.id)),
+            effects,
+        );
         Ok(OpReply::Done)
     }
 

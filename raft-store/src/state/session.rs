@@ -127,9 +127,9 @@ impl State {
             SessionOp::MarkQuota { session, is_used_up } => {
                 self.mark_quota(group, *session, *is_used_up, effects)
             }
-            SessionOp::Reauthorise { session, rate, authorisation } => {
+            SessionOp::Reauthorise { session, rate, authorisation, usage } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
-                self.reauthorise(&session, *rate, authorisation, effects)
+                self.reauthorise(&session, *rate, (authorisation, *usage), effects)
             }
             SessionOp::SourceUp { address, attachment, authorisation } => {
                 self.source_up((group, id), (*address, attachment), authorisation, effects)

@@ -155,6 +155,19 @@ fn is_open(state: &State, id: SessionId, service: Option<&ServiceAccount>) -> bo
 }
 
 impl Radius {
+    /// Adds the session's counters to a new answer, which may end one service and start another.
+    pub(in crate::subscribers) fn add_usage(&self, op: &mut SessionOp) {
+        let SessionOp::Reauthorise { session, usage, .. } = op else { return };
+        let state = self.context.store.state();
+        if state
+            .session(*session)
+            .and_then(|s| s.authorisation.as_ref())
+            .is_some_and(|given| given.accounts_services)
+        {
+            *usage = Some(attributes::usage(self.traffic.known(*session)));
+        }
+    }
+
     /// Returns the sessions whose interim update is due: by its interval, or because they have got a prefix, an address or
     /// a port block since `reported`. Also returns the next value of `reported`.
     fn due(

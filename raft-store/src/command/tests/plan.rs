@@ -84,7 +84,12 @@ pub(super) fn commands() -> [Command; 6] {
     [
         Command::PutPlans(PlanSet { plans: vec![plan], restricting_filters: names("late") }),
         batch(SessionOp::MarkQuota { session: SessionId(9), is_used_up: true }),
-        batch(SessionOp::Reauthorise { session: SessionId(9), rate: Some(RATE), authorisation }),
+        batch(SessionOp::Reauthorise {
+            session: SessionId(9),
+            rate: Some(RATE),
+            authorisation,
+            usage: None,
+        }),
         batch(SessionOp::SourceUp {
             address: Ipv4Addr::new(192, 0, 2, 9),
             attachment: attachment(),

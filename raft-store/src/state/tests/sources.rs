@@ -66,6 +66,7 @@ fn the_upgrade_changes_no_rate_filter_or_restriction() {
     c.done(put([plan("gold", 100)]));
     assert_eq!(terms(&c), want);
     c.op(SessionOp::Reauthorise {
+        usage: None,
         session: debtor,
         rate: None,
         authorisation: authorised(renewed()),
@@ -140,6 +141,7 @@ fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
     c.done(Command::Account(crate::AccountingUpdate { checkpoints, ..Default::default() }));
     for (bytes, want) in [(1000, 0), (300, 700)] {
         c.op(SessionOp::Reauthorise {
+            usage: None,
             session: id,
             rate: None,
             authorisation: authorised(volume(bytes)),

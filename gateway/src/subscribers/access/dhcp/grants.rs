@@ -170,6 +170,7 @@ pub(super) fn reauthorisation(
         session: session.id,
         rate: grant.rate(session.group, GroupService::Dhcp, state),
         authorisation: Box::new(grant.authorisation.clone()),
+        usage: None,
     })
 }
 

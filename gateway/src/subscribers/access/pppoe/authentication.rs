@@ -179,7 +179,12 @@ fn reauthorise(
             let authorisation = Box::new(grant.authorisation);
             wire.propose(
                 Pending::Nothing,
-                SessionOp::Reauthorise { session: session.id, rate: None, authorisation },
+                SessionOp::Reauthorise {
+                    session: session.id,
+                    rate: None,
+                    authorisation,
+                    usage: None,
+                },
             );
             event
         }
