@@ -265,17 +265,11 @@ impl Terms {
         self.clears_filters || !self.filters.is_empty()
     }
 
-    /// Whether the rates, the burst, the plan and the additive services are the same.
+    /// Whether the rates, the burst and the plan are the same.
     #[must_use]
     pub fn has_same_rates(&self, other: &Self) -> bool {
-        let is_additive = |service: &&Service| service.is_additive;
         (self.down_bps, self.up_bps, self.burst, &self.plan, &self.upload_plan)
             == (other.down_bps, other.up_bps, other.burst, &other.plan, &other.upload_plan)
-            && self
-                .services
-                .iter()
-                .filter(is_additive)
-                .eq(other.services.iter().filter(is_additive))
     }
 
     /// Removes the values in which the Access-Accept `new` differs from `old`. The server has then spoken more recently.
@@ -283,7 +277,25 @@ impl Terms {
         if !old.has_same_rates(new) {
             (self.down_bps, self.up_bps, self.burst, self.plan, self.upload_plan) =
                 Default::default();
-            (self.clears_plan, self.services, self.clears_services) = Default::default();
+            self.clears_plan = false;
+        }
+        if self.sets_services() {
+            // The service that is the plan goes with the rates. Each other one follows the answer only if that has changed for it.
+            let is_reset = |one: &Service| !one.is_additive && !old.has_same_rates(new);
+            let added: Vec<_> = new
+                .services
+                .iter()
+                .filter(|one| is_reset(one) || !old.services.contains(one))
+                .cloned()
+                .collect();
+            self.services.retain(|one| {
+                let is_dropped = old.services.contains(one) && !new.services.contains(one);
+                !is_reset(one)
+                    && !is_dropped
+                    && added.iter().all(|other| other.name() != one.name())
+            });
+            self.services.extend(added);
+            self.clears_services = self.services.is_empty();
         }
         if old.filters != new.filters {
             (self.filters, self.clears_filters) = Default::default();
@@ -444,6 +456,28 @@ mod tests {
             ..Terms::default()
         };
         assert_eq!(terms, want);
+    }
+
+    #[test]
+    fn a_new_answer_ends_only_the_services_in_which_it_differs() {
+        let with = |plan: &str, names: &[&str]| {
+            let service = |name: &&str| Service {
+                text: (*name).to_owned(),
+                is_additive: *name != plan,
+                ..Service::default()
+            };
+            Terms {
+                plan: Some(plan.to_owned()),
+                services: names.iter().map(service).collect(),
+                ..Terms::default()
+            }
+        };
+        let mut coa = Terms { plan: None, ..with("slow", &["slow", "tv", "redirect"]) };
+        coa.forget_changed(
+            &with("slow", &["slow", "tv", "voice"]),
+            &with("fast", &["fast", "voice", "turbo"]),
+        );
+        assert_eq!(coa.services, with("fast", &["redirect", "fast", "turbo"]).services);
     }
 
     #[test]

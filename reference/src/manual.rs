@@ -220,7 +220,6 @@ impl Manual {
         if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
             (session.rates, session.plan, session.operator_rates) =
                 (reply.rates, reply.plan, [None; 2]);
-            session.extras.clear();
         }
         if reply.filter != session.reply.filter {
             session.filter = reply.filter;
