@@ -332,10 +332,10 @@ impl Terms {
         let keeps_rates = !change.sets_plan();
         self.burst = burst.or(self.burst.filter(|_| keeps_rates && !change.has_rate()));
         self.down_bps = down_bps.or(self.down_bps.filter(|_| keeps_rates));
-        self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates));
+        self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates && upload_plan.is_none()));
+        self.upload_plan = upload_plan.clone().or(self.upload_plan.take().filter(|_| keeps_rates));
         if change.sets_plan() {
-            (self.plan, self.upload_plan, self.clears_plan) =
-                (plan.clone(), upload_plan.clone(), *clears_plan);
+            (self.plan, self.clears_plan) = (plan.clone(), *clears_plan);
         }
         if change.sets_services() {
             (self.services, self.clears_services) = (services.clone(), *clears_services);

@@ -129,15 +129,18 @@ impl<'a> Sources<'a> {
             plan.and_then(|(plan, _)| plan.over_quota_rate).filter(|_| policy.is_over_quota);
         let by_coa = coa.and_then(of_terms);
         // A plan from RADIUS replaces the rates of the weaker sources.
-        let accepted = session.accepted().filter(|_| coa.is_none_or(|coa| !coa.sets_plan()));
+        let names_plan =
+            |coa: &&Terms| coa.sets_plan() || (direction == 1 && coa.upload_plan.is_some());
+        let accepted = session.accepted().filter(|_| coa.filter(names_plan).is_none());
         let of_plan = |plan: &Plan| [plan.down_bps, plan.up_bps][direction];
         let of_service = |(service, plan): (&Service, _)| {
             [service.down_bps, service.up_bps][direction].or(of_plan(plan))
         };
-        let named = coa.filter(|coa| coa.sets_plan()).or(accepted).filter(|_| direction == 1);
+        let named = coa.filter(names_plan).or(accepted).filter(|_| direction == 1);
         let upload_plan = named.and_then(|terms| plans.get(terms.upload_plan.as_ref()?));
-        let customer =
-            customer.filter(|_| !matches!(plan, Some((_, Source::Coa | Source::Radius))));
+        let customer = customer.filter(|_| {
+            upload_plan.is_none() && !matches!(plan, Some((_, Source::Coa | Source::Radius)))
+        });
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
             (policy.own_rate.map(of_rate).filter(|bps| Some(*bps) != by_coa), Source::Session),

@@ -32,6 +32,13 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
             Networks6::MAX
         ));
     }
+    let missing = session
+        .current_authorisation()
+        .and_then(|given| given.terms.plan)
+        .filter(|name| state.plans().get(name).is_none());
+    if let Some(name) = missing.filter(|name| !all.iter().any(|warning| warning.contains(name))) {
+        all.push(format!("the plan {name:?} from RADIUS does not exist"));
+    }
     let Some(terms) = state.resolve(session) else { return all };
     let named =
         state.customer_of(session).map(|customer| &customer.plan).filter(|name| !name.is_empty());

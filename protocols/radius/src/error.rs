@@ -227,7 +227,7 @@ pub enum BadValue {
     Parameter(usize),
     /// A service besides the one that is the session's plan.
     #[error(
-        "is not activated: the session has another plan, and there is no additive plan of this name"
+        "is not activated: another service is the plan, or has this name; see `additive` of the plan"
     )]
     Inactive,
     /// The attribute is not supported.

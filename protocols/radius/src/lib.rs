@@ -105,7 +105,7 @@ pub use dictionary::{
 pub use error::{BadValue, DropReason, EncodeError, GiveUp, Problem, WireError};
 pub use fsm::{Action, Client, Event, Token};
 pub use limits::{INTERIM_S_MIN, Limits, Names};
-pub use rates::RateLimit;
+pub use rates::{RateLimit, is_rate};
 pub use request::{Credentials, Request};
 pub use session::{Addresses, Identity, Nas, PortType};
 pub use table::{Mapping, Meaning};

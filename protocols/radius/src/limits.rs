@@ -91,13 +91,17 @@ impl Limits {
             }
         }
         named.append(&mut self.lists);
-        if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)) {
-            self.plans = vec![plan.clone()];
-        } else {
-            self.policy_names_as_rates();
+        self.policy_names_as_rates(is_plan);
+        let mut unmet = Vec::new();
+        if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)).cloned() {
+            let is_rival = |other: &&(AttributeId, String)| {
+                other.1 != plan.1 && self.is_same_kind(other, &plan)
+            };
+            unmet = self.plans.iter().filter(is_rival).cloned().collect();
+            unmet.retain(|other| !is_plan(&other.1) || self.is_service(other));
+            self.plans = vec![plan];
         }
-        self.upload_plan =
-            self.upload_plan.take().filter(|name| is_plan(name) && Some(&**name) != self.plan());
+        self.upload_plan.take_if(|name| !is_plan(name));
         let problem = |(attribute, name): &(AttributeId, String), why| Problem {
             attribute: *attribute,
             value: format!("{name:?}"),
@@ -112,9 +116,31 @@ impl Limits {
             .iter()
             .filter(|(_, name)| !is_plan(name))
             .map(|one| problem(one, BadValue::NoPlan));
-        let problems = filters.chain(plans).collect();
+        let unmet = unmet.iter().map(|one| {
+            problem(one, if is_plan(&one.1) { BadValue::Inactive } else { BadValue::NoPlan })
+        });
+        let problems = filters.chain(plans).chain(unmet).collect();
         self.filters = named.into_iter().map(|(_, name)| name).collect();
         problems
+    }
+
+    fn is_service(&self, (attribute, name): &(AttributeId, String)) -> bool {
+        self.services.iter().any(|(from, service)| from == attribute && service.name() == name)
+    }
+
+    /// Returns whether a name is that of a download or upload policy.
+    #[must_use]
+    pub fn is_policy(&self, entry: &(AttributeId, String)) -> bool {
+        let all = [attr::ERX_EGRESS_POLICY_NAME, attr::ERX_INGRESS_POLICY_NAME, attr::CISCO_AVPAIR];
+        all.contains(&entry.0) && !self.is_service(entry)
+    }
+
+    /// Returns whether two names are both services or both policies of one vendor, and so meant to apply together. Others are
+    /// alternatives, since a server may answer in several vendors' attributes.
+    fn is_same_kind(&self, a: &(AttributeId, String), b: &(AttributeId, String)) -> bool {
+        a.0.vendor == b.0.vendor
+            && ((self.is_service(a) && self.is_service(b))
+                || (self.is_policy(a) && self.is_policy(b)))
     }
 
     /// Marks the services that are active beside a plan, before [`Limits::resolve`].
@@ -130,14 +156,16 @@ impl Limits {
     /// Keeps the services that become active and reads their rates, after [`Limits::resolve`]. `meanings` returns those of a
     /// plan's parameters.
     pub fn read_services(&mut self, meanings: impl Fn(&str) -> Vec<Meaning>) -> Vec<Problem> {
-        let (mut problems, has_plan) = (Vec::new(), self.plans.len() == 1);
+        let mut problems = Vec::new();
         for (attribute, mut service) in std::mem::take(&mut self.services) {
             let value = format!("{:?}", service.text);
             let mut report = |why| problems.push(Problem { attribute, value: value.clone(), why });
-            let is_repeated = self.services.iter().any(|(_, other)| other.name() == service.name());
-            if is_repeated || !(service.is_additive || self.plan() == Some(service.name())) {
-                // Otherwise no name is that of a plan, and each has been reported.
-                has_plan.then(|| report(BadValue::Inactive));
+            if let Some((_, first)) =
+                self.services.iter().find(|(_, other)| other.name() == service.name())
+            {
+                (first.text != service.text).then(|| report(BadValue::Inactive));
+                continue;
+            } else if !service.is_additive && self.plan() != Some(service.name()) {
                 continue;
             }
             let (mut rate, meanings) = (RateLimit::default(), meanings(service.name()));
@@ -162,9 +190,15 @@ impl Limits {
     }
 
     /// Takes Juniper's policy names for rates if they are written like `20M`.
-    fn policy_names_as_rates(&mut self) {
+    fn policy_names_as_rates(&mut self, is_plan: &dyn Fn(&str) -> bool) {
+        // Beside a plan from another attribute, they are for another gateway.
+        if self.plans.iter().any(|one| is_plan(&one.1) && !self.is_policy(one)) {
+            return;
+        }
         self.plans.retain(|(attribute, name)| {
-            let bps = parse_rate(name).ok().filter(|_| name.ends_with(char::is_alphabetic));
+            let bps = parse_rate(name)
+                .ok()
+                .filter(|_| name.ends_with(char::is_alphabetic) && !is_plan(name));
             let rate = RateLimit {
                 down_bps: bps.filter(|_| *attribute == attr::ERX_EGRESS_POLICY_NAME),
                 up_bps: bps.filter(|_| *attribute == attr::ERX_INGRESS_POLICY_NAME),
@@ -213,6 +247,42 @@ mod tests {
                 .map(|problem| format!("{} {}", problem.attribute, problem.value))
                 .collect(),
         )
+    }
+
+    #[test]
+    fn names_that_are_meant_to_apply_together_must_all_apply() {
+        use attr::{
+            ERX_EGRESS_POLICY_NAME as OUT, ERX_INGRESS_POLICY_NAME as IN,
+            ERX_SERVICE_ACTIVATE as SERVICE,
+        };
+        let rows = [
+            ([(SERVICE, "gold"), (SERVICE, "typo")], Some(BadValue::NoPlan)),
+            ([(SERVICE, "gold"), (SERVICE, "debt")], Some(BadValue::Inactive)),
+            ([(SERVICE, "gold"), (SERVICE, "gold")], None),
+            ([(SERVICE, "gold"), (IN, "a filter")], None),
+            ([(OUT, "gold"), (IN, "typo")], Some(BadValue::NoPlan)),
+            ([(OUT, "typo"), (IN, "gold")], Some(BadValue::NoPlan)),
+            ([(OUT, "gold"), (IN, "debt")], None),
+            ([(OUT, "gold"), (IN, "20M")], None),
+            ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "typo")], None),
+        ];
+        for (row, want) in rows {
+            let mut attributes = crate::Attributes::default();
+            for (id, name) in row {
+                attributes.push(id, &name.to_owned());
+            }
+            let mut limits = crate::Accept::read(&attributes).limits;
+            let mut problems = limits.resolve(Names {
+                is_filter: &|_| false,
+                is_plan: &|name| ["gold", "debt"].contains(&name),
+            });
+            problems.extend(limits.read_services(|_| vec![]));
+            assert_eq!(
+                Vec::from_iter(problems.into_iter().map(|problem| problem.why)),
+                Vec::from_iter(want),
+                "{row:?}"
+            );
+        }
     }
 
     #[test]

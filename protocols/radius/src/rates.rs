@@ -64,8 +64,9 @@ const SOURCES: &[Source] = &[
     Source::Texts(attr::CISCO_ACCOUNT_INFO, cisco_qos),
 ];
 
-/// Whether an attribute can carry a rate. Filter-Id does not count; see [`filter_id`].
-pub(crate) fn is_rate(id: AttributeId) -> bool {
+/// Whether an attribute can carry a rate. Filter-Id does not count, since it has other meanings first.
+#[must_use]
+pub fn is_rate(id: AttributeId) -> bool {
     SOURCES.iter().any(|source| match *source {
         Source::Pair { down, up, .. } => id == down || id == up,
         Source::Text(own, _) | Source::Texts(own, _) => id == own,

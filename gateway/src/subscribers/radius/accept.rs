@@ -158,8 +158,10 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
 /// Returns whether a problem leaves the session without a rate, plan or pool that the server has meant it to have.
 fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
     let is_rate =
-        matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_) | BadValue::Parameter(_));
-    matches!(problem.why, BadValue::NoPlan | BadValue::NoPool) || (is_rate && !has_rates)
+        matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_) | BadValue::Parameter(_))
+            || (matches!(problem.why, BadValue::Syntax(_)) && ::radius::is_rate(problem.attribute));
+    matches!(problem.why, BadValue::NoPlan | BadValue::NoPool | BadValue::Inactive)
+        || (is_rate && !has_rates)
 }
 
 /// Interprets the names of filters and plans and a service's parameters by the configuration. Returns those that mean nothing.

@@ -44,7 +44,16 @@ pub fn command(
     if !limits.deactivated.is_empty() && state.level() < LEVEL_SOURCES {
         return (Err(ErrorCause::UnsupportedAttribute), Vec::new());
     }
+    let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only))
+        && state.level() >= LEVEL_SOURCES;
     let unknown = accept::resolve_names(&mut limits, state);
+    // A policy for one direction leaves that of the other alone.
+    if only_policy && limits.upload_plan.is_some() {
+        limits.plans.clear();
+    } else if only_policy && limits.plan().is_some() {
+        limits.upload_plan =
+            session.current_authorisation().and_then(|given| given.terms.upload_plan);
+    }
     if let Err(cause) = check(session, &limits, usage, &unknown) {
         return (Err(cause), unknown);
     }
@@ -76,10 +85,7 @@ fn check(
     // A volume counts from the session's start, and one that is used up already was meant to count from now.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
-    let is_unusable = |problem: &Problem| {
-        !matches!(problem.why, BadValue::NoAlias | BadValue::Parameter(_) | BadValue::Inactive)
-    };
-    if is_used_up || unknown.iter().any(is_unusable) {
+    if is_used_up || unknown.iter().any(|problem| problem.why != BadValue::NoAlias) {
         return Err(ErrorCause::InvalidAttributeValue);
     }
     let unknown = unknown.iter().filter(|problem| problem.attribute == attr::FILTER_ID).count();
