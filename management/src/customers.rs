@@ -35,6 +35,13 @@ pub fn stored_name(state: &State, text: &str) -> String {
         .unwrap_or_else(|| customer_name(text))
 }
 
+/// Like [`stored_name`], and also finds the customer whose logins may have this spelling. A second record would separate the two.
+pub fn name_for_state(state: &State, text: &str) -> String {
+    let name = stored_name(state, text);
+    let other = state.customer(&name).filter(|_| !exists(state, &name));
+    other.map_or(name.clone(), |customer| customer.username.clone())
+}
+
 /// Returns the name to write a customer under. Without a password, a new name that parses as a MAC address is one.
 pub fn name_to_store(state: &State, text: &str, has_password: bool) -> String {
     let name = customer_name(text);

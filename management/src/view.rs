@@ -28,6 +28,14 @@ const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
 type Statuses = BTreeMap<NodeId, Status>;
 
+/// Returns whether a session has this name, or belongs to the customer who has it.
+fn has_name(state: &State, session: &Session, name: &str) -> bool {
+    let (names, folded) = ([&*session.username, session.account()], model::fold_name(name));
+    names.contains(&name)
+        || (names.iter().any(|own| model::fold_name(own) == folded)
+            && state.customer_of(session).is_some_and(|customer| customer.username == name))
+}
+
 /// Returns the sessions that match `query`.
 pub fn subscribers(
     state: &State,
@@ -37,7 +45,7 @@ pub fn subscribers(
     let term = query.search.as_deref().map(|text| SearchTerm::parse(text, query.partial));
     let matches = |s: &&Arc<Session>| {
         query.service.is_none_or(|q| SessionType::from(q) == SessionType::from(&s.kind))
-            && query.username.as_ref().is_none_or(|q| s.username == *q || s.account() == q)
+            && query.username.as_ref().is_none_or(|q| has_name(state, s, q))
             && query.mac.is_none_or(|q| s.attachment.mac == q)
             && query.after.is_none_or(|after| s.id > after)
             && term.as_ref().is_none_or(|term| term.matches(state, s))
@@ -68,10 +76,9 @@ pub fn subscribers(
         first.into_iter().map(|s| summary(state, member, s)).collect()
     };
     if let (Some(name), Some(TypeFilter::Pppoe)) = (&query.username, query.service) {
-        // The two indexes usually return the same sessions.
-        let found = state.sessions_of_user(name).chain(state.sessions_by_account(name));
-        let by_id: BTreeMap<_, _> = found.map(|s| (s.id, s)).collect();
-        return summaries(&mut by_id.into_values());
+        return summaries(
+            &mut state.pppoe_in_any_spelling(name).into_iter().filter_map(|id| state.session(id)),
+        );
     }
     summaries(&mut state.sessions_after(query.after))
 }

@@ -75,16 +75,25 @@ impl State {
         exact.or_else(|| self.customer_in_other_spelling(login)).or_else(of_account)
     }
 
-    /// Returns the sessions that may be those of these customers.
-    pub(super) fn sessions_of_customers(&self, exact: &BTreeSet<String>) -> BTreeSet<SessionId> {
-        let (names, mut ids) = (CustomerNames::from_iter(exact), BTreeSet::new());
-        for name in names.folded.iter().flat_map(|name| self.login_spellings.of(name)) {
+    /// Returns the PPPoE sessions whose login or accounting name is a spelling of this one.
+    #[must_use]
+    pub fn pppoe_in_any_spelling(&self, name: &str) -> BTreeSet<SessionId> {
+        let mut ids = BTreeSet::new();
+        for name in self.login_spellings.of(&fold_name(name)) {
             let all = (name.to_owned(), SessionId(0))..=(name.to_owned(), SessionId(u64::MAX));
             let indexes = [&self.by_user, &self.by_account];
             ids.extend(
                 indexes.into_iter().flat_map(|index| index.range(all.clone())).map(|(_, id)| *id),
             );
         }
+        ids
+    }
+
+    /// Returns the sessions that may be those of these customers.
+    pub(super) fn sessions_of_customers(&self, exact: &BTreeSet<String>) -> BTreeSet<SessionId> {
+        let names = CustomerNames::from_iter(exact);
+        let mut ids: BTreeSet<_> =
+            names.folded.iter().flat_map(|name| self.pppoe_in_any_spelling(name)).collect();
         // IPoE sessions have no index by name.
         if !names.folded.is_empty() && self.sessions.len() > self.by_user.len() {
             let ipoe =

@@ -256,12 +256,17 @@ impl State {
         self.usage.users.get(username).map(|days| &**days).unwrap_or_default()
     }
 
+    /// Returns a [folded](model::fold_name) name, and its spellings that have usage.
+    pub fn usage_spellings<'a>(&'a self, folded: &'a str) -> impl Iterator<Item = &'a str> {
+        self.usage.spellings.of(folded)
+    }
+
     /// Returns the daily usage under all spellings of a [folded](model::fold_name) name.
     pub fn usage_in_any_spelling<'a>(
         &'a self,
         folded: &'a str,
     ) -> impl Iterator<Item = &'a DayUsage> {
-        self.usage.spellings.of(folded).flat_map(|name| self.usage_of(name))
+        self.usage_spellings(folded).flat_map(|name| self.usage_of(name))
     }
 
     /// Returns the daily usage of the subscribers after the pagination cursor `username`, in name order.

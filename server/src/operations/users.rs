@@ -320,7 +320,7 @@ pub async fn set_user_state(
     Body(StateRequest { state }): Body<StateRequest>,
 ) -> ApiResult<StateChanged> {
     check_customer_change(&api, &caller)?;
-    let username = customers::stored_name(&api.member()?.context.store.state(), &username);
+    let username = customers::name_for_state(&*api.read(ReadLevel::Linearizable).await?, &username);
     let actor = Actor::from(&caller);
     for attempt in 0..ATTEMPTS_MAX {
         if let Some((ended, at)) = try_set_state(&api, &username, state, &actor, attempt).await? {

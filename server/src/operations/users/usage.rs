@@ -82,12 +82,22 @@ fn page(
     today: u32,
 ) -> UsageList {
     let (limit, after) = (page_size(query.limit), query.after.as_deref());
+    let folded = model::fold_name(query.username.as_deref().unwrap_or_default());
+    let is_of = |name: &str, only: &str| {
+        name == only
+            || (model::fold_name(name) == folded
+                && state.customer(name).is_some_and(|customer| customer.username == only))
+    };
     let open = open_usage(state, traffic, now, today, |name| match &query.username {
-        Some(only) => name == only,
+        Some(only) => is_of(name, only),
         None => after.is_none_or(|after| name > after),
     });
     let mut names: Vec<&str> = match &query.username {
-        Some(name) => vec![name.as_str()],
+        Some(only) => state
+            .usage_spellings(&folded)
+            .chain(open.keys().map(String::as_str))
+            .filter(|name| is_of(name, only))
+            .collect(),
         None => {
             let stored = state.usage_after(after).map(|(name, _)| name).take(limit);
             stored.chain(open.keys().map(String::as_str).take(limit)).collect()
