@@ -178,12 +178,14 @@ pub async fn run(context: NodeContext) {
         pause: ExpiryPause::default(),
         is_pause_logged: false,
         verified_at: None,
+        last_offset: None,
     };
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
         timekeeper.observe();
         if timekeeper.context.store.status().borrow().role != Role::Leader {
             timekeeper.context.store.hold_time(false);
+            timekeeper.last_offset = None;
             continue;
         }
         let done = async {
@@ -210,6 +212,8 @@ struct Timekeeper {
     is_pause_logged: bool,
     /// When the cluster time last matched this node's synchronised clock, or else when this node first learned it.
     verified_at: Option<UnixMs>,
+    /// The offset at the previous comparison, if the cluster time has run steadily since.
+    last_offset: Option<i64>,
 }
 
 impl Timekeeper {
@@ -300,8 +304,13 @@ impl Timekeeper {
             self.write(Plan { stepped_ms: 0, ..plan }).await?;
         }
         let (mut offsets, now) = (Offsets::of(&state), self.context.store.now());
+        let last =
+            std::mem::replace(&mut self.last_offset, Some(offset).filter(|_| !plan.requested));
+        let were_set = !plan.requested
+            && last.is_some_and(|last| last.abs_diff(offset) > AGREE_MS.unsigned_abs());
         if state.level() >= LEVEL_SOURCES
-            && offsets.record(offset, now, self.verified_at.unwrap_or(now))
+            && ((were_set && offsets.revise(offset))
+                || offsets.record(offset, now, self.verified_at.unwrap_or(now)))
         {
             self.context.store.propose(Command::Documents(vec![offsets.op()].into())).await?;
         }

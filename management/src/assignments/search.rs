@@ -270,10 +270,12 @@ pub async fn search(
     state: Arc<State>,
     mut query: Query,
 ) -> Result<NatHolders, ApiError> {
-    let offset_ms = |at: u64| Offsets::of(&state).at_wall_time(UnixMs(at.saturating_mul(1000)));
+    let end = context.store.now().plus_secs(FUTURE_S_MAX);
+    let offset_ms =
+        |at: u64| Offsets::of(&state).at_wall_time(UnixMs(at.saturating_mul(1000)), end);
     let offset_s = query.at.map_or(0, |at| offset_ms(at).saturating_add(500).div_euclid(1000));
     query.at = query.at.map(|at| at.saturating_add_signed(-offset_s));
-    if query.at.is_some_and(|at| at > context.store.now().as_secs() + FUTURE_S_MAX) {
+    if query.at.is_some_and(|at| at > end.as_secs()) {
         return Err(ApiError::invalid(
             "at",
             "is in the future; give a time in seconds since 1970, not milliseconds",
