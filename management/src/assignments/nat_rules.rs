@@ -7,6 +7,7 @@ use model::firewall::{
     Addresses, Endpoint, Firewall, Interface, NamedSet, NatRule, PortRange, Ports, Translation,
 };
 use raft_store::State;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -26,14 +27,19 @@ pub(super) struct Rule {
 /// Returns the rules of the running configuration.
 pub(super) fn of(state: &State) -> Vec<Rule> {
     let firewall = running(state).config.firewall.plan().unwrap_or_default();
-    firewall.nat.iter().filter_map(|rule| Rule::of(rule, &firewall)).collect()
+    let core =
+        |group: &model::Group| model::Ipv4Net::around(group.core_address, group.core_prefix_len);
+    let cores: BTreeSet<IpNet> = state.groups().filter_map(core).map(IpNet::from).collect();
+    firewall.nat.iter().filter_map(|rule| Rule::of(rule, &firewall, &cores)).collect()
 }
 
-/// Returns what the rules did with an address and port. `None` matches any port.
+/// Returns what the rules did with an address and port. `None` matches any port, of the rules that name their addresses.
 pub(super) fn uses(rules: &[Rule], address: IpAddr, port: Option<u16>) -> Vec<NatRuleUse> {
     let covers = |rule: &&Rule| {
         rule.inside != Some(address)
-            && rule.networks.iter().any(|network| network.contains(&address))
+            && rule.networks.iter().any(|network| {
+                network.contains(&address) && (port.is_some() || network.prefix_len() > 0)
+            })
             && port.is_none_or(|port| rule.ports.iter().any(|r| (r.first..=r.last).contains(&port)))
     };
     let used = |rule: &Rule| NatRuleUse { rule: rule.id.clone(), inside: rule.inside };
@@ -67,10 +73,11 @@ fn destination(
 }
 
 impl Rule {
-    fn of(rule: &NatRule, firewall: &Firewall) -> Option<Self> {
+    fn of(rule: &NatRule, firewall: &Firewall, cores: &BTreeSet<IpNet>) -> Option<Self> {
         let ((networks, ports), inside) = match rule.translation {
             _ if matches!(rule.interface, Interface::Access | Interface::Port(_)) => return None,
-            Translation::Masquerade => return None,
+            // The state does not have the nodes' own addresses.
+            Translation::Masquerade => ((cores.iter().copied().collect(), vec![ALL_PORTS]), None),
             Translation::Source(outside, ports) => {
                 ((vec![outside.into()], vec![ports.unwrap_or(ALL_PORTS)]), None)
             }

@@ -285,8 +285,9 @@ pub async fn search(
     let mut inside: Vec<_> = found.nat_rules.iter().filter_map(|rule| rule.inside).collect();
     inside.sort();
     inside.dedup();
-    found.complete &=
-        inside.len() <= INSIDE_MAX && found.nat_rules.iter().all(|r| r.inside.is_some());
+    // Of several rules for one port, the protocol and the source decide.
+    found.complete &= inside.len() <= if query.port.is_some() { 1 } else { INSIDE_MAX }
+        && found.nat_rules.iter().all(|r| r.inside.is_some());
     if query.port.is_some() && !inside.is_empty() {
         found.displaced = found.holders.extract_if(.., |holder| holder.first_port > 0).collect();
     }
@@ -358,6 +359,7 @@ fn merge(
     let logged_until = marked_at.unwrap_or(UnixMs(state.time().0.saturating_sub(LAG_MS_MAX)));
     let is_recent = overlaps(query, logged_until, None);
     in_state.into_iter().for_each(|new| add(&mut holders, new, !complete || is_recent));
+    query.at.into_iter().for_each(|at| keep_longest_prefix(&mut holders, at));
     holders
         .sort_by_key(|holder| std::cmp::Reverse((holder.until.is_none(), holder.until, holder.id)));
     holders.truncate(NatHolders::MAX);
@@ -380,4 +382,18 @@ fn merge(
         nat_rules,
         ..NatHolders::default()
     }
+}
+
+/// Removes the holders of networks from which another session had a smaller one for the whole of `second`.
+fn keep_longest_prefix(holders: &mut Vec<NatHolder>, second: u64) {
+    let length = |holder: &NatHolder| match Resource::parse(&holder.assigned)? {
+        Resource::Network(network) => Some(network.prefix_len()),
+        Resource::Ports(_) => None,
+    };
+    let lasts = |holder: &&NatHolder| {
+        holder.from < second
+            && (holder.lasted_longer || holder.until.is_none_or(|until| until > second))
+    };
+    let longest = holders.iter().filter(lasts).filter_map(length).max();
+    holders.retain(|holder| length(holder).is_none() || length(holder) >= longest);
 }

@@ -157,3 +157,21 @@ fn syslog_messages_are_lines_on_the_default_port_and_counted_on_others() {
     assert_eq!(stream(Some(SyslogFraming::Lines), 601), stream(None, 514));
     assert_eq!(stream(Some(SyslogFraming::OctetCounting), 514), stream(None, 601));
 }
+
+#[test]
+fn the_longest_prefix_names_the_holder() {
+    let mut log = Log::new();
+    let mut ann = Session::clone(&session(1, 1, "ann"));
+    ann.policy.routes = vec!["100.64.0.0/24".parse().unwrap()];
+    log.write(10, [Change::SessionUp(Arc::new(ann))]);
+    log.write(20, [Change::SessionUp(session(2, 7, "bob"))]);
+    log.write(30, [down(session(2, 7, "bob"))]);
+    log.write(60, []);
+    for (s, want) in [(15, "ann"), (25, "bob"), (35, "ann")] {
+        let query =
+            Assignments { address: ADDRESS.parse().unwrap(), port: None, at: Some(START_S + s) };
+        let found =
+            crate::assignments::search::search_alone(log.dir.path(), &State::new(), query).unwrap();
+        assert_eq!(Vec::from_iter(found.holders.iter().map(|holder| &holder.username)), [want]);
+    }
+}
