@@ -93,8 +93,10 @@ impl Tail {
     fn bridge(&mut self, gap: Gap) -> io::Result<()> {
         let mut copies = parts::copies(&self.directory)?;
         copies.retain(|copy| copy.until >= gap.from.as_secs() && copy.start <= gap.until.as_secs());
-        let first = copies.iter().rposition(|copy| copy.revision <= self.revision).unwrap_or(0);
-        for copy in &copies[first..] {
+        // A copy that starts earlier may last longer.
+        let newest =
+            copies.iter().rfind(|copy| copy.revision <= self.revision).map_or(0, |copy| copy.start);
+        for copy in copies.iter().filter(|copy| copy.until >= newest) {
             if copy.revision <= self.revision && self.ready.len() < BATCH_RECORDS {
                 (self.gap, self.unmarked) = (None, Vec::new());
                 self.scan(&mut parts::segment(&self.directory, copy).read()?, gap.revision)?;

@@ -175,3 +175,17 @@ fn the_longest_prefix_names_the_holder() {
         assert_eq!(Vec::from_iter(found.holders.iter().map(|holder| &holder.username)), [want]);
     }
 }
+
+#[test]
+fn the_export_reads_the_longest_of_overlapping_copies() {
+    let (log, mut short) = (Log::joined(5, 100), Log::joined(2, 15));
+    let mut long = Log::new();
+    for s in [10, 20, 90, 100] {
+        long.write(s, [Change::SessionUp(session(s, 7, "ann"))]);
+    }
+    short.write(20, [Change::SessionUp(session(20, 7, "ann"))]);
+    log.copy_from(&short, LIMITS);
+    log.copy_from(&long, LIMITS);
+    let mut tail = Tail::new(log.dir.path().to_owned(), Revision(2));
+    assert_eq!((tail.read().unwrap(), tail.ready.len()), (None, 3));
+}
