@@ -9,13 +9,14 @@ use super::engine::{Output, Pending, Wire};
 use super::events::EventCounters;
 use super::login::{
     HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
+    unauthenticated,
 };
 use crate::subscribers::proposer::OpOutcome;
 use api::types::config::TemplateValues;
 use ether::{Arp, ArpOperation, ethertype};
 use model::{
-    AgentIds, Attachment, Authorisation, GroupId, GroupService, Line, MacAddr, Pool, SecretOctets,
-    Tick,
+    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Line, MacAddr, Pool,
+    Restriction, SecretOctets, Session, Tick,
 };
 use ppp::Credentials;
 use presence::Presence;
@@ -95,6 +96,11 @@ fn pool_of(address: Ipv4Addr, group: GroupId, state: &State) -> Option<&Pool> {
         .filter(|pool| pool.group == group && pool.options.has_first_packet_login)
 }
 
+/// Returns whether a session is that of a rejected host, which has no right to its address.
+fn is_rejected(session: &Session) -> bool {
+    session.is_first_packet_login() && session.policy.restriction == Some(Restriction::Reject)
+}
+
 /// Sends a host an ARP request from its gateway.
 fn probe(wire: &mut Wire, (to, target_ip): Source, pool: &Pool) {
     let (operation, target_mac) = (ArpOperation::Request, MacAddr::default());
@@ -149,7 +155,7 @@ impl FirstPacketAccess {
             self.counters.add("source_refused", "too_many_logins");
         } else if !is_verified && !pool.is_routed() {
             probe(wire, source, pool);
-        } else if let Some(session) = session {
+        } else if let Some(session) = session.filter(|session| !is_rejected(session)) {
             self.presence.challenge(wire, session, pool, now);
         } else {
             self.request(wire, source, state, now);
@@ -205,6 +211,7 @@ impl FirstPacketAccess {
             return;
         };
         let from = HostLine { host: &attachment, agent: &AgentIds::default() };
+        let holder = state.session_by_address(address).filter(|session| is_rejected(session));
         let refuse = |reason: &str| self.checker.refuse(&names.username, from, reason, state);
         let (label, delay, grant) = match outcome {
             LoginOutcome::Accepted(grant)
@@ -219,7 +226,11 @@ impl FirstPacketAccess {
             }
             LoginOutcome::Rejected { message } => {
                 refuse(&refusal(&message));
-                ("radius_rejected", REFUSED_DELAY, self.checker.restricted_grant(names.clone()))
+                // Otherwise one line could take all of the DHCP clients' addresses.
+                let is_static =
+                    pool_of(address, wire.group, state).is_some_and(|pool| !pool.contains(address));
+                let grant = self.checker.restricted_grant(unauthenticated(&names.username, &names));
+                ("radius_rejected", REFUSED_DELAY, grant.filter(|_| is_static && holder.is_none()))
             }
             LoginOutcome::Timeout => {
                 refuse(api::refusal::RADIUS_TIMEOUT);
@@ -229,6 +240,12 @@ impl FirstPacketAccess {
         self.counters.add("auth", label);
         self.attempts.set(source, now + delay);
         if let Some(grant) = grant {
+            if let Some(holder) = holder {
+                wire.propose(
+                    Pending::Nothing,
+                    SessionOp::Down { session: holder.id, reason: DownReason::Replaced },
+                );
+            }
             let pending =
                 Pending::Source { source, username: grant.authorisation.username.clone() };
             let authorisation = Box::new(grant.authorisation);
@@ -251,8 +268,7 @@ impl FirstPacketAccess {
                 self.checker.refuse(username, from, &refusal.to_string(), state);
             }
             // Rejected hosts in the walled garden keep counting towards the limits.
-            OpOutcome::Committed(OpReply::Session(session))
-                if session.policy.restriction == Some(model::Restriction::Reject) => {}
+            OpOutcome::Committed(OpReply::Session(session)) if is_rejected(session) => {}
             OpOutcome::Committed(_) | OpOutcome::Unknown => self.attempts.remove(source),
         }
     }

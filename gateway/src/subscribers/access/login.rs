@@ -37,6 +37,13 @@ pub(super) fn refusal(message: &str) -> String {
     }
 }
 
+/// Returns the identifiers for a rejected subscriber's session, which must get nothing of the customer whose name it claims.
+pub(super) fn unauthenticated(claimed: &str, names: &Authorisation) -> Authorisation {
+    let mut username = format!("{UNAUTHENTICATED}{claimed}");
+    username.truncate(username.floor_char_boundary(USERNAME_BYTES_MAX));
+    Authorisation { username, is_accounted: false, ..names.clone() }
+}
+
 /// A subscriber's host and access line.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HostLine<'a> {
@@ -439,11 +446,7 @@ impl LoginChecker {
                 self.counters.add("auth", "radius_rejected");
                 let username = pending.credentials.username();
                 self.refuse(username, from, &refusal(&message), state);
-                // The session must get nothing of the customer whose name it claims.
-                let mut username = format!("{UNAUTHENTICATED}{username}");
-                username.truncate(username.floor_char_boundary(USERNAME_BYTES_MAX));
-                let names =
-                    Authorisation { username, is_accounted: false, ..pending.names.clone() };
+                let names = unauthenticated(username, &pending.names);
                 // An MS-CHAPv2 peer would notice that we do not know its password.
                 let can_admit =
                     pending.is_new && !matches!(pending.credentials, Credentials::MsChapV2 { .. });

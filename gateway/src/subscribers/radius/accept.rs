@@ -123,7 +123,9 @@ fn rechallenge(
 /// Returns the attributes that do not fit the login's group or service.
 fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
     let fits = |name: &&String| {
+        let own = login.address.and_then(|address| state.ipoe_pool_of(address));
         state.pool(name).is_some_and(|pool| pool.serves((login.group, login.service)))
+            && own.is_none_or(|own| own.name == **name)
     };
     let is_dhcp = login.service == GroupService::Dhcp;
     let pool = accept.pool.as_ref().filter(|name| !fits(name)).map(|name| format!("{name:?}"));

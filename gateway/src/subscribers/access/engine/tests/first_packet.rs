@@ -136,3 +136,28 @@ fn a_dhcp_request_takes_over_the_address_of_its_hosts_login() {
     dhcp_exchange(&mut fixture, &mut client, actions);
     assert_eq!((client.address(), fixture.state.session_counts(GROUP)), (Some(ADDRESS), [0, 1, 0]));
 }
+
+#[test]
+fn a_rejected_host_takes_no_dhcp_address_and_gives_way_to_the_owner() {
+    let mut fixture = Fixture::with_first_packet(24);
+    fixture.set_radius(&json!({"on_reject": "restrict"}));
+    let fixed = Ipv4Addr::new(100, 65, 0, 200);
+    for (from, address) in [(OTHER, ADDRESS), (OTHER, fixed), (HOST, fixed)] {
+        fixture.arp_reply(from, address);
+        let (id, request) = fixture.take_login();
+        let outcome = match from {
+            HOST => LoginOutcome::Accepted(Box::new(Grant {
+                authorisation: request.names,
+                ..Grant::default()
+            })),
+            _ => LoginOutcome::Rejected { message: String::new() },
+        };
+        fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+        fixture.settle();
+        let holder = fixture
+            .state
+            .session_by_address(address)
+            .map(|s| (s.attachment, s.account().starts_with("unauthenticated:")));
+        assert_eq!(holder, (address == fixed).then_some((from, from == OTHER)));
+    }
+}
