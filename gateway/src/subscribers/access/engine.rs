@@ -136,6 +136,7 @@ pub struct Shared {
 #[derive(Default)]
 pub(super) struct ClientState {
     reconnects: Reconnects,
+    presence: first_packet::Presence,
     renewals: ForceRenew,
     renewals6: Reconfigure,
     unconfirmed: UnconfirmedLogins,
@@ -501,7 +502,8 @@ impl Engine {
     }
 
     pub(super) fn take_clients(&mut self) -> ClientState {
-        let mut clients = ClientState::default();
+        let presence = std::mem::take(&mut self.first_packet.presence);
+        let mut clients = ClientState { presence, ..ClientState::default() };
         if let Some(dhcp) = &mut self.dhcp {
             clients.reconnects = std::mem::take(&mut dhcp.reconnects);
             clients.renewals = std::mem::take(&mut dhcp.renewals);
@@ -518,7 +520,10 @@ impl Engine {
     }
 
     pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
-        let ClientState { reconnects, renewals, renewals6, unconfirmed } = clients;
+        let ClientState { reconnects, presence, renewals, renewals6, unconfirmed } = clients;
+        if presence.deadline().is_some() {
+            self.first_packet.presence = presence;
+        }
         self.wire.unconfirmed.adopt(unconfirmed, now);
         if let Some(dhcp) = &mut self.dhcp {
             dhcp.reconnects = reconnects;

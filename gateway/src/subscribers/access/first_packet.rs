@@ -19,7 +19,7 @@ use model::{
     Restriction, SecretOctets, Session, Tick,
 };
 use ppp::Credentials;
-use presence::Presence;
+pub(super) use presence::Presence;
 use raft_store::{OpReply, SessionOp, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

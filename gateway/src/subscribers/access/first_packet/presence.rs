@@ -26,6 +26,7 @@ struct Silence {
     challenged_at: Option<Tick>,
 }
 
+#[derive(Default)]
 pub(in crate::subscribers::access) struct Presence {
     silent: BTreeMap<Ipv4Addr, Silence>,
     /// The time and the first address of the next batch.
