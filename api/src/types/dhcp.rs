@@ -494,7 +494,7 @@ pub struct DhcpLease {
     pub hostname: String,
     /// Client identifier (option 61); empty when there is none.
     pub client_id: String,
-    /// Always `active`: expired leases are not listed.
+    /// `active`, or `inactive` while the lease has no session. Expired leases are not listed.
     pub state: String,
     /// Lease time of the pool, in seconds.
     pub lease_time: u32,

@@ -482,7 +482,15 @@ impl State {
         reason: DownReason,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
+        let Some(session) = self.session(id).map(Arc::clone) else {
+            // An operator ends a lease without a session.
+            let kept = self
+                .kept_leases()
+                .take_while(|_| reason == DownReason::Expired)
+                .find(|kept| kept.session.id == id);
+            self.forget_lease(kept.ok_or(Refusal::UnknownSession)?.session.address);
+            return Ok(());
+        };
         match session.kind {
             SessionKind::Static(_) if !session.is_first_packet_login() => {
                 self.reset_attachment(&session, effects)

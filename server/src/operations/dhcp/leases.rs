@@ -31,7 +31,7 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
         mac_address: session.attachment.mac,
         hostname: if dhcp.hostname.is_empty() { named } else { dhcp.hostname.clone() },
         client_id: octets_text(&dhcp.client_id),
-        state: "active".to_owned(),
+        state: if state.session(session.id).is_some() { "active" } else { "inactive" }.to_owned(),
         lease_time: pool.map_or(0, |pool| pool.lease_s),
         starts: session.started_at.as_secs(),
         expires: dhcp.expires_at.as_secs(),
@@ -53,7 +53,14 @@ pub async fn list_leases(
 ) -> ApiResult<DhcpLeaseList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
-    let (leases, next) = page(&state, &query, |session| lease(&state, session));
+    let (mut leases, next) = page(&state, &query, |session| lease(&state, session));
+    let kept =
+        state.kept_leases().filter(|kept| query.after.is_none_or(|after| kept.session.id > after));
+    leases.extend(kept.filter_map(|kept| lease(&state, &kept.session)));
+    leases.sort_by_key(|lease| lease.session_id);
+    let has_more = next.is_some() || leases.len() > query.limit();
+    leases.truncate(query.limit());
+    let next = leases.last().map(|last| last.session_id).filter(|_| has_more);
     let list = DhcpLeaseList { count: leases.len(), leases, next };
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
@@ -73,7 +80,7 @@ pub async fn end_lease(
     PathArg(ip): PathArg<Ipv4Addr>,
 ) -> ApiResult<Deleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let session = state.session_by_address(ip);
+    let session = state.session_by_address(ip).or_else(|| Some(&state.kept_lease(ip)?.session));
     let lease = session.filter(|session| DhcpClient::of(session).is_some());
     let id = lease.ok_or_else(|| ApiError::not_found(format!("lease {ip}")))?.id;
     // Use `Expired`: after an operator disconnect, the client would get its lease back at once.

@@ -17,7 +17,7 @@ use model::{
 use platform::Bug;
 use raft_store::{CustomerNames, KeptLease, LeaseGrant, SessionOp, State};
 use std::collections::{BTreeSet, VecDeque};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,7 +95,11 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) -> bool {
-        let kept = state.kept_lease(address).map(|lease| &lease.session);
+        let is_routed_to = |lease: &&KeptLease| {
+            lease.session.routes().any(|net| net.contains(&IpAddr::from(address)))
+        };
+        let of_network = || state.kept_lease_of(wire.group, from).filter(is_routed_to);
+        let kept = state.kept_lease(address).or_else(of_network).map(|lease| &lease.session);
         let Some(session) =
             kept.filter(|session| session.group == wire.group && session.station() == from)
         else {
