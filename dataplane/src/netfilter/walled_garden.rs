@@ -4,7 +4,7 @@
 //! sessions. They see every packet, including those of flows that the firewall has accepted. Towards the session, eBPF
 //! drops what these rules have not marked.
 
-use super::nft::REPLIES_CHAIN;
+use super::nft::{REPLIES_CHAIN, in_flow_table};
 use crate::config::{GroupConfig, WalledGarden};
 use crate::ebpf::abi::{MARK_GARDEN, MARK_RESTRICTED, MARK_SIGN, MARK_SIGN_MASK};
 use ipnet::IpNet;
@@ -127,14 +127,16 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
         let direct = direct.iter().filter(of_version).copied().collect();
         let elsewhere =
             format!("{query} {} fib daddr type != local", matches(&direct, "daddr !=").concat());
-        let reply = format!("{ip} saddr {server} {DNS} sport 53 {ip} daddr @dns_{ip} accept");
+        let reply = format!("{ip} saddr {server} {DNS} sport 53 {ip} daddr @dns_{ip}");
         lines.extend([
             format!("add set inet {t} dns_{ip} {{ type {kind} ; size {DNS_CLIENTS_MAX} ; flags dynamic, timeout ; timeout 1m ; }}"),
             format!("add chain inet {t} redirect_dns {{ type nat hook prerouting priority dstnat - 10 ; policy accept ; }}"),
             format!("add chain inet {t} {REPLIES_CHAIN}"),
             format!("add rule inet {t} plain {elsewhere} update @dns_{ip} {{ {ip} saddr }} accept"),
-            format!("add rule inet {t} plain {reply}"),
-            format!("add rule inet {t} answers {reply}"),
+            // The flow table translates its own flows.
+            format!("add rule inet {t} plain {reply} {} notrack accept", in_flow_table()),
+            format!("add rule inet {t} plain {reply} accept"),
+            format!("add rule inet {t} answers {reply} accept"),
             format!("add rule inet {t} redirect_dns {elsewhere} dnat {ip} to {server}"),
         ]);
     }
