@@ -208,6 +208,8 @@ pub(crate) enum Output {
 /// The server side of authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
+    /// Whether another node has negotiated the link.
+    pub(crate) is_resumed: bool,
     stage: Stage,
     protocol: AuthProtocol,
     /// Identifier of the challenge (CHAP) or of the newest request (PAP).
@@ -230,6 +232,7 @@ pub(crate) struct Authenticator {
 impl Authenticator {
     pub(crate) fn new(seed: Seed) -> Self {
         Self {
+            is_resumed: false,
             stage: Stage::Idle,
             protocol: AuthProtocol::ChapMd5,
             // `begin` increments it before the first challenge.

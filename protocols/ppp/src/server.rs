@@ -67,8 +67,6 @@ pub struct Server {
     ipv6: Option<Box<Ipv6>>,
     /// `None` in a resumed engine, until it challenges the peer again.
     auth: Option<Authenticator>,
-    /// Whether another node has negotiated the link.
-    is_resumed: bool,
     keepalive: Option<Keepalive>,
     /// Per-link override of the configured MRU.
     mru_octets: Option<u16>,
@@ -103,7 +101,6 @@ impl Server {
             ipcp: Automaton::new(ipcp::ServerOptions::new(None)),
             ipv6: None,
             auth: Some(Authenticator::new(seed)),
-            is_resumed: false,
             keepalive: None,
             mru_octets: None,
             establish_by: None,
@@ -156,7 +153,6 @@ impl Server {
             ipcp,
             ipv6: ipv6.map(Box::new),
             auth: None,
-            is_resumed: true,
             keepalive: (!cfg.echo_interval.is_zero()).then(|| Keepalive::new(first_echo, id)),
             mru_octets: None,
             establish_by: None,
@@ -294,7 +290,10 @@ impl Server {
 
     fn lcp_frame(&mut self, packet: Packet<'_>, run: &mut Run<'_>) -> Result<(), WireError> {
         let renegotiates = matches!(packet.code, code::CONFIGURE_REQUEST | code::TERMINATE_ACK);
-        if renegotiates && self.is_resumed && !self.is_ending() {
+        if renegotiates
+            && self.auth.as_ref().is_none_or(|auth| auth.is_resumed)
+            && !self.is_ending()
+        {
             self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             return Ok(());
         }

@@ -35,7 +35,9 @@ impl Server {
     pub(super) fn rechallenge(&mut self, protocol: AuthProtocol, seed: Seed, run: &mut Run<'_>) {
         if self.phase == Phase::Network && protocol != AuthProtocol::Pap {
             // An existing authenticator goes on with its identifiers, since a peer may take a repeated one for a duplicate.
+            let is_resumed = self.auth.is_none();
             let auth = self.auth.get_or_insert_with(|| Authenticator::new(seed));
+            auth.is_resumed |= is_resumed;
             auth.reset();
             let output = auth.begin(protocol, &run.cfg.name, run.now, &run.policy);
             self.auth_output(output, run);
