@@ -45,12 +45,15 @@ fn every_vendors_way_to_name_a_plan_gives_the_plan() {
 }
 
 #[test]
-fn an_unknown_plan_is_reported_unless_another_name_or_a_rate_stands_in() {
+fn an_unknown_plan_is_reported_unless_it_is_a_rate() {
     let (limits, problems) = read(&[("Mikrotik-Group", b"silver")], &[]);
     assert_eq!((limits.plan(), problems), (Some("silver"), vec!["Mikrotik-Group".to_owned()]));
     let (limits, problems) =
         read(&[("ERX-Egress-Policy-Name", b"out"), ("ERX-Ingress-Policy-Name", b"gold")], &[]);
-    assert_eq!((limits.plan(), problems.len()), (Some("gold"), 0));
+    assert_eq!(
+        (limits.plan(), problems),
+        (Some("gold"), vec!["ERX-Egress-Policy-Name".to_owned()])
+    );
     let (limits, problems) =
         read(&[("ERX-Egress-Policy-Name", b"20M"), ("ERX-Ingress-Policy-Name", b"5M")], &[]);
     let rate = RateLimit { down_bps: Some(20_000_000), up_bps: Some(5_000_000) };

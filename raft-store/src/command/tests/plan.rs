@@ -124,7 +124,7 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
     assert!(commands.iter().all(|command| command.level() == LEVEL_PLANS));
     let levels = self::commands().map(|command| command.level());
     assert_eq!(levels[..3], [LEVEL_PLANS; 3]);
-    assert_eq!(levels[3..], [crate::LEVEL_SOURCES; 2]);
+    assert_eq!(levels[3..], [crate::LEVEL_SOURCES; 3]);
     assert_frozen(
         commands.map(|command| (format!("with_plans.{}", command.label()), command)).into(),
         Command::encode,

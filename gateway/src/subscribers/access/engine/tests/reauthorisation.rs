@@ -130,6 +130,8 @@ fn an_ipv6_only_host_is_extended_by_the_server_and_not_by_dhcpv6() {
         [(None, true), (Some(LoginOutcome::Timeout), true), (Some(REJECTED), false)]
     {
         let before_s = fixture.expires_s(&first);
+        // The next node has no cached answer.
+        fixture.take_over();
         fixture.now = client.deadline().expect("T1") + std::time::Duration::from_secs(1);
         Line { sid: None }.lease(&mut fixture, &mut client, Event::Deadline).expect("renewed");
         assert_eq!(fixture.expires_s(&first), before_s);
