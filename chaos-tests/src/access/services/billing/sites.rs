@@ -5,7 +5,7 @@ use super::servers::SQL_POOL;
 use super::{Billing, TIMEOUT, change, garden, mac, user};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::{RealClient, inside};
-use crate::lab::cluster::{PASSWORD, eventually};
+use crate::lab::cluster::PASSWORD;
 use crate::lab::netns::ip_batch;
 use crate::lab::subscribers::{Plan, Subscribers, mac_of};
 use crate::lab::topology::TARGET;
@@ -171,11 +171,10 @@ impl Billing {
         self.has_records(1, &[FIXED_ADDRESS, "Type = Start"]).await?;
         self.has_records(0, &[FIXED_ADDRESS, "Type = Stop"]).await?;
         self.site.cluster.request(async |c| c.disconnect(first.id).await).await?;
-        eventually("a new session", TIMEOUT, || async {
-            pings(ns).await?;
-            self.has_records(2, &[FIXED_ADDRESS, "Type = Start"]).await
-        })
-        .await?;
+        // Until the Stop, a ping may still pass in the old session.
+        self.has_records(1, &[FIXED_ADDRESS, "Type = Stop"]).await?;
+        pings(ns).await?;
+        self.has_records(2, &[FIXED_ADDRESS, "Type = Start"]).await?;
         Ok(String::new())
     }
 
