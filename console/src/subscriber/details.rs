@@ -47,8 +47,11 @@ fn to_text(value: Option<impl Display>) -> Option<String> {
 /// Returns the details of a session's access line and active node.
 pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
     let node = session.node.as_deref().unwrap_or("no node");
+    let line_bps =
+        session.sources.as_ref().and_then(|line| line.line_down_bps.zip(line.line_up_bps));
     details([
         ("Circuit ID", session.circuit_id.clone()),
+        ("Line rate", line_bps.map(|(down, up)| rates(down, up))),
         ("Remote ID", session.remote_id.clone()),
         ("Interface", Some(session.access_interface.clone())),
         ("MAC address", Some(session.mac_address.to_string())),
@@ -82,6 +85,7 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("Plan in effect", session.plan.clone()),
         ("Rate limit from", session.sources.as_ref().map(|sources| sources.rates())),
         ("Plan from", session.sources.as_ref().and_then(|sources| sources.plan.clone())),
+        ("Services", session.authorisation.as_ref().map(|given| given.services.join(", "))),
         ("Warnings", Some(session.warnings.join("; "))),
         ("Quota", session.over_quota.then(|| "used up".to_owned())),
         ("In the walled garden by", session.restricted.clone()),
