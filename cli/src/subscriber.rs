@@ -304,8 +304,13 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     output::answer(json, &answer, |user| {
+        let warning = if user.rate_down.is_some() && !user.plan.is_empty() {
+            "\nThe customer's own rates override the plan's. Remove them with `--without rate`."
+        } else {
+            ""
+        };
         format!(
-            "{}\n\nA plan, rates and routes apply at once, other changes from the next login.",
+            "{}\n\nA plan, rates and routes apply at once, other changes from the next login.{warning}",
             show(user)
         )
     })
