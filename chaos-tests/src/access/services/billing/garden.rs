@@ -141,24 +141,25 @@ impl Billing {
             "a firewall alias by Filter-Id ends open connections too",
             self.block_by_alias().await,
         );
+        checks.note(
+            "garden",
+            "an operator restricts a customer that only RADIUS knows",
+            self.restrict(bob).await,
+        );
+        Ok(())
+    }
+
+    async fn restrict(&self, bob: &RealClient) -> Result<String> {
         let set_state = async |state| {
             self.site
                 .cluster
                 .request(async |c| c.set_user_state(&mac(BOB).to_string(), state).await)
                 .await
         };
-        let by_state = async {
-            set_state(UserState::Restricted).await?;
-            is_restricted(&bob.ns, &TARGET.to_string()).await?;
-            set_state(UserState::Active).await?;
-            is_online(&bob.ns, &TARGET.to_string()).await
-        };
-        checks.note(
-            "garden",
-            "an operator restricts a customer that only RADIUS knows",
-            by_state.await,
-        );
-        Ok(())
+        set_state(UserState::Restricted).await?;
+        is_restricted(&bob.ns, &TARGET.to_string()).await?;
+        set_state(UserState::Active).await?;
+        is_online(&bob.ns, &TARGET.to_string()).await
     }
 
     async fn block_by_alias(&self) -> Result<String> {
