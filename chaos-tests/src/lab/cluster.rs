@@ -189,6 +189,7 @@ impl Cluster {
     }
 
     /// Sends a request to the node that responded last, then to the others. A hung node costs the request timeout.
+    /// A write is applied once, also if a node has applied it without responding.
     ///
     /// # Errors
     /// The error of each node.
@@ -197,10 +198,10 @@ impl Cluster {
         call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
     ) -> Result<T> {
         let start = self.preferred.load(Ordering::Relaxed);
-        let mut errors = Vec::new();
+        let (key, mut errors) = (format!("lab-{:016x}", rand::random::<u64>()), Vec::new());
         for turn in 0..self.nodes() {
             let at = (start + turn) % self.nodes();
-            match call(&self.clients[at]).await {
+            match call(&self.clients[at].with_idempotency_key(&key)).await {
                 Ok(answer) => {
                     self.preferred.store(at, Ordering::Relaxed);
                     return Ok(answer.data);
