@@ -2,12 +2,14 @@
 
 pub mod certificate;
 pub mod document;
+mod filtered_routes;
 mod firewall;
 pub mod parsed;
 mod running;
 mod scan;
 pub mod users;
 
+pub(crate) use filtered_routes::FilteredRoutes;
 pub use firewall::{cluster_access, wanted_firewall};
 pub use running::{RUNNING, Running, replaced, running, settings, unreadable, version, watch};
 pub use scan::scan;

@@ -1,5 +1,6 @@
 //! Derives the firewall rules from the running configuration.
 
+use super::filtered_routes::{FilteredRoutes, without};
 use super::running::{RUNNING, running, unreadable};
 use api::ApiError;
 use api::types::firewall::FirewallConfig;
@@ -49,12 +50,14 @@ fn stored_section(state: &State) -> serde_json::Result<FirewallConfig> {
 
 /// Adds each subscriber to the enabled aliases named by its filters. RFC 2865 §5.11.
 fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, config: &FirewallConfig, state: &State) {
+    let nested = FilteredRoutes::of(state).nested(state);
+    let own = |network| without(network, nested.get(&network).map_or(&[], Vec::as_slice));
     for session in state.sessions() {
         for filter in session.filters() {
             if let Some(NamedSet::Networks(members)) = sets.get_mut(filter)
                 && config.aliases.get(filter).is_some_and(|alias| alias.enabled)
             {
-                members.extend(session.networks());
+                members.extend(session.networks().flat_map(own));
             }
         }
     }

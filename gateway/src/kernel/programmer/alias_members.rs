@@ -1,5 +1,6 @@
 //! Tracks which subscribers are members of the installed firewall aliases.
 
+use crate::settings::FilteredRoutes;
 use model::{Revision, Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,26 +13,30 @@ struct Digest {
     addresses: u64,
 }
 
-/// A digest of each subscriber with filters. It avoids rewriting all rules for unrelated session changes such as lease
-/// renewals.
+/// A digest of each subscriber that has filters, or is inside a routed network of one that has. It avoids rewriting all
+/// rules for unrelated session changes such as lease renewals.
 #[derive(Debug, Default)]
 pub(super) struct AliasMembers {
     digests: BTreeMap<SessionId, Digest>,
+    routes: FilteredRoutes,
     at: Revision,
 }
 
 impl AliasMembers {
     /// Collects the members from `state`.
     pub(super) fn of(state: &State) -> Self {
-        let digests =
-            state.sessions().filter_map(|session| Some((session.id, digest(session)?))).collect();
-        Self { digests, at: state.applied() }
+        let routes = FilteredRoutes::of(state);
+        let digests = state
+            .sessions()
+            .filter_map(|session| Some((session.id, digest(session, &routes)?)))
+            .collect();
+        Self { digests, routes, at: state.applied() }
     }
 
     /// Returns whether `change` alters the alias membership.
     pub(super) fn changed_by(&self, change: &Change) -> bool {
         if let Change::SessionUp(session) | Change::SessionChanged(session) = change {
-            self.digests.get(&session.id).copied() != digest(session)
+            self.digests.get(&session.id).copied() != digest(session, &self.routes)
         } else if let Change::SessionDown { session, .. } = change {
             self.digests.contains_key(&session.id)
         } else {
@@ -60,8 +65,9 @@ fn hash(items: impl Iterator<Item = impl Hash>) -> u64 {
     hasher.finish()
 }
 
-/// Returns `None` for a subscriber without filters.
-fn digest(session: &Session) -> Option<Digest> {
-    session.filters().next()?;
-    Some(Digest { filters: hash(session.filters()), addresses: hash(session.networks()) })
+/// Returns `None` for a subscriber that has no effect on any alias.
+fn digest(session: &Session, routes: &FilteredRoutes) -> Option<Digest> {
+    let has_effect = session.filters().next().is_some() || routes.around(session).next().is_some();
+    has_effect
+        .then(|| Digest { filters: hash(session.filters()), addresses: hash(session.networks()) })
 }
