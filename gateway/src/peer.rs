@@ -113,6 +113,8 @@ pub enum Request {
     Traffic(request::Traffic),
     /// See [`request::LastCounts`].
     LastCounts(request::LastCounts),
+    /// See [`request::ForgetReply`].
+    ForgetReply(request::ForgetReply),
     /// See [`request::Echoes`].
     Echoes(request::Echoes),
     /// See [`request::Line`].

@@ -346,6 +346,13 @@ fn hold_requests_are_frozen() {
 
 #[test]
 fn billing_requests_are_frozen() {
+    let (port, vlans, mac) =
+        (model::PortId(1), model::Vlans::NONE, model::MacAddr([2, 0, 0, 0, 0, 9]));
+    check(
+        &request::ForgetReply { attachment: model::Attachment { port, vlans, mac }, address: None },
+        r#"{"kind":"forget_reply","attachment":{"port":1,"vlans":{"outer":0,"inner":0},"mac":"02:00:00:00:00:09"},"address":null}"#,
+        &["null"],
+    );
     check(
         &request::RadiusRelay { server: "192.0.2.10:1812".parse().unwrap(), payload: vec![1, 2] },
         r#"{"kind":"radius_relay","server":"192.0.2.10:1812","payload":[1,2]}"#,

@@ -141,6 +141,15 @@ pub struct LastCounts {
     pub sessions: Vec<SessionId>,
 }
 
+/// Tells a data node that a RADIUS server has rejected an IPoE host, so that it forgets the host's last reply.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ForgetReply {
+    /// The host.
+    pub attachment: model::Attachment,
+    /// Its address, if it logs in at its first packet.
+    pub address: Option<std::net::Ipv4Addr>,
+}
+
 /// Replicates LCP echo results from an owner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Echoes {
@@ -388,6 +397,7 @@ responses! {
     ClusterCa => (String, String),
     Traffic => Record,
     LastCounts => Vec<Record>,
+    ForgetReply => (),
     Echoes => (),
     RadiusServers => Vec<RadiusServerStatus>,
     PendingHosts => Vec<PendingHost>,
@@ -448,6 +458,7 @@ wire_forms! {
     Frame => |request| Request::Counters(request),
     Traffic => |request| Request::Traffic(request),
     LastCounts => |request| Request::LastCounts(request),
+    ForgetReply => |request| Request::ForgetReply(request),
     Echoes => |request| Request::Echoes(request),
     Line => |request| Request::Line(request),
     Lines => |request| Request::Lines(request),

@@ -225,9 +225,15 @@ pub enum BadValue {
     /// A service has a parameter to which its plan gives no meaning.
     #[error("the plan has no meaning for parameter {0}; see `parameters` of the plan")]
     Parameter(usize),
+    /// A service lacks a parameter, and its plan has no rate instead.
+    #[error("parameter {0} is missing, and the plan has no rate for it")]
+    MissingParameter(usize),
+    /// A name beside the one that is the session's plan. Servers often answer in several vendors' attributes.
+    #[error("is ignored: another attribute names the plan")]
+    OtherPlan,
     /// A service besides the one that is the session's plan.
     #[error(
-        "is not activated: another service is the plan, or has this name; see `additive` of the plan"
+        "is not activated: another name is the plan, or another service has this name; see `additive` of the plan"
     )]
     Inactive,
     /// The attribute is not supported.

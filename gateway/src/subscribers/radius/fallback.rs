@@ -4,19 +4,24 @@
 //! sessions from the change feed, so the replies survive a failover, but not a restart of all data nodes.
 
 use super::Radius;
+use crate::peer::request::ForgetReply;
 use crate::subscribers::access::{Grant, LoginRequest};
 use api::types::config::OnTimeout;
+use futures::future::join_all;
 use model::{
-    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Session,
-    SessionId, SessionKind, Terms,
+    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Node, NodeRole,
+    Session, SessionId, SessionKind, Terms,
 };
 use raft_store::Change;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// Maximum number of remembered sessions. The one that started first is dropped.
 const SESSIONS_MAX: usize = 131_072;
+/// How long a rejected login waits for another node to forget its last reply.
+const PEER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// An IPoE host. Those that log in at their first packet may share an attachment, and differ by address.
 type Host = (Attachment, Option<Ipv4Addr>);
@@ -77,9 +82,27 @@ impl Radius {
         self.last_replies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets the last reply for a client that a server has now rejected.
-    pub(super) fn forget_reply(&self, host: &Host) {
-        self.last_replies().remove(host);
+    /// Forgets the last reply for a client on this node.
+    pub(crate) fn forget_reply(&self, host: &ForgetReply) {
+        self.last_replies().remove(&(host.attachment, host.address));
+    }
+
+    /// Makes all data nodes forget the last reply for a client that a server has now rejected.
+    pub(super) async fn on_reject(&self, login: &LoginRequest) {
+        let host = ForgetReply { attachment: login.attachment, address: login.address };
+        self.forget_reply(&host);
+        let is_remembered = self.setup.borrow().config.on_timeout == OnTimeout::LastReply;
+        if !is_remembered || login.service != GroupService::Dhcp {
+            return;
+        }
+        let is_peer = |node: &&Node| node.role == NodeRole::Data && node.id != self.context.me;
+        let peers: Vec<_> =
+            self.context.store.state().nodes().filter(is_peer).map(|node| node.id).collect();
+        let requests =
+            peers.into_iter().map(|peer| self.context.request(peer, &host, PEER_TIMEOUT));
+        for _ in join_all(requests).await.iter().filter(|result| result.is_err()) {
+            self.counters.add("radius_authentication", "reject_not_replicated");
+        }
     }
 
     /// Returns the provisional grant for a login that no server has answered. A client that has a session keeps that.

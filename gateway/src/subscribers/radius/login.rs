@@ -24,7 +24,7 @@ impl Radius {
             Ok(Err(_)) | Err(_) => None,
         };
         let Some(client) = client else { return LoginOutcome::Timeout };
-        let LoginRequest { credentials, attachment, names, .. } = &request;
+        let LoginRequest { credentials, names, .. } = &request;
         let is_ms_chap = matches!(credentials, Credentials::MsChapV2 { .. });
         let access_request = accept::request(&request, &self.context.store.state());
         match client.send(access_request).await {
@@ -42,7 +42,7 @@ impl Radius {
                 outcome
             }
             Ok(Answer::Reject(reject)) => {
-                self.forget_reply(&(*attachment, request.address));
+                self.on_reject(&request).await;
                 LoginOutcome::Rejected { message: reject.ms_chap_error.unwrap_or(reject.message) }
             }
             // These are not valid responses to an Access-Request.
@@ -66,7 +66,8 @@ impl Radius {
         let mut logged_attributes =
             self.logged_attributes.lock().unwrap_or_else(PoisonError::into_inner);
         // An unsupported attribute is logged once, whatever its value.
-        let has_effect = !matches!(problem.why, BadValue::NoEffect | BadValue::Priority);
+        let has_effect =
+            !matches!(problem.why, BadValue::NoEffect | BadValue::Priority | BadValue::OtherPlan);
         let value = if has_effect { problem.value.clone() } else { String::new() };
         if logged_attributes.len() < LOGGED_MAX
             && logged_attributes.insert((problem.attribute, value))
