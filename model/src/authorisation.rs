@@ -52,7 +52,7 @@ pub struct Authorisation {
     pub rechallenge: Option<Box<Rechallenge>>,
 }
 
-/// What another authentication of a PPP peer needs: Termination-Action = RADIUS-Request, RFC 2865 §5.29.
+/// The parameters of a PPP peer's next authentication: Termination-Action = RADIUS-Request, RFC 2865 §5.29.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rechallenge {
     /// Whether the peer uses MS-CHAPv2, and not CHAP.
@@ -213,6 +213,9 @@ pub struct Terms {
     /// The services that a new CoA deactivates.
     #[serde(default)]
     pub deactivated: Vec<String>,
+    /// The Filter-Id values of an Access-Accept that are a plan or a rate.
+    #[serde(default)]
+    pub rate_filters: Vec<String>,
 }
 
 impl Terms {
@@ -243,6 +246,7 @@ impl Terms {
             || self.clears_plan
             || self.sets_services()
             || !self.deactivated.is_empty()
+            || !self.rate_filters.is_empty()
     }
 
     /// Whether they have a rate for either direction.
@@ -297,7 +301,7 @@ impl Terms {
             self.services.extend(added);
             self.clears_services = self.services.is_empty();
         }
-        if old.filters != new.filters {
+        if (&old.filters, &old.rate_filters) != (&new.filters, &new.rate_filters) {
             (self.filters, self.clears_filters) = Default::default();
         }
         self.class.retain(|_| old.class == new.class);
@@ -325,6 +329,7 @@ impl Terms {
             services,
             clears_services,
             deactivated: _,
+            rate_filters: _,
             result: _,
             pool: _,
             unusable: _,

@@ -221,7 +221,7 @@ impl Manual {
             (session.rates, session.plan, session.operator_rates) =
                 (reply.rates, reply.plan, [None; 2]);
         }
-        if reply.filter != session.reply.filter {
+        if (reply.filter, filter_ids(*reply)) != (session.reply.filter, filter_ids(session.reply)) {
             session.filter = reply.filter;
         }
         (session.reply, session.is_rejected) = (*reply, *is_rejected);
@@ -337,6 +337,12 @@ impl Manual {
     }
 }
 
+/// Returns the plan and the rates that a message has in Filter-Id.
+fn filter_ids(given: Attributes) -> (Option<Plan>, Option<SomeRates>) {
+    let rates = Some(given.rates).filter(|rates| rates.iter().all(Option::is_some));
+    if given.vendor == Vendor::AccelPpp { (given.plan, rates) } else { (None, None) }
+}
+
 impl Session {
     /// Applies a CoA-Request.
     fn change(&mut self, change: Attributes) {
@@ -347,9 +353,7 @@ impl Session {
             (self.rates[direction], self.operator_rates[direction]) =
                 (change.rates[direction], None);
         }
-        let has_filter_id = change.vendor == Vendor::AccelPpp
-            && (change.plan.is_some() || change.rates.iter().all(Option::is_some));
-        if change.filter.is_some() || has_filter_id {
+        if change.filter.is_some() || filter_ids(change) != (None, None) {
             self.filter = change.filter;
         }
         if change.has_timeout {

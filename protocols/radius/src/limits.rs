@@ -94,11 +94,14 @@ impl Limits {
         self.policy_names_as_rates(is_plan);
         let mut unmet = Vec::new();
         if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)).cloned() {
-            let is_rival = |other: &&(AttributeId, String)| {
-                other.1 != plan.1 && self.is_same_kind(other, &plan)
+            let others = self.plans.iter().filter(|other| other.1 != plan.1);
+            let why_unmet = |other: &(AttributeId, String)| match is_plan(&other.1) {
+                true if self.is_service(other) => Some(BadValue::Inactive),
+                true if self.upload_plan.as_ref() == Some(&other.1) => None,
+                false if self.is_same_kind(other, &plan) => Some(BadValue::NoPlan),
+                true | false => Some(BadValue::OtherPlan),
             };
-            unmet = self.plans.iter().filter(is_rival).cloned().collect();
-            unmet.retain(|other| !is_plan(&other.1) || self.is_service(other));
+            unmet = others.filter_map(|other| Some((other.clone(), why_unmet(other)?))).collect();
             self.plans = vec![plan];
         }
         self.upload_plan.take_if(|name| !is_plan(name));
@@ -116,9 +119,7 @@ impl Limits {
             .iter()
             .filter(|(_, name)| !is_plan(name))
             .map(|one| problem(one, BadValue::NoPlan));
-        let unmet = unmet.iter().map(|one| {
-            problem(one, if is_plan(&one.1) { BadValue::Inactive } else { BadValue::NoPlan })
-        });
+        let unmet = unmet.into_iter().map(|(one, why)| problem(&one, why));
         let problems = filters.chain(plans).chain(unmet).collect();
         self.filters = named.into_iter().map(|(_, name)| name).collect();
         problems
@@ -259,12 +260,14 @@ mod tests {
             ([(SERVICE, "gold"), (SERVICE, "typo")], Some(BadValue::NoPlan)),
             ([(SERVICE, "gold"), (SERVICE, "debt")], Some(BadValue::Inactive)),
             ([(SERVICE, "gold"), (SERVICE, "gold")], None),
-            ([(SERVICE, "gold"), (IN, "a filter")], None),
+            ([(SERVICE, "gold"), (IN, "a filter")], Some(BadValue::OtherPlan)),
             ([(OUT, "gold"), (IN, "typo")], Some(BadValue::NoPlan)),
             ([(OUT, "typo"), (IN, "gold")], Some(BadValue::NoPlan)),
             ([(OUT, "gold"), (IN, "debt")], None),
             ([(OUT, "gold"), (IN, "20M")], None),
-            ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "typo")], None),
+            ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "typo")], Some(BadValue::OtherPlan)),
+            ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "debt")], Some(BadValue::Inactive)),
+            ([(SERVICE, "gold"), (OUT, "debt")], Some(BadValue::OtherPlan)),
         ];
         for (row, want) in rows {
             let mut attributes = crate::Attributes::default();

@@ -27,7 +27,7 @@ const FRAME_BYTES: usize = 2048;
 const START: [u8; 4] = [0, 0, 0, 1];
 const STOP: [u8; 4] = [0, 0, 0, 2];
 
-/// What the tasks share with the test.
+/// The state that the tasks share with the test.
 pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) replies: [Option<Attributes>; SUBSCRIBERS],

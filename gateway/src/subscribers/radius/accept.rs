@@ -3,11 +3,13 @@
 use super::attributes;
 use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
-use ::radius::{Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, Request, attr};
-use api::types::config::{OnUnusable, ServiceParameter};
+use ::radius::{
+    Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, RateLimit, Request, attr,
+};
+use api::types::config::{OnUnusable, PlanConfig, ServiceParameter};
 use model::{
     Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult,
-    Rechallenge,
+    Rechallenge, Service,
 };
 use platform::Bug;
 use ppp::Credentials;
@@ -49,7 +51,9 @@ pub fn outcome(
         .map_err(|problem| problems.push(problem))
         .unwrap_or_default();
     accept.limits.deactivated.clear();
+    let mut rate_filters = accept.limits.filters.clone();
     problems.extend(resolve_names(&mut accept.limits, state));
+    rate_filters.retain(|name| !accept.limits.filters.contains(name));
     problems.extend(unfit(&accept, login, state));
     problems.extend(remove_unroutable(&mut accept, login, state));
     if state.level() < LEVEL_DNS_V6 {
@@ -77,7 +81,7 @@ pub fn outcome(
         if !Bug::OneWayRate.is_planted() {
             (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
         }
-        terms.pool.clone_from(&grant.pool);
+        (terms.pool, terms.rate_filters) = (grant.pool.clone(), rate_filters);
         match config.on_unusable.zip(unusable.first()) {
             None => {}
             Some((OnUnusable::Reject, problem)) => {
@@ -162,8 +166,10 @@ fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
     let is_rate =
         matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_) | BadValue::Parameter(_))
             || (matches!(problem.why, BadValue::Syntax(_)) && ::radius::is_rate(problem.attribute));
-    matches!(problem.why, BadValue::NoPlan | BadValue::NoPool | BadValue::Inactive)
-        || (is_rate && !has_rates)
+    matches!(
+        problem.why,
+        BadValue::NoPlan | BadValue::NoPool | BadValue::Inactive | BadValue::MissingParameter(_)
+    ) || (is_rate && !has_rates)
 }
 
 /// Interprets the names of filters and plans and a service's parameters by the configuration. Returns those that mean nothing.
@@ -185,10 +191,29 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
             plan(name).flat_map(|plan| &plan.parameters).map(meaning).collect()
         }),
     );
+    problems.extend(limits.services.iter().filter_map(|(attribute, service)| {
+        let at = missing_parameter(service, config.plans.get(service.name())?, limits.rate)?;
+        let (value, why) = (format!("{:?}", service.text), BadValue::MissingParameter(at + 1));
+        Some(Problem { attribute: *attribute, value, why })
+    }));
     if state.level() < LEVEL_SOURCES {
         (limits.services, limits.upload_plan) = Default::default();
     }
     problems
+}
+
+/// Returns the position of a rate that a service leaves out, and that neither its plan nor another attribute has.
+fn missing_parameter(service: &Service, plan: &PlanConfig, given: RateLimit) -> Option<usize> {
+    let has_down = plan.rate_down.is_some() || given.down_bps.is_some();
+    let has_up = plan.rate_up.is_some() || given.up_bps.is_some();
+    let lacks_rate = |(_, parameter): &(usize, &ServiceParameter)| match parameter {
+        ServiceParameter::Rate => !(has_down && has_up),
+        ServiceParameter::RateDown => !has_down,
+        ServiceParameter::RateUp => !has_up,
+        ServiceParameter::Ignore => false,
+    };
+    let mut left_out = plan.parameters.iter().enumerate().skip(service.parameters().count());
+    left_out.find(lacks_rate).map(|(at, _)| at).filter(|_| plan.line_rate.is_none())
 }
 
 /// Converts PPP credentials to RADIUS credentials.

@@ -85,10 +85,15 @@ fn check(
     // A volume counts from the session's start, and one that is used up already was meant to count from now.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
-    if is_used_up || unknown.iter().any(|problem| problem.why != BadValue::NoAlias) {
+    let is_unusable =
+        |problem: &Problem| !matches!(problem.why, BadValue::NoAlias | BadValue::OtherPlan);
+    if is_used_up || unknown.iter().any(is_unusable) {
         return Err(ErrorCause::InvalidAttributeValue);
     }
-    let unknown = unknown.iter().filter(|problem| problem.attribute == attr::FILTER_ID).count();
+    let is_filter_id = |problem: &&Problem| {
+        problem.attribute == attr::FILTER_ID && problem.why == BadValue::NoAlias
+    };
+    let unknown = unknown.iter().filter(is_filter_id).count();
     let filters = session.radius_filters();
     // Any name replaces the session's filters, which is how billing systems lift a block.
     let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };

@@ -27,6 +27,7 @@ fn with_services() -> Authorisation {
         }],
         clears_services: true,
         deactivated: names("old"),
+        rate_filters: names("gold"),
         ..Terms::default()
     };
     let login = "ann".into();

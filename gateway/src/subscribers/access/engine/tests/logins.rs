@@ -428,3 +428,58 @@ fn on_unusable_decides_about_a_pool_of_another_service() {
         }
     }
 }
+
+/// Returns a fixture with a PPPoE session for each Access-Accept.
+fn with_sessions(config: &serde_json::Value, accepts: Vec<::radius::Accept>) -> Fixture {
+    let mut fixture = Fixture::new(10);
+    fixture.configure(config);
+    let plans = crate::settings::settings(&fixture.state).plans_at(UnixMs(0));
+    fixture.run(Command::PutPlans(plans));
+    for (last, accept) in (1..).zip(accepts) {
+        let mut client =
+            PppoeClient { mac: MacAddr([2, 0, 0, 0, 0, last]), ..PppoeClient::new("any") };
+        client.cfg.username = format!("user{last}");
+        client.connect(&mut fixture);
+        let (id, request) = fixture.take_login();
+        let (outcome, _) =
+            crate::subscribers::radius::accept::outcome(accept, &request, &fixture.state);
+        client.answered(&mut fixture, id, outcome);
+    }
+    fixture
+}
+
+fn accept_of(texts: &[(::radius::AttributeId, &str)]) -> ::radius::Accept {
+    let mut attributes = ::radius::Attributes::default();
+    for (id, text) in texts {
+        attributes.push(*id, &(*text).to_owned());
+    }
+    ::radius::Accept::read(&attributes)
+}
+
+#[test]
+fn a_service_without_a_parameter_needs_that_rate_from_its_plan() {
+    let plan = json!({"parameters": ["rate-down", "rate-up", "ignore"], "rate_up": "1M"});
+    let config = json!({"radius": radius("radius"), "plans": {"internet": plan}});
+    for (service, unusable) in [("internet", 1), ("internet(5M)", 0), ("internet(5M,2M)", 0)] {
+        let accept = accept_of(&[(::radius::attr::ERX_SERVICE_ACTIVATE, service)]);
+        let fixture = with_sessions(&config, vec![accept]);
+        let given = fixture.state.sessions().next().unwrap().authorisation.clone().unwrap();
+        assert_eq!(given.terms.unusable.len(), unusable, "{:?}", given.terms.unusable);
+        assert!(given.terms.unusable.iter().all(|text| text.contains("parameter 1 is missing")));
+    }
+}
+
+#[test]
+fn a_filter_leaves_out_another_subscriber_inside_a_routed_network() {
+    use ::radius::attr::{FILTER_ID, FRAMED_ROUTE};
+    let aliases = json!({"late": {"alias_type": "network"}});
+    let config = json!({"radius": radius("radius"), "firewall": {"aliases": aliases}});
+    let outer = accept_of(&[(FRAMED_ROUTE, "198.18.1.0/24"), (FILTER_ID, "late")]);
+    let inner = accept_of(&[(FRAMED_ROUTE, "198.18.1.64/26")]);
+    let fixture = with_sessions(&config, vec![outer, inner]);
+    let own = fixture.state.sessions().next().unwrap().address;
+    let want =
+        [&format!("{own}/32"), "198.18.1.0/26", "198.18.1.128/25"].map(|net| net.parse().unwrap());
+    let sets = crate::settings::wanted_firewall(&fixture.state).unwrap().sets;
+    assert_eq!(sets["late"], model::firewall::NamedSet::Networks(want.into()));
+}
