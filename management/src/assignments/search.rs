@@ -54,7 +54,7 @@ fn holder(record: &Record, resource: Resource, until: Option<UnixMs>) -> NatHold
     }
 }
 
-/// What consecutive files say about a query.
+/// The results of a query in consecutive files.
 #[derive(Default)]
 struct Scan {
     found: Vec<(Record, Resource, Option<UnixMs>)>,

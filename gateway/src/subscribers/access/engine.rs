@@ -110,6 +110,11 @@ pub enum Pending {
         /// The session.
         session: SessionId,
     },
+    /// The server's new answer for a PPPoE session.
+    Reauthorised {
+        /// The session.
+        session: SessionId,
+    },
     /// The successor of an IPoE session that an operator or a RADIUS server disconnected.
     Reconnect {
         /// The disconnected session.
@@ -375,7 +380,7 @@ impl Engine {
         }
     }
 
-    /// Handles the outcome of a proposal.
+    /// Handles the outcome of a proposal. `state` may not have the change yet.
     pub fn on_outcome(&mut self, pending: Pending, outcome: &OpOutcome, state: &State, now: Tick) {
         match pending {
             Pending::PppoeUp { sid } => {
@@ -413,6 +418,11 @@ impl Engine {
             Pending::Down { session } => {
                 if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
                     pppoe.queue_resume(session);
+                }
+            }
+            Pending::Reauthorised { session } => {
+                if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
+                    pppoe.repeat_rechallenge(session, state, now);
                 }
             }
             Pending::Nothing => {}

@@ -14,7 +14,7 @@ mod successor;
 pub(crate) use core::announcement;
 pub(super) use core::core_reply;
 pub(super) use reconfigure::Reconfigure;
-pub(super) use relayed::RouterFrame;
+pub(super) use relayed::{RouterFrame, dhcpv6_line};
 pub(super) use successor::transfer_lease;
 
 use super::engine::{Pending, Shared, Wire};
@@ -35,6 +35,7 @@ use model::{
 };
 use presence::Presence;
 use raft_store::{LeaseIpv6, OpReply, Refusal, SessionOp, State};
+use relayed::record_line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 use std::sync::Arc;
@@ -299,7 +300,9 @@ impl Ipv6Access {
             return self.counters.add("dhcpv6_drop", "other_server");
         }
         let mut cfg = self.link_config(Some(incoming.session), pool, state);
-        if Relayed::decode(udp.payload).is_ok_and(|all| all.message.kind == MessageType::Confirm) {
+        let relayed = Relayed::decode(udp.payload).ok();
+        relayed.iter().for_each(|relayed| record_line(wire, incoming.session, relayed, state));
+        if relayed.is_some_and(|all| all.message.kind == MessageType::Confirm) {
             // Only the session's own address is valid on this link.
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
@@ -374,7 +377,10 @@ impl Ipv6Access {
         now: Tick,
     ) {
         let Some(pool) = state.pool(pool) else { return };
-        let session = state.session(session);
+        let session = match outcome {
+            OpOutcome::Committed(OpReply::Session(committed)) => Some(committed),
+            OpOutcome::Committed(_) | OpOutcome::Unknown => state.session(session),
+        };
         let cfg = self.link_config(session.map(|session| &**session), pool, state);
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let outcome = match outcome {

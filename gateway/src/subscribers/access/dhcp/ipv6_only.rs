@@ -8,12 +8,12 @@ use super::{DhcpAccess, lease_s, reconnect};
 use crate::settings::running;
 use crate::subscribers::access::engine::{Ingress, Pending, Wire};
 use crate::subscribers::access::host_logins::{Admission, PendingLogin, Trigger};
-use crate::subscribers::access::ipv6::{interface_id, probe_host};
+use crate::subscribers::access::ipv6::{dhcpv6_line, interface_id, probe_host};
 use crate::subscribers::access::login::Grant;
 use crate::subscribers::proposer::OpOutcome;
 use dhcp::nd::wire::{Message, Packet};
 use dhcp::v6::Relayed;
-use dhcp::v6::wire::{MessageType, SERVER_PORT};
+use dhcp::v6::wire::SERVER_PORT;
 use ether::{Frame, Udp6};
 use model::{
     AgentIds, Attachment, DhcpClient, DownReason, GroupService, Ipv6Net, Pool, Session, Tick,
@@ -22,8 +22,6 @@ use raft_store::{HostUp, LEVEL_HOSTS, LEVEL_SOURCES, OpReply, SessionOp, State};
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-/// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
-const ENTERPRISE_OCTETS: usize = 4;
 /// Maximum number of IPv6-only sessions being committed at once.
 const PENDING_MAX: usize = 256;
 
@@ -62,26 +60,6 @@ impl Ipv6Host {
         };
         address.is_unicast_link_local().then_some(Self { address, agent, is_confirmed })
     }
-}
-
-/// Returns the line IDs in a DHCPv6 message that requests or extends service.
-fn dhcpv6_line(relayed: &Relayed) -> Option<AgentIds> {
-    match relayed.message.kind {
-        MessageType::Solicit
-        | MessageType::Request
-        | MessageType::Confirm
-        | MessageType::Renew
-        | MessageType::Rebind
-        | MessageType::InformationRequest => {}
-        MessageType::Release
-        | MessageType::Decline
-        | MessageType::Advertise
-        | MessageType::Reply
-        | MessageType::Reconfigure => return None,
-    }
-    let info = relayed.info();
-    let remote_id = info.remote_id.get(ENTERPRISE_OCTETS..).unwrap_or_default();
-    Some(AgentIds::new(&info.interface_id, remote_id))
 }
 
 /// Extends an IPv6-only session, with the server's new answer if there is one.

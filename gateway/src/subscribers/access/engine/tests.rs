@@ -211,13 +211,15 @@ impl Fixture {
                         self.revision += 1;
                         let at = ipv6_only::wall(self.now);
                         let entry = Entry { at, ..entry(Command::Sessions(batch)) };
+                        // A follower gets the reply before it has applied the entry.
+                        let before = self.state.clone();
                         let (reply, changes) = self.state.apply(Revision(self.revision), &entry);
                         self.committed.extend(changes);
                         let Reply::Sessions(mut replies) = reply else {
                             panic!("one reply per batched command");
                         };
                         let outcome = OpOutcome::Committed(replies.remove(0));
-                        self.engine.on_outcome(pending, &outcome, &self.state, self.now);
+                        self.engine.on_outcome(pending, &outcome, &before, self.now);
                     }
                 }
             }

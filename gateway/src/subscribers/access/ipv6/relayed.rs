@@ -5,13 +5,45 @@
 
 use super::core::neighbour_reply;
 use super::{Ipv6Access, SubscriberPacket, pool_of};
-use crate::subscribers::access::engine::Wire;
+use crate::subscribers::access::engine::{Pending, Wire};
 use dhcp::v6::Relayed;
-use dhcp::v6::wire::SERVER_PORT;
+use dhcp::v6::wire::{MessageType, SERVER_PORT};
 use ether::{Frame, Udp6, ethertype};
-use model::{Attachment, GroupService, Tick};
-use raft_store::State;
+use model::{AgentIds, Attachment, GroupService, Session, Tick};
+use raft_store::{LEVEL_SOURCES, SessionOp, State};
 use std::net::Ipv6Addr;
+
+/// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
+const ENTERPRISE_OCTETS: usize = 4;
+
+/// Returns the line IDs in a DHCPv6 message that requests or extends service.
+pub(in crate::subscribers::access) fn dhcpv6_line(relayed: &Relayed) -> Option<AgentIds> {
+    match relayed.message.kind {
+        MessageType::Solicit
+        | MessageType::Request
+        | MessageType::Confirm
+        | MessageType::Renew
+        | MessageType::Rebind
+        | MessageType::InformationRequest => {}
+        MessageType::Release
+        | MessageType::Decline
+        | MessageType::Advertise
+        | MessageType::Reply
+        | MessageType::Reconfigure => return None,
+    }
+    let info = relayed.info();
+    let remote_id = info.remote_id.get(ENTERPRISE_OCTETS..).unwrap_or_default();
+    Some(AgentIds::new(&info.interface_id, remote_id))
+}
+
+/// Stores the line IDs of an IPv6-only session that has none, because a router solicitation has started it.
+pub(super) fn record_line(wire: &mut Wire, session: &Session, relayed: &Relayed, state: &State) {
+    let is_unknown = session.waits_for_dhcp() && session.agent_ids() == AgentIds::default();
+    let relay_info = dhcpv6_line(relayed).unwrap_or_default().to_relay_info();
+    if is_unknown && !relay_info.is_empty() && state.level() >= LEVEL_SOURCES {
+        wire.propose(Pending::Nothing, SessionOp::SetRelayInfo { session: session.id, relay_info });
+    }
+}
 
 /// Returns whether a DHCPv6 message to this address is for the group.
 pub(super) fn is_server(address: Ipv6Addr, wire: &Wire, state: &State) -> bool {
@@ -21,15 +53,15 @@ pub(super) fn is_server(address: Ipv6Addr, wire: &Wire, state: &State) -> bool {
         || pools.any(|pool| pool.ipv6.as_ref().and_then(|ipv6| ipv6.router()) == Some(address))
 }
 
-/// Returns the message in a packet that a router has relayed. A lightweight relay agent (RFC 6221) keeps the client's
+/// Returns the destination and the message of a packet that a router has relayed. A lightweight relay agent (RFC 6221) keeps the client's
 /// source address.
-fn relayed_by_router(packet: &[u8]) -> Option<Relayed> {
+fn relayed_by_router(packet: &[u8]) -> Option<(Ipv6Addr, Relayed)> {
     let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
     let relayed = Relayed::decode(udp.payload).ok()?;
-    (relayed.relays.first()?.peer != udp.src).then_some(relayed)
+    (relayed.relays.first()?.peer != udp.src).then_some((udp.dst, relayed))
 }
 
-/// What a frame has turned out to be.
+/// The result of handling a frame as a router's.
 pub(in crate::subscribers::access) enum RouterFrame {
     /// Not from a trusted router, or its own traffic as a subscriber.
     Other,
@@ -54,13 +86,13 @@ impl Ipv6Access {
             return RouterFrame::Other;
         }
         let (s_tag, packet) = (frame.s_tag, frame.payload);
-        let Some(relayed) = relayed_by_router(packet) else {
+        let Some((server, relayed)) = relayed_by_router(packet) else {
             let is_subscriber = SubscriberPacket::of(frame, from, wire.group, state).is_some();
             let reply = neighbour_reply(wire.vmac, packet, now).filter(|_| !is_subscriber);
             reply.iter().for_each(|reply| wire.send(from, s_tag, from.mac, ethertype::IPV6, reply));
             return if reply.is_some() { RouterFrame::Handled } else { RouterFrame::Other };
         };
-        if Udp6::parse(packet).ok().flatten().is_some_and(|udp| !is_server(udp.dst, wire, state)) {
+        if !is_server(server, wire, state) {
             self.counters.add("dhcpv6_drop", "other_server");
             return RouterFrame::Handled;
         }

@@ -58,9 +58,9 @@ impl Ipv6Access {
                 .then_some(model::Ipv6Subnets { net, len: net.prefix_len() })
         };
         let parts = |purpose| outside(purpose).or(parts(purpose));
-        // An IPv6-only session is authorised again at its renewals.
+        // An IPoE host does not notice the end of its session, and gets its bindings back only by renewing them.
         let given = session
-            .filter(|session| session.waits_for_dhcp())
+            .filter(|session| !matches!(session.kind, SessionKind::Pppoe(_)))
             .and_then(|session| session.authorisation.as_deref());
         let valid_s = lease_s(pool, given).min(pool.lease_s);
         LinkConfig {

@@ -59,6 +59,22 @@ impl PppoeAccess {
         }
     }
 
+    /// Schedules another authentication after an answer that may not have been stored.
+    pub(in crate::subscribers::access) fn repeat_rechallenge(
+        &mut self,
+        id: SessionId,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some((session, sid)) = state.session(id).and_then(|s| Some((s, sid_of(s)?))) else {
+            return;
+        };
+        if let Some(link) = self.links.get_mut(&sid).filter(|link| link.session == Some(id)) {
+            link.rechallenge_at = session.rechallenge_at().map(|_| now + QUORUM_POLL);
+            self.arm(sid);
+        }
+    }
+
     pub(super) fn rechallenge_if_due(
         &mut self,
         wire: &mut Wire,
@@ -178,7 +194,7 @@ fn reauthorise(
         Some(grant) => {
             let authorisation = Box::new(grant.authorisation);
             wire.propose(
-                Pending::Nothing,
+                Pending::Reauthorised { session: session.id },
                 SessionOp::Reauthorise {
                     session: session.id,
                     rate: None,

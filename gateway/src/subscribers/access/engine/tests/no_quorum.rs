@@ -11,11 +11,11 @@ const OTHER: MacAddr = MacAddr([2, 0, 0, 0, 0, 10]);
 const LEASE_S: u32 = 600;
 
 impl Fixture {
-    fn quorum(&mut self, can_commit: bool) {
+    pub(super) fn quorum(&mut self, can_commit: bool) {
         self.engine.on_quorum(can_commit, self.now, wall(self.now));
     }
 
-    fn lose_quorum(&mut self) {
+    pub(super) fn lose_quorum(&mut self) {
         self.quorum(false);
         self.now = self.now + LOST_AFTER;
         self.quorum(false);

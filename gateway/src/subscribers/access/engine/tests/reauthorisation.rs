@@ -208,3 +208,40 @@ fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject() {
         assert_eq!(restored, (!was_rejected).then_some(true));
     }
 }
+
+#[test]
+fn an_accept_that_cannot_be_stored_is_asked_for_again() {
+    let mut fixture = fixture();
+    let mut client = PppoeClient::online(&mut fixture);
+    client.until_login(&mut fixture);
+    fixture.lose_quorum();
+    for down_bps in [1_000_000, 2_000_000] {
+        let asked_s = client.until_login(&mut fixture);
+        assert!(asked_s < 80, "{asked_s}");
+        let (_, id, outcome) = fixture.accept(for_a_minute(down_bps));
+        client.answered(&mut fixture, id, outcome);
+        fixture.quorum(true);
+    }
+    assert_eq!((fixture.only_session().rate.down_bps, client.down), (2_000_000, false));
+}
+
+#[test]
+fn a_dual_stack_host_renews_its_prefix_within_the_session_timeout() {
+    let mut fixture = fixture();
+    let pool = Pool { lease_s: 3600, ..fixture.state.pool("dhcp").unwrap().clone() };
+    fixture.revision += 1;
+    commit(&mut fixture.state, fixture.revision, Command::PutPool(pool));
+    fixture.take_over();
+    let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
+    let discover = client.step(::dhcp::client::Event::Start, fixture.now);
+    dhcp_round_trip(&mut fixture, &mut client, &discover);
+    let (_, id, outcome) = fixture.accept(for_a_minute(0));
+    fixture.answer_host(id, outcome);
+    dhcp_exchange(&mut fixture, &mut client, discover);
+    let mut client = Client::new(Config::new(DUID.to_vec()), 7);
+    let bound = Line { sid: None }.bind(&mut fixture, &mut client, Event::Start);
+    assert!(
+        matches!(bound, Some(::dhcp::v6::client::Action::Bound { valid_s: 60, .. })),
+        "{bound:?}"
+    );
+}

@@ -333,3 +333,23 @@ fn a_lightweight_relay_agent_names_the_line_of_an_ipv6_only_host() {
         (src, SERVER_PORT, Some(&b"olt 1/7"[..]))
     );
 }
+
+#[test]
+fn a_lightweight_relay_names_the_line_of_a_session_that_has_none() {
+    let mut fixture = super::ipv6::fixture();
+    fixture.host();
+    let mut client = Client::new(Config::new(super::ipv6::DUID.to_vec()), 7);
+    let actions = client.step(Event::Start, fixture.now);
+    let [Action::Send(solicit)] = &actions[..] else { panic!("{actions:?}") };
+    for line in ["olt1 1/1/7", "another line"] {
+        let (mut options, src) = (Options::default(), super::ipv6::link_local());
+        options.push(code::INTERFACE_ID, line.as_bytes());
+        let relays =
+            vec![dhcp::v6::Relay { hop_count: 0, link: Ipv6Addr::UNSPECIFIED, peer: src, options }];
+        let payload = &Relayed { relays, ..Relayed::decode(solicit).unwrap() }.encode_forward();
+        let (dst, src_port, dst_port) = (ALL_SERVERS, SERVER_PORT, SERVER_PORT);
+        let packet = Udp6 { src, dst, src_port, dst_port, hop_limit: 1, payload };
+        fixture.frame(&ipv6_frame(MAC, &packet.emit()));
+        assert_eq!(fixture.state.sessions().next().unwrap().agent_ids().circuit_id, "olt1 1/1/7");
+    }
+}
