@@ -59,6 +59,9 @@ pub trait Host: Send + Sync {
     /// Binds a UDP socket.
     fn bind_udp(&self, address: SocketAddr) -> Arc<dyn quinn::AsyncUdpSocket>;
 
+    /// Sends a datagram to the RADIUS server. Returns its response, unless either is lost.
+    fn send_radius(&self, request: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
+
     /// Returns the highest cluster level that the process supports, if it acts as an older release.
     fn older_release(&self) -> Option<u32>;
 

@@ -5,8 +5,9 @@ use crate::subscribers::Subscribers;
 use anyhow::{Result, ensure};
 use dataplane::Counters;
 use gateway::subscribers::counters::INTERVAL as REPORT_INTERVAL;
-use model::{Epoch, GroupId};
+use model::{Epoch, GroupId, SessionId};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 pub(crate) const INTERVAL_MS: u128 = 100;
@@ -19,8 +20,15 @@ type Account = String;
 
 struct Packet {
     at: Duration,
+    session: SessionId,
     /// Whether it is the first after a failover. It may be lost if its session ends before the former node has reported.
     is_first: bool,
+}
+
+impl Packet {
+    fn is_safe(&self, at_risk: &Range<Duration>) -> bool {
+        !self.is_first && !at_risk.contains(&self.at)
+    }
 }
 
 #[derive(Default)]
@@ -44,7 +52,7 @@ impl Billing {
             let mut open = cluster.forwarding(session.group);
             if open.any(|(_, plane)| plane.raise_counters(session.id, traffic)) {
                 let is_first = before.get(&session.group) != self.epochs.get(&session.group);
-                let packet = Packet { at: cluster.now, is_first };
+                let packet = Packet { at: cluster.now, session: session.id, is_first };
                 let (account, id) = (session.account(), session.id);
                 tracing::debug!(
                     "{account} sends in session {id}; billed {:?}",
@@ -70,17 +78,47 @@ impl Billing {
         self.recovered = (cluster.now, self.forwarded.keys().filter_map(billed).collect());
     }
 
+    /// Checks that the RADIUS server has a Start of each session, and a Stop with the bytes of each that has ended.
+    fn check_records(&self, cluster: &Cluster, at_risk: &Range<Duration>) -> Result<()> {
+        let server = cluster.network.accounting();
+        server.check()?;
+        let known = cluster
+            .state
+            .sessions()
+            .map(|session| session.id)
+            .chain(server.accounts.keys().copied());
+        let mut sent: BTreeMap<_, _> = known.map(|id| (id, 0..=0)).collect();
+        for packet in self.forwarded.values().flatten() {
+            let bytes = sent.entry(packet.session).or_insert(0..=0);
+            *bytes =
+                bytes.start() + BYTES * u64::from(packet.is_safe(at_risk))..=bytes.end() + BYTES;
+        }
+        for (id, bytes) in sent {
+            let account = server.accounts.get(&id).copied().unwrap_or_default();
+            let has_ended = cluster.state.session(id).is_none();
+            ensure!(
+                account.start.is_some() && account.stop.is_some() == has_ended,
+                "session {id} (ended: {has_ended}) has the wrong records: {account:?}"
+            );
+            ensure!(
+                account.stop.is_none_or(|(_, billed)| bytes.contains(&billed.into())),
+                "session {id} has {account:?}; {bytes:?} bytes must be billed"
+            );
+        }
+        Ok(())
+    }
+
     /// Checks that nothing is billed twice, and that only traffic at risk is missing.
     pub(crate) fn check(&self, cluster: &Cluster) -> Result<()> {
         let (recovered_at, billed_then) = &self.recovered;
         let at_risk = self.at_risk_since.unwrap_or(*recovered_at)..*recovered_at;
+        self.check_records(cluster, &at_risk)?;
         for (account, packets) in &self.forwarded {
             let Some(billed) = billed(cluster, account) else { continue };
             let bytes = |is_meant: &dyn Fn(&&Packet) -> bool| {
                 BYTES * packets.iter().filter(is_meant).count() as u64
             };
-            let (all, safe) =
-                (bytes(&|_| true), bytes(&|p| !p.is_first && !at_risk.contains(&p.at)));
+            let (all, safe) = (bytes(&|_| true), bytes(&|p| p.is_safe(&at_risk)));
             let since =
                 billed_then.get(account).map_or(0, |then| then + bytes(&|p| p.at > *recovered_at));
             let least = safe.max(since);

@@ -25,6 +25,8 @@ use tokio::time::Instant;
 
 /// Clocks run fast by up to this much: half of the drift that the quorum lease tolerates.
 const DRIFT_MAX_PPM: u32 = 10_000;
+/// The RADIUS server's response time.
+const RADIUS_DELAY: Duration = Duration::from_millis(20);
 
 /// The kernel state, which a power failure resets.
 pub(crate) struct Kernel {
@@ -188,6 +190,16 @@ impl Host for ProcessView {
 
     fn bind_udp(&self, address: SocketAddr) -> Arc<dyn quinn::AsyncUdpSocket> {
         self.machine.network.bind_udp(address, self.machine.disk.clone())
+    }
+
+    fn send_radius(&self, request: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
+        let machine = Arc::clone(&self.machine);
+        Box::pin(async move {
+            let request = machine.disk.has_power().then_some(request)?;
+            let response = machine.network.send_radius(machine.node, &request)?;
+            tokio::time::sleep(RADIUS_DELAY).await;
+            Some(response)
+        })
     }
 
     fn older_release(&self) -> Option<u32> {

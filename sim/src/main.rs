@@ -3,6 +3,7 @@
 //! Each seed needs a process of its own, because libraries keep counters and random number generators in static
 //! variables. `cargo xtask sim` starts them. See `docs/internals/simulation.md`.
 
+mod accounting;
 mod availability;
 mod billing;
 mod bugs;

@@ -5,6 +5,7 @@
 mod tcp;
 mod udp;
 
+use crate::accounting::Server;
 use crate::lock;
 use crate::site::{Link, Node};
 use rand::Rng as _;
@@ -108,6 +109,7 @@ struct State {
     boots: BTreeMap<IpAddr, u64>,
     tcp: tcp::Tcp,
     udp: udp::Udp,
+    accounting: Server,
     /// Covers the time, addresses and size of every packet.
     digest: DefaultHasher,
     next_id: u64,
@@ -152,6 +154,7 @@ impl Network {
             boots: BTreeMap::new(),
             tcp: tcp::Tcp::default(),
             udp: udp::Udp::default(),
+            accounting: Server::default(),
             digest: DefaultHasher::new(),
             next_id: 0,
             rng,
@@ -187,6 +190,23 @@ impl Network {
         state.faults.no_carrier.retain(|_, until| now < *until);
         state.deliver_datagrams();
         state.deliver_segments();
+    }
+
+    /// Passes a request to the RADIUS server, which a node reaches like any other machine on the management network.
+    pub(crate) fn send_radius(&self, from: Node, request: &[u8]) -> Option<Vec<u8>> {
+        let (mut state, own) = (lock(&self.0), Segment::Management.address(from));
+        let others = (0..3).map(Node).filter(|node| *node != from);
+        let others: Vec<_> = others.map(|node| Segment::Management.address(node)).collect();
+        if others.iter().all(|other| state.faults.is_cut(own, *other)) || state.is_lossy() {
+            return None;
+        }
+        let response = state.accounting.receive(request)?;
+        let is_cut = others.iter().all(|other| state.faults.is_cut(*other, own));
+        (!is_cut && !state.is_lossy()).then_some(response)
+    }
+
+    pub(crate) fn accounting(&self) -> Server {
+        lock(&self.0).accounting.clone()
     }
 
     /// Returns a hash of all traffic so far. Two runs of one seed must agree on it.

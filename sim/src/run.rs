@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers the faults of a plan, and must then recover.
 
+use crate::accounting;
 use crate::availability::{self, Reference};
 use crate::billing::{self, Billing};
 use crate::checks::Checks;
@@ -9,9 +10,10 @@ use crate::site::Node;
 use crate::subscribers::Subscribers;
 use crate::writes::{self, Writes};
 use anyhow::{Result, ensure};
-use model::{Revision, UnixMs};
+use gateway::settings::RUNNING;
+use model::{Collection, Revision, UnixMs};
 use platform::Bug;
-use raft_store::{Command, LEVEL_CUSTOMERS};
+use raft_store::{Command, LEVEL_CUSTOMERS, State};
 use rand_pcg::Pcg64;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +25,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limit for everything else that the run waits for. A store that failed repeatedly pauses for 8 s.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// The client gives up a request after a minute, and avoids a silent server for half of one.
+const ACCOUNTING_MAX: Duration = Duration::from_secs(90);
 /// After an action with at least this pause, a random run waits until the service is as good as it can be. Shorter pauses
 /// let the next fault hit a failover in progress.
 const SETTLING_PAUSE_MS: u64 = 300;
@@ -122,6 +126,11 @@ impl Run {
         self.wait("a leader is elected", PATIENCE, |run| run.cluster.leader().is_some())?;
         self.cluster.propose(Command::Bootstrap(Box::new(bootstrap)));
         self.wait("all groups are forwarded", PATIENCE, Self::is_forwarding)?;
+        self.cluster.propose(accounting::configuration());
+        self.wait("all nodes have the configuration", PATIENCE, |run| {
+            let has_it = |state: &State| state.document(Collection::Config, RUNNING).is_some();
+            run.cluster.members().all(|(_, member)| has_it(&member.context.store.state()))
+        })?;
         self.subscribers.connect(&self.cluster, false)?;
         self.wait("the subscribers are online", PATIENCE, |run| run.subscribers.are_online(false))
     }
@@ -165,6 +174,9 @@ impl Run {
         self.subscribers.renew(&self.cluster)?;
         self.wait("all leases are renewed", PATIENCE, |run| {
             run.subscribers.have_renewed(since) && run.has_converged()
+        })?;
+        self.wait("all accounting records are delivered", ACCOUNTING_MAX, |run| {
+            run.cluster.state.accounting_len() == 0 && run.has_converged()
         })?;
         self.checks.states(&self.cluster, &self.writes)?;
         self.writes.check(&self.cluster.state, Node(0), Revision(u64::MAX))?;

@@ -8,6 +8,7 @@ use ::radius::{
     Request, Token,
 };
 use api::types::trace::Direction;
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -220,7 +221,7 @@ impl Driver {
     }
 
     async fn open(&self, is_needed: bool, addr: SocketAddr) -> Option<Arc<UdpSocket>> {
-        if !is_needed {
+        if !is_needed || platform::simulated().is_some() {
             return None;
         }
         let socket = if self.nas.is_some() && addr.is_ipv4() {
@@ -253,13 +254,11 @@ impl Driver {
         match action {
             Action::Send { socket, to, payload } => {
                 self.counters.tracer.on_radius(Direction::Out, to, socket, &payload);
-                if let Some(nas) = self.nas.as_ref().filter(|_| to.is_ipv4())
-                    && let Some(node) = nas.relay_node()
-                {
-                    let (nas, received) = (nas.clone(), self.received.clone());
-                    tokio::spawn(async move {
-                        received.try_send((socket, to, nas.relay(node, to, payload).await?)).ok()
-                    });
+                if let Some(response) = self.send_indirectly(to, &payload) {
+                    let received = self.received.clone();
+                    tokio::spawn(
+                        async move { received.try_send((socket, to, response.await?)).ok() },
+                    );
                     return;
                 }
                 let pair = self.sockets.get(usize::from(socket));
@@ -286,6 +285,21 @@ impl Driver {
                 self.counters.add(self.purpose.drops(), reason.label());
             }
         }
+    }
+
+    /// Sends a datagram through the node that has the NAS address, or through a simulated host. Returns `None` if this
+    /// node's own sockets send it.
+    fn send_indirectly(
+        &self,
+        to: SocketAddr,
+        payload: &[u8],
+    ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
+        if let Some(host) = platform::simulated() {
+            return Some(host.send_radius(payload.to_vec()));
+        }
+        let nas = self.nas.as_ref().filter(|_| to.is_ipv4())?;
+        let (node, nas, payload) = (nas.relay_node()?, nas.clone(), payload.to_vec());
+        Some(Box::pin(async move { nas.relay(node, to, payload).await }))
     }
 
     /// Logs once why a server's responses fail authentication. Otherwise it would just appear to be down.
