@@ -20,7 +20,8 @@ type Account = String;
 
 struct Packet {
     at: Duration,
-    session: SessionId,
+    /// Its session, if that has RADIUS accounting.
+    session: Option<SessionId>,
     /// Whether it is the first after a failover. It may be lost if its session ends before the former node has reported.
     is_first: bool,
 }
@@ -52,7 +53,11 @@ impl Billing {
             let mut open = cluster.forwarding(session.group);
             if open.any(|(_, plane)| plane.raise_counters(session.id, traffic)) {
                 let is_first = before.get(&session.group) != self.epochs.get(&session.group);
-                let packet = Packet { at: cluster.now, session: session.id, is_first };
+                let packet = Packet {
+                    at: cluster.now,
+                    session: session.is_accounted().then_some(session.id),
+                    is_first,
+                };
                 let (account, id) = (session.account(), session.id);
                 tracing::debug!(
                     "{account} sends in session {id}; billed {:?}",
@@ -82,14 +87,13 @@ impl Billing {
     fn check_records(&self, cluster: &Cluster, at_risk: &Range<Duration>) -> Result<()> {
         let server = cluster.network.accounting();
         server.check()?;
-        let known = cluster
-            .state
-            .sessions()
-            .map(|session| session.id)
-            .chain(server.accounts.keys().copied());
+        ensure!(!server.accounts.is_empty(), "the RADIUS server has no records");
+        let running = cluster.state.sessions().filter(|session| session.is_accounted());
+        let known = running.map(|session| session.id).chain(server.accounts.keys().copied());
         let mut sent: BTreeMap<_, _> = known.map(|id| (id, 0..=0)).collect();
         for packet in self.forwarded.values().flatten() {
-            let bytes = sent.entry(packet.session).or_insert(0..=0);
+            let Some(id) = packet.session else { continue };
+            let bytes = sent.entry(id).or_insert(0..=0);
             *bytes =
                 bytes.start() + BYTES * u64::from(packet.is_safe(at_risk))..=bytes.end() + BYTES;
         }
