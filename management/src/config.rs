@@ -18,6 +18,7 @@ mod interfaces;
 mod levels;
 mod pending;
 mod permissions;
+mod pool_order;
 mod running;
 mod secrets;
 mod services;

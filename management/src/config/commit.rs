@@ -297,6 +297,7 @@ impl ConfigStore {
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);
         let mut ops = plan.ops;
         ops.push(running_op(state, &plan.tree, config)?);
+        ops.extend(super::pool_order::remember(&commands, state));
         let mut new = Archived::new(&plan.tree, plan.actor.username(), plan.comment)?;
         (new.changed, new.back_to) = (changes.len(), back_to);
         let new = Arc::new(new);

@@ -138,7 +138,9 @@ pub(super) fn commands(
     let number = |pool: Pool| {
         let index = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
         let id = index.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
-        with_order(Pool { group: id, ..pool }, state)
+        let mut pool = Pool { group: id, ..pool };
+        pool.options.order = super::pool_order::of(&pool, state);
+        pool
     };
     let pools: Vec<Pool> = pools.into_iter().map(number).collect();
     let names: BTreeSet<&str> = pools.iter().map(|pool| &*pool.name).collect();
@@ -157,17 +159,6 @@ pub(super) fn commands(
     );
     all.extend(dropped);
     Ok(all)
-}
-
-/// Puts a new pool behind those that exist, so that it does not become the default by its name.
-fn with_order(mut pool: Pool, state: &State) -> Pool {
-    let others = state
-        .pools_of(pool.group, pool.service)
-        .filter(|_| state.level() >= raft_store::LEVEL_SOURCES);
-    let last = || others.map(|other| other.options.order.saturating_add(1)).max();
-    pool.options.order =
-        state.pool(&pool.name).map(|old| old.options.order).or_else(last).unwrap_or(0);
-    pool
 }
 
 /// Addresses of deleted reservations, by pool name.

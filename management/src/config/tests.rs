@@ -202,3 +202,17 @@ fn the_running_configuration_joins_document_and_state() {
     let running = running_config(&state);
     assert_eq!((running.pppoe.lcp_echo_interval, running.pools.len()), (10, 1));
 }
+
+#[test]
+fn a_restored_pool_has_its_former_position_and_a_new_one_the_last() {
+    let mut state = cluster();
+    commit(&mut state, &tree());
+    let home = state.pool("home").unwrap().clone();
+    let other = model::Pool { name: "another".into(), ..home.clone() };
+    assert_eq!(super::pool_order::of(&other, &state), 1);
+    let remove = Command::RemovePool("home".into());
+    let ops = Vec::from_iter(super::pool_order::remember(std::slice::from_ref(&remove), &state));
+    run(&mut state, Command::Documents(DocumentBatch { ops, also: vec![remove] }));
+    assert!(state.pool("home").is_none());
+    assert_eq!([&home, &other].map(|pool| super::pool_order::of(pool, &state)), [0, 1]);
+}
