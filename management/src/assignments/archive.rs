@@ -46,7 +46,15 @@ pub(super) fn store(
     let mut sealed = BASE64.decode(&file.content).map_err(|_| malformed())?;
     let content = raft_store::decrypt_backup_file(key.expose(), &file.name, &mut sealed);
     let content = content.map_err(|e| key_error(&e))?;
-    if parts::needed(&parts::list(directory).map_err(disk_error)?, &[part], u64::MAX).is_empty() {
+    let is_damaged = |own: &Part| {
+        let is_checked =
+            own.form != parts::FileForm::Plain && own.start < part.until && part.start < own.until;
+        let verify = || parts::verify(own, &std::fs::read(parts::path(directory, own))?);
+        is_checked && verify().is_err()
+    };
+    let mut held = parts::list(directory).map_err(disk_error)?;
+    held.retain(|own| !is_damaged(own));
+    if parts::needed(&held, &[part], u64::MAX).is_empty() {
         return Ok(false);
     }
     parts::store(directory, &part, content).map(|()| true).map_err(disk_error)

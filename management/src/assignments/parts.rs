@@ -137,11 +137,24 @@ pub(super) fn needed(held: &[Part], offered: &[Part], end: u64) -> Vec<Part> {
     offered
 }
 
+/// Checks the checksum of a compressed file.
+pub(super) fn verify(part: &Part, content: &[u8]) -> io::Result<()> {
+    io::copy(&mut flate2::read::GzDecoder::new(content), &mut io::sink()).map(drop).map_err(
+        |error| {
+            let file = path(Path::new(""), part);
+            io::Error::other(format!(
+                "{} is damaged ({error}); restore or delete it",
+                file.display()
+            ))
+        },
+    )
+}
+
 /// Converts the content of a file to that of a copy: compressed, and ending with a mark.
 pub(super) fn as_copy(part: &Part, content: Vec<u8>) -> io::Result<(Part, Vec<u8>)> {
     let copy = Part { form: FileForm::Copied, ..*part };
     if part.form != FileForm::Plain {
-        return Ok((copy, content));
+        return verify(part, &content).map(|()| (copy, content));
     }
     let (at, length) =
         last_mark(&content).ok_or_else(|| io::Error::other("the file has no mark"))?;
@@ -158,7 +171,7 @@ pub(super) fn supersedes(new: &Part, old: &Part) -> bool {
 /// Checks and stores the result of [`as_copy`].
 pub(super) fn store(directory: &Path, copy: &Part, content: &[u8]) -> io::Result<()> {
     static WRITING: Mutex<()> = Mutex::new(());
-    io::copy(&mut flate2::read::GzDecoder::new(content), &mut io::sink())?;
+    verify(copy, content)?;
     let _only_writer = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     fs::create_dir_all(directory.join(COPIES))?;
     files::write_whole(&path(directory, copy), |file| file.write_all(content))?;

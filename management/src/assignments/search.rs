@@ -66,7 +66,16 @@ struct Scan {
 }
 
 impl Scan {
-    fn read(&mut self, segment: &Segment, query: Query) -> io::Result<()> {
+    /// Reads a file. A damaged one counts as a gap, so that the other files still answer.
+    fn read(&mut self, segment: &Segment, query: Query) {
+        let found = self.found.clone();
+        if let Err(error) = self.read_lines(segment, query) {
+            tracing::warn!(%error, file = %segment.path.display(), "cannot read a file of the assignment log");
+            (self.found, self.has_gap) = (found, true);
+        }
+    }
+
+    fn read_lines(&mut self, segment: &Segment, query: Query) -> io::Result<()> {
         let is_wanted = |resource: &Resource| resource.contains(query.address, query.port);
         let mut reader = segment.read()?;
         while let Some(text) = reader.next_text()? {
@@ -141,11 +150,11 @@ pub(super) fn search_files(
     let first = all.iter().rposition(|segment| segment.start.as_secs() < second).unwrap_or(0);
     let mut scans = vec![Scan::default()];
     for segment in all.iter().skip(first).take_while(|segment| segment.start.as_secs() <= second) {
-        scans[0].read(segment, query)?;
+        scans[0].read(segment, query);
     }
     for copy in copies.iter().filter(|copy| (copy.start..=copy.until).contains(&second)) {
         let mut scan = Scan::default();
-        scan.read(&parts::segment(directory, copy), query)?;
+        scan.read(&parts::segment(directory, copy), query);
         scans.push(scan);
     }
     let marked_at = scans.iter().filter_map(|scan| scan.marked_at).max();
@@ -158,14 +167,21 @@ pub(super) fn search_files(
     Ok((NatHolders { logged_since: starts.min(), ..found }, marked_at))
 }
 
-/// Adds a holder, or the end of one that is known.
+/// Adds a holder, or corrects the times of one that is known.
 fn add(holders: &mut Vec<NatHolder>, new: NatHolder, is_certain: bool) {
     let has_room = holders.len() < 4 * NatHolders::MAX;
     match holders.iter_mut().find(|known| (known.id, &known.assigned) == (new.id, &new.assigned)) {
-        Some(known) if known.lasted_longer && !new.lasted_longer => {
-            (known.until, known.lasted_longer) = (new.until, false);
+        Some(known) => {
+            // The state, and a log that began later, date an assignment from the start of its session.
+            if new.from <= known.until.unwrap_or(u64::MAX)
+                && new.until.is_none_or(|until| known.from <= until)
+            {
+                known.from = known.from.max(new.from);
+            }
+            if known.lasted_longer && !new.lasted_longer {
+                (known.until, known.lasted_longer) = (new.until, false);
+            }
         }
-        Some(_) => {}
         None => holders.extend((is_certain && has_room).then_some(new)),
     }
 }
@@ -295,7 +311,10 @@ pub async fn search(
         let behind =
             search_address(context, state.clone(), Query { address, port: None, ..query }).await?;
         found.complete &= behind.complete;
-        behind.holders.into_iter().for_each(|new| add(&mut found.holders, new, true));
+        // Without a time only today's rules are known, which may be younger than an ended session.
+        let holders =
+            behind.holders.into_iter().filter(|new| query.at.is_some() || new.until.is_none());
+        holders.for_each(|new| add(&mut found.holders, new, true));
     }
     found.displaced.retain(|other| found.holders.iter().all(|holder| holder.id != other.id));
     found.holders.truncate(NatHolders::MAX);

@@ -282,3 +282,25 @@ fn a_line_that_is_learned_later_is_on_record_from_then() {
     };
     assert_eq!([lines(15), lines(25)], [[""], ["olt"]]);
 }
+
+#[test]
+fn a_damaged_file_is_a_gap_fails_its_backup_and_can_be_restored() {
+    let mut log = Log::new();
+    log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
+    log.write(30, []);
+    log.write(DAY_S + 5, []);
+    let (directory, key) =
+        (log.dir.path(), api::types::operations::BackupRequest::new_key().unwrap());
+    files::list(directory).unwrap()[0].compress().unwrap();
+    let part = parts::list(directory).unwrap()[0];
+    let backup = archive::encrypt(directory, &part, &key).unwrap();
+    assert!(!archive::store(directory, &backup, &key).unwrap());
+    let content = std::fs::read(parts::path(directory, &part)).unwrap();
+    std::fs::write(parts::path(directory, &part), &content[..content.len() / 2]).unwrap();
+    assert!(!log.search("100.64.0.7", None, 20).complete);
+    let error = archive::encrypt(directory, &part, &key).unwrap_err();
+    assert!(format!("{error:?}").contains(".tsv.gz is damaged"), "{error:?}");
+    assert!(archive::store(directory, &backup, &key).unwrap());
+    assert!(log.search("100.64.0.7", None, 20).complete);
+    assert_eq!(log.names("100.64.0.7", None, 20), ["ann"]);
+}
