@@ -234,6 +234,12 @@ impl<P: Plane> Programmer<P> {
         state: &State,
         firewall: &mut InstalledFirewall,
     ) -> Result<(), DataplaneError> {
+        // A session that exchanges a blocking alias for the walled garden must not be free in between.
+        let restricted = firewall.members.iter().flat_map(|members| members.restricted_in(state));
+        let restricted: Vec<_> = restricted.map(|session| SessionChange::of(session)).collect();
+        if !restricted.is_empty() {
+            self.dataplane.apply(&restricted).await?;
+        }
         let new = self.set_firewall(state).await?;
         let members = firewall.members.as_ref().zip(new.members.as_ref());
         let refiltered = members.map(|(old, new)| new.refiltered_since(old, state));

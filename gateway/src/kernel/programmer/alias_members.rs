@@ -5,6 +5,7 @@ use model::{Revision, Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::sync::Arc;
 
 /// Digests of the filters and of the addresses of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,19 @@ impl AliasMembers {
         } else {
             false
         }
+    }
+
+    /// Returns the members that have other filters in `state`, and are in the walled garden.
+    pub(super) fn restricted_in<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = &'a Arc<Session>> {
+        self.digests.iter().filter_map(|(id, old)| {
+            let session =
+                state.session(*id).filter(|session| session.policy.restriction.is_some())?;
+            let is_same_subscriber = old.addresses == hash(session.networks());
+            (is_same_subscriber && old.filters != hash(session.filters())).then_some(session)
+        })
     }
 
     /// Returns the running sessions that may have had flows under other filters.
