@@ -258,6 +258,9 @@ impl Session {
         self.radius_filters().iter().chain(&self.policy.filters)
     }
 
+    /// The shortest IPv4 prefix outside the pools that the data nodes route to a session by themselves.
+    pub const ROUTE_LEN_MIN: u8 = 20;
+
     /// Returns the networks that RADIUS and its customer's record want routed to it.
     pub fn claimed_routes(&self) -> impl Iterator<Item = IpNet> + '_ {
         let ipv4 =

@@ -28,7 +28,7 @@ const MTU6_MIN: u16 = 1280;
 const ETHERNET_MTU: u16 = 1500;
 /// The shortest prefixes that get a route outside the pools. A shorter one is more likely a mistake, which would draw the
 /// node's own traffic to a subscriber.
-const EXTERNAL_PREFIX_LEN_MIN: u8 = 20;
+const EXTERNAL_PREFIX_LEN_MIN: u8 = model::Session::ROUTE_LEN_MIN;
 const EXTERNAL_PREFIX_LEN6_MIN: u8 = 32;
 
 /// An address or network of a session.

@@ -2,7 +2,7 @@
 
 use api::types::TermSources;
 use dataplane::Networks6;
-use model::{Session, Source};
+use model::{IpNet, Session, Source};
 use raft_store::State;
 
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
@@ -23,14 +23,41 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
     let mut all: Vec<String> =
         unusable.map(|problem| format!("not honoured at the login: {problem}")).collect();
     for route in &session.policy.withheld_routes {
-        let holder = state.session_by_route(*route).map_or("another session", Session::account);
-        all.push(format!("{route} is routed to {holder}"));
+        all.push(match state.session_by_route(*route) {
+            Some(holder) => format!("{route} is routed to {}", holder.account()),
+            None => format!("{route} is not routed: it overlaps a core network, a CGNAT range or a member's address"),
+        });
+    }
+    let static_routes = || {
+        gateway::settings::running(state)
+            .config
+            .routes
+            .keys()
+            .filter_map(|net| net.parse().ok())
+            .collect::<Vec<IpNet>>()
+    };
+    for route in session
+        .routes()
+        .filter(|route| route.addr().is_ipv4() && route.prefix_len() < Session::ROUTE_LEN_MIN)
+    {
+        let of_pools = state.pools().flat_map(|pool| pool.networks()).map(IpNet::from);
+        if !of_pools.chain(static_routes()).any(|net| net.prefix_len() > 0 && net.contains(&route))
+        {
+            all.push(format!(
+                "{route} gets no traffic without a static route, since it is larger than a /{}",
+                Session::ROUTE_LEN_MIN
+            ));
+        }
     }
     for network in session.networks().skip(1 + Networks6::MAX) {
         all.push(format!(
             "{network} is not routed: a session has at most {} networks and prefixes",
             Networks6::MAX
         ));
+    }
+    let config = &gateway::settings::running(state).config;
+    for name in session.radius_filters().iter().filter(|name| !config.is_filter(name)) {
+        all.push(format!("{name:?} from RADIUS is no filter, plan or rate"));
     }
     let missing = session
         .current_authorisation()

@@ -7,7 +7,7 @@ use super::State;
 use super::apply::Effects;
 use crate::command::LEVEL_SOURCES;
 use imbl::OrdSet;
-use model::{IpNet, Session, SessionId};
+use model::{Group, IpNet, Session, SessionId};
 use platform::Bug;
 
 /// Each session's networks, and whether it only waits for them.
@@ -41,7 +41,23 @@ impl State {
         self.route_claims.sessions(route, false).find_map(|id| Some(&**self.session(id)?))
     }
 
-    /// Returns those of a session's networks that another has.
+    /// Returns whether a network has an address of a member, a core network or a CGNAT range. Its session could send as them.
+    fn overlaps_cluster(&self, route: IpNet) -> bool {
+        let IpNet::V4(net) = route else { return false };
+        let overlaps = |first, last| first <= net.broadcast() && net.network() <= last;
+        let core =
+            |group: &Group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok();
+        self.pools()
+            .filter_map(|pool| pool.nat.as_ref())
+            .any(|nat| overlaps(nat.public.first, nat.public.last))
+            || self
+                .groups()
+                .filter_map(core)
+                .any(|core| core.contains(&route) || route.contains(&core))
+            || self.nodes().any(|node| route.contains(&node.raft_addr.ip()))
+    }
+
+    /// Returns those of a session's networks that another session or the cluster has.
     pub(super) fn withheld_routes(&self, session: &Session) -> Vec<IpNet> {
         let is_taken = |route: &IpNet| {
             let mut holders =
@@ -49,7 +65,10 @@ impl State {
             holders.any(|other| other.id > session.id || other.account() != session.account())
         };
         let is_checked = self.level >= LEVEL_SOURCES && !Bug::RouteGivenTwice.is_planted();
-        session.claimed_routes().filter(|route| is_checked && is_taken(route)).collect()
+        session
+            .claimed_routes()
+            .filter(|route| is_checked && (is_taken(route) || self.overlaps_cluster(*route)))
+            .collect()
     }
 
     /// Marks the sessions that gain or lose a network, after this version of a session has been added or removed.

@@ -273,7 +273,7 @@ pub(super) fn log_withheld_routes(session: &Session, state: &State) {
     for network in &session.policy.withheld_routes {
         let (user, holder) =
             (session.account(), state.session_by_route(*network).map(Session::account));
-        warn!(event = "TANDEM-ROUTE-TAKEN", user, %network, holder, "the network is routed to another session; this one gets it when that ends");
+        warn!(event = "TANDEM-ROUTE-TAKEN", user, %network, holder, "the network belongs to another session or to the cluster; this session gets it when it is free");
     }
 }
 
