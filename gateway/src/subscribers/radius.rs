@@ -102,6 +102,7 @@ impl Radius {
             let tasks = &this.context.tasks;
             tasks.spawn("RADIUS accounting", this.clone(), accounting::run);
             tasks.spawn("session timers", this.clone(), sessions::run);
+            tasks.spawn("quotas", this.clone(), quota::check_logins);
             tasks.spawn("CoA", this.clone(), coa::run);
             tasks.spawn("RADIUS fallback", this.clone(), fallback::remember);
         }

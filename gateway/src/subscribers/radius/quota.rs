@@ -3,12 +3,14 @@
 //! A RADIUS quota counts from the session's start, or from the authentication that has changed it. A plan's quota counts a
 //! customer's booked daily usage in the period, plus what its running sessions have used since they were last booked.
 
+use super::Radius;
 use api::types::Configuration;
 use api::types::config::OnQuota;
 use model::{DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
-use raft_store::{SessionOp, State};
+use raft_store::{Change, SessionBatch, SessionOp, State};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Returns the name under which a session's traffic counts towards a plan's quota.
 fn name<'a>(state: &State, session: &'a Session) -> Cow<'a, str> {
@@ -25,6 +27,17 @@ pub fn check(
     now: UnixMs,
     usage: impl Fn(SessionId) -> Usage,
 ) -> Vec<SessionOp> {
+    check_sessions(state, || state.sessions_of(group), config, now, usage)
+}
+
+/// Like [`check`], with only the running traffic of these sessions.
+pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
+    state: &State,
+    sessions: impl Fn() -> I,
+    config: &Configuration,
+    now: UnixMs,
+    usage: impl Fn(SessionId) -> Usage,
+) -> Vec<SessionOp> {
     let quotas = config.plans.iter().filter_map(|(name, plan)| {
         Some((name, plan.quota.as_ref()?.at(&config.system.timezone, now)))
     });
@@ -32,7 +45,7 @@ pub fn check(
     let of_plan = |session: &Session| quotas.get(session.policy.plan.as_ref()?).copied();
     // Download and upload of each customer.
     let mut used: BTreeMap<Cow<'_, str>, [u64; 2]> = BTreeMap::new();
-    for session in state.sessions_of(group) {
+    for session in sessions() {
         let Some((_, first_day)) = of_plan(session) else { continue };
         let add = |[down, up]: [u64; 2], day: &raft_store::DayUsage| {
             [down.saturating_add(day.octets_down), up.saturating_add(day.octets_up)]
@@ -62,5 +75,31 @@ pub fn check(
         (is_used_up != session.policy.is_over_quota)
             .then_some(SessionOp::MarkQuota { session: session.id, is_used_up })
     };
-    state.sessions_of(group).filter_map(|session| op(session)).collect()
+    sessions().filter_map(|session| op(session)).collect()
+}
+
+/// Marks each new session of a customer whose quota is used up, for the life of the daemon. Until the next periodic check,
+/// every login would otherwise be free.
+pub(super) async fn check_logins(radius: Arc<Radius>) {
+    let (store, node) = (&radius.context.store, radius.context.me);
+    while store.status().has_changed().is_ok() {
+        let Ok(mut feed) = store.changes(store.state().applied()) else { continue };
+        while let Ok(batch) = feed.next().await {
+            let new = || {
+                let all = batch.changes.iter().filter_map(|change| {
+                    if let Change::SessionUp(session) = change { Some(session) } else { None }
+                });
+                all.filter(|session| session.policy.plan.is_some())
+            };
+            let Some(group) = new().next().map(|session| session.group) else { continue };
+            let epoch = radius.context.lease.status().borrow().open.get(&group).copied();
+            let Some(epoch) = epoch else { continue };
+            let state = store.state();
+            let config = &crate::settings::running(&state).config;
+            let ops = check_sessions(&state, new, config, store.now(), |_| Usage::default());
+            if !ops.is_empty() {
+                radius.propose_batch(SessionBatch { group, node, epoch, ops }).await;
+            }
+        }
+    }
 }
