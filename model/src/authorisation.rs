@@ -402,6 +402,12 @@ impl Session {
         self.authorisation.as_ref().is_some_and(|authorisation| authorisation.is_accounted)
     }
 
+    /// Whether it has used up a volume from RADIUS.
+    #[must_use]
+    pub fn has_used_volume(&self) -> bool {
+        self.policy.is_over_quota && self.term(|terms| terms.quota).is_some()
+    }
+
     /// Whether RADIUS has given it a Session-Timeout.
     #[must_use]
     pub fn has_timeout(&self) -> bool {

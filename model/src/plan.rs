@@ -233,4 +233,7 @@ pub struct SessionPolicy {
     /// Whether RADIUS has rejected its DHCP client since, so that only an accept extends or restores it.
     #[serde(default)]
     pub is_rejected: bool,
+    /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.
+    #[serde(default)]
+    pub times_out_at: Option<crate::UnixMs>,
 }

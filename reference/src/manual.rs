@@ -356,7 +356,8 @@ impl Session {
         if change.filter.is_some() || filter_ids(change) != (None, None) {
             self.filter = change.filter;
         }
-        if change.has_timeout {
+        // Nothing postpones a rejected session's next login.
+        if change.has_timeout && !(self.is_rejected && self.seconds_left.is_some()) {
             self.seconds_left = Some(TOP_UP_S);
         }
     }

@@ -228,10 +228,10 @@ pub enum BadValue {
     /// A service lacks a parameter, and its plan has no rate instead.
     #[error("parameter {0} is missing, and the plan has no rate for it")]
     MissingParameter(usize),
-    /// A name beside the one that is the session's plan. Servers often answer in several vendors' attributes.
+    /// An unknown name beside the one that is the session's plan. Servers often answer in several vendors' attributes.
     #[error("is ignored: another attribute names the plan")]
     OtherPlan,
-    /// A service besides the one that is the session's plan.
+    /// A service or plan besides the one that is the session's plan.
     #[error(
         "is not activated: another name is the plan, or another service has this name; see `additive` of the plan"
     )]

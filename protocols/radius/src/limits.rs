@@ -96,10 +96,10 @@ impl Limits {
         if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)).cloned() {
             let others = self.plans.iter().filter(|other| other.1 != plan.1);
             let why_unmet = |other: &(AttributeId, String)| match is_plan(&other.1) {
-                true if self.is_service(other) => Some(BadValue::Inactive),
                 true if self.upload_plan.as_ref() == Some(&other.1) => None,
+                true => Some(BadValue::Inactive),
                 false if self.is_same_kind(other, &plan) => Some(BadValue::NoPlan),
-                true | false => Some(BadValue::OtherPlan),
+                false => Some(BadValue::OtherPlan),
             };
             unmet = others.filter_map(|other| Some((other.clone(), why_unmet(other)?))).collect();
             self.plans = vec![plan];
@@ -110,10 +110,12 @@ impl Limits {
             value: format!("{name:?}"),
             why,
         };
-        let filters = named
-            .iter()
-            .filter(|(_, name)| !is_filter(name))
-            .map(|one| problem(one, BadValue::NoAlias));
+        let filters = named.iter().filter(|(_, name)| !is_filter(name)).map(|one| {
+            let is_rate = one.0 == attr::FILTER_ID
+                && one.1.starts_with(|c: char| c.is_ascii_digit())
+                && one.1.contains('/');
+            problem(one, if is_rate { BadValue::Syntax(one.1.clone()) } else { BadValue::NoAlias })
+        });
         let plans = self
             .plans
             .iter()
@@ -267,7 +269,8 @@ mod tests {
             ([(OUT, "gold"), (IN, "20M")], None),
             ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "typo")], Some(BadValue::OtherPlan)),
             ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "debt")], Some(BadValue::Inactive)),
-            ([(SERVICE, "gold"), (OUT, "debt")], Some(BadValue::OtherPlan)),
+            ([(SERVICE, "gold"), (attr::FILTER_ID, "debt")], Some(BadValue::Inactive)),
+            ([(SERVICE, "gold"), (OUT, "debt")], Some(BadValue::Inactive)),
         ];
         for (row, want) in rows {
             let mut attributes = crate::Attributes::default();

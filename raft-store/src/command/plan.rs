@@ -43,7 +43,7 @@ optional_message!(SessionPolicy, "session_policy" {
     restriction = restriction, coa = coa, before_quota_down_bytes = before_quota_down_bytes,
     before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes,
     service_accounts = service_accounts, services_opened = services_opened, early_id = early_id,
-    is_rejected = rejected
+    is_rejected = rejected, times_out_at = times_out_at_ms
 });
 
 impl Field<String> for model::Ipv4Range {

@@ -4,7 +4,7 @@ use super::State;
 use super::accounting::check_authorisation;
 use super::apply::Effects;
 use crate::command::{ChangeTerms, LEVEL_SOURCES, OpReply, Refusal};
-use model::{Authorisation, LoginResult, Rate, Service, Session, SessionKind, Terms};
+use model::{Authorisation, LoginResult, Rate, Service, Session, SessionKind, Terms, UnixMs};
 use platform::Bug;
 use std::sync::Arc;
 
@@ -17,14 +17,21 @@ fn changed(rate: Rate, change: &ChangeTerms) -> Rate {
 }
 
 /// Adds a CoA to the earlier ones. It also replaces an operator's rate, in the directions that it sets.
-fn add_coa(session: &mut Session, change: &ChangeTerms) {
+fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
     let mut terms =
         Terms { down_bps: change.down_bps, up_bps: change.up_bps, ..change.terms.clone() };
     session.resolve_services(&mut terms);
+    if let (SessionKind::Dhcp(lease), Some(left_s)) = (&session.kind, terms.session_timeout_s) {
+        session.policy.times_out_at =
+            Some(now.plus_secs(left_s.into())).filter(|at| *at < lease.expires_at);
+    }
     if let Some(given) = &mut session.authorisation {
         // It is the lease time too, and the next Access-Accept sets it anew.
+        let (old, new) = (given.terms.session_timeout_s, terms.session_timeout_s.take());
+        // In the walled garden it is the time of the next login, which only an Access-Accept may postpone.
+        let is_retry = matches!(given.terms.result, LoginResult::Rejected | LoginResult::Unusable);
         given.terms.session_timeout_s =
-            terms.session_timeout_s.take().or(given.terms.session_timeout_s);
+            if is_retry { old.into_iter().chain(new).min() } else { new.or(old) };
         if Bug::CoaLiftsReject.is_planted() {
             given.terms.result = LoginResult::Accepted;
         }
@@ -47,7 +54,7 @@ impl State {
         let session = self.session(change.session).cloned().ok_or(Refusal::UnknownSession)?;
         let mut new = Session::clone(&session);
         if self.level >= LEVEL_SOURCES {
-            add_coa(&mut new, change);
+            add_coa(&mut new, change, self.time);
         } else {
             self.merge_coa(&mut new, change)?;
         }

@@ -24,7 +24,9 @@ impl KeptLease {
     /// Whether its last Access-Accept still holds while no server responds.
     #[must_use]
     pub fn is_authorised(&self) -> bool {
-        self.reason != DownReason::QuotaUsedUp && !self.session.policy.is_rejected
+        self.reason != DownReason::QuotaUsedUp
+            && !self.session.has_used_volume()
+            && !self.session.policy.is_rejected
     }
 }
 
@@ -81,9 +83,12 @@ impl State {
             matches!(&session.kind, SessionKind::Dhcp(lease) if lease.expires_at > self.time);
         let is_unnoticed = matches!(
             reason,
-            DownReason::AdminReset | DownReason::IdleTimeout | DownReason::QuotaUsedUp
+            DownReason::AdminReset
+                | DownReason::IdleTimeout
+                | DownReason::SessionTimeout
+                | DownReason::QuotaUsedUp
         );
-        if self.level >= LEVEL_SOURCES && is_valid && is_unnoticed && !session.waits_for_dhcp() {
+        if self.level >= LEVEL_SOURCES && is_valid && is_unnoticed {
             self.supersede_leases(session);
             self.kept_leases.insert(KeptLease { session: Arc::clone(session), reason });
             self.refresh_address(session.address);

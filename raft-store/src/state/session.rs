@@ -396,7 +396,7 @@ impl State {
         let disallowed = self.is_blocked(session.address, session.attachment.mac);
         self.change(session, effects, |new| {
             new.kind = SessionKind::Dhcp(DhcpSession { expires_at, disallowed, ..lease });
-            new.ipv6 = ipv6;
+            (new.ipv6, new.policy.times_out_at) = (ipv6, None);
         })
     }
 

@@ -104,6 +104,8 @@ pub enum Pending {
     Host {
         /// The host's attachment.
         at: Attachment,
+        /// Its ended session, whose DHCPv6 lease it still uses.
+        previous: Option<Arc<Session>>,
     },
     /// The end of a PPPoE session whose link is gone.
     Down {
@@ -405,9 +407,12 @@ impl Engine {
             Pending::Source { source, username } => {
                 self.first_packet.on_outcome(source, &username, outcome, state)
             }
-            Pending::Host { at } => {
+            Pending::Host { at, previous } => {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_host(&at, outcome);
+                }
+                if let Some(previous) = previous {
+                    self.on_outcome(Pending::Reconnect { previous }, outcome, state, now);
                 }
             }
             Pending::Reconnect { previous } => {
@@ -444,6 +449,9 @@ impl Engine {
 
     /// Handles committed changes: sessions that started, were disconnected or were replaced, and IPv6 changes.
     pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
+        if batch.changes.iter().any(|change| matches!(change, Change::SubscriberChanged(_))) {
+            self.first_packet.on_customers_changed();
+        }
         if let Some(dhcp) = &mut self.dhcp {
             let names = batch.changes.iter().filter_map(|change| {
                 if let Change::SubscriberChanged(name) = change { Some(name) } else { None }

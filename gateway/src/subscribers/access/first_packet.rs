@@ -47,6 +47,8 @@ struct Attempts {
     by_source: BTreeMap<Source, Tick>,
     by_end: BTreeSet<(Tick, Source)>,
     per_line: BTreeMap<Line, usize>,
+    /// Those that have failed because their customer is suspended.
+    suspended: BTreeSet<Source>,
 }
 
 impl Attempts {
@@ -60,6 +62,7 @@ impl Attempts {
     fn remove(&mut self, source: Source) {
         let Some(until) = self.by_source.remove(&source) else { return };
         self.by_end.remove(&(until, source));
+        self.suspended.remove(&source);
         if let Some(count) = self.per_line.remove(&source.0.line()).filter(|count| *count > 1) {
             self.per_line.insert(source.0.line(), count - 1);
         }
@@ -239,6 +242,7 @@ impl FirstPacketAccess {
         };
         self.counters.add("auth", label);
         self.attempts.set(source, now + delay);
+        self.attempts.suspended.extend((label == SUSPENDED).then_some(source));
         if let Some(grant) = grant {
             if let Some(holder) = holder {
                 wire.propose(
@@ -250,6 +254,13 @@ impl FirstPacketAccess {
                 Pending::Source { source, username: grant.authorisation.username.clone() };
             let authorisation = Box::new(grant.authorisation);
             wire.propose(pending, SessionOp::SourceUp { address, attachment, authorisation });
+        }
+    }
+
+    /// Lets the hosts of suspended customers try again.
+    pub(super) fn on_customers_changed(&mut self) {
+        while let Some(source) = self.attempts.suspended.pop_first() {
+            self.attempts.remove(source);
         }
     }
 

@@ -133,6 +133,13 @@ impl HostLogins {
         }
     }
 
+    /// Drops the cached accept of a session that has ended. A CoA or a used-up volume may have overruled it.
+    pub(super) fn on_down(&mut self, wire: &mut Wire, session: &Session) {
+        if self.grant(&session.attachment).is_some() {
+            self.forget(wire, session.attachment);
+        }
+    }
+
     /// Returns a host's RADIUS username and password, unless its line lacks an ID that they need.
     fn login_of(&self, values: TemplateValues<'_>) -> Option<(String, String)> {
         let formats = self.checker.formats();

@@ -8,7 +8,7 @@ use ::radius::{
 };
 use api::types::config::{OnUnusable, PlanConfig, ServiceParameter};
 use model::{
-    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult,
+    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Pool,
     Rechallenge, Service,
 };
 use platform::Bug;
@@ -126,12 +126,19 @@ fn rechallenge(
 
 /// Returns the attributes that do not fit the login's group or service.
 fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
+    let is_dhcp = login.service == GroupService::Dhcp;
     let fits = |name: &&String| {
         let own = login.address.and_then(|address| state.ipoe_pool_of(address));
-        state.pool(name).is_some_and(|pool| pool.serves((login.group, login.service)))
+        // A DHCP client is served by the pool that has its address.
+        let is_elsewhere = |pool: &Pool| {
+            matches!(accept.address, FramedIp::Fixed(address)
+                if is_dhcp && state.ipoe_pool_of(address).is_some() && !pool.leads_to(address.into()))
+        };
+        state
+            .pool(name)
+            .is_some_and(|pool| pool.serves((login.group, login.service)) && !is_elsewhere(pool))
             && own.is_none_or(|own| own.name == **name)
     };
-    let is_dhcp = login.service == GroupService::Dhcp;
     let pool = accept.pool.as_ref().filter(|name| !fits(name)).map(|name| format!("{name:?}"));
     let mask = accept.limits.dhcp.prefix_len.filter(|_| !is_dhcp).map(|len| format!("/{len}"));
     let mtu = accept.mtu.filter(|mtu| is_dhcp && *mtu < ETHERNET_MTU).map(|mtu| mtu.to_string());
@@ -163,12 +170,16 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
 
 /// Returns whether a problem leaves the session without a rate, plan or pool that the server has meant it to have.
 fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
-    let is_rate =
-        matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_) | BadValue::Parameter(_))
-            || (matches!(problem.why, BadValue::Syntax(_)) && ::radius::is_rate(problem.attribute));
+    let is_rate = matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_))
+        || (matches!(problem.why, BadValue::Syntax(_))
+            && (::radius::is_rate(problem.attribute) || problem.attribute == attr::FILTER_ID));
     matches!(
         problem.why,
-        BadValue::NoPlan | BadValue::NoPool | BadValue::Inactive | BadValue::MissingParameter(_)
+        BadValue::NoPlan
+            | BadValue::NoPool
+            | BadValue::Inactive
+            | BadValue::Parameter(_)
+            | BadValue::MissingParameter(_)
     ) || (is_rate && !has_rates)
 }
 
@@ -191,6 +202,8 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
             plan(name).flat_map(|plan| &plan.parameters).map(meaning).collect()
         }),
     );
+    // A service without a plan does nothing, and must not be billed.
+    limits.services.retain(|(_, service)| is_plan(service.name()));
     problems.extend(limits.services.iter().filter_map(|(attribute, service)| {
         let at = missing_parameter(service, config.plans.get(service.name())?, limits.rate)?;
         let (value, why) = (format!("{:?}", service.text), BadValue::MissingParameter(at + 1));
@@ -213,7 +226,10 @@ fn missing_parameter(service: &Service, plan: &PlanConfig, given: RateLimit) -> 
         ServiceParameter::Ignore => false,
     };
     let mut left_out = plan.parameters.iter().enumerate().skip(service.parameters().count());
-    left_out.find(lacks_rate).map(|(at, _)| at).filter(|_| plan.line_rate.is_none())
+    left_out
+        .find(lacks_rate)
+        .map(|(at, _)| at)
+        .filter(|_| plan.line_rate.is_none() && !plan.restricted)
 }
 
 /// Converts PPP credentials to RADIUS credentials.

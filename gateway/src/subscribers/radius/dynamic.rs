@@ -85,8 +85,12 @@ fn check(
     // A volume counts from the session's start, and one that is used up already was meant to count from now.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
-    let is_unusable =
-        |problem: &Problem| !matches!(problem.why, BadValue::NoAlias | BadValue::OtherPlan);
+    let is_unusable = |problem: &Problem| {
+        !matches!(
+            problem.why,
+            BadValue::NoAlias | BadValue::OtherPlan | BadValue::MissingParameter(_)
+        )
+    };
     if is_used_up || unknown.iter().any(is_unusable) {
         return Err(ErrorCause::InvalidAttributeValue);
     }

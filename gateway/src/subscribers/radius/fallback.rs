@@ -41,7 +41,10 @@ impl LastReplies {
     fn insert(&mut self, session: &Arc<Session>, reason: DownReason) {
         let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
         self.remove(&host);
-        if session.policy.is_rejected || reason == DownReason::QuotaUsedUp {
+        if session.policy.is_rejected
+            || session.has_used_volume()
+            || reason == DownReason::QuotaUsedUp
+        {
             return;
         }
         self.by_age.insert(session.id, host);

@@ -230,7 +230,7 @@ impl Radius {
         batches
     }
 
-    /// Returns the batches that end idle sessions. They carry the epoch, so a previous owner, which sees no traffic,
+    /// Returns the batches that end idle sessions, and DHCP sessions at a CoA's Session-Timeout. They carry the epoch, so a previous owner, which sees no traffic,
     /// cannot end sessions.
     fn idle(
         &self,
@@ -238,25 +238,31 @@ impl Radius {
         owned: &BTreeMap<GroupId, Epoch>,
         activity: &mut BTreeMap<SessionId, LastActivity>,
     ) -> Vec<SessionBatch> {
-        let now = clock::now();
+        let (now, wall) = (clock::now(), self.context.store.now());
         let limit = |session: &Session| session.term(|terms| terms.idle_timeout_s);
         activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
         let mut idle = Vec::new();
         for (&group, &epoch) in owned {
             let mut ops = Vec::new();
             for session in state.sessions_of(group) {
+                if session.policy.times_out_at.is_some_and(|at| at <= wall) {
+                    ops.push(SessionOp::Down {
+                        session: session.id,
+                        reason: DownReason::SessionTimeout,
+                    });
+                    continue;
+                }
                 let Some(limit_s) = limit(session) else { continue };
                 let packets = self.traffic.known(session.id).packets_up;
                 let last = activity.entry(session.id).or_insert(LastActivity { packets, at: now });
                 if last.packets != packets {
                     *last = LastActivity { packets, at: now };
-                } else if now.since(last.at) >= Duration::from_secs(limit_s.into())
-                    && ops.len() < SessionBatch::OPS_MAX
-                {
+                } else if now.since(last.at) >= Duration::from_secs(limit_s.into()) {
                     let (session, reason) = (session.id, DownReason::IdleTimeout);
                     ops.push(SessionOp::Down { session, reason });
                 }
             }
+            ops.truncate(SessionBatch::OPS_MAX);
             if !ops.is_empty() {
                 idle.push(SessionBatch { group, node: self.context.me, epoch, ops });
             }
@@ -264,7 +270,7 @@ impl Radius {
         idle
     }
 
-    async fn propose_batch(&self, batch: SessionBatch) {
+    pub(super) async fn propose_batch(&self, batch: SessionBatch) {
         let sessions = batch.ops.len();
         match self.context.store.propose(Command::Sessions(batch)).await {
             Ok(_) => info!(sessions, "idle timeouts or quotas applied"),

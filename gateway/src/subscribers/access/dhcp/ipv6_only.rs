@@ -16,10 +16,11 @@ use dhcp::v6::Relayed;
 use dhcp::v6::wire::SERVER_PORT;
 use ether::{Frame, Udp6};
 use model::{
-    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Ipv6Net, Pool, Session, Tick,
+    AgentIds, Attachment, DhcpClient, DownReason, GroupId, GroupService, Ipv6Net, Pool, Session,
+    Tick,
 };
 use raft_store::{HostUp, LEVEL_HOSTS, LEVEL_SOURCES, OpReply, SessionOp, State};
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 /// Maximum number of IPv6-only sessions being committed at once.
@@ -79,6 +80,11 @@ pub(super) fn extend(wire: &mut Wire, session: &Session, grant: Option<&Grant>, 
     }
 }
 
+/// Returns the ended session of an IPv6-only host that still uses its leases.
+fn previous<'a>(group: GroupId, host: Attachment, state: &'a State) -> Option<&'a Arc<Session>> {
+    Some(&state.kept_lease_of(group, host)?.session).filter(|session| session.waits_for_dhcp())
+}
+
 /// Returns the request for the session of a host with this link-local address.
 fn host_up(
     (attachment, address): (Attachment, Ipv6Addr),
@@ -87,15 +93,24 @@ fn host_up(
     agent: &AgentIds,
     state: &State,
 ) -> HostUp {
+    let previous = previous(pool.group, attachment, state).filter(|old| old.pool == pool.name);
+    let client = DhcpClient { attachment, client_id: &[], relay_info: &[] };
+    let is_usable = |address: &Ipv4Addr| {
+        pool.contains(*address)
+            && state.reserved_address(pool.group, None, &client).is_none()
+            && !state.is_reserved_for_other(*address, Some(&client))
+    };
+    let kept_address = previous.map(|old| old.address).filter(is_usable);
+    let kept_ipv6 = || reconnect::same_ipv6(previous?);
     HostUp {
         attachment,
         interface_id: interface_id(address),
-        address: grant.and_then(|grant| grant.address),
+        address: grant.and_then(|grant| grant.address).or(kept_address),
         lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
         pool: Some(pool.name.clone()),
         rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
         authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
-        ipv6: grant.and_then(|grant| grant.ipv6.clone()).map(Box::new),
+        ipv6: grant.and_then(|grant| grant.ipv6.clone()).or_else(kept_ipv6).map(Box::new),
         relay_info: if state.level() < LEVEL_SOURCES { Vec::new() } else { agent.to_relay_info() },
         router: None,
     }
@@ -176,7 +191,7 @@ impl DhcpAccess {
         match self.host_logins.admit(wire, from, &agent, login, state, now) {
             Admission::Admit(grant) => {
                 let host = host_up((from, mac.link_local()), pool, grant.as_deref(), &agent, state);
-                self.propose(wire, HostUp { router: Some(router.mac), ..host }, now);
+                self.propose(wire, HostUp { router: Some(router.mac), ..host }, state, now);
             }
             Admission::Deny(reason) => {
                 reason.into_iter().for_each(|reason| self.counters.add("dhcpv6_drop", reason))
@@ -210,26 +225,37 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // A new answer has caused the replacement, and is for the next session.
+        if reason != DownReason::Replaced {
+            self.host_logins.on_down(wire, session);
+        }
         if reason == DownReason::AdminReset && reconnect::has_lease(session, state) {
             return self.reconnects.add(session, now);
-        }
-        // Its next packet needs a new answer, for example for another volume.
-        if state.kept_lease(session.address).is_some() {
-            self.host_logins.forget(wire, session.attachment);
         }
         // If the lease was revoked early, send FORCERENEW so that the client gets a new one.
         if reason == DownReason::Expired && session.ends_at().is_some_and(|at| at > state.time()) {
             self.force_renew(wire, session, state);
         }
         self.renewals.forget(&session.attachment);
-        let has_left = matches!(reason, DownReason::UserRequest | DownReason::Replaced);
+        if !matches!(reason, DownReason::UserRequest | DownReason::Replaced) {
+            self.probe_again(wire, session, state, now);
+        }
+    }
+
+    /// Starts the login of the IPv6-only host of an ended session, if it is on the link.
+    pub(super) fn probe_again(
+        &mut self,
+        wire: &mut Wire,
+        session: &Session,
+        state: &State,
+        now: Tick,
+    ) {
         let address = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local());
-        let is_on_link = session.station() == session.attachment;
+        let from = session.attachment;
         if let Some(address) =
-            address.filter(|_| session.waits_for_dhcp() && is_on_link && !has_left)
+            address.filter(|_| session.waits_for_dhcp() && session.station() == from)
         {
             let host = Ipv6Host { address, agent: session.agent_ids(), is_confirmed: false };
-            let from = session.attachment;
             let ingress = Ingress { from, s_tag: from.vlans.has_service_tag() };
             self.receive(wire, ingress, host, state, now);
         }
@@ -287,6 +313,9 @@ impl DhcpAccess {
         let reserved = state.reserved_address(wire.group, None, &client);
         let is_reserved =
             |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
+        let was_in = |pool: &Pool| {
+            previous(wire.group, from, state).is_some_and(|old| old.pool == pool.name)
+        };
         let has_free = |pool: &&Pool| state.has_room(pool);
         // The host may be between OFFER and REQUEST. With another address, its lease would replace this session.
         let offered = |pool: &Pool| {
@@ -302,7 +331,7 @@ impl DhcpAccess {
                     .filter(|pool| !pool.is_routed())
                     .find(is_reserved)
             })
-            .or_else(|| pools().find(|pool| offered(pool).is_some()))
+            .or_else(|| pools().find(|pool| was_in(pool) || offered(pool).is_some()))
             .or_else(|| pools().find(has_free))
             .or_else(|| pools().next());
         let Some(pool) = chosen else {
@@ -310,6 +339,7 @@ impl DhcpAccess {
         };
         let offered = offered(pool).filter(|_| reserved.is_none());
         let has_room = grant.is_some_and(|grant| grant.address.is_some())
+            || was_in(pool)
             || state.free_address(&pool.name, None, &|_| false).is_some()
             || state.reserved_address(wire.group, Some(&pool.name), &client).is_some();
         if !has_room || pool.ipv6.is_none() && grant.is_none_or(|grant| grant.ipv6.is_none()) {
@@ -321,17 +351,18 @@ impl DhcpAccess {
         }
         let agent = self.host_logins.line(&from).cloned().unwrap_or_default();
         let host = host_up((from, address), pool, grant, &agent, state);
-        self.propose(wire, HostUp { address: host.address.or(offered), ..host }, now);
+        self.propose(wire, HostUp { address: host.address.or(offered), ..host }, state, now);
     }
 
-    fn propose(&mut self, wire: &mut Wire, host: HostUp, now: Tick) {
+    fn propose(&mut self, wire: &mut Wire, host: HostUp, state: &State, now: Tick) {
         let at = host.attachment;
         // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
         if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(at) {
             return self.counters.add("ipv6_drop", "busy");
         }
         self.limiter.on_proposed(at, String::new(), now);
-        wire.propose(Pending::Host { at }, SessionOp::HostUp(host));
+        let previous = previous(wire.group, at, state).cloned();
+        wire.propose(Pending::Host { at, previous }, SessionOp::HostUp(host));
     }
 
     /// Handles the outcome of a host's session proposal.

@@ -4,6 +4,7 @@
 //! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
 //! assigned another address stays offline.
 
+use super::grants::is_address_withdrawn;
 use super::pool_choice::needs_other_pool;
 use super::{Admission, DhcpAccess, Grant};
 use crate::settings::running;
@@ -63,6 +64,16 @@ pub(super) fn has_lease(session: &Session, state: &State) -> bool {
         && !state.is_reserved_for_other(session.address, client.as_ref())
 }
 
+/// Returns the request for the IPv6 prefixes of an ended session.
+pub(super) fn same_ipv6(previous: &Session) -> Option<Ipv6Request> {
+    previous.ipv6.as_deref().map(|old| Ipv6Request {
+        pool: Some(old.pool.clone()),
+        link: old.get(Ipv6Use::Link),
+        address: old.address,
+        delegated: old.get(Ipv6Use::Delegated),
+    })
+}
+
 /// Returns the address in `pool` for which a host without a DHCP session still has a lease, or has logged in at its first packet.
 pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
     let mut here = state.sessions_by_attachment(pool.group, &host);
@@ -83,6 +94,9 @@ impl DhcpAccess {
             if is_due && has_lease(&session, state) {
                 self.host_logins.forget(wire, session.attachment);
                 self.reauthorise(wire, &session, state, now);
+            } else if is_due && session.waits_for_dhcp() {
+                self.host_logins.forget(wire, session.attachment);
+                self.probe_again(wire, &session, state, now);
             }
         }
     }
@@ -100,6 +114,7 @@ impl DhcpAccess {
         };
         let of_network = || state.kept_lease_of(wire.group, from).filter(is_routed_to);
         let kept = state.kept_lease(address).or_else(of_network).map(|lease| &lease.session);
+        let kept = kept.filter(|session| !session.waits_for_dhcp());
         let Some(session) =
             kept.filter(|session| session.group == wire.group && session.station() == from)
         else {
@@ -172,7 +187,9 @@ impl DhcpAccess {
             return;
         }
         if grant.is_some_and(|grant| {
-            grant.address.is_some_and(is_other) || needs_other_pool(previous, grant, state)
+            grant.address.is_some_and(is_other)
+                || needs_other_pool(previous, grant, state)
+                || is_address_withdrawn(previous, grant, state)
         }) {
             return self.force_renew(wire, previous, state);
         }
@@ -181,13 +198,6 @@ impl DhcpAccess {
             last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
         }
         let Some(pool) = state.pool(&previous.pool) else { return };
-        let old_ipv6 = previous.ipv6.as_deref();
-        let same_ipv6 = old_ipv6.map(|old_ipv6| Ipv6Request {
-            pool: Some(old_ipv6.pool.clone()),
-            link: old_ipv6.get(Ipv6Use::Link),
-            address: old_ipv6.address,
-            delegated: old_ipv6.get(Ipv6Use::Delegated),
-        });
         let op = SessionOp::LeaseGrant(LeaseGrant {
             attachment: previous.attachment,
             client_id: lease.client_id.clone(),
@@ -201,7 +211,7 @@ impl DhcpAccess {
                 None => previous.policy.own_rate.filter(|_| last.is_some()),
             },
             authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
-            ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6).map(Box::new),
+            ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6(previous)).map(Box::new),
             router: lease.router,
         });
         wire.propose(Pending::Reconnect { previous: Arc::clone(previous) }, op);

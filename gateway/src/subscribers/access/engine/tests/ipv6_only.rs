@@ -255,3 +255,32 @@ fn a_host_with_a_session_gets_no_second_one() {
     assert_eq!(fixture.state.sessions().len(), 1);
     assert_eq!(count(&fixture, "ipv6_drop", "no_session"), 2);
 }
+
+#[test]
+fn a_host_gets_its_leases_back_with_its_next_session_on_any_node() {
+    for reason in [DownReason::AdminReset, DownReason::IdleTimeout, DownReason::SessionTimeout] {
+        let mut fixture = fixture();
+        let id = fixture.host().id;
+        IPOE.lease(&mut fixture, &mut Client::new(Config::new(DUID.to_vec()), 7), Event::Start)
+            .expect("bound");
+        let first = fixture.state.session(id).unwrap().clone();
+        fixture.end(&first, reason);
+        fixture.take_over();
+        fixture.reply_to_probe();
+        let next = fixture.state.sessions().next().expect("a session");
+        assert_ne!(next.id, id);
+        assert_eq!((next.address, &next.ipv6), (first.address, &first.ipv6), "{reason:?}");
+    }
+}
+
+#[test]
+fn an_enabled_customer_s_host_is_probed() {
+    let mut fixture = fixture();
+    let session = fixture.host();
+    let customer = Subscriber { username: MAC.to_string(), ..Subscriber::default() };
+    fixture.run(Command::PutSubscriber(Subscriber { is_suspended: true, ..customer.clone() }));
+    fixture.end(&session, DownReason::AdminReset);
+    assert_eq!(fixture.silent_until(10), 0);
+    fixture.run(Command::PutSubscriber(customer));
+    assert_eq!(fixture.silent_until(20), 1);
+}

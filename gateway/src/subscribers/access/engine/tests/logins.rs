@@ -460,12 +460,14 @@ fn accept_of(texts: &[(::radius::AttributeId, &str)]) -> ::radius::Accept {
 fn a_service_without_a_parameter_needs_that_rate_from_its_plan() {
     let plan = json!({"parameters": ["rate-down", "rate-up", "ignore"], "rate_up": "1M"});
     let config = json!({"radius": radius("radius"), "plans": {"internet": plan}});
-    for (service, unusable) in [("internet", 1), ("internet(5M)", 0), ("internet(5M,2M)", 0)] {
+    for (service, unusable) in
+        [("internet", 1), ("internet(5M)", 0), ("internet(5M,2M)", 0), ("internet(5M,2M,0,9M)", 1)]
+    {
         let accept = accept_of(&[(::radius::attr::ERX_SERVICE_ACTIVATE, service)]);
         let fixture = with_sessions(&config, vec![accept]);
         let given = fixture.state.sessions().next().unwrap().authorisation.clone().unwrap();
         assert_eq!(given.terms.unusable.len(), unusable, "{:?}", given.terms.unusable);
-        assert!(given.terms.unusable.iter().all(|text| text.contains("parameter 1 is missing")));
+        assert!(given.terms.unusable.iter().all(|text| text.contains("parameter")));
     }
 }
 
@@ -482,4 +484,26 @@ fn a_filter_leaves_out_another_subscriber_inside_a_routed_network() {
         [&format!("{own}/32"), "198.18.1.0/26", "198.18.1.128/25"].map(|net| net.parse().unwrap());
     let sets = crate::settings::wanted_firewall(&fixture.state).unwrap().sets;
     assert_eq!(sets["late"], model::firewall::NamedSet::Networks(want.into()));
+}
+
+#[test]
+fn a_route_into_the_cluster_s_networks_is_withheld() {
+    for (route, is_routed) in
+        [("10.0.0.128/25", false), ("10.0.0.0/16", false), ("10.0.1.0/24", true)]
+    {
+        let accept = accept_of(&[(::radius::attr::FRAMED_ROUTE, route)]);
+        let fixture = with_sessions(&json!({"radius": radius("radius")}), vec![accept]);
+        assert_eq!(
+            fixture.state.sessions().next().unwrap().routes().count(),
+            usize::from(is_routed),
+            "{route}"
+        );
+    }
+}
+
+#[test]
+fn a_service_without_a_plan_is_not_active() {
+    let accept = accept_of(&[(::radius::attr::ERX_SERVICE_ACTIVATE, "typo")]);
+    let fixture = with_sessions(&json!({"radius": radius("radius")}), vec![accept]);
+    assert_eq!(fixture.state.sessions().next().unwrap().services(), []);
 }

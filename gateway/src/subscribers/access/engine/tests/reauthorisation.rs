@@ -2,7 +2,7 @@
 
 use super::ipv6::{DUID, Line};
 use super::*;
-use crate::subscribers::radius::accept;
+use crate::subscribers::radius::{accept, dynamic};
 use ::dhcp::v6::client::{Client, Config, Event};
 use ::radius::{Accept, FramedIp, Limits, attr};
 use model::Session;
@@ -190,12 +190,7 @@ fn ipv6_routes_are_kept_only_outside_the_pools_and_the_own_prefix() {
 fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject() {
     for was_rejected in [false, true] {
         let mut fixture = fixture();
-        let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
-        let discover = client.step(::dhcp::client::Event::Start, fixture.now);
-        dhcp_round_trip(&mut fixture, &mut client, &discover);
-        let (_, id, outcome) = fixture.accept(Accept::default());
-        fixture.answer_host(id, outcome);
-        dhcp_exchange(&mut fixture, &mut client, discover);
+        fixture.lease(Accept::default());
         let first = fixture.only_session();
         fixture.end(&first, DownReason::AdminReset);
         for outcome in was_rejected.then_some(REJECTED).into_iter().chain([LoginOutcome::Timeout]) {
@@ -232,16 +227,71 @@ fn a_dual_stack_host_renews_its_prefix_within_the_session_timeout() {
     fixture.revision += 1;
     commit(&mut fixture.state, fixture.revision, Command::PutPool(pool));
     fixture.take_over();
-    let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
-    let discover = client.step(::dhcp::client::Event::Start, fixture.now);
-    dhcp_round_trip(&mut fixture, &mut client, &discover);
-    let (_, id, outcome) = fixture.accept(for_a_minute(0));
-    fixture.answer_host(id, outcome);
-    dhcp_exchange(&mut fixture, &mut client, discover);
+    fixture.lease(for_a_minute(0));
     let mut client = Client::new(Config::new(DUID.to_vec()), 7);
     let bound = Line { sid: None }.bind(&mut fixture, &mut client, Event::Start);
     assert!(
         matches!(bound, Some(::dhcp::v6::client::Action::Bound { valid_s: 60, .. })),
         "{bound:?}"
     );
+}
+
+impl Fixture {
+    /// Gives a DHCP client a session with this answer.
+    fn lease(&mut self, answer: Accept) -> ::dhcp::client::Client {
+        let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
+        let discover = client.step(::dhcp::client::Event::Start, self.now);
+        dhcp_round_trip(self, &mut client, &discover);
+        let (_, id, outcome) = self.accept(answer);
+        self.answer_host(id, outcome);
+        dhcp_exchange(self, &mut client, discover);
+        client
+    }
+
+    /// Lets a DHCP client renew at the next node, which has no cached answer.
+    fn renew(&mut self, client: &mut ::dhcp::client::Client, answer: Accept) {
+        self.take_over();
+        self.now = client.deadline().expect("T1");
+        let request = client.step(::dhcp::client::Event::Deadline, self.now);
+        dhcp_round_trip(self, client, &request);
+        let (_, id, outcome) = self.accept(answer);
+        self.answer_host(id, outcome);
+    }
+}
+
+#[test]
+fn a_coa_s_timeout_within_the_lease_holds_until_a_renewal() {
+    let mut fixture = fixture();
+    let mut client = fixture.lease(for_a_minute(0));
+    for (left_s, is_within) in [(20, true), (600, false), (40, true)] {
+        let limits = Limits { session_timeout_s: Some(left_s), ..Limits::default() };
+        let at = (model::Usage::default(), fixture.state.time());
+        let (command, _) = dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
+        fixture.run(command.unwrap());
+        let want = is_within.then(|| fixture.state.time().plus_secs(left_s.into()));
+        assert_eq!(fixture.only_session().policy.times_out_at, want);
+    }
+    fixture.renew(&mut client, for_a_minute(0));
+    assert_eq!(fixture.only_session().policy.times_out_at, None);
+}
+
+#[test]
+fn a_withdrawn_address_stays_only_if_the_pool_could_have_given_it() {
+    for (last, sessions) in [(5, 1), (77, 0)] {
+        let mut fixture = fixture();
+        let address = FramedIp::Fixed(Ipv4Addr::new(100, 65, 0, last));
+        let mut client = fixture.lease(Accept { address, ..for_a_minute(0) });
+        assert_eq!(fixture.only_session().address.octets()[3], last);
+        fixture.renew(&mut client, for_a_minute(0));
+        assert_eq!(fixture.state.sessions().len(), sessions, "{last}");
+    }
+}
+
+#[test]
+fn a_client_that_releases_its_lease_needs_a_new_accept() {
+    let mut fixture = fixture();
+    fixture.lease(Accept::default());
+    fixture.end(&fixture.only_session(), DownReason::UserRequest);
+    fixture.lease(for_a_minute(1_000_000));
+    assert_eq!(fixture.only_session().rate.down_bps, 1_000_000);
 }
