@@ -260,7 +260,7 @@ impl Ipv6Access {
         let Some(pool) = pool_of(incoming.session, state) else {
             return self.counters.add("ipv6_drop", "no_pool");
         };
-        record_interface_id(wire, incoming);
+        presence::record_interface_id(wire, incoming);
         match Ipv6::parse(incoming.packet) {
             Ok(ip) if ip.next_header == ip_protocol::UDP => {
                 self.on_udp(wire, incoming, pool, state, now);
@@ -554,21 +554,6 @@ impl Ipv6Access {
         let timer = self.timers.first().map(|(at, _)| *at);
         let servers = self.servers.values().filter_map(Server::deadline);
         servers.chain(timer).chain(self.resume_at).chain(self.renewals.deadline()).min()
-    }
-}
-
-/// Records the peer's interface ID if IPv6CP opened just before the previous owner failed and was never committed.
-fn record_interface_id(wire: &mut Wire, incoming: &SubscriberPacket<'_>) {
-    let session = incoming.session;
-    let is_unrecorded = session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_none());
-    if is_unrecorded
-        && matches!(session.kind, SessionKind::Pppoe(_))
-        && let Ok(ip) = Ipv6::parse(incoming.packet)
-        && ip.src.is_unicast_link_local()
-    {
-        let interface_id = Some(interface_id(ip.src));
-        let op = SessionOp::Ipv6Link { session: session.id, interface_id };
-        wire.propose(Pending::Nothing, op);
     }
 }
 

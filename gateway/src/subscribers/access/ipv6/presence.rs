@@ -3,10 +3,11 @@
 //! After two thirds of the session time, a host that has sent traffic or answers a probe gets a full new period. Any
 //! other host is probed repeatedly until its session ends, which after an outage is later than its expiry time.
 
-use super::{Ipv6Access, interface_id, probe_host};
+use super::{Ipv6Access, SubscriberPacket, interface_id, probe_host};
 use crate::subscribers::access::engine::{Pending, Wire};
 use dhcp::nd::wire::{Message, Packet};
-use model::{DownReason, Session, SessionId, Tick, UnixMs};
+use ether::Ipv6;
+use model::{DownReason, Session, SessionId, SessionKind, Tick, UnixMs};
 use raft_store::{SessionOp, State};
 use std::time::Duration;
 
@@ -126,5 +127,20 @@ pub(super) fn end_if_empty(wire: &mut Wire, session: &Session) {
     if has_nothing && session.waits_for_dhcp() {
         let (session, reason) = (session.id, DownReason::UserRequest);
         wire.propose(Pending::Nothing, SessionOp::Down { session, reason });
+    }
+}
+
+/// Records the peer's interface ID if IPv6CP opened just before the previous owner failed and was never committed.
+pub(super) fn record_interface_id(wire: &mut Wire, incoming: &SubscriberPacket<'_>) {
+    let session = incoming.session;
+    let is_unrecorded = session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_none());
+    if is_unrecorded
+        && matches!(session.kind, SessionKind::Pppoe(_))
+        && let Ok(ip) = Ipv6::parse(incoming.packet)
+        && ip.src.is_unicast_link_local()
+    {
+        let interface_id = Some(interface_id(ip.src));
+        let op = SessionOp::Ipv6Link { session: session.id, interface_id };
+        wire.propose(Pending::Nothing, op);
     }
 }
