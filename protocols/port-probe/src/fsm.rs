@@ -207,7 +207,8 @@ impl Prober {
         } else if self.peers.len() < PEERS_MAX || self.peers.contains_key(&probe.from.node) {
             self.peers.insert(probe.from.node, Peer { path, misses: 0 });
             self.vlan_misses.remove(&path.vlans.outer);
-            self.s_tag = Some(path.s_tag).filter(|_| path.vlans.inner != 0).or(self.s_tag);
+            // A switch may pass both. Subscribers then get an S-tag, as from the data plane.
+            self.s_tag = Some(path.s_tag).filter(|_| path.vlans.inner != 0).max(self.s_tag);
         }
         Ok(Received::Reply(probe.from.node, probe.standing))
     }
@@ -256,10 +257,15 @@ impl Prober {
         if let Some(mac) = broadcast.or(first) {
             let request = self.request(round.standing, now);
             for &vlans in &round.vlans {
-                // Try both TPIDs until one is answered.
-                let guess = self.s_tag.unwrap_or(self.rounds.is_multiple_of(2));
-                let s_tag = round.s_tag.unwrap_or(vlans.has_service_tag() && guess);
-                frames.push(self.frame(&request, round.mac, Path { mac, vlans, s_tag }));
+                // Send both TPIDs until one is answered.
+                let known =
+                    round.s_tag.or(if vlans.has_service_tag() { self.s_tag } else { Some(false) });
+                for s_tag in [true, false]
+                    .into_iter()
+                    .filter(|s_tag| known.is_none_or(|known| known == *s_tag))
+                {
+                    frames.push(self.frame(&request, round.mac, Path { mac, vlans, s_tag }));
+                }
                 if first.is_some() {
                     let misses = self.vlan_misses.entry(vlans.outer).or_default();
                     *misses = misses.saturating_add(1);

@@ -175,6 +175,17 @@ fn a_vlan_that_a_trunk_lacks_is_reported_whichever_tpid_the_switch_uses() {
 }
 
 #[test]
+fn a_switch_that_passes_both_tpids_gives_the_s_tag_in_any_round() {
+    for untagged_rounds in 0..4 {
+        let mut site = Site::new([1, 1]);
+        site.run(untagged_rounds * u64::try_from(ROUND.as_millis()).unwrap());
+        site.vlans = vec![Vlans { outer: 100, inner: 7 }];
+        site.run(1_000);
+        assert_eq!(site.probers.each_ref().map(Prober::s_tag), [Some(true); 2]);
+    }
+}
+
+#[test]
 fn forged_and_replayed_replies_confirm_nothing() {
     let (mut asker, mut other) = (prober(0, 1), prober(1, 1));
     let receive = |prober: &mut Prober, bytes: &[u8], now| {
