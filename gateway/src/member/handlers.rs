@@ -88,10 +88,7 @@ impl Member {
                 respond(&r, &Record::new(r.session, self.traffic.confirmed(r.session).await?))
             }
             Request::LastCounts(r) => respond(&r, &self.radius.last_counts(&r.sessions)),
-            Request::ForgetReply(r) => {
-                self.radius.forget_reply(&r);
-                respond(&r, &())
-            }
+            Request::ForgetReply(r) => respond(&r, &self.radius.forget_reply(&r)),
             Request::Echoes(r) => {
                 history.on_echoes(&r.echoes);
                 respond(&r, &())

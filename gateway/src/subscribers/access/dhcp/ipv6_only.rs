@@ -81,7 +81,7 @@ pub(super) fn extend(wire: &mut Wire, session: &Session, grant: Option<&Grant>, 
 }
 
 /// Returns the ended session of an IPv6-only host that still uses its leases.
-fn previous<'a>(group: GroupId, host: Attachment, state: &'a State) -> Option<&'a Arc<Session>> {
+fn previous(group: GroupId, host: Attachment, state: &State) -> Option<&Arc<Session>> {
     Some(&state.kept_lease_of(group, host)?.session).filter(|session| session.waits_for_dhcp())
 }
 
