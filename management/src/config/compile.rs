@@ -138,9 +138,7 @@ pub(super) fn commands(
     let number = |pool: Pool| {
         let index = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
         let id = index.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
-        let mut pool = Pool { group: id, ..pool };
-        pool.options.order = super::pool_order::of(&pool, state);
-        pool
+        super::pool_order::with_order(Pool { group: id, ..pool }, state)
     };
     let pools: Vec<Pool> = pools.into_iter().map(number).collect();
     let names: BTreeSet<&str> = pools.iter().map(|pool| &*pool.name).collect();

@@ -23,6 +23,12 @@ fn deleted(state: &State) -> Vec<Deleted> {
     state.document(Collection::Config, KEY).and_then(document::read).unwrap_or_default()
 }
 
+/// Returns the pool with its position.
+pub(super) fn with_order(mut pool: Pool, state: &State) -> Pool {
+    pool.options.order = of(&pool, state);
+    pool
+}
+
 /// Returns a pool's position. A new one comes behind the others, so that it does not become the default by its name.
 pub(super) fn of(pool: &Pool, state: &State) -> u32 {
     if let Some(old) = state.pool(&pool.name) {
