@@ -467,7 +467,11 @@ impl State {
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         let level = self.level;
-        self.change(&session, effects, |new| Self::set_own_rate(level, new, rate));
+        self.change(&session, effects, |new| {
+            // An own rate that equals a CoA's counts as that of a later CoA, and would lose to a service.
+            new.policy.coa.iter_mut().for_each(|coa| (coa.down_bps, coa.up_bps) = (None, None));
+            Self::set_own_rate(level, new, rate);
+        });
         Ok(())
     }
 
