@@ -452,7 +452,9 @@ fn show(s: &SubscriberDetail) -> String {
     let rate_source = s.sources.as_ref().map(|sources| sources.rates());
     let plan_source = s.sources.as_ref().and_then(|sources| sources.plan.clone());
     all.extend(s.warnings.iter().map(|warning| ("warning", warning.clone())));
+    let routed = (!s.routes.is_empty()).then(|| s.routes.join(", "));
     let line = [
+        ("routed networks", &routed),
         ("rate from", &rate_source),
         ("line rate", &line_rate(s)),
         ("plan", &s.plan),

@@ -201,6 +201,7 @@ pub fn subscriber(
         restricted: s.policy.restriction.map(|why| why.label().to_owned()),
         over_quota: s.policy.is_over_quota,
         sources: terms::sources(state, s),
+        routes: s.routes().map(|network| network.to_string()).collect(),
         warnings: terms::warnings(state, s),
         vlan_inner: s.attachment.vlans.inner,
         pppoe_session_id: sid,

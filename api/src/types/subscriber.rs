@@ -405,6 +405,9 @@ pub struct SubscriberDetail {
     /// Where the rates and the plan come from. Absent below cluster level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sources: Option<TermSources>,
+    /// The networks that are routed to it, from RADIUS and from its customer's record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<String>,
     /// What the session should have but has not, and settings that have no effect on it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -80,6 +80,7 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("Delegated IPv6 prefix", ipv6.and_then(|ipv6| to_text(ipv6.delegated))),
         ("IPv6 link prefix", ipv6.and_then(|ipv6| to_text(ipv6.link))),
         ("IPv6 address", ipv6.and_then(|ipv6| to_text(ipv6.address))),
+        ("Routed to the session", Some(session.routes.join(", "))),
         ("Gateway", to_text(session.gateway)),
         ("Pool", Some(session.pool.clone())),
         ("Plan in effect", session.plan.clone()),
