@@ -151,6 +151,7 @@ impl Manual {
                 if !session.extras.contains(&extra) {
                     session.extras.retain(|one| one.name() != extra.name());
                     session.extras.insert(0, extra);
+                    session.operator_rates = [None; 2];
                 }
             }
             (Event::Deactivate(extra), Some(session)) => session.extras.retain(|one| *one != extra),

@@ -65,12 +65,26 @@ impl State {
                 Service::ACTIVE_MAX
             )));
         }
+        self.end_own_rate_for_service(&session, &mut new);
         self.derive_policy(&mut new);
         if new != *session {
             let usage = change.usage.unwrap_or_else(|| self.checkpoint(session.id));
             self.store_with_services(new, usage, effects);
         }
         Ok(())
+    }
+
+    /// Ends an operator's rate if it would hide that of a newly activated service.
+    fn end_own_rate_for_service(&self, old: &Session, new: &mut Session) {
+        let has_rate = |service: &Service| {
+            let of_plan =
+                self.plans.get(service.name()).and_then(|plan| plan.down_bps.or(plan.up_bps));
+            service.down_bps.or(service.up_bps).or(of_plan).is_some()
+        };
+        let mut added = new.services().iter().filter(|service| !old.services().contains(service));
+        if added.any(|service| service.is_additive && has_rate(service)) {
+            new.policy.own_rate = None;
+        }
     }
 
     /// Applies a CoA as older builds do, which have one set of terms.
@@ -124,6 +138,7 @@ impl State {
             let online_s = self.time.0.saturating_sub(session.started_at.0).div_ceil(1000);
             *timeout_s = timeout_s.saturating_add(u32::try_from(online_s).unwrap_or(u32::MAX));
         }
+        self.end_own_rate_for_service(session, &mut new);
         self.derive_policy(&mut new);
         self.store_with_services(
             new,
