@@ -1,6 +1,8 @@
 //! Session authorisation attributes and usage counters.
 
-use crate::{Burst, Ipv4Net, Ipv6Net, Quota, Service, Session, SessionId, SessionKind, UnixMs};
+use crate::{
+    Burst, DownReason, Ipv4Net, Ipv6Net, Quota, Service, Session, SessionId, SessionKind, UnixMs,
+};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -402,10 +404,11 @@ impl Session {
         self.authorisation.as_ref().is_some_and(|authorisation| authorisation.is_accounted)
     }
 
-    /// Whether it has used up a volume from RADIUS.
+    /// Whether its last Access-Accept may stand in for a silent server after it has ended for this reason.
     #[must_use]
-    pub fn has_used_volume(&self) -> bool {
-        self.policy.is_over_quota && self.term(|terms| terms.quota).is_some()
+    pub fn is_authorised_after(&self, reason: DownReason) -> bool {
+        let has_used_volume = self.policy.is_over_quota && self.term(|terms| terms.quota).is_some();
+        reason != DownReason::QuotaUsedUp && !has_used_volume && !self.policy.is_rejected
     }
 
     /// Whether RADIUS has given it a Session-Timeout.

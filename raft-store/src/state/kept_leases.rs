@@ -24,9 +24,7 @@ impl KeptLease {
     /// Whether its last Access-Accept still holds while no server responds.
     #[must_use]
     pub fn is_authorised(&self) -> bool {
-        self.reason != DownReason::QuotaUsedUp
-            && !self.session.has_used_volume()
-            && !self.session.policy.is_rejected
+        self.session.is_authorised_after(self.reason)
     }
 }
 

@@ -41,10 +41,7 @@ impl LastReplies {
     fn insert(&mut self, session: &Arc<Session>, reason: DownReason) {
         let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
         self.remove(&host);
-        if session.policy.is_rejected
-            || session.has_used_volume()
-            || reason == DownReason::QuotaUsedUp
-        {
+        if !session.is_authorised_after(reason) {
             return;
         }
         self.by_age.insert(session.id, host);
