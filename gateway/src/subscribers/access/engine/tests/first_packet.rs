@@ -161,3 +161,24 @@ fn a_rejected_host_takes_no_dhcp_address_and_gives_way_to_the_owner() {
         assert_eq!(holder, (address == fixed).then_some((from, from == OTHER)));
     }
 }
+
+#[test]
+fn a_host_of_a_suspended_customer_logs_in_as_soon_as_that_is_enabled() {
+    let mut fixture = Fixture::with_first_packet(24);
+    fixture.suspend("ann", true);
+    for is_suspended in [true, false] {
+        fixture.suspend("ann", is_suspended);
+        fixture.arp_reply(HOST, ADDRESS);
+        let (id, request) = fixture.take_login();
+        let authorisation = model::Authorisation { username: "ann".into(), ..request.names };
+        let grant = Grant { authorisation, is_named: true, ..Grant::default() };
+        fixture.engine.on_login(
+            id,
+            LoginOutcome::Accepted(Box::new(grant)),
+            &fixture.state,
+            fixture.now,
+        );
+        fixture.settle();
+        assert_eq!(fixture.holder().is_none(), is_suspended);
+    }
+}
