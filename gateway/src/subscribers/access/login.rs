@@ -8,7 +8,7 @@ use crate::settings::users::{account, is_known};
 use api::types::config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request,
-    Ipv6Use, LoginResult, Rate, Session, StationIds, Terms,
+    Ipv6Use, LoginResult, Pool, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
 use raft_store::{
@@ -126,6 +126,18 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// Returns whether only the server can have assigned a session's address, and now assigns none.
+    pub(super) fn withdraws_address(&self, session: &Session, state: &State) -> bool {
+        let is_own = |pool: &Pool| {
+            pool.contains(session.address) || pool.reservations.contains_key(&session.address)
+        };
+        state.level() >= LEVEL_SOURCES
+            && self.address.is_none()
+            && self.authorisation.terms.result == LoginResult::Accepted
+            && state.pool(&session.pool).is_some_and(|pool| !is_own(pool))
+            && state.reserved_for(session.address).is_none()
+    }
+
     /// Returns the granted rates, if any. A missing direction defaults to the rate of the granted plan, or of the pool.
     pub(super) fn rate(
         &self,

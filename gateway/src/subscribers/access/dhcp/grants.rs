@@ -6,8 +6,8 @@ use crate::subscribers::access::login::Grant;
 use dhcp::wire::{Message, code};
 use dhcp::{ClientKey, Commit};
 use model::{
-    AgentIds, Attachment, DhcpClient, DownReason, GroupService, LoginResult, Pool, Session,
-    SessionId, SessionKind, fold_name,
+    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
+    SessionKind, fold_name,
 };
 use platform::Bug;
 use raft_store::{LEVEL_ACCESS, LEVEL_SOURCES, LeaseGrant, SessionOp, State};
@@ -91,20 +91,8 @@ pub(super) fn needs_new_session(
     // A DHCPv6 Interface-Id need not equal the line's circuit ID.
     (!session.waits_for_dhcp() && has_moved(session, payload))
         || is_renamed(session, grant, state)
-        || is_address_withdrawn(session, grant, state)
+        || grant.withdraws_address(session, state)
         || super::pool_choice::needs_other_pool(session, grant, state)
-}
-
-/// Returns whether only the server can have assigned a session's address, and now assigns none.
-pub(super) fn is_address_withdrawn(session: &Session, grant: &Grant, state: &State) -> bool {
-    let is_own = |pool: &Pool| {
-        pool.contains(session.address) || pool.reservations.contains_key(&session.address)
-    };
-    state.level() >= LEVEL_SOURCES
-        && grant.address.is_none()
-        && grant.authorisation.terms.result == LoginResult::Accepted
-        && state.pool(&session.pool).is_some_and(|pool| !is_own(pool))
-        && state.reserved_for(session.address).is_none()
 }
 
 /// Returns whether a message comes from a different access line than the client's session.

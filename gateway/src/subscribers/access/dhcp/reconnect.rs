@@ -4,7 +4,6 @@
 //! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
 //! assigned another address stays offline.
 
-use super::grants::is_address_withdrawn;
 use super::pool_choice::needs_other_pool;
 use super::{Admission, DhcpAccess, Grant};
 use crate::settings::running;
@@ -189,7 +188,7 @@ impl DhcpAccess {
         if grant.is_some_and(|grant| {
             grant.address.is_some_and(is_other)
                 || needs_other_pool(previous, grant, state)
-                || is_address_withdrawn(previous, grant, state)
+                || grant.withdraws_address(previous, state)
         }) {
             return self.force_renew(wire, previous, state);
         }

@@ -35,6 +35,7 @@ fn needs_new_session(session: &Session, grant: &Grant, state: &State) -> bool {
         given.and_then(|given| given.terms.pool.as_deref()).or(named)
     });
     grant.address.is_some_and(|address| address != session.address)
+        || grant.withdraws_address(session, state)
         || (old_pools != new_pools && new_pools != Some(&session.pool))
         || fold_name(session.account()) != fold_name(&grant.authorisation.username)
 }
