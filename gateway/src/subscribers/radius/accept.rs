@@ -4,7 +4,8 @@ use super::attributes;
 use crate::settings::running;
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{
-    Accept, BadValue, FramedIp, Limits, Meaning, Names, Problem, RateLimit, Request, attr,
+    Accept, AttributeId, BadValue, FramedIp, Limits, Meaning, Names, Problem, RateLimit, Request,
+    attr,
 };
 use api::types::config::{OnUnusable, PlanConfig, ServiceParameter};
 use model::{
@@ -88,9 +89,11 @@ pub fn outcome(
                 return (LoginOutcome::Rejected { message: problem.clone() }, problems);
             }
             Some((treatment, _)) => {
-                grant
-                    .pool
-                    .take_if(|_| problems.iter().any(|problem| problem.why == BadValue::NoPool));
+                grant.pool.take_if(|_| {
+                    problems.iter().any(|one| {
+                        one.attribute == attr::FRAMED_POOL && one.why == BadValue::NoPool
+                    })
+                });
                 if treatment == OnUnusable::Restrict {
                     terms.result = LoginResult::Unusable;
                     terms.session_timeout_s =
@@ -147,7 +150,13 @@ fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
         (attr::FRAMED_IP_NETMASK, mask, BadValue::NoEffect),
         (attr::FRAMED_MTU, mtu, BadValue::NoEffect),
     ];
+    let has_ipv6 = |pool: &Pool| pool.group == login.group && pool.ipv6.is_some();
+    let ipv6_pool = ipv6_pool(accept).filter(|(_, name)| !state.pool(name).is_some_and(has_ipv6));
     all.into_iter()
+        .chain(
+            ipv6_pool
+                .map(|(attribute, name)| (attribute, Some(format!("{name:?}")), BadValue::NoPool)),
+        )
         .filter_map(|(attribute, value, why)| Some(Problem { attribute, value: value?, why }))
         .collect()
 }
@@ -248,11 +257,20 @@ fn to_radius(credentials: Credentials) -> ::radius::Credentials {
     }
 }
 
+/// Returns the attribute that names the pool for all of a session's IPv6, and that name.
+fn ipv6_pool(accept: &Accept) -> Option<(AttributeId, &String)> {
+    let pools = [
+        (attr::FRAMED_IPV6_POOL, &accept.link_prefix_pool),
+        (attr::DELEGATED_IPV6_PREFIX_POOL, &accept.delegated_prefix_pool),
+        (attr::STATEFUL_IPV6_ADDRESS_POOL, &accept.address_v6_pool),
+    ];
+    pools.into_iter().find_map(|(attribute, name)| Some((attribute, name.as_ref()?)))
+}
+
 /// Returns the IPv6 attributes of an Access-Accept. A session has one pool and one assignment of each kind.
 fn ipv6(accept: &Accept) -> Ipv6Request {
-    let pools = [&accept.link_prefix_pool, &accept.delegated_prefix_pool, &accept.address_v6_pool];
     Ipv6Request {
-        pool: pools.into_iter().flatten().next().cloned(),
+        pool: ipv6_pool(accept).map(|(_, name)| name.clone()),
         link: accept.link_prefixes.first().copied(),
         address: accept.addresses_v6.first().copied(),
         delegated: accept.delegated_prefixes.first().copied(),

@@ -187,12 +187,13 @@ fn ipv6_routes_are_kept_only_outside_the_pools_and_the_own_prefix() {
 }
 
 #[test]
-fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject() {
-    for was_rejected in [false, true] {
+fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject_or_a_used_volume() {
+    use DownReason::{AdminReset, QuotaUsedUp};
+    for (was_rejected, reason) in [(false, AdminReset), (true, AdminReset), (false, QuotaUsedUp)] {
         let mut fixture = fixture();
         fixture.lease(Accept::default());
         let first = fixture.only_session();
-        fixture.end(&first, DownReason::AdminReset);
+        fixture.end(&first, reason);
         for outcome in was_rejected.then_some(REJECTED).into_iter().chain([LoginOutcome::Timeout]) {
             fixture.take_over();
             fixture.frame(&statics::arp(MAC, first.address, Ipv4Addr::new(100, 65, 0, 1)));
@@ -200,7 +201,7 @@ fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject() {
             fixture.answer_host(id, outcome);
         }
         let restored = fixture.state.sessions().next().map(|session| session.has_timeout());
-        assert_eq!(restored, (!was_rejected).then_some(true));
+        assert_eq!(restored, (!was_rejected && reason == AdminReset).then_some(true));
     }
 }
 
@@ -294,4 +295,63 @@ fn a_client_that_releases_its_lease_needs_a_new_accept() {
     fixture.end(&fixture.only_session(), DownReason::UserRequest);
     fixture.lease(for_a_minute(1_000_000));
     assert_eq!(fixture.only_session().rate.down_bps, 1_000_000);
+}
+
+#[test]
+fn a_pppoe_session_ends_when_its_address_outside_the_range_is_withdrawn() {
+    for (last, is_down) in [(5, false), (77, true)] {
+        let mut fixture = fixture();
+        let mut client = PppoeClient::new("any");
+        client.connect(&mut fixture);
+        let address = FramedIp::Fixed(Ipv4Addr::new(100, 64, 0, last));
+        let (_, id, outcome) = fixture.accept(Accept { address, ..for_a_minute(0) });
+        client.answered(&mut fixture, id, outcome);
+        client.until_login(&mut fixture);
+        let (_, id, outcome) = fixture.accept(for_a_minute(0));
+        client.answered(&mut fixture, id, outcome);
+        assert_eq!(client.down, is_down, "{last}");
+    }
+}
+
+#[test]
+fn what_cannot_be_honoured_is_named_and_leaves_the_ipv4_pool_alone() {
+    let malformed = Limits { filters: vec!["20000/5x00".into()], ..Limits::default() };
+    for (answer, attribute) in [
+        (Accept { link_prefix_pool: Some("typo".into()), ..Accept::default() }, "Framed-IPv6-Pool"),
+        (Accept { limits: malformed, ..Accept::default() }, "Filter-Id"),
+    ] {
+        let mut fixture = fixture();
+        let server = json!({"address": "192.0.2.10", "secret": "shared with it"});
+        fixture.set_radius(&json!({
+            "login": "radius", "authentication": {"servers": {"a": server}}, "on_unusable": "restrict",
+        }));
+        PppoeClient::new("any").connect(&mut fixture);
+        let answer = Accept { pool: Some("pppoe".into()), ..answer };
+        let (_, login) = fixture.take_login();
+        let (LoginOutcome::Accepted(grant), _) = accept::outcome(answer, &login, &fixture.state)
+        else {
+            panic!("{attribute} causes a refusal");
+        };
+        let terms = &grant.authorisation.terms;
+        assert_eq!(
+            (terms.result, grant.pool.as_deref()),
+            (model::LoginResult::Unusable, Some("pppoe"))
+        );
+        assert!(terms.unusable[0].starts_with(attribute), "{:?}", terms.unusable);
+    }
+}
+
+#[test]
+fn a_pool_that_lacks_the_assigned_address_is_reported() {
+    let mut fixture = fixture();
+    fixture.run(Command::PutPool(pool("other", GroupService::Dhcp, 66, 10)));
+    fixture.take_over();
+    fixture.frame(&ipv6_only::solicitation(MAC));
+    let (_, login) = fixture.take_login();
+    for (name, is_reported) in [("dhcp", false), ("other", true)] {
+        let address = FramedIp::Fixed(Ipv4Addr::new(100, 65, 0, 5));
+        let answer = Accept { address, pool: Some(name.into()), ..Accept::default() };
+        let (_, problems) = accept::outcome(answer, &login, &fixture.state);
+        assert_eq!(problems.iter().any(|one| one.attribute == attr::FRAMED_POOL), is_reported);
+    }
 }
