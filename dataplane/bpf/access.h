@@ -292,7 +292,8 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 	if (packet->type == ETH_P_IP && (!session || session->path.address != packet->source)) {
 		__be32 *holder = session_key4(packet->source);
 
-		if (holder) {
+		/* An address inside a routed network may be another session's own. */
+		if (holder && !bpf_map_lookup_elem(&sessions_down, &packet->source)) {
 			packet->source = *holder;
 			if (!key->sid) {
 				key->address = packet->source;

@@ -333,5 +333,12 @@ fn a_routed_network_works_only_through_its_session() {
             lab.core.send(&from_router(&unassigned)).unwrap();
             lab.wait_dropped("no_session", before, 1).await;
         }
+        let address = Ipv4Addr::new(203, 0, 113, 20);
+        lab.put(SessionEntry { id: model::SessionId(2), address, ..session(Encap::pppoe(8)) })
+            .await;
+        let (before, up) =
+            (lab.dropped("spoofed_source"), udp((address, 4000), (SERVER, 53), 7, 100));
+        lab.client.send(&Encap::pppoe(7).data(VMAC, CLIENT_MAC, &up)).unwrap();
+        lab.wait_dropped("spoofed_source", before, 1).await;
     });
 }
