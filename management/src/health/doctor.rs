@@ -84,8 +84,8 @@ impl ActiveCheck {
         }
     }
 
-    /// Runs the check, and reports its problems to the node's health. Returns the rest.
-    async fn run(self, member: &Member) -> Diagnosis {
+    /// Runs the check, and reports its problems to the node's health. Returns the rest, which only `doctor` shows.
+    async fn run(self, member: &Member, is_doctor: bool) -> Diagnosis {
         let (context, mut found) = (&member.context, Diagnosis::default());
         let outcomes = match self {
             Self::ReturnPaths => {
@@ -97,7 +97,7 @@ impl ActiveCheck {
                 found.routes.iter().filter_map(route_problem).map(Err).collect()
             }
             Self::Radius => {
-                let (logins, records) = join(radius(member), accounting(member)).await;
+                let (logins, records) = join(radius(member), accounting(member, is_doctor)).await;
                 [logins, records].concat()
             }
             Self::Mail => Vec::from_iter(mail(member).await),
@@ -134,7 +134,8 @@ impl Schedule {
             ActiveCheck::Mail => mail != self.mail,
             ActiveCheck::Nics => false,
         };
-        join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member))).await;
+        join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member, false)))
+            .await;
         *self = Self { radius, mail };
     }
 }
@@ -160,7 +161,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
         .await;
     context.health.report("node", node::problems(member));
     let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
-    for found in join_all(active.map(|check| check.run(member))).await {
+    for found in join_all(active.map(|check| check.run(member, true))).await {
         all.notes.extend(found.notes);
         all.routes.extend(found.routes);
     }
@@ -235,10 +236,13 @@ async fn radius(member: &Member) -> Vec<Outcome> {
     outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
 }
 
-async fn accounting(member: &Member) -> Vec<Outcome> {
+/// A server that is not known to support Status-Server gets one only on an operator's command.
+async fn accounting(member: &Member, is_doctor: bool) -> Vec<Outcome> {
     let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
     let config = &settings.config.radius.accounting;
-    let servers = config.servers.keys().filter(|_| member.context.config.role == NodeRole::Data);
+    let is_due =
+        member.context.config.role == NodeRole::Data && (is_doctor || config.status_server);
+    let servers = config.servers.keys().filter(|_| is_due);
     let tests = servers.map(|server| async move {
         let what = format!("RADIUS accounting server {server}");
         match member.radius.test_accounting(server).await {
