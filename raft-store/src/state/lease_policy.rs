@@ -105,7 +105,8 @@ impl State {
     }
 
     fn lease_on(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
-        let holder = self.session_by_address(address);
+        let holder =
+            self.session_by_address(address).or_else(|| Some(&self.kept_lease(address)?.session));
         holder.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)))
     }
 
@@ -169,7 +170,11 @@ impl State {
         edit: LeaseEdit,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let lease = self.lease_on(address).map(Arc::clone);
+        // A rate needs a session, or a reservation to hold it.
+        let fits = |lease: &&Arc<Session>| {
+            !matches!(edit, LeaseEdit::Rate(_)) || self.session(lease.id).is_some()
+        };
+        let lease = self.lease_on(address).filter(fits).map(Arc::clone);
         let subjects = self.edit_subjects(address, lease.as_deref(), edit);
         if subjects.is_empty() {
             return Err(Refusal::UnknownSession);

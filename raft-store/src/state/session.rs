@@ -260,6 +260,7 @@ impl State {
             return Ok(self.extend_lease(session, lease, None, effects));
         }
         let replaced = self.leases_to_replace(group, address, &client);
+        let kept = self.kept_lease_of(group, *attachment).map(|kept| Arc::clone(&kept.session));
         let draft = NewSession {
             group,
             attachment,
@@ -271,7 +272,7 @@ impl State {
             authorisation: authorisation.as_deref(),
             ipv6: ipv6.as_deref(),
             replaced: &replaced,
-            predecessor: replaced.first().map(|session| &**session),
+            predecessor: replaced.first().or(kept.as_ref()).map(|session| &**session),
             service_name: "",
             interface_id: None,
         };

@@ -415,11 +415,15 @@ impl Engine {
                     self.on_outcome(Pending::Reconnect { previous }, outcome, state, now);
                 }
             }
-            Pending::Reconnect { previous } => {
-                if let OpOutcome::Committed(OpReply::Session(session)) = outcome {
+            Pending::Reconnect { previous } => match (outcome, &self.dhcp) {
+                (OpOutcome::Committed(OpReply::Session(session)), _) => {
                     ipv6::transfer_lease(&mut self.wire, &previous, session, state);
                 }
-            }
+                (OpOutcome::Committed(OpReply::Refused(refusal)), Some(dhcp)) => {
+                    dhcp.on_reconnect_refused(&previous, refusal, state);
+                }
+                _ => {}
+            },
             Pending::Down { session } => {
                 if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
                     pppoe.queue_resume(session);

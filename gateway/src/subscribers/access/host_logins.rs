@@ -193,7 +193,7 @@ impl HostLogins {
         let pending_login = PendingLogin { from, s_tag, trigger };
         // A unicast renewal bypasses the relay agent, so take the line IDs from the lease.
         if let Some(SessionKind::Dhcp(lease)) =
-            lease_of(state, wire.group, &host).map(|session| &session.kind)
+            last_lease_of(state, wire.group, &host).map(|session| &session.kind)
             && agent.circuit_id.is_empty()
         {
             agent = AgentIds::of_relay_info(&lease.relay_info);
@@ -250,7 +250,7 @@ impl HostLogins {
         now: Tick,
     ) -> Admission {
         let (host, agent) = (*from.host, from.agent.clone());
-        let subscriber_id = newest.trigger.subscriber_id(lease_of(state, wire.group, &host));
+        let subscriber_id = newest.trigger.subscriber_id(last_lease_of(state, wire.group, &host));
         let values = TemplateValues {
             host: &host,
             agent: from.agent,
@@ -402,4 +402,9 @@ pub(super) fn lease_of<'a>(
 /// Returns whether a host's lease continues while no server responds.
 pub(super) fn has_authorised_lease(state: &State, group: GroupId, host: &Attachment) -> bool {
     lease_of(state, group, host).is_some_and(|session| !session.policy.is_rejected)
+}
+
+/// Like [`lease_of`], but also returns an ended session whose lease is kept.
+fn last_lease_of<'a>(state: &'a State, group: GroupId, host: &Attachment) -> Option<&'a Session> {
+    lease_of(state, group, host).or_else(|| Some(&*state.kept_lease_of(group, *host)?.session))
 }

@@ -23,7 +23,13 @@ pub(super) fn ops(
     state: &State,
 ) -> Vec<SessionOp> {
     match request {
-        Commit::Grant { key, router, address, hostname, relay_info, lease_s } => {
+        Commit::Grant { key, router, address, hostname, mut relay_info, lease_s } => {
+            // The unicast renewal of a kept lease has no option 82.
+            let kept =
+                state.kept_lease_of(pool.group, key.attachment).filter(|_| relay_info.is_empty());
+            if let Some(SessionKind::Dhcp(lease)) = kept.map(|kept| &kept.session.kind) {
+                relay_info.clone_from(&lease.relay_info);
+            }
             let grant = grant.filter(|_| state.level() >= LEVEL_ACCESS);
             // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
             let login = lease_of(state, pool.group, &key.attachment)

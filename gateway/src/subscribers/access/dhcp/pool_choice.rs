@@ -75,6 +75,33 @@ pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) 
     is_named && is_elsewhere && !Bug::PoolNeverChanges.is_planted()
 }
 
+/// Returns whether the customer of an ended session now has another address or pool that the client can get.
+pub(super) fn is_moved_by_record(previous: &Session, grant: Option<&Grant>, state: &State) -> bool {
+    let Some(user) = state.subscriber_by_login(&previous.username) else { return false };
+    let is_assigned = grant.is_some_and(|grant| grant.address.is_some() || grant.pool.is_some())
+        || state
+            .pool(&previous.pool)
+            .is_none_or(|own| own.is_routed() || own.reservations.contains_key(&previous.address));
+    if is_assigned || state.level() < LEVEL_SOURCES {
+        return false;
+    }
+    if let Some(address) = user.address {
+        let is_free = |pool: &Pool| {
+            pool.group == previous.group
+                && !pool.is_routed()
+                && state.fixed_address(pool, user).is_some()
+        };
+        return address != previous.address && state.ipoe_pool_of(address).is_some_and(is_free);
+    }
+    let authorisation = grant.map(|grant| &grant.authorisation);
+    let client =
+        ClientContext { host: previous.attachment, grant, session: None, user: Some(user) };
+    let pools = candidates(state, previous.group, client);
+    state.named_pool((previous.group, GroupService::Dhcp), authorisation, Some(user)).is_some()
+        && pools.iter().all(|pool| pool.name != previous.pool)
+        && pools.iter().any(|pool| !pool.is_routed() && state.has_room(pool))
+}
+
 /// Returns the pool that handles a client's message, among those that `fits` accepts.
 pub(super) fn for_client<'a>(
     state: &'a State,
@@ -100,8 +127,8 @@ pub(super) fn for_client<'a>(
     let preferred = of_address(grant.and_then(|grant| grant.address))
         .or_else(named)
         .or_else(|| reserved(state, group, host, payload))
-        .or(own)
-        .or_else(|| of_address(user?.address));
+        .or_else(|| of_address(user?.address))
+        .or(own);
     // The named pools may not fit the relay agent through which the client asks.
     preferred.filter(fits).or_else(|| choose(state, &pools(), payload)).or_else(|| {
         let defaults = candidates(state, group, ClientContext { grant: None, user: None, ..known });

@@ -4,7 +4,7 @@
 //! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
 //! assigned another address stays offline.
 
-use super::pool_choice::needs_other_pool;
+use super::pool_choice::{is_moved_by_record, needs_other_pool};
 use super::{Admission, DhcpAccess, Grant};
 use crate::settings::running;
 use crate::subscribers::access::engine::{Pending, Wire};
@@ -15,7 +15,7 @@ use model::{
     SessionKind, Tick,
 };
 use platform::Bug;
-use raft_store::{CustomerNames, KeptLease, LeaseGrant, SessionOp, State};
+use raft_store::{CustomerNames, KeptLease, LeaseGrant, Refusal, SessionOp, State};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -147,6 +147,19 @@ impl DhcpAccess {
         }
     }
 
+    /// Reports why the client of an ended session stays offline.
+    pub(in crate::subscribers::access) fn on_reconnect_refused(
+        &self,
+        previous: &Session,
+        refusal: &Refusal,
+        state: &State,
+    ) {
+        if !matches!(refusal, Refusal::StaleEpoch { .. }) {
+            self.counters.add("session_refused", refusal.label());
+            self.log_refusal(previous.account(), &previous.attachment, &refusal.to_string(), state);
+        }
+    }
+
     /// Reauthorises the client of an ended session.
     fn reauthorise(&mut self, wire: &mut Wire, session: &Arc<Session>, state: &State, now: Tick) {
         if state.customer_of(session).is_some_and(|customer| customer.is_suspended) {
@@ -185,11 +198,14 @@ impl DhcpAccess {
         {
             return;
         }
-        if grant.is_some_and(|grant| {
+        let is_moved_by_server = grant.is_some_and(|grant| {
             grant.address.is_some_and(is_other)
                 || needs_other_pool(previous, grant, state)
                 || grant.withdraws_address(previous, state)
-        }) {
+        });
+        // Without an answer the client could not get a new lease.
+        let can_move = grant.is_some() || !uses_radius;
+        if is_moved_by_server || (can_move && is_moved_by_record(previous, grant, state)) {
             return self.force_renew(wire, previous, state);
         }
         let mut last = previous.current_authorisation().filter(|_| grant.is_none());

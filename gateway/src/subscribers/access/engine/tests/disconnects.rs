@@ -78,6 +78,21 @@ fn an_ipv6_packet_restores_the_ipv4_lease_too() {
 }
 
 #[test]
+fn a_client_that_returns_by_dhcpv4_gets_its_prefixes_back() {
+    let mut fixture = dual();
+    let (line, ..) = connect_subscriber(&mut fixture, false);
+    let mut client =
+        ::dhcp::v6::client::Client::new(::dhcp::v6::client::Config::new(ipv6::DUID.to_vec()), 7);
+    line.lease(&mut fixture, &mut client, ::dhcp::v6::client::Event::Start).expect("bound");
+    let before = fixture.state.sessions().next().unwrap().clone();
+    fixture.end(&before, DownReason::IdleTimeout);
+    let after = ipoe(&mut fixture).expect("bound");
+    let delegated = |session: &Session| session.ipv6.as_ref()?.delegated;
+    assert!(after.id != before.id && delegated(&before).is_some());
+    assert_eq!(delegated(&after), delegated(&before));
+}
+
+#[test]
 fn suspended_customer_is_refused_until_resumed() {
     let mut fixture = Fixture::new(10);
     let session = ipoe(&mut fixture).expect("bound");
@@ -112,4 +127,29 @@ fn wrong_password_is_listed_as_a_refusal() {
     let [one] = &refused[..] else { panic!("{refused:?}") };
     assert_eq!((one.username.as_str(), one.mac, one.times), ("user", MAC, 1));
     assert!(one.reason.contains("password"), "{one:?}");
+}
+
+#[test]
+fn a_disconnected_client_gets_the_new_address_or_pool_of_its_customer() {
+    let user = Subscriber { username: MAC.to_string(), ..Subscriber::default() };
+    let with_address =
+        |net| Subscriber { address: Some(Ipv4Addr::new(100, net, 0, 90)), ..user.clone() };
+    let with_pool = |name: &str| Subscriber { pool: Some(name.into()), ..user.clone() };
+    for (user, want_pool, is_restored) in [
+        (with_address(65), "dhcp", false),
+        (with_address(66), "other", false),
+        (with_pool("other"), "other", false),
+        (with_pool("dhcp"), "dhcp", true),
+    ] {
+        let mut fixture = Fixture::new(10);
+        fixture.run(Command::PutPool(pool("other", GroupService::Dhcp, 66, 10)));
+        fixture.take_over();
+        let first = ipoe(&mut fixture).expect("bound");
+        fixture.run(Command::PutSubscriber(user.clone()));
+        fixture.end(&first, DownReason::AdminReset);
+        fixture.until(5_000);
+        assert_eq!(fixture.state.sessions().len(), usize::from(is_restored), "{user:?}");
+        let next = ipoe(&mut fixture).expect("bound");
+        assert_eq!((&*next.pool, next.address), (want_pool, user.address.unwrap_or(next.address)));
+    }
 }

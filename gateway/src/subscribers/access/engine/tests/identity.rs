@@ -154,3 +154,19 @@ fn access_node_connects_several_lines_from_one_mac() {
     assert_ne!(lines[0], lines[1]);
     assert_eq!(fixture.state.sessions().len(), 2);
 }
+
+#[test]
+fn the_unicast_renewal_of_a_kept_lease_uses_its_line() {
+    let mut fixture = with_logins_by_line();
+    let mut cpe = Cpe::new(1, b"a", b"");
+    cpe.start(&mut fixture);
+    cpe.accept(&mut fixture, None);
+    let first = fixture.state.sessions().next().unwrap().clone();
+    fixture.end(&first, DownReason::IdleTimeout);
+    (cpe.line, fixture.now) = (b"", cpe.client.deadline().expect("T1"));
+    let actions = cpe.client.step(Event::Deadline, fixture.now);
+    cpe.exchange_frames(&mut fixture, actions);
+    assert_eq!(cpe.accept(&mut fixture, None), "a");
+    let session = fixture.state.session_by_address(first.address).expect("restored");
+    assert_eq!(session.agent_ids().circuit_id, "a");
+}
