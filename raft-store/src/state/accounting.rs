@@ -11,7 +11,10 @@ use crate::command::{
     AccountingUpdate, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, OpReply, Refusal, proto,
 };
 use imbl::{OrdMap, OrdSet};
-use model::{Authorisation, DownReason, NodeId, ServiceAccount, Session, SessionId, UnixMs, Usage};
+use model::{
+    Attachment, Authorisation, DownReason, NodeId, ServiceAccount, Session, SessionId, UnixMs,
+    Usage,
+};
 use prost::Message as _;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -101,6 +104,8 @@ pub(super) struct Accounting {
     starts: OrdSet<AccountingKey>,
     /// Stop records that still lack their final counters.
     uncounted: OrdSet<AccountingKey>,
+    /// The Stop records of accounted sessions, by host.
+    stops: OrdSet<(Attachment, AccountingKey)>,
     /// Number of records dropped since the cluster was created.
     pub(super) dropped: u64,
     /// Final counters of recently ended sessions, for subscriber events. Not included in snapshots.
@@ -113,6 +118,9 @@ impl Accounting {
         let key = record.key();
         if !key.is_stop {
             self.starts.insert(key);
+        }
+        if key.is_stop && key.service == 0 && record.session.is_accounted() {
+            self.stops.insert((record.session.attachment, key));
         }
         if record.lacks_usage() {
             self.uncounted.insert(key);
@@ -134,7 +142,9 @@ impl Accounting {
     }
 
     fn remove(&mut self, key: &AccountingKey) {
-        self.records.remove(key);
+        if let Some(record) = self.records.remove(key).filter(|_| key.is_stop) {
+            self.stops.remove(&(record.session.attachment, *key));
+        }
         self.starts.remove(key);
         self.uncounted.remove(key);
     }
@@ -273,6 +283,14 @@ impl State {
     #[must_use]
     pub fn has_accounting(&self, key: &AccountingKey) -> bool {
         self.accounting.records.contains_key(key)
+    }
+
+    /// Returns the newest Stop of a host that no server has acknowledged yet.
+    #[must_use]
+    pub fn undelivered_stop(&self, host: Attachment) -> Option<AccountingKey> {
+        let last = (host, AccountingKey::end(UnixMs(u64::MAX), SessionId(u64::MAX)));
+        let (other, key) = self.accounting.stops.get_prev(&last)?;
+        (*other == host).then_some(*key)
     }
 
     /// Returns the Stop records that still lack their final counters, oldest first.
