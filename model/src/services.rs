@@ -1,6 +1,6 @@
 //! Services that RADIUS switches on and off by name, as on Juniper's and Cisco's gateways. Each names a plan.
 
-use crate::{Session, Terms, UnixMs, Usage};
+use crate::{Session, Terms, UnixMs, Usage, parse_rate};
 use serde::{Deserialize, Serialize};
 
 /// An active service.
@@ -44,6 +44,11 @@ fn parameters_in(text: &str) -> impl Iterator<Item = &str> {
     values.map(|value| value.split_once('=').map_or(value, |(_, value)| value).trim())
 }
 
+/// Returns a parameter's rate in bit/s, or else its text, so that `20M` equals `20m` and `20000000`.
+fn meaning(parameter: &str) -> Result<u64, &str> {
+    parameter.parse().ok().or_else(|| parse_rate(parameter).ok()).ok_or(parameter)
+}
+
 /// The accounting session of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceAccount {
@@ -83,8 +88,10 @@ impl Session {
         for text in std::mem::take(&mut change.deactivated) {
             let (name, has_parameters) = (name_in(&text), parameters_in(&text).next().is_some());
             // The server may have activated it with new parameters already.
-            let is_newer =
-                |one: &Service| one.name() == name && one.parameters().ne(parameters_in(&text));
+            let is_newer = |one: &Service| {
+                one.name() == name
+                    && one.parameters().map(meaning).ne(parameters_in(&text).map(meaning))
+            };
             if !(has_parameters && active.iter().any(is_newer)) {
                 active.retain(|one| one.name() != name);
                 change.clears_plan |= change.plan.is_none() && self.radius_plan().0 == Some(name);

@@ -113,15 +113,25 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns the additive services with their plans, newest first.
-    pub fn additive_services(&self) -> impl Iterator<Item = (&'a Service, &'a Plan)> + use<'a> {
+    fn additive_services(&self) -> impl Iterator<Item = (&'a Service, &'a Plan)> + use<'a> {
         let plans = self.plans;
         let additive = self.session.services().iter().rev().filter(|service| service.is_additive);
         additive.filter_map(move |service| Some((service, plans.get(service.name())?)))
     }
 
+    /// Returns the plan of an upload policy.
+    fn upload_plan(&self) -> Option<&'a Plan> {
+        self.plans.get(self.session.upload_plan()?)
+    }
+
+    /// Returns the plans whose filters and restriction apply beside those of the session's plan.
+    pub fn further_plans(&self) -> impl Iterator<Item = &'a Plan> + use<'a> {
+        self.additive_services().map(|(_, plan)| plan).chain(self.upload_plan())
+    }
+
     /// Returns the download (0) or upload (1) rate.
     fn rate(&self, direction: usize, plan: Option<(&Plan, Source)>) -> (u64, Source) {
-        let Self { session, customer, pool, plans } = *self;
+        let Self { session, customer, pool, .. } = *self;
         let (policy, coa) = (&session.policy, session.policy.coa.as_deref());
         let of_rate = |rate: Rate| [rate.down_bps, rate.up_bps][direction];
         let of_terms = |terms: &Terms| [terms.down_bps, terms.up_bps][direction];
@@ -136,8 +146,7 @@ impl<'a> Sources<'a> {
         let of_service = |(service, plan): (&Service, _)| {
             [service.down_bps, service.up_bps][direction].or(of_plan(plan))
         };
-        let named = coa.filter(names_plan).or(accepted).filter(|_| direction == 1);
-        let upload_plan = named.and_then(|terms| plans.get(terms.upload_plan.as_ref()?));
+        let upload_plan = self.upload_plan().filter(|_| direction == 1);
         let customer = customer.filter(|_| {
             upload_plan.is_none() && !matches!(plan, Some((_, Source::Coa | Source::Radius)))
         });
@@ -171,7 +180,7 @@ impl<'a> Sources<'a> {
     fn restriction(&self, plan: Option<&Plan>) -> Option<Restriction> {
         let Self { session, customer, pool, plans } = *self;
         let result = session.accepted().map(|terms| terms.result);
-        let all = || plan.into_iter().chain(self.additive_services().map(|(_, plan)| plan));
+        let all = || plan.into_iter().chain(self.further_plans());
         let mut filters =
             session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
         let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
@@ -232,6 +241,14 @@ impl Session {
             Some(coa) => (coa.plan.as_deref(), Source::Coa),
             None => (self.accepted().and_then(|terms| terms.plan.as_deref()), Source::Radius),
         }
+    }
+
+    /// Returns the name of its upload policy. A CoA that names a plan ends that of the Access-Accept.
+    #[must_use]
+    pub fn upload_plan(&self) -> Option<&str> {
+        let coa =
+            self.policy.coa.as_deref().filter(|coa| coa.sets_plan() || coa.upload_plan.is_some());
+        coa.or(self.accepted())?.upload_plan.as_deref()
     }
 
     /// Returns a value that RADIUS has set: by CoA, or else in the Access-Accept.

@@ -59,7 +59,8 @@ impl State {
             self.merge_coa(&mut new, change)?;
         }
         check_authorisation(new.current_authorisation().as_deref())?;
-        if new.services().len() > Service::ACTIVE_MAX {
+        // An Access-Accept may have activated more.
+        if new.services().len() > Service::ACTIVE_MAX.max(session.services().len()) {
             return Err(Refusal::Invalid(format!(
                 "a session has at most {} services",
                 Service::ACTIVE_MAX

@@ -121,9 +121,12 @@ impl State {
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
         let (plan, filters) =
             plan.map(|(plan, _)| (plan.name.clone(), plan.filters.clone())).unzip();
-        let of_services =
-            sources.additive_services().flat_map(|(_, plan)| plan.filters.iter().cloned());
-        let filters = filters.into_iter().flatten().chain(of_services).collect();
+        let mut filters = filters.unwrap_or_default();
+        for name in sources.further_plans().flat_map(|plan| &plan.filters) {
+            if !filters.contains(name) {
+                filters.push(name.clone());
+            }
+        }
         // In older builds a session without a plan keeps the rate that its customer or pool had at the login.
         let keeps_rate = self.level < LEVEL_SOURCES
             && plan.as_ref().or(session.policy.plan.as_ref()).is_none()

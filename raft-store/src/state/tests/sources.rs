@@ -2,11 +2,11 @@
 
 use super::fixture::*;
 use super::plans::{cluster_at, customer, plan, put};
-use crate::command::{ChangeTerms, Command, LeaseGrant, PppoeUp, SessionOp};
+use crate::command::{ChangeTerms, Command, LeaseEdit, LeaseGrant, PppoeUp, Refusal, SessionOp};
 use crate::{LEVEL_PLANS, LEVEL_SOURCES, State};
 use model::{
-    Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Pool, Quota, Rate, Restriction,
-    Session, SessionId, Subscriber, Terms, Usage,
+    Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Plan, Pool, Quota, Rate,
+    Restriction, Service, Session, SessionId, Subscriber, Terms, Usage,
 };
 
 fn rate(down_bps: u64) -> Rate {
@@ -90,6 +90,17 @@ fn any_spelling_finds_a_customer_unless_two_records_differ_only_in_it() {
 }
 
 #[test]
+fn a_client_can_be_blocked_while_its_lease_has_no_session() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let first = c.up(lease(1, b"", None));
+    c.done(Command::Disconnect { session: first.id, reason: DownReason::IdleTimeout });
+    let edit = |edit| Command::EditLease { address: first.address, edit };
+    assert_eq!(c.refused(edit(LeaseEdit::Rate(rate(7)))), Refusal::UnknownSession);
+    c.done(edit(LeaseEdit::Allow(false)));
+    assert!(!c.up(lease(1, b"", None)).kind.is_allowed());
+}
+
+#[test]
 fn the_address_of_a_disconnected_client_is_kept_until_its_lease_ends() {
     let mut c = cluster_at(LEVEL_SOURCES);
     let first = c.up(lease(1, b"", None));
@@ -162,4 +173,64 @@ fn a_pool_without_port_blocks_is_skipped() {
     let pools = [1, 2].map(|n| c.up(pppoe(n, n.into(), &format!("u{n}"))).pool.clone());
     assert_eq!(pools, ["a", "ppp"]);
     assert!(!c.state.has_room(c.state.pool("a").unwrap()));
+}
+
+fn coa(session: SessionId, terms: Terms) -> Command {
+    Command::ChangeTerms(ChangeTerms { session, down_bps: None, up_bps: None, terms, usage: None })
+}
+
+#[test]
+fn an_upload_policy_brings_its_filters_and_its_restriction() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let blocked = Plan { is_restricted: true, filters: vec!["safe".into()], ..plan("blocked", 1) };
+    c.done(put([blocked, plan("gold", 100)]));
+    let gold = Terms { plan: Some("gold".into()), ..Terms::default() };
+    let id = c.up(dhcp(1, Terms { upload_plan: Some("blocked".into()), ..gold.clone() }, None)).id;
+    let terms = |c: &Cluster| (session(c, id).policy.restriction, session(c, id).filters().count());
+    assert_eq!(terms(&c), (Some(Restriction::Plan), 1));
+    c.done(coa(id, gold));
+    assert_eq!(terms(&c), (None, 0));
+}
+
+#[test]
+fn a_session_with_too_many_services_can_lose_some_but_gain_none() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let services = |numbers: std::ops::Range<u8>| Terms {
+        services: numbers
+            .map(|n| Service { text: format!("s{n}"), is_additive: true, ..Service::default() })
+            .collect(),
+        ..Terms::default()
+    };
+    let id = c.up(dhcp(1, services(0..10), None)).id;
+    c.done(coa(id, Terms { deactivated: vec!["s0".into()], ..Terms::default() }));
+    c.refused(coa(id, services(10..11)));
+    assert_eq!(session(&c, id).services().len(), 9);
+}
+
+#[test]
+fn a_deactivation_compares_rates_and_not_their_spelling() {
+    for (text, left) in [("turbo(70m)", 0), ("turbo(70000000)", 0), ("turbo(7M)", 1)] {
+        let mut c = cluster_at(LEVEL_SOURCES);
+        let turbo = Service { text: "turbo(70M)".into(), is_additive: true, ..Service::default() };
+        let id = c.up(dhcp(1, Terms { services: vec![turbo], ..Terms::default() }, None)).id;
+        c.done(coa(id, Terms { deactivated: vec![text.into()], ..Terms::default() }));
+        assert_eq!(session(&c, id).services().len(), left, "{text}");
+    }
+}
+
+#[test]
+fn a_hosts_stop_is_found_until_it_is_delivered() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let authorisation =
+        Some(Box::new(Authorisation { is_accounted: true, ..Authorisation::default() }));
+    let id =
+        c.up(SessionOp::LeaseGrant(LeaseGrant { authorisation, ..LeaseGrant::new(at(2), 600) })).id;
+    assert_eq!(c.state.undelivered_stop(at(2)), None);
+    c.down(id);
+    c.state = State::from_sections(c.state.sections()).unwrap();
+    let stops = [1, 2, 3].map(|n| c.state.undelivered_stop(at(n)));
+    assert_eq!(stops.map(|stop| Some(stop?.session)), [None, Some(id), None]);
+    let delivered = Vec::from_iter(stops[1]);
+    c.done(Command::Account(crate::AccountingUpdate { delivered, ..Default::default() }));
+    assert_eq!(c.state.undelivered_stop(at(2)), None);
 }
