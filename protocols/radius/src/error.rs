@@ -211,7 +211,7 @@ pub enum BadValue {
     #[error("there is no firewall alias of this name")]
     NoAlias,
     /// A pool attribute names no pool.
-    #[error("there is no pool of this name for the subscriber's group and service")]
+    #[error("no pool of this name fits the subscriber's group, service and address")]
     NoPool,
     /// A network that cannot be routed to the subscriber.
     #[error("it overlaps a pool, a node or another subscriber's prefix, or is larger than a /32")]
@@ -233,7 +233,7 @@ pub enum BadValue {
     OtherPlan,
     /// A service or plan besides the one that is the session's plan.
     #[error(
-        "is not activated: another name is the plan, or another service has this name; see `additive` of the plan"
+        "is not activated: another name is the plan, or another service has this name; only a service of an `additive` plan applies beside it"
     )]
     Inactive,
     /// The attribute is not supported.

@@ -98,7 +98,7 @@ impl Limits {
             let why_unmet = |other: &(AttributeId, String)| match is_plan(&other.1) {
                 true if self.upload_plan.as_ref() == Some(&other.1) => None,
                 true => Some(BadValue::Inactive),
-                false if self.is_same_kind(other, &plan) => Some(BadValue::NoPlan),
+                false if self.applies_beside(other, &plan) => Some(BadValue::NoPlan),
                 false => Some(BadValue::OtherPlan),
             };
             unmet = others.filter_map(|other| Some((other.clone(), why_unmet(other)?))).collect();
@@ -138,12 +138,11 @@ impl Limits {
         all.contains(&entry.0) && !self.is_service(entry)
     }
 
-    /// Returns whether two names are both services or both policies of one vendor, and so meant to apply together. Others are
-    /// alternatives, since a server may answer in several vendors' attributes.
-    fn is_same_kind(&self, a: &(AttributeId, String), b: &(AttributeId, String)) -> bool {
-        a.0.vendor == b.0.vendor
-            && ((self.is_service(a) && self.is_service(b))
-                || (self.is_policy(a) && self.is_policy(b)))
+    /// Returns whether a name is meant to apply beside `plan`: it is a service of the same vendor, or both are its policies.
+    /// Others are alternatives, since a server may answer in several vendors' attributes.
+    fn applies_beside(&self, name: &(AttributeId, String), plan: &(AttributeId, String)) -> bool {
+        name.0.vendor == plan.0.vendor
+            && (self.is_service(name) || (self.is_policy(name) && self.is_policy(plan)))
     }
 
     /// Marks the services that are active beside a plan, before [`Limits::resolve`].
@@ -271,6 +270,7 @@ mod tests {
             ([(attr::MIKROTIK_GROUP, "gold"), (SERVICE, "debt")], Some(BadValue::Inactive)),
             ([(SERVICE, "gold"), (attr::FILTER_ID, "debt")], Some(BadValue::Inactive)),
             ([(SERVICE, "gold"), (OUT, "debt")], Some(BadValue::Inactive)),
+            ([(OUT, "gold"), (SERVICE, "typo")], Some(BadValue::NoPlan)),
         ];
         for (row, want) in rows {
             let mut attributes = crate::Attributes::default();

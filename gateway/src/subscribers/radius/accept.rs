@@ -10,7 +10,7 @@ use ::radius::{
 use api::types::config::{OnUnusable, PlanConfig, ServiceParameter};
 use model::{
     Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Pool,
-    Rechallenge, Service,
+    Rechallenge, Service, Terms,
 };
 use platform::Bug;
 use ppp::Credentials;
@@ -104,6 +104,19 @@ pub fn outcome(
         terms.unusable = unusable;
     }
     (LoginOutcome::Accepted(Box::new(grant)), problems)
+}
+
+/// Returns the grant of `timeout_plan`, if that is set. It does not replace a customer's restricted plan.
+pub(crate) fn timeout_grant(login: &LoginRequest, state: &State) -> Option<Grant> {
+    let plan = running(state).config.radius.timeout_plan.clone()?;
+    let customer = state.subscriber_by_login(&login.attachment.mac.to_string());
+    let customer = customer.or_else(|| state.customer(&login.names.username));
+    let is_restricted = state.named_plan(None, customer).is_some_and(|plan| plan.is_restricted);
+    let terms = Terms { plan: (!is_restricted).then_some(plan), ..Terms::default() };
+    Some(Grant {
+        authorisation: Authorisation { terms, ..login.names.clone() },
+        ..Grant::default()
+    })
 }
 
 /// Interprets Termination-Action. An IPoE host is authorised again in any case, and PAP cannot be repeated.
@@ -213,7 +226,13 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
     );
     // A service without a plan does nothing, and must not be billed.
     limits.services.retain(|(_, service)| is_plan(service.name()));
-    problems.extend(limits.services.iter().filter_map(|(attribute, service)| {
+    // A plan that another attribute names has no parameters at all.
+    let is_service = |name: &str| limits.services.iter().any(|(_, service)| service.name() == name);
+    let bare = limits.plans.first().filter(|(_, name)| !is_service(name));
+    let bare = bare.map(|(attribute, name)| {
+        (*attribute, Service { text: name.clone(), ..Service::default() })
+    });
+    problems.extend(limits.services.iter().chain(&bare).filter_map(|(attribute, service)| {
         let at = missing_parameter(service, config.plans.get(service.name())?, limits.rate)?;
         let (value, why) = (format!("{:?}", service.text), BadValue::MissingParameter(at + 1));
         Some(Problem { attribute: *attribute, value, why })

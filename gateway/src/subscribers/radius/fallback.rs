@@ -10,7 +10,7 @@ use api::types::config::OnTimeout;
 use futures::future::join_all;
 use model::{
     Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Node, NodeRole,
-    Session, SessionId, SessionKind, Terms,
+    Session, SessionId, SessionKind,
 };
 use raft_store::Change;
 use std::collections::BTreeMap;
@@ -132,14 +132,7 @@ impl Radius {
                     .filter(|address| state.session_by_address(*address).is_none()),
                 ..last_grant(&last, &request.names)
             },
-            None => {
-                let terms =
-                    Terms { plan: Some(setup.config.timeout_plan.clone()?), ..Terms::default() };
-                Grant {
-                    authorisation: Authorisation { terms, ..request.names.clone() },
-                    ..Grant::default()
-                }
-            }
+            None => super::accept::timeout_grant(request, &state)?,
         };
         let terms = &mut grant.authorisation.terms;
         terms.session_timeout_s = Some(setup.config.retry_s());

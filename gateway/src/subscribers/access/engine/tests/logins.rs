@@ -424,7 +424,7 @@ fn on_unusable_decides_about_a_pool_of_another_service() {
             "{setting:?}"
         );
         for given in session.iter().flat_map(|session| &session.authorisation) {
-            assert!(given.terms.unusable[0].starts_with("Framed-Pool \"dhcp\": there is no pool"));
+            assert!(given.terms.unusable[0].starts_with("Framed-Pool \"dhcp\": no pool"));
         }
     }
 }

@@ -355,3 +355,48 @@ fn a_pool_that_lacks_the_assigned_address_is_reported() {
         assert_eq!(problems.iter().any(|one| one.attribute == attr::FRAMED_POOL), is_reported);
     }
 }
+
+/// Returns a fixture with these plans, and the login of an IPoE host.
+fn with_plans(plans: &serde_json::Value) -> (Fixture, LoginRequest) {
+    let mut fixture = fixture();
+    let server = json!({"address": "192.0.2.10", "secret": "shared with it"});
+    let radius = json!({"dhcp": "mac", "authentication": {"servers": {"a": server}}, "timeout_plan": "basic"});
+    let plan = |(name, plan): (&String, &serde_json::Value)| model::Plan {
+        name: name.clone(),
+        is_restricted: plan["restricted"] == true,
+        ..model::Plan::default()
+    };
+    let all = plans.as_object().unwrap().iter().map(plan).collect();
+    fixture.run(Command::PutPlans(model::PlanSet { plans: all, ..model::PlanSet::default() }));
+    fixture.configure(&json!({"radius": radius, "plans": plans}));
+    fixture.frame(&ipv6_only::solicitation(MAC));
+    let (_, login) = fixture.take_login();
+    (fixture, login)
+}
+
+#[test]
+fn a_plan_without_its_parameters_is_reported_whichever_attribute_names_it() {
+    let (fixture, login) = with_plans(&json!({"basic": {}, "internet": {"parameters": ["rate"]}}));
+    for (name, bps, count) in
+        [("basic", None, 0), ("internet", Some(5_000_000), 0), ("internet", None, 1)]
+    {
+        let rate = ::radius::RateLimit { down_bps: bps, up_bps: bps };
+        let limits = Limits { filters: vec![name.into()], rate, ..Limits::default() };
+        let (_, problems) =
+            accept::outcome(Accept { limits, ..Accept::default() }, &login, &fixture.state);
+        assert_eq!(problems.len(), count, "{name}: {problems:?}");
+    }
+}
+
+#[test]
+fn the_timeout_plan_does_not_replace_a_customers_restricted_plan() {
+    let (mut fixture, login) =
+        with_plans(&json!({"basic": {}, "blocked": {"restricted": true}, "gold": {}}));
+    for (plan, want) in [("gold", Some("basic")), ("blocked", None)] {
+        let user =
+            Subscriber { username: MAC.to_string(), plan: plan.into(), ..Subscriber::default() };
+        fixture.run(Command::PutSubscriber(user));
+        let grant = accept::timeout_grant(&login, &fixture.state).unwrap();
+        assert_eq!(grant.authorisation.terms.plan.as_deref(), want);
+    }
+}
