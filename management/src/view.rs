@@ -1,7 +1,7 @@
 //! Conversion of the replicated state to API types.
 
 mod search;
-mod terms;
+pub(crate) mod terms;
 
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,

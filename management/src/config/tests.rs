@@ -18,6 +18,7 @@ mod affected;
 mod archive;
 mod delta;
 mod levels;
+mod session_warnings;
 
 fn node(id: u64) -> Node {
     let addr = format!("10.255.0.{id}:1").parse().unwrap();

@@ -1,8 +1,9 @@
 //! Explains a session's terms.
 
 use api::types::TermSources;
+use api::types::config::ServiceParameter;
 use dataplane::Networks6;
-use model::{IpNet, Session, Source};
+use model::{IpNet, LoginResult, Service, Session, Source};
 use raft_store::State;
 
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
@@ -18,7 +19,7 @@ pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
     })
 }
 
-pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
+pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
     let unusable = session.authorisation.iter().flat_map(|given| &given.terms.unusable);
     let mut all: Vec<String> =
         unusable.map(|problem| format!("not honoured at the login: {problem}")).collect();
@@ -59,13 +60,20 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
     for name in session.radius_filters().iter().filter(|name| !config.is_filter(name)) {
         all.push(format!("{name:?} from RADIUS is no filter, plan or rate"));
     }
-    let missing = session
-        .current_authorisation()
-        .and_then(|given| given.terms.plan)
-        .filter(|name| state.plans().get(name).is_none());
-    if let Some(name) = missing.filter(|name| !all.iter().any(|warning| warning.contains(name))) {
-        all.push(format!("the plan {name:?} from RADIUS does not exist"));
+    let given = session.current_authorisation().and_then(|given| given.terms.plan);
+    let named = given.as_deref().into_iter().chain(session.upload_plan());
+    for name in named.chain(session.services().iter().map(Service::name)) {
+        if state.plans().get(name).is_none() && !all.iter().any(|warning| warning.contains(name)) {
+            all.push(format!("the plan {name:?} from RADIUS does not exist"));
+        }
     }
+    all.extend(plan_warnings(state, session));
+    all
+}
+
+/// Returns why a plan, or a part of it, has no effect.
+fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
+    let mut all = Vec::new();
     let Some(terms) = state.resolve(session) else { return all };
     let named =
         state.customer_of(session).map(|customer| &customer.plan).filter(|name| !name.is_empty());
@@ -74,11 +82,35 @@ pub(super) fn warnings(state: &State, session: &Session) -> Vec<String> {
             all.push(format!("the customer's plan {name:?} does not exist"));
         }
         (Some(name), Some((plan, Source::Coa | Source::Radius))) if *name != plan.name => {
-            all.push(format!("the plan from RADIUS overrides the customer's plan {name}"));
+            let is_accepted = session
+                .authorisation
+                .as_ref()
+                .is_none_or(|given| given.terms.result == LoginResult::Accepted);
+            let winner = if is_accepted {
+                "the plan from RADIUS".to_owned()
+            } else {
+                format!("until RADIUS accepts the login, plan {}", plan.name)
+            };
+            all.push(format!("{winner} overrides the customer's plan {name}"));
         }
         _ => {}
     }
-    if let Some((plan, Source::Customer)) = terms.plan {
+    let Some((plan, named_by)) = terms.plan else { return all };
+    let settings = gateway::settings::running(state);
+    let takes_rate = settings.config.plans.get(&plan.name).is_some_and(|plan| {
+        plan.parameters.contains(&ServiceParameter::Rate)
+            || plan.parameters.contains(&ServiceParameter::RateDown)
+    });
+    if takes_rate && terms.rate_sources[0] == Source::Pool {
+        all.push(format!(
+            "plan {} has got no rate as a parameter, so the pool's applies",
+            plan.name
+        ));
+    }
+    if named_by == Source::Coa && !plan.pools.is_empty() && !plan.pools.contains(&session.pool) {
+        all.push(format!("the pools of plan {} do not apply to a running session", plan.name));
+    }
+    if named_by == Source::Customer {
         let overrides = |source: &&Source| {
             !matches!(source, Source::Plan | Source::Pool | Source::Quota | Source::Line)
         };
