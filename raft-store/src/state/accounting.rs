@@ -97,6 +97,26 @@ impl AccountingRecord {
     }
 }
 
+/// A value by which a login finds the Stop of its previous session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum StopIndex {
+    Host(Attachment),
+    User(String),
+}
+
+impl StopIndex {
+    fn both(host: Attachment, user: &str) -> [Self; 2] {
+        [Self::Host(host), Self::User(model::fold_name(user).into_owned())]
+    }
+
+    fn entries(record: &AccountingRecord) -> impl Iterator<Item = (Self, AccountingKey)> + use<> {
+        let (session, key) = (&record.session, record.key());
+        let is_indexed = key.is_stop && key.service == 0 && session.is_accounted();
+        let both = is_indexed.then(|| Self::both(session.attachment, session.account()));
+        both.into_iter().flatten().map(move |index| (index, key))
+    }
+}
+
 /// The queue of undelivered records. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounting {
@@ -104,8 +124,8 @@ pub(super) struct Accounting {
     starts: OrdSet<AccountingKey>,
     /// Stop records that still lack their final counters.
     uncounted: OrdSet<AccountingKey>,
-    /// The Stop records of accounted sessions, by host.
-    stops: OrdSet<(Attachment, AccountingKey)>,
+    /// The Stop records of accounted sessions, by host and by user.
+    stops: OrdSet<(StopIndex, AccountingKey)>,
     /// Number of records dropped since the cluster was created.
     pub(super) dropped: u64,
     /// Final counters of recently ended sessions, for subscriber events. Not included in snapshots.
@@ -119,9 +139,7 @@ impl Accounting {
         if !key.is_stop {
             self.starts.insert(key);
         }
-        if key.is_stop && key.service == 0 && record.session.is_accounted() {
-            self.stops.insert((record.session.attachment, key));
-        }
+        self.stops.extend(StopIndex::entries(&record));
         if record.lacks_usage() {
             self.uncounted.insert(key);
         }
@@ -142,8 +160,8 @@ impl Accounting {
     }
 
     fn remove(&mut self, key: &AccountingKey) {
-        if let Some(record) = self.records.remove(key).filter(|_| key.is_stop) {
-            self.stops.remove(&(record.session.attachment, *key));
+        for entry in self.records.remove(key).iter().flat_map(|record| StopIndex::entries(record)) {
+            self.stops.remove(&entry);
         }
         self.starts.remove(key);
         self.uncounted.remove(key);
@@ -285,12 +303,15 @@ impl State {
         self.accounting.records.contains_key(key)
     }
 
-    /// Returns the newest Stop of a host that no server has acknowledged yet.
+    /// Returns the newest Stop of a host or a user that no server has acknowledged yet.
     #[must_use]
-    pub fn undelivered_stop(&self, host: Attachment) -> Option<AccountingKey> {
-        let last = (host, AccountingKey::end(UnixMs(u64::MAX), SessionId(u64::MAX)));
-        let (other, key) = self.accounting.stops.get_prev(&last)?;
-        (*other == host).then_some(*key)
+    pub fn undelivered_stop(&self, host: Attachment, user: &str) -> Option<AccountingKey> {
+        let newest = |index| {
+            let last = (index, AccountingKey::end(UnixMs(u64::MAX), SessionId(u64::MAX)));
+            let (found, key) = self.accounting.stops.get_prev(&last)?;
+            (*found == last.0).then_some(*key)
+        };
+        StopIndex::both(host, user).into_iter().filter_map(newest).max()
     }
 
     /// Returns the Stop records that still lack their final counters, oldest first.

@@ -3,7 +3,6 @@
 use super::{Radius, accept};
 use crate::subscribers::access::{LoginOutcome, LoginRequest};
 use ::radius::{Answer, BadValue, GiveUp, Problem};
-use model::Attachment;
 use ppp::Credentials;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -13,15 +12,18 @@ use tracing::{debug, warn};
 const LOGGED_MAX: usize = 1000;
 /// How long a login waits for the clients of a new configuration.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// For how long after the end of a host's session its next login waits for the Stop, in milliseconds.
+/// For how long after the end of a session the next login waits for the Stop, in milliseconds.
 const STOP_WAIT_MS: u64 = 2_000;
 
 impl Radius {
-    /// Waits until the server has the Stop of a host's last session. It would otherwise grant a used volume again, or count
+    /// Waits until the server has the Stop of the host's or the user's last session. It would otherwise grant a used volume again, or count
     /// that session as running.
-    async fn wait_for_stop(&self, host: Attachment) {
+    async fn wait_for_stop(&self, login: &LoginRequest) {
         let store = &self.context.store;
-        let Some(stop) = store.state().undelivered_stop(host) else { return };
+        let Some(stop) = store.state().undelivered_stop(login.attachment, &login.names.username)
+        else {
+            return;
+        };
         let left_ms = STOP_WAIT_MS.saturating_sub(store.now().0.saturating_sub(stop.at.0));
         let mut applied = store.applied();
         let delivered = async {
@@ -42,7 +44,7 @@ impl Radius {
             Ok(Err(_)) | Err(_) => None,
         };
         let Some(client) = client else { return LoginOutcome::Timeout };
-        self.wait_for_stop(request.attachment).await;
+        self.wait_for_stop(&request).await;
         let LoginRequest { credentials, names, .. } = &request;
         let is_ms_chap = matches!(credentials, Credentials::MsChapV2 { .. });
         let access_request = accept::request(&request, &self.context.store.state());

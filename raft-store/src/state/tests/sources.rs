@@ -219,18 +219,22 @@ fn a_deactivation_compares_rates_and_not_their_spelling() {
 }
 
 #[test]
-fn a_hosts_stop_is_found_until_it_is_delivered() {
+fn a_stop_is_found_by_host_and_by_user_until_it_is_delivered() {
     let mut c = cluster_at(LEVEL_SOURCES);
-    let authorisation =
-        Some(Box::new(Authorisation { is_accounted: true, ..Authorisation::default() }));
+    let authorisation = Some(Box::new(Authorisation {
+        username: "ann".into(),
+        is_accounted: true,
+        ..Authorisation::default()
+    }));
     let id =
         c.up(SessionOp::LeaseGrant(LeaseGrant { authorisation, ..LeaseGrant::new(at(2), 600) })).id;
-    assert_eq!(c.state.undelivered_stop(at(2)), None);
+    assert_eq!(c.state.undelivered_stop(at(2), "ann"), None);
     c.down(id);
     c.state = State::from_sections(c.state.sections()).unwrap();
-    let stops = [1, 2, 3].map(|n| c.state.undelivered_stop(at(n)));
-    assert_eq!(stops.map(|stop| Some(stop?.session)), [None, Some(id), None]);
+    let stops =
+        [(1, "bob"), (2, "bob"), (3, "ANN")].map(|(n, user)| c.state.undelivered_stop(at(n), user));
+    assert_eq!(stops.map(|stop| Some(stop?.session)), [None, Some(id), Some(id)]);
     let delivered = Vec::from_iter(stops[1]);
     c.done(Command::Account(crate::AccountingUpdate { delivered, ..Default::default() }));
-    assert_eq!(c.state.undelivered_stop(at(2)), None);
+    assert_eq!(c.state.undelivered_stop(at(2), "ann"), None);
 }
