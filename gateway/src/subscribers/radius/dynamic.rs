@@ -46,7 +46,12 @@ pub fn command(
     }
     let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only))
         && state.level() >= LEVEL_SOURCES;
+    let has_unknown_service = state.level() >= LEVEL_SOURCES
+        && limits.services.iter().any(|(_, service)| state.plans().get(service.name()).is_none());
     let unknown = accept::resolve_names(&mut limits, state);
+    if has_unknown_service {
+        return (Err(ErrorCause::InvalidAttributeValue), unknown);
+    }
     // A policy for one direction leaves that of the other alone.
     if only_policy && limits.upload_plan.is_some() {
         limits.plans.clear();

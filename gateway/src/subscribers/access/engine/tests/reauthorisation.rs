@@ -400,3 +400,24 @@ fn the_timeout_plan_does_not_replace_a_customers_restricted_plan() {
         assert_eq!(grant.authorisation.terms.plan.as_deref(), want);
     }
 }
+
+#[test]
+fn a_coa_with_an_unknown_service_is_refused_also_beside_another_vendors_plan() {
+    let (mut fixture, _) = with_plans(&json!({"basic": {}, "gold": {}}));
+    fixture.take_over();
+    fixture.lease(Accept::default());
+    for (name, is_applied) in [("gold", true), ("typo", false)] {
+        let service = model::Service { text: name.into(), ..model::Service::default() };
+        let limits = Limits {
+            plans: vec![
+                (attr::MIKROTIK_GROUP, "gold".into()),
+                (attr::ERX_SERVICE_ACTIVATE, name.into()),
+            ],
+            services: vec![(attr::ERX_SERVICE_ACTIVATE, service)],
+            ..Limits::default()
+        };
+        let at = (model::Usage::default(), fixture.state.time());
+        let (command, _) = dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
+        assert_eq!(command.is_ok(), is_applied, "{name}");
+    }
+}
