@@ -8,7 +8,7 @@ use crate::change::Change;
 use crate::command::{LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch, SessionOp};
 use model::{
     Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
-    PppoeSession, Rate, Revision, Session, SessionId, SessionKind, Subscriber, UnixMs,
+    PppoeSession, Rate, Revision, Session, SessionId, SessionKind, Source, Subscriber, UnixMs,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -467,12 +467,15 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
-        let level = self.level;
-        self.change(&session, effects, |new| {
-            // An own rate that equals a CoA's counts as that of a later CoA, and would lose to a service.
-            new.policy.coa.iter_mut().for_each(|coa| (coa.down_bps, coa.up_bps) = (None, None));
-            Self::set_own_rate(level, new, rate);
-        });
+        let mut new = Session::clone(&session);
+        Self::set_own_rate(self.level, &mut new, rate);
+        // An own rate that equals a CoA's counts as that of a later CoA, and would lose to a service.
+        let sources = self.resolve(&new).map(|terms| terms.rate_sources);
+        if let (Some([down, up]), Some(coa)) = (sources, &mut new.policy.coa) {
+            coa.down_bps.take_if(|_| down == Source::Service);
+            coa.up_bps.take_if(|_| up == Source::Service);
+        }
+        self.change(&session, effects, |session| *session = new);
         Ok(())
     }
 
