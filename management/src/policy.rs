@@ -36,7 +36,7 @@ pub async fn pending_host(
 /// address.
 #[must_use]
 pub fn lease_binding(state: &State, address: Ipv4Addr) -> Option<(Option<MacAddr>, Option<Line>)> {
-    match state.session_by_address(address).or_else(|| Some(&state.kept_lease(address)?.session)) {
+    match state.running_or_kept_session(address) {
         Some(session) => DhcpClient::of(session)
             .map(|client| (Some(client.attachment.mac), Some(client.attachment.line()))),
         None => state.is_leased(address).then(|| (reserved_mac(state, address), None)),

@@ -69,6 +69,12 @@ impl State {
         self.kept_leases.by_address.get(&address)
     }
 
+    /// Returns the session that has an address, or else the ended one whose lease keeps it.
+    #[must_use]
+    pub fn running_or_kept_session(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
+        self.session_by_address(address).or_else(|| Some(&self.kept_lease(address)?.session))
+    }
+
     /// Returns the lease of a host that has no session.
     #[must_use]
     pub fn kept_lease_of(&self, group: GroupId, host: Attachment) -> Option<&KeptLease> {

@@ -105,8 +105,7 @@ impl State {
     }
 
     fn lease_on(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
-        let holder =
-            self.session_by_address(address).or_else(|| Some(&self.kept_lease(address)?.session));
+        let holder = self.running_or_kept_session(address);
         holder.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)))
     }
 

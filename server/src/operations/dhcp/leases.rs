@@ -80,7 +80,7 @@ pub async fn end_lease(
     PathArg(ip): PathArg<Ipv4Addr>,
 ) -> ApiResult<Deleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let session = state.session_by_address(ip).or_else(|| Some(&state.kept_lease(ip)?.session));
+    let session = state.running_or_kept_session(ip);
     let lease = session.filter(|session| DhcpClient::of(session).is_some());
     let id = lease.ok_or_else(|| ApiError::not_found(format!("lease {ip}")))?.id;
     // Use `Expired`: after an operator disconnect, the client would get its lease back at once.
