@@ -65,7 +65,8 @@ impl Ledger {
             Line::Mark { .. } | Line::Gap(..) => return,
         };
         let id = record.id;
-        let open = self.open.entry(id).or_default();
+        // Most sessions have one record, and a `Vec` would make room for four.
+        let open = self.open.entry(id).or_insert_with(|| Vec::with_capacity(1));
         if record.kind == Kind::Release {
             open.iter_mut()
                 .for_each(|held| held.resources.retain(|one| !record.resources.contains(one)));
@@ -113,6 +114,7 @@ impl Ledger {
         let open = self.open.get(&session.id).map_or(&[][..], Vec::as_slice);
         record.resources.retain(|one| !open.iter().any(|held| held.resources.contains(one)));
         if !record.resources.is_empty() {
+            record.resources.shrink_to_fit();
             self.push(Line::Record(record));
         }
     }
