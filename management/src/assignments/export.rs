@@ -144,7 +144,7 @@ impl Exporter {
             warn!(
                 event = "TANDEM-COLLECTOR-GAP",
                 format = ?self.format,
-                from = timestamp(gap.from),
+                from = (gap.from.0 > 0).then(|| timestamp(gap.from)),
                 until = timestamp(gap.until),
                 "no reachable node has the assignment records of this time; the export continues without them"
             );
