@@ -69,7 +69,7 @@ impl Rechallenge {
 }
 
 /// A random Acct-Session-Id, chosen before the session has an ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EarlyId(pub u64);
 
 impl EarlyId {

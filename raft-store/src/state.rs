@@ -218,6 +218,8 @@ pub struct State {
     takeovers: Takeovers,
     /// Sessions by NAS-Port.
     by_nas_port: OrdMap<u32, SessionId>,
+    /// Sessions by random Acct-Session-Id.
+    by_early_id: OrdSet<(model::EarlyId, SessionId)>,
 }
 
 impl fmt::Debug for State {
@@ -316,6 +318,7 @@ impl State {
         }
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
+        self.by_early_id.extend(session.policy.early_id.map(|early| (early, id)));
         self.route_claims.insert(&session);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
@@ -364,6 +367,7 @@ impl State {
         }
         self.release_ipv6(&session);
         self.unindex_nas_port(&session);
+        session.policy.early_id.map(|early| self.by_early_id.remove(&(early, id)));
         self.route_claims.remove(&session);
         self.lease_policies.unindex_session(&session);
         self.refresh_address(address);

@@ -102,6 +102,7 @@ impl State {
         check_set("by_client", &self.by_client, self.per_session(client_key))?;
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));
         check_set("by_attachment", &self.by_attachment, attachments)?;
+        check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.policy.early_id))?;
 
         // A newer session may take over a NAS-Port, so not every session has an entry.
         let has_port = |(port, id): (&u32, &SessionId)| {

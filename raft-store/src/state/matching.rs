@@ -15,8 +15,8 @@
 use super::State;
 use crate::command::LEVEL_HOSTS_AND_LINES;
 use model::{
-    AgentIds, Attachment, Authorisation, DhcpClient, GroupId, PppoeSession, ReservationKey,
-    Session, SessionId, SessionKind, Subscriber,
+    AgentIds, Attachment, Authorisation, DhcpClient, EarlyId, GroupId, PppoeSession,
+    ReservationKey, Session, SessionId, SessionKind, Subscriber,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -161,6 +161,14 @@ impl State {
             port = port.wrapping_add(1);
         }
         port
+    }
+
+    /// Returns the sessions that may have this Acct-Session-Id. Compare with [`Session::accounting_id`] to confirm a match.
+    pub fn sessions_by_accounting_id(&self, text: &str) -> impl Iterator<Item = &Arc<Session>> {
+        let all =
+            |early| self.by_early_id.range((early, SessionId(0))..=(early, SessionId(u64::MAX)));
+        let early = EarlyId::of_accounting_id(text).into_iter().flat_map(all).map(|(_, id)| *id);
+        early.chain(SessionId::of_accounting_id(text)).filter_map(|id| self.session(id))
     }
 
     /// Indexes a session by NAS-Port.

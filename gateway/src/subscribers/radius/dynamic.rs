@@ -5,8 +5,7 @@ use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
 use api::types::config::{CoaSenderConfig, RadiusConfig};
 use model::{
-    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionId, SessionKind, Terms, UnixMs,
-    Usage,
+    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionKind, Terms, UnixMs, Usage,
 };
 use platform::Bug;
 use raft_store::{
@@ -198,13 +197,9 @@ pub fn disconnect(state: &State, selector: &Selector) -> Result<Change, ErrorCau
     }
 }
 
-fn early_id(selector: &Selector) -> Option<model::EarlyId> {
-    model::EarlyId::of_accounting_id(selector.session_id.as_ref()?)
-}
-
 /// Returns whether a request's session is found without a search through all sessions.
 pub(super) fn is_indexed(selector: &Selector) -> bool {
-    early_id(selector).is_none() && (selector.session_id.is_some() || selector.ipv4.is_some())
+    selector.session_id.is_some() || selector.ipv4.is_some()
 }
 
 /// Returns the sessions that match best: by the name that the servers know, else by the name of the login, else those without
@@ -227,10 +222,8 @@ fn matching(state: &State, selector: &Selector) -> Vec<Arc<Session>> {
             .then_some(if given.is_some() { 1 } else { 2 })
     };
     let ranked = |session: &Arc<Session>| Some((rank(session)?, Arc::clone(session)));
-    let found: Vec<_> = if let Some(id) = early_id(selector) {
-        state.sessions().filter(|s| s.policy.early_id == Some(id)).filter_map(ranked).collect()
-    } else if let Some(id) = &selector.session_id {
-        Vec::from_iter(SessionId::of_accounting_id(id).and_then(|id| ranked(state.session(id)?)))
+    let found: Vec<_> = if let Some(id) = &selector.session_id {
+        state.sessions_by_accounting_id(id).filter_map(ranked).collect()
     } else if let Some(address) = selector.ipv4 {
         Vec::from_iter(state.session_by_address(address).and_then(ranked))
     } else {
