@@ -146,11 +146,12 @@ pub async fn session_ids(
     let spellings = raft_store::CustomerNames::from_iter(&names);
     scan(move || {
         let matches = |s: &&Arc<Session>| {
-            let is_other =
-                || state.customer_of(s).is_some_and(|user| !names.contains(&user.username));
-            names.contains(&s.username)
-                || names.contains(s.account())
-                || (spellings.may_own(s) && !is_other())
+            let is_meant = |user: &Subscriber| names.contains(&user.username);
+            let is_named =
+                |name| names.contains(name) || state.customer(name).is_some_and(is_meant);
+            // Another spelling may be the name of another record.
+            spellings.may_own(s)
+                && (s.names().any(is_named) || state.customer_of(s).is_none_or(is_meant))
         };
         state.sessions().filter(matches).map(|s| s.id).collect()
     })

@@ -392,6 +392,14 @@ impl Session {
         Authorisation::account(self.authorisation.as_deref(), &self.username)
     }
 
+    /// Returns its login name, an IPoE host's User-Name if the server has replaced it, and its accounting name.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let requested = self.authorisation.as_ref().map(|given| &*given.login);
+        let others = requested.into_iter().chain([self.account()]);
+        std::iter::once(&*self.username)
+            .chain(others.filter(|name| !name.is_empty() && *name != self.username))
+    }
+
     /// Whether RADIUS has admitted it at its first packet. An operator's static subscriber has no authorisation.
     #[must_use]
     pub fn is_first_packet_login(&self) -> bool {

@@ -62,6 +62,8 @@ pub struct Sources<'a> {
     pub session: &'a Session,
     /// Its customer's record.
     pub customer: Option<&'a Subscriber>,
+    /// Whether that record, or that of another of its names, is restricted.
+    pub is_restricted: bool,
     /// Its pool.
     pub pool: &'a Pool,
     /// All plans.
@@ -87,7 +89,7 @@ impl<'a> Sources<'a> {
     /// Computes the terms.
     #[must_use]
     pub fn resolve(&self) -> Resolved<'a> {
-        let Self { session, customer, pool, plans } = *self;
+        let Self { session, customer, pool, plans, .. } = *self;
         let names = [
             session.radius_plan(),
             (customer.map(|customer| &*customer.plan), Source::Customer),
@@ -178,7 +180,7 @@ impl<'a> Sources<'a> {
     }
 
     fn restriction(&self, plan: Option<&Plan>) -> Option<Restriction> {
-        let Self { session, customer, pool, plans } = *self;
+        let Self { session, is_restricted, pool, plans, .. } = *self;
         let result = session.accepted().map(|terms| terms.result);
         let all = || plan.into_iter().chain(self.further_plans());
         let mut filters =
@@ -187,7 +189,7 @@ impl<'a> Sources<'a> {
         let reasons = [
             (result == Some(LoginResult::Rejected), Restriction::Reject),
             (result == Some(LoginResult::Unusable), Restriction::Unusable),
-            (customer.is_some_and(|customer| customer.is_restricted), Restriction::Customer),
+            (is_restricted, Restriction::Customer),
             (filters.any(|name| plans.restricting_filters.contains(name)), Restriction::Filter),
             (all().any(|plan| plan.is_restricted), Restriction::Plan),
             (pool.options.is_restricted, Restriction::Pool),

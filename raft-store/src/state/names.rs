@@ -65,14 +65,23 @@ impl State {
         self.subscriber_by_login(name).or_else(|| self.customer_in_other_spelling(name))
     }
 
-    /// Returns the record of a session's customer, by login name or else by accounting name.
+    /// Returns the record of a session's customer: by login name, else by accounting name, else by the name in the
+    /// Access-Request.
     #[must_use]
     pub fn customer_of(&self, session: &Session) -> Option<&Subscriber> {
         let (login, account) = (&*session.username, session.account());
         let exact = self.subscriber_by_login(login).or_else(|| self.subscriber(account));
         let of_account =
             || self.customer_in_other_spelling(Some(account).filter(|name| *name != login)?);
-        exact.or_else(|| self.customer_in_other_spelling(login)).or_else(of_account)
+        let named = exact.or_else(|| self.customer_in_other_spelling(login)).or_else(of_account);
+        named.or_else(|| self.customers_of(session).next())
+    }
+
+    /// Returns the record of each name of a session that has several.
+    pub(super) fn customers_of(&self, session: &Session) -> impl Iterator<Item = &Subscriber> {
+        let has_several = self.level >= LEVEL_SOURCES && session.names().nth(1).is_some();
+        let names = session.names().filter(move |_| has_several);
+        names.filter_map(|name| self.customer(name))
     }
 
     /// Returns the PPPoE sessions whose login or accounting name is a spelling of this one.
@@ -159,8 +168,6 @@ impl CustomerNames {
     pub fn may_own(&self, session: &Session) -> bool {
         let is_ipoe = !matches!(session.kind, SessionKind::Pppoe(_));
         (is_ipoe && self.macs.contains(&session.attachment.mac))
-            || [&*session.username, session.account()]
-                .iter()
-                .any(|name| self.folded.contains(&*fold_name(name)))
+            || session.names().any(|name| self.folded.contains(&*fold_name(name)))
     }
 }

@@ -111,7 +111,10 @@ impl State {
 
     fn sources<'a>(&'a self, session: &'a Session) -> Option<Sources<'a>> {
         let pool = self.pool(&session.pool).filter(|_| self.level >= LEVEL_PLANS)?;
-        Some(Sources { session, customer: self.customer_of(session), pool, plans: &self.plans })
+        let customer = self.customer_of(session);
+        let is_restricted =
+            customer.into_iter().chain(self.customers_of(session)).any(|one| one.is_restricted);
+        Some(Sources { session, customer, is_restricted, pool, plans: &self.plans })
     }
 
     /// Sets the derived part of a session's policy, and its rate.

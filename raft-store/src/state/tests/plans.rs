@@ -2,10 +2,10 @@
 
 use super::fixture::*;
 use crate::command::{ChangeTerms, Command, PppoeUp, SessionOp};
-use crate::{LEVEL_CUSTOMERS, LEVEL_PLANS, State};
+use crate::{LEVEL_CUSTOMERS, LEVEL_PLANS, LEVEL_SOURCES, State};
 use model::{
-    Authorisation, Plan, PlanSet, Pool, PoolOptions, Rate, Restriction, SessionId, Subscriber,
-    Terms,
+    Authorisation, EarlyId, Plan, PlanSet, Pool, PoolOptions, Rate, Restriction, SessionId,
+    Subscriber, Terms,
 };
 
 fn rate(down_bps: u64) -> Rate {
@@ -135,5 +135,43 @@ fn each_cause_restricts_a_running_session_until_it_is_gone() {
         assert_eq!(c.state.session(session).unwrap().policy.restriction, Some(cause));
         c.done(lift);
         assert_eq!(c.state.session(session).unwrap().policy.restriction, None, "{cause:?}");
+    }
+}
+
+#[test]
+fn the_record_of_each_name_of_a_session_can_restrict_it() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    let given = Authorisation { username: "bob".into(), ..Authorisation::default() };
+    let up = PppoeUp { authorisation: Some(given.into()), ..PppoeUp::new(at(1), 1, "ANN") };
+    let session = c.up(SessionOp::PppoeUp(up)).id;
+    let put = |name, is_restricted| {
+        Command::PutSubscriber(Subscriber { is_restricted, ..subscriber(name, None) })
+    };
+    for name in ["ann", "bob", "ANN"] {
+        for is_restricted in [true, false] {
+            c.done(put(name, is_restricted));
+            let restriction = c.state.session(session).unwrap().policy.restriction;
+            assert_eq!(restriction, is_restricted.then_some(Restriction::Customer), "{name}");
+        }
+    }
+    c.done(put("bob", true));
+    assert!(c.state.session(session).unwrap().policy.restriction.is_some(), "beside ANN");
+}
+
+#[test]
+fn a_session_is_found_by_either_form_of_its_accounting_id_until_it_ends() {
+    let mut c = cluster_at(LEVEL_SOURCES);
+    for (n, early_id) in [(1, None), (2, Some(EarlyId(7)))] {
+        let given = Authorisation { early_id, ..Authorisation::default() };
+        let up =
+            PppoeUp { authorisation: Some(given.into()), ..PppoeUp::new(at(n), n.into(), "ann") };
+        let session = c.up(SessionOp::PppoeUp(up)).id;
+        let text = c.state.session(session).unwrap().accounting_id();
+        let found = |c: &Cluster| -> Vec<_> {
+            c.state.sessions_by_accounting_id(&text).map(|session| session.id).collect()
+        };
+        assert_eq!(found(&c), [session]);
+        c.done(Command::Disconnect { session, reason: model::DownReason::AdminReset });
+        assert_eq!(found(&c), []);
     }
 }

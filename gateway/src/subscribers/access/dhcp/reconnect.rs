@@ -7,6 +7,7 @@
 use super::pool_choice::{is_moved_by_record, needs_other_pool};
 use super::{Admission, DhcpAccess, Grant};
 use crate::settings::running;
+use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
 use api::types::config::DhcpLogin;
@@ -162,7 +163,7 @@ impl DhcpAccess {
 
     /// Reauthorises the client of an ended session.
     fn reauthorise(&mut self, wire: &mut Wire, session: &Arc<Session>, state: &State, now: Tick) {
-        if state.customer_of(session).is_some_and(|customer| customer.is_suspended) {
+        if session.names().any(|name| is_suspended(state, name)) {
             return;
         }
         let from = session.attachment;
