@@ -6,7 +6,7 @@ use super::State;
 use super::apply::Effects;
 use crate::command::{LEVEL_SOURCES, OpReply, Refusal};
 use imbl::{OrdMap, OrdSet};
-use model::{Attachment, DownReason, GroupId, Session, SessionKind, UnixMs};
+use model::{Attachment, DownReason, GroupId, Session, SessionId, SessionKind, UnixMs};
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -33,12 +33,14 @@ impl KeptLease {
 pub(super) struct KeptLeases {
     by_address: OrdMap<Ipv4Addr, KeptLease>,
     by_host: OrdMap<(GroupId, Attachment), Ipv4Addr>,
+    by_id: OrdMap<SessionId, Ipv4Addr>,
     by_end: OrdSet<(UnixMs, Ipv4Addr)>,
 }
 
 impl KeptLeases {
     pub(super) fn insert(&mut self, lease: KeptLease) {
-        let Session { group, attachment, address, .. } = *lease.session;
+        let Session { id, group, attachment, address, .. } = *lease.session;
+        self.by_id.insert(id, address);
         self.by_host.insert((group, attachment), address);
         self.by_end.extend(lease.session.ends_at().map(|at| (at, address)));
         self.by_address.insert(address, lease);
@@ -111,10 +113,18 @@ impl State {
     pub(super) fn forget_lease(&mut self, address: Ipv4Addr) {
         let leases = &mut self.kept_leases;
         if let Some(KeptLease { session, .. }) = leases.by_address.remove(&address) {
+            leases.by_id.remove(&session.id);
             leases.by_host.remove(&(session.group, session.attachment));
             session.ends_at().map(|at| leases.by_end.remove(&(at, address)));
             self.refresh_address(address);
         }
+    }
+
+    /// Forgets the lease of a session that has ended.
+    pub(super) fn forget_lease_of(&mut self, id: SessionId) -> Result<(), Refusal> {
+        let address = *self.kept_leases.by_id.get(&id).ok_or(Refusal::UnknownSession)?;
+        self.forget_lease(address);
+        Ok(())
     }
 
     pub(super) fn mark_rejected(

@@ -104,6 +104,11 @@ impl State {
             SessionOp::LeaseRenew { session, lease_s } => {
                 self.lease_renew(group, *session, *lease_s, effects)
             }
+            SessionOp::Down { session, reason: DownReason::UserRequest }
+                if self.session(*session).is_none() =>
+            {
+                self.forget_lease_of(*session).map(|()| OpReply::Done)
+            }
             SessionOp::Down { session, reason } => {
                 // Only an operator can end a static subscriber.
                 let ending = self.group_session(group, *session)?;
@@ -490,15 +495,11 @@ impl State {
         reason: DownReason,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let Some(session) = self.session(id).map(Arc::clone) else {
+        if reason == DownReason::Expired && self.session(id).is_none() {
             // An operator ends a lease without a session.
-            let kept = self
-                .kept_leases()
-                .take_while(|_| reason == DownReason::Expired)
-                .find(|kept| kept.session.id == id);
-            self.forget_lease(kept.ok_or(Refusal::UnknownSession)?.session.address);
-            return Ok(());
-        };
+            return self.forget_lease_of(id);
+        }
+        let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         match session.kind {
             SessionKind::Static(_) if !session.is_first_packet_login() => {
                 self.reset_attachment(&session, effects)

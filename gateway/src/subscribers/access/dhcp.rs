@@ -173,6 +173,9 @@ impl DhcpAccess {
         if wire.quorum.is_lost() && lease_of(state, wire.group, &host).is_none() {
             return self.counters.add("dhcp_drop", NO_QUORUM);
         }
+        if let Some(op) = reconnect::release(state, wire.group, host, udp.payload) {
+            return wire.propose(Pending::Nothing, op);
+        }
         let from_host = HostLine { host: &host, agent: &AgentIds::default() };
         if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
             return self.counters.add("dhcp_drop", SUSPENDED);

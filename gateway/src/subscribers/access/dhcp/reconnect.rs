@@ -11,12 +11,13 @@ use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
 use api::types::config::DhcpLogin;
+use dhcp::wire::{Message, MessageType};
 use model::{
-    Attachment, DhcpClient, DownReason, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
+    Attachment, DhcpClient, DownReason, GroupId, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
     SessionKind, Tick,
 };
 use platform::Bug;
-use raft_store::{CustomerNames, KeptLease, LeaseGrant, Refusal, SessionOp, State};
+use raft_store::{CustomerNames, KeptLease, LEVEL_SOURCES, LeaseGrant, Refusal, SessionOp, State};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -84,6 +85,19 @@ pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Opti
     (pool.contains(session.address) && has_lease(session, state)).then_some(session.address)
 }
 
+/// Returns the operation for a DHCPRELEASE of a lease without a session.
+pub(super) fn release(
+    state: &State,
+    group: GroupId,
+    host: Attachment,
+    payload: &[u8],
+) -> Option<SessionOp> {
+    let session = &state.kept_lease_of(group, host)?.session;
+    let message = Message::decode(payload).ok()?;
+    (message.kind == MessageType::Release && message.ciaddr == session.address)
+        .then_some(SessionOp::Down { session: session.id, reason: DownReason::UserRequest })
+}
+
 impl DhcpAccess {
     /// Reconnects the sessions that are due.
     pub(super) fn reconnect_due(&mut self, wire: &mut Wire, state: &State, now: Tick) {
@@ -91,7 +105,10 @@ impl DhcpAccess {
             self.reconnects.delays.pop_front_if(|(at, ..)| *at <= now)
         {
             self.reconnects.delayed.remove(&session.id);
-            if is_due && has_lease(&session, state) {
+            // The client or an operator may have ended the lease meanwhile.
+            let is_kept =
+                state.level() < LEVEL_SOURCES || state.kept_lease(session.address).is_some();
+            if is_due && is_kept && has_lease(&session, state) {
                 self.host_logins.forget(wire, session.attachment);
                 self.reauthorise(wire, &session, state, now);
             } else if is_due && session.waits_for_dhcp() {

@@ -93,6 +93,22 @@ fn a_client_that_returns_by_dhcpv4_gets_its_prefixes_back() {
 }
 
 #[test]
+fn a_client_can_release_a_lease_without_a_session() {
+    let mut fixture = Fixture::new(10);
+    let mut client = Client::new(Config::new(MAC), 7);
+    let actions = client.step(Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    let session = fixture.state.sessions().next().expect("bound").clone();
+    fixture.end(&session, DownReason::AdminReset);
+    assert!(fixture.state.kept_lease(session.address).is_some());
+    let actions = client.step(Event::Release, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    assert!(fixture.state.kept_lease(session.address).is_none());
+    fixture.until(20_000);
+    assert_eq!(fixture.state.sessions().len(), 0, "a session for a client that has left");
+}
+
+#[test]
 fn suspended_customer_is_refused_until_resumed() {
     let mut fixture = Fixture::new(10);
     let session = ipoe(&mut fixture).expect("bound");
