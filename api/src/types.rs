@@ -79,6 +79,6 @@ pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{
     AuthorisationInfo, Disconnected, Ipv6Info, NatBlockInfo, RateChanged, RateRequest, SessionType,
     SubscriberDetail, SubscriberList, SubscriberOrder, SubscriberQuery, SubscriberSummary,
-    SubscriberTotals, TermSources, TypeFilter,
+    SubscriberTotals, TermSources, TypeFilter, VolumeInfo,
 };
 pub use system::{Health, HealthStatus, Version};

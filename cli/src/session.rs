@@ -472,6 +472,8 @@ fn show(s: &SubscriberDetail) -> String {
         let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
         all.push(("accounted as", authorisation.username.clone()));
         all.push(("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))));
+        all.extend(authorisation.timeout_at.map(|at| ("times out at", time(at))));
+        all.extend(authorisation.volume.map(|volume| ("volume", volume.to_string())));
         let lists = [
             ("filters", &authorisation.filters),
             ("routes", &authorisation.routes),

@@ -212,19 +212,21 @@ pub fn subscriber(
         router_mac: Some(s.station().mac).filter(|mac| *mac != s.attachment.mac),
         nat: s.nat.map(NatBlockInfo::from),
         extra_blocks: s.extra_blocks.iter().map(|extra| extra.block.into()).collect(),
-        authorisation: s.current_authorisation().as_deref().map(authorisation),
+        authorisation: s.current_authorisation().map(|given| authorisation(s, &given)),
         ipv6: s.ipv6.as_deref().map(ipv6),
         created_revision: s.created,
         modified_revision: s.modified,
     }
 }
 
-fn authorisation(given: &Authorisation) -> AuthorisationInfo {
+fn authorisation(session: &Session, given: &Authorisation) -> AuthorisationInfo {
     let terms = &given.terms;
     AuthorisationInfo {
         username: given.username.clone(),
         accounted: given.is_accounted,
         session_timeout_s: terms.session_timeout_s.filter(|s| *s < u32::MAX),
+        timeout_at: terms::timeout_at(session).map(model::UnixMs::as_secs),
+        volume: terms::volume(session),
         idle_timeout_s: terms.idle_timeout_s.filter(|s| *s < u32::MAX),
         interim_s: terms.interim_s,
         filters: terms.filters.clone(),

@@ -434,6 +434,12 @@ pub struct AuthorisationInfo {
     pub accounted: bool,
     /// Session-Timeout in seconds.
     pub session_timeout_s: Option<u32>,
+    /// When the Session-Timeout ends the session or has it authorised again (Unix seconds).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_at: Option<u64>,
+    /// The traffic that RADIUS allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeInfo>,
     /// Idle-Timeout in seconds.
     pub idle_timeout_s: Option<u32>,
     /// Acct-Interim-Interval in seconds, if the login set one.
@@ -445,6 +451,29 @@ pub struct AuthorisationInfo {
     /// Active services with their parameters, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<String>,
+}
+
+/// The values of a session's byte counters at which its volume is used up. An absent one has no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeInfo {
+    /// Limit on `bytes_in` and `bytes_out` together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub total_bytes: Option<u64>,
+    /// Limit on `bytes_out`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_bytes: Option<u64>,
+    /// Limit on `bytes_in`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub up_bytes: Option<u64>,
+}
+
+impl std::fmt::Display for VolumeInfo {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let all = [(self.total_bytes, "in all"), (self.down_bytes, "down"), (self.up_bytes, "up")];
+        let set =
+            all.iter().filter_map(|(bytes, what)| Some(format!("{} bytes {what}", (*bytes)?)));
+        f.write_str(&set.collect::<Vec<_>>().join(", "))
+    }
 }
 
 /// A terminated session.

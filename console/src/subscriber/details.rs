@@ -68,7 +68,7 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
     let nat = session.nat.as_ref();
     let blocks = nat.into_iter().chain(&session.extra_blocks);
     let ports: Vec<_> = blocks.map(|b| format!("{} to {}", b.first_port, b.last_port)).collect();
-    let ipv6 = session.ipv6.as_ref();
+    let (ipv6, given) = (session.ipv6.as_ref(), session.authorisation.as_ref());
     let dropped =
         |packets| (packets > 0).then(|| format!("{} dropped", text::plural(packets, "packet")));
     details([
@@ -86,7 +86,9 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("Plan in effect", session.plan.clone()),
         ("Rate limit from", session.sources.as_ref().map(|sources| sources.rates())),
         ("Plan from", session.sources.as_ref().and_then(|sources| sources.plan.clone())),
-        ("Services", session.authorisation.as_ref().map(|given| given.services.join(", "))),
+        ("Services", given.map(|given| given.services.join(", "))),
+        ("Volume from RADIUS", given.and_then(|given| to_text(given.volume))),
+        ("Times out", given.and_then(|given| given.timeout_at).map(|at| clock.when(at))),
         ("Warnings", Some(session.warnings.join("; "))),
         ("Quota", session.over_quota.then(|| "used up".to_owned())),
         ("In the walled garden by", session.restricted.clone()),

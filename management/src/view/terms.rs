@@ -1,9 +1,9 @@
 //! Explains a session's terms.
 
-use api::types::TermSources;
 use api::types::config::ServiceParameter;
+use api::types::{TermSources, VolumeInfo};
 use dataplane::Networks6;
-use model::{IpNet, LoginResult, Service, Session, Source};
+use model::{IpNet, LoginResult, Service, Session, SessionKind, Source, UnixMs};
 use raft_store::State;
 
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
@@ -16,6 +16,26 @@ pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
         rate_down,
         rate_up,
         plan: terms.plan.map(|(_, source)| source.label().to_owned()),
+    })
+}
+
+/// Returns when the Session-Timeout takes effect. For a DHCP client it is the lease time, unless a CoA has set it.
+pub(super) fn timeout_at(session: &Session) -> Option<UnixMs> {
+    if matches!(session.kind, SessionKind::Dhcp(_)) {
+        return session.policy.times_out_at;
+    }
+    let timeout_s = session.term(|terms| terms.session_timeout_s).filter(|s| *s < u32::MAX)?;
+    Some(session.started_at.plus_secs(timeout_s.into()))
+}
+
+pub(super) fn volume(session: &Session) -> Option<VolumeInfo> {
+    let quota = session.term(|terms| terms.quota)?;
+    let (down, up) = (session.policy.before_quota_down_bytes, session.policy.before_quota_up_bytes);
+    let limit = |bytes: u64, before: u64| (bytes > 0).then(|| bytes.saturating_add(before));
+    Some(VolumeInfo {
+        total_bytes: limit(quota.total_bytes, down.saturating_add(up)),
+        down_bytes: limit(quota.down_bytes, down),
+        up_bytes: limit(quota.up_bytes, up),
     })
 }
 

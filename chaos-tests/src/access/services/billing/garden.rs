@@ -185,8 +185,10 @@ impl Billing {
         // The download may be cut off.
         let _ = tokio::task::block_in_place(|| curl(&bob.ns, &format!("http://{TARGET}/big")));
         let used_up = async {
-            self.session(mac(BOB), "the quota is used up", |s| {
+            self.session(mac(BOB), "the quota is shown and used up", |s| {
+                let limit = s.authorisation.as_ref().and_then(|given| given.volume?.total_bytes);
                 s.restricted.as_deref() == Some("quota")
+                    && limit.is_some_and(|limit| limit <= s.bytes_in + s.bytes_out)
             })
             .await?;
             is_restricted(&bob.ns, &target).await
