@@ -195,8 +195,14 @@ impl ConfigStore {
         else {
             return match (pending, request.confirm_s) {
                 (Some((w, at)), None) => self.confirm(&state, &w, at, subject, actor).await,
-                (Some(_), Some(_)) | (None, _) => {
-                    Err(ApiError::conflict("the candidate has no changes: nothing to commit"))
+                (pending @ Some(_), Some(_)) | (pending @ None, _) => {
+                    // The first request with this idempotency key may have committed them.
+                    let at =
+                        actor.earlier_revision(&state, &commit_event(), 1).ok_or_else(|| {
+                            ApiError::conflict("the candidate has no changes: nothing to commit")
+                        })?;
+                    let confirm_deadline = pending.map(|(confirm, _)| confirm.deadline_ms / 1000);
+                    Ok((CommitResponse { confirm_deadline, ..empty_response(at.0) }, Meta::at(at)))
                 }
             };
         };

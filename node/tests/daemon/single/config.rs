@@ -7,6 +7,7 @@ use api::types::config::{
     ArchiveList, CommitRequest, CompareResponse, ConfigView, DeleteRequest, HistoryQuery,
     RollbackRequest, SetRequest,
 };
+use management::caller::Caller;
 use serde_json::{Value, json};
 use server::http::extract::{Body, NoQuery, OptionalBody};
 use server::operations::config::{
@@ -56,6 +57,23 @@ impl Node {
             .await
             .unwrap()
             .0
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_is_repeated_with_its_idempotency_key_returns_its_version() {
+    let node = Node::start().await;
+    for (interval, confirm_s) in [(10, None), (20, Some(600))] {
+        node.set("pppoe.lcp_echo_interval", json!(interval)).await;
+        let commit = async |key: String| {
+            let caller = Caller { idempotency_key: Some(key), ..admin_caller() };
+            let request = OptionalBody(CommitRequest { comment: "test".into(), confirm_s });
+            let done = commit_config(caller, node.site.api(), request).await?.0;
+            Ok::<_, ApiError>((done.version, done.confirm_deadline))
+        };
+        let first = commit(format!("k{interval}")).await.unwrap();
+        assert_eq!(commit(format!("k{interval}")).await.unwrap(), first);
+        assert!(matches!(commit("other".into()).await, Err(ApiError::Conflict { .. })));
     }
 }
 
