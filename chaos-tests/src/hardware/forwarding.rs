@@ -6,7 +6,7 @@ use super::flow::{Direction, Flow, bind_udp, target_for};
 use super::ledger::{Ledger, Reading, Totals};
 use super::machine::ACCESS_NIC;
 use super::site::{GUEST, Nodes, PARTNER, SLOW, Site};
-use super::wire::Wire;
+use super::wire::{Wire, with_core_router};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{Cluster, NodeName, eventually};
 use anyhow::{Context as _, Result, ensure};
@@ -313,7 +313,7 @@ pub(super) async fn fail_over(
     checks: &mut Checks,
     totals: &mut Totals,
 ) -> Result<()> {
-    site.start(ports, Nodes::Pair).await?;
+    with_core_router(ports.layout, site.start(ports, Nodes::Pair)).await?;
     let mut traffic = Traffic::start(site, ports, checks).await?;
     traffic.send(Load::Tcp).await?;
     for (name, failing, standby) in [("takeover", PARTNER, GUEST), ("power cut", GUEST, PARTNER)] {

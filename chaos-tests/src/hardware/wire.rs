@@ -133,6 +133,35 @@ impl Drop for Wire {
     }
 }
 
+/// Connects the nodes to the core router during `work`, before a [`Wire`] does. A standby that hears neither the router nor its
+/// partner is not eligible.
+///
+/// # Errors
+/// Fails on a kernel error, or if `work` does.
+pub(super) async fn with_core_router(
+    layout: Layout,
+    work: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let (mut uplink, mut router) = netns::within(NAMESPACE, || {
+        Ok((Link::open("uplink", layout == Layout::CoreVlan)?, Link::open("router", false)?))
+    })?;
+    let mut relay = tokio::task::JoinSet::<Result<()>>::new();
+    relay.spawn(async move {
+        loop {
+            tokio::select! {
+                frames = uplink.receive() => router.out = frames?,
+                frames = router.receive() => uplink.out = frames?,
+            }
+            uplink.flush()?;
+            router.flush()?;
+        }
+    });
+    tokio::select! {
+        done = work => done,
+        Some(ended) = relay.join_next() => ended?,
+    }
+}
+
 /// A link, on which all frames may have one more VLAN tag.
 struct Link {
     socket: PacketSocket,
