@@ -18,15 +18,19 @@ const VOLATILE_COLLECTIONS: [Collection; 6] = [
     Collection::WebhookCursor,
     Collection::WebhookDeadLetter,
 ];
-/// The document in which the leader records the members' clocks.
-const CLOCK: (Collection, &str) = (Collection::Setting, "clock");
+/// The documents that the leader writes by a timer: the members' clocks, and the assignment log's limits in effect.
+const PERIODIC: [(Collection, &str); 3] = [
+    (Collection::Setting, "clock"),
+    (Collection::Config, "clock-offsets"),
+    (Collection::Config, "assignment-retention"),
+];
 
 /// Returns whether a background task may change this document at any time. The leader deletes the downloads of a
 /// blocklist, and the progress of a certificate's order, some seconds after the object itself.
 fn is_volatile(collection: Collection, key: &str) -> bool {
     let prefixes = ["blocklist/", "blocklist-state/", "acme-progress/"];
     let is_deleted_later = prefixes.iter().any(|prefix| key.starts_with(prefix));
-    (collection, key) == CLOCK || (collection == Collection::Config && is_deleted_later)
+    PERIODIC.contains(&(collection, key)) || (collection == Collection::Config && is_deleted_later)
 }
 
 /// The replicated state without its volatile parts.
