@@ -177,8 +177,11 @@ impl Site {
         };
         self.routers.quiet().await?;
         set_ports(&ports, "down")?;
-        until("the metric falls", TIMEOUT, || has(usual - 1)).await?;
-        until("the metric returns", TIMEOUT, || has(usual)).await?;
-        set_ports(&ports, "up").map(|()| String::new())
+        let found = async {
+            until("the metric falls", TIMEOUT, || has(usual - 1)).await?;
+            until("the metric returns", TIMEOUT, || has(usual)).await
+        };
+        // The later checks need the link in any case.
+        found.await.and(set_ports(&ports, "up")).map(|()| String::new())
     }
 }

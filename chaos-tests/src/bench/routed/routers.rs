@@ -216,7 +216,8 @@ fn frr_config(bfd_ms: u32) -> Result<String> {
     )
 }
 
-/// Returns the configuration of zebra, BFD and OSPF. The timers for LSAs and route calculation are FRR's defaults.
+/// Returns the configuration of zebra, BFD and OSPF. The timers for LSAs and route calculation are FRR's defaults, except
+/// the one that the manual asks for.
 fn frr_ospf_config(router: usize, bfd_ms: u32) -> Result<String> {
     let mut text = format!(
         "no zebra nexthop kernel enable\nbfd\n profile lab\n  transmit-interval {bfd_ms}\n  receive-interval {bfd_ms}\n exit\nexit\n"
@@ -243,7 +244,7 @@ fn frr_ospf_config(router: usize, bfd_ms: u32) -> Result<String> {
             text += "exit\n";
         }
     }
-    Ok(text)
+    Ok(text + "router ospf\n timers lsa min-arrival 0\nexit\n")
 }
 
 /// Returns the numbers under `key`, at any depth.
