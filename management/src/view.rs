@@ -30,9 +30,9 @@ type Statuses = BTreeMap<NodeId, Status>;
 
 /// Returns whether a session has this name, or belongs to the customer who has it.
 fn has_name(state: &State, session: &Session, name: &str) -> bool {
-    let (names, folded) = ([&*session.username, session.account()], model::fold_name(name));
-    names.contains(&name)
-        || (names.iter().any(|own| model::fold_name(own) == folded)
+    let folded = model::fold_name(name);
+    session.names().any(|own| own == name)
+        || (session.names().any(|own| model::fold_name(own) == folded)
             && state.customer_of(session).is_some_and(|customer| customer.username == name))
 }
 

@@ -27,10 +27,13 @@ fn nas_port_of(session: &Session) -> Option<u32> {
 
 /// Normalises a MAC address to twelve lower-case hex digits. This does not use the parser of [`model::MacAddr`],
 /// because the result must be the same in every build.
-fn normalise_mac(name: &str) -> Option<String> {
-    let digits: String = name.chars().filter(|c| !matches!(c, ':' | '-' | '.')).collect();
-    let is_mac = digits.len() == 12 && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
-    is_mac.then(|| digits.to_ascii_lowercase())
+fn normalise_mac(name: &str) -> Option<[u8; 12]> {
+    let mut given = name.bytes().filter(|byte| !matches!(byte, b':' | b'-' | b'.'));
+    let mut digits = [0; 12];
+    for digit in &mut digits {
+        *digit = given.next().filter(u8::is_ascii_hexdigit)?.to_ascii_lowercase();
+    }
+    given.next().is_none().then_some(digits)
 }
 
 /// Derives a NAS-Port from a host's attachment and circuit ID, using 32-bit FNV-1a.
@@ -133,10 +136,14 @@ impl State {
     pub fn subscriber_by_login(&self, name: &str) -> Option<&Subscriber> {
         self.subscriber(name).or_else(|| {
             let digits = normalise_mac(name).filter(|_| self.matches_by_attachment())?;
-            let octets: Vec<&str> =
-                (0..6).filter_map(|octet| digits.get(octet * 2..octet * 2 + 2)).collect();
-            let spellings = [octets.join(":"), digits.to_uppercase(), digits];
-            spellings.iter().find_map(|spelling| self.subscriber(spelling))
+            let mut with_colons = [b':'; 17];
+            for (to, from) in with_colons.chunks_mut(3).zip(digits.chunks(2)) {
+                to[..2].copy_from_slice(from);
+            }
+            [&with_colons[..], &digits.map(|digit| digit.to_ascii_uppercase()), &digits]
+                .into_iter()
+                .filter(|spelling| *spelling != name.as_bytes())
+                .find_map(|spelling| self.subscriber(str::from_utf8(spelling).ok()?))
         })
     }
 

@@ -35,28 +35,23 @@ impl Spellings {
 }
 
 impl State {
-    /// Returns the records whose names differ from `name` at most in letter case and surrounding spaces.
-    fn namesakes(&self, name: &str) -> Vec<&Subscriber> {
-        self.customer_spellings
-            .of(&fold_name(name))
-            .filter_map(|name| self.subscriber(name))
-            .collect()
-    }
-
     /// Returns whether two customers have this name in different spellings, so that only the exact one counts.
     #[must_use]
     pub fn is_ambiguous(&self, name: &str) -> bool {
-        self.namesakes(name).len() > 1
+        let folded = fold_name(name);
+        self.customer_spellings.of(&folded).filter_map(|name| self.subscriber(name)).count() > 1
     }
 
+    /// Returns the only record whose name differs from `name` in letter case or surrounding spaces. The caller has found
+    /// none with exactly that name.
     fn customer_in_other_spelling(&self, name: &str) -> Option<&Subscriber> {
         if self.level < LEVEL_SOURCES || Bug::ExactSpelling.is_planted() {
             return None;
         }
-        match self.namesakes(name)[..] {
-            [only] => Some(only),
-            _ => None,
-        }
+        let folded = fold_name(name);
+        let others = self.customer_spellings.of(&folded).filter(|other| *other != name);
+        let mut records = others.filter_map(|other| self.subscriber(other));
+        records.next().filter(|_| records.next().is_none())
     }
 
     /// Returns the customer that a login name stands for.
@@ -69,12 +64,13 @@ impl State {
     /// Access-Request.
     #[must_use]
     pub fn customer_of(&self, session: &Session) -> Option<&Subscriber> {
-        let (login, account) = (&*session.username, session.account());
-        let exact = self.subscriber_by_login(login).or_else(|| self.subscriber(account));
-        let of_account =
-            || self.customer_in_other_spelling(Some(account).filter(|name| *name != login)?);
-        let named = exact.or_else(|| self.customer_in_other_spelling(login)).or_else(of_account);
-        named.or_else(|| self.customers_of(session).next())
+        let login = &*session.username;
+        let account = Some(session.account()).filter(|name| *name != login);
+        self.subscriber_by_login(login)
+            .or_else(|| self.subscriber(account?))
+            .or_else(|| self.customer_in_other_spelling(login))
+            .or_else(|| self.customer_in_other_spelling(account?))
+            .or_else(|| self.customers_of(session).next())
     }
 
     /// Returns the record of each name of a session that has several.
