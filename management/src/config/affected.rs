@@ -21,10 +21,9 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     match compiled(tree, state) {
         Ok(compiled) => {
             let mut warnings = affected(state, &compiled.commands);
-            if let Ok(after) = simulate(state, &compiled.commands) {
-                warnings.extend(plan_warnings(state, &after));
-                warnings.extend(default_pool_warnings(state, &after));
-            }
+            let after = simulate(state, &compiled.commands);
+            warnings.extend(plan_warnings(state, &after));
+            warnings.extend(default_pool_warnings(state, &after));
             warnings.extend(new_warnings(state, &compiled.config));
             (warnings, Vec::new())
         }

@@ -9,7 +9,7 @@ use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
 use super::levels::{ipv6_errors, level_errors};
 use super::permissions;
 use super::services::{missing_daemons, service_errors};
-use super::simulation::{check_member_reachability, simulate};
+use super::simulation::{check_commands, check_member_reachability};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
@@ -134,7 +134,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let plans = config.plans_at(state.time().max(clock::wall()));
     commands.extend((plans != *state.plans()).then_some(Command::PutPlans(plans)));
     check_member_reachability(state, &commands)?;
-    simulate(state, &commands)?;
+    check_commands(state, &commands)?;
     config.groups.clear();
     config.pools.clear();
     let running = settings::running(state);

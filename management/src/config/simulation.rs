@@ -2,7 +2,7 @@
 
 use api::types::FieldError;
 use model::{Pool, Revision};
-use raft_store::{Command, Entry, Reply, State};
+use raft_store::{Command, Entry, State};
 
 /// Rejects a pool whose network newly contains a member's address. Data nodes would route that member's traffic to the
 /// subscribers, and the resulting loss of quorum would prevent a rollback.
@@ -28,18 +28,23 @@ pub(super) fn check_member_reachability(
     if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
-/// Applies the commands to a copy of the state, as every node will.
-pub(super) fn simulate(state: &State, commands: &[Command]) -> Result<State, Vec<FieldError>> {
+/// Checks that the state machine will accept the commands.
+pub(super) fn check_commands(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
+    let refusals = state.refusals(commands).into_iter();
+    let errors = Vec::from_iter(
+        refusals.map(|(command, why)| FieldError::new(path_of(command), why.to_string())),
+    );
+    if errors.is_empty() { Ok(()) } else { Err(errors) }
+}
+
+/// Returns the state after commands that have passed [`check_commands`].
+pub(super) fn simulate(state: &State, commands: &[Command]) -> State {
     let mut copy = state.clone();
-    let mut errors = Vec::new();
     for command in commands {
         let entry = Entry { at: state.time(), client: None, trace: None, command: command.clone() };
-        let (reply, _) = copy.apply(Revision(state.applied().0 + 1), &entry);
-        if let Reply::Refused(refusal) = reply {
-            errors.push(FieldError::new(path_of(command), refusal.to_string()));
-        }
+        copy.apply(Revision(state.applied().0 + 1), &entry);
     }
-    if errors.is_empty() { Ok(copy) } else { Err(errors) }
+    copy
 }
 
 /// Returns the pool that a command creates or edits.

@@ -75,6 +75,17 @@ impl State {
         (reply, effects.changes)
     }
 
+    /// Returns the commands that would be refused as parts of one entry. Unlike [`State::apply`], this leaves out the
+    /// update of the sessions' terms, which cannot fail and may concern every session.
+    #[must_use]
+    pub fn refusals<'a>(&self, commands: &'a [Command]) -> Vec<(&'a Command, Refusal)> {
+        let (mut copy, revision) = (self.clone(), Revision(self.applied.0 + 1));
+        copy.advance(revision);
+        let mut effects = Effects::new(revision);
+        let refusal = |command| Some((command, copy.run(command, &mut effects).err()?));
+        commands.iter().filter_map(refusal).collect()
+    }
+
     /// Advances the revision for an entry without a command: a blank entry or a membership change.
     pub fn advance(&mut self, revision: Revision) {
         self.applied = self.applied.max(revision);
