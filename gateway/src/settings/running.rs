@@ -10,7 +10,7 @@ use raft_store::{State, Store};
 use serde::Deserialize;
 use serde_json::Value;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::sync::watch::error::RecvError;
 use tracing::{error, info};
 
@@ -31,10 +31,11 @@ pub struct Running {
 /// rarely changes.
 #[must_use]
 pub fn running(state: &State) -> Arc<Running> {
+    static DEFAULT: LazyLock<Arc<Running>> = LazyLock::new(Arc::default);
     let document = state.document(Collection::Config, RUNNING);
     let read = |text: &[u8]| Ok::<_, Infallible>(Running::read(text));
     let cached = document.map(|document| parsed::read(&document.value, read));
-    cached.and_then(Result::ok).unwrap_or_default()
+    cached.and_then(Result::ok).unwrap_or_else(|| Arc::clone(&DEFAULT))
 }
 
 /// Returns an owned copy of the configuration that [`running`] returns.
