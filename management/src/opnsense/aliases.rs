@@ -8,7 +8,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ENTRIES_MAX: usize = 10_000;
-/// Maximum number of entries that are read for all aliases, however often they are nested.
+/// Maximum number of entries that are read or produced for all aliases, however often they are nested.
 const WORK_MAX: usize = 300_000;
 const PORT_NAMES: [(&str, u16); 14] = [
     ("ftp", 21),
@@ -50,11 +50,20 @@ fn networks(text: &str) -> Option<Vec<String>> {
     }
 }
 
-/// Returns an alias with the entries of all that it contains. Each entry read takes one from `budget`.
+fn check_work(work: usize) -> Result<(), String> {
+    if work > WORK_MAX {
+        return Err(format!(
+            "has more than {WORK_MAX} entries in its aliases, once ranges and nested aliases are expanded"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns an alias with the entries of all that it contains. Each entry, and each network of a range, adds one to `work`.
 fn expand(
     all: &BTreeMap<&str, &Element>,
     name: &str,
-    budget: &mut usize,
+    work: &mut usize,
 ) -> Result<AliasConfig, String> {
     let is_ports = all[name].text("type") == "port";
     let (mut entries, mut seen, mut pending) =
@@ -68,15 +77,15 @@ fn expand(
             .split([' ', ',', '\r', '\n'])
             .filter(|entry| !entry.is_empty())
         {
-            *budget = budget
-                .checked_sub(1)
-                .ok_or_else(|| format!("the aliases have more than {WORK_MAX} entries in all"))?;
+            *work += 1;
+            check_work(*work)?;
             if let Some((name, nested)) = all.get_key_value(entry) {
                 pending.extend((seen.insert(name) && is_enabled(nested)).then_some(nested));
                 continue;
             }
             let converted =
                 if is_ports { port_range(entry).map(|range| vec![range]) } else { networks(entry) };
+            *work += converted.as_ref().map_or(0, |all| all.len().saturating_sub(1));
             entries.extend(converted.ok_or_else(|| {
                 format!(
                     "{entry} is no address or port; host names and exclusions are not supported"
@@ -99,13 +108,13 @@ fn expand(
 impl Importer<'_> {
     pub(super) fn take_aliases(&mut self) -> Result<(), String> {
         let all = self.objects(&["aliases/alias", "OPNsense/Firewall/Alias/aliases/alias"])?;
-        let (all, mut budget): (BTreeMap<_, _>, _) =
-            (all.into_iter().map(|alias| (alias.text("name"), alias)).collect(), WORK_MAX);
+        let (all, mut work): (BTreeMap<_, _>, _) =
+            (all.into_iter().map(|alias| (alias.text("name"), alias)).collect(), 0);
         if all.len() > FirewallConfig::ITEMS_MAX {
             return Err(format!("has more than {} aliases", FirewallConfig::ITEMS_MAX));
         }
         for name in all.keys() {
-            let taken = expand(&all, name, &mut budget).and_then(|alias| {
+            let taken = expand(&all, name, &mut work).and_then(|alias| {
                 // Existing rules must keep their meaning.
                 let is_taken =
                     self.config.firewall.aliases.get(*name).is_some_and(|ours| *ours != alias);
@@ -118,6 +127,7 @@ impl Importer<'_> {
                 firewall.aliases.insert(ours.clone(), alias.clone());
                 self.check(firewall, &[]).map(|()| (ours, alias))
             });
+            check_work(work)?;
             match taken {
                 Ok((ours, alias)) => {
                     self.result.counts.aliases += 1;

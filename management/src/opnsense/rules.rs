@@ -89,6 +89,7 @@ impl Importer<'_> {
             let all: Result<Vec<_>, _> = rule
                 .first_text(paths)
                 .split(',')
+                .take(VARIANTS_MAX + 1)
                 .map(|text| self.addresses(text.trim(), version))
                 .collect();
             all.map(|all| all.concat())

@@ -70,7 +70,15 @@ fn existing_objects_are_kept_and_an_earlier_import_is_replaced() {
 #[test]
 fn a_damaged_or_oversized_file_is_refused_with_its_cause() {
     let rule = "<rule><type>pass</type></rule>";
+    let alias = |name: usize, content: &str| {
+        format!(
+            "<alias><name>a{name}</name><type>network</type><content>{content}</content></alias>"
+        )
+    };
+    let nested: String = (1..990).map(|name| alias(name, "a0")).collect();
+    let ranges = alias(0, &"10.0.0.1-10.0.255.254 ".repeat(290));
     for (xml, why) in [
+        (format!("<opnsense><aliases>{ranges}{nested}</aliases></opnsense>"), "300000 entries"),
         (SAMPLE[..900].to_owned(), "at byte|cut off"),
         ("name,password".to_owned(), "is not XML"),
         ("<html/>".to_owned(), "root element is html"),
