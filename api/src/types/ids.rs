@@ -248,7 +248,7 @@ pub struct IdsRuleList {
 /// A node's latest download of a rule set. Times are Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RulesetDownload {
-    /// The URL.
+    /// The URL. Responses have only its scheme and host.
     pub url: String,
     /// Time of the attempt.
     pub attempted_at: u64,

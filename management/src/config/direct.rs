@@ -3,6 +3,7 @@
 use super::affected::validate;
 use super::archive::tree_of;
 use super::commit::{Plan, comment_error, dry_run, empty_response, reject, timeout_error};
+use super::recipients;
 use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
@@ -33,12 +34,12 @@ pub enum TreeSource {
 }
 
 impl ConfigStore {
-    fn resolve(&self, state: &State, source: TreeSource) -> Result<Tree, ApiError> {
+    fn resolve(&self, state: &State, source: &TreeSource) -> Result<Tree, ApiError> {
         match source {
             TreeSource::Running => running_tree(state),
-            TreeSource::Version(version) => tree_of(state, version),
+            TreeSource::Version(version) => tree_of(state, *version),
             TreeSource::Tree(tree) => {
-                let mut tree = Tree::from(tree);
+                let mut tree = Tree::from(tree.clone());
                 secrets::keep(&mut tree, &running_tree(state)?)
                     .map_err(|errors| ApiError::Invalid { errors })?;
                 Ok(tree)
@@ -78,7 +79,7 @@ impl ConfigStore {
     /// [`ApiError::NotFound`]; [`ApiError::Invalid`] for a masked secret that has no current value.
     pub async fn preview(&self, source: TreeSource) -> Result<(CompareResponse, Meta), ApiError> {
         let state = self.fresh().await?;
-        let tree = self.resolve(&state, source)?;
+        let tree = self.resolve(&state, &source)?;
         let changes = masked_changes(&running_tree(&state)?, &tree);
         let (warnings, errors) = validate(&tree, &state);
         let response = CompareResponse {
@@ -147,7 +148,10 @@ impl ConfigStore {
         let subject = check_version(&state, RUNNING, actor)?;
         let running = running_tree(&state)?;
         let is_unchanged = source == TreeSource::Running;
-        let tree = self.resolve(&state, source)?;
+        let tree = self.resolve(&state, &source)?;
+        if let TreeSource::Tree(request) = &source {
+            recipients::check(actor, &running, &tree, &[request])?;
+        }
         let expect = unchanged_since(&state, CANDIDATE);
         let ops = match candidate(&state) {
             // The running tree does not change, so a candidate stays valid.
@@ -203,7 +207,10 @@ impl ConfigStore {
         reject(comment_error("comment", comment))?;
         self.amend_if_changed(comment, actor, &|state| {
             let running = running_tree(state)?;
-            Ok(Amendment::between(&running, &edited(&running, changes)?))
+            let new = edited(&running, changes)?;
+            let request = Vec::from_iter(changes.iter().map(|change| &change.value));
+            recipients::check(actor, &running, &new, &request)?;
+            Ok(Amendment::between(&running, &new))
         })
         .await
     }

@@ -31,11 +31,17 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("assignment_log.size_mb", &[P::HaManage]),
     ("bfd", &[]),
     ("bgp", &[]),
-    ("dashboard", &[]),
+    ("dashboard", &[P::SettingsWrite]),
     ("ddns", &[]),
+    // A record can change any name in the zone of an ACME DNS provider.
+    ("ddns.records", &[P::SettingsWrite]),
+    ("ddns.ip_echo_url_v4", &[P::SettingsWrite]),
+    ("ddns.ip_echo_url_v6", &[P::SettingsWrite]),
+    ("ddns.poll_interval_secs", &[P::SettingsWrite]),
     ("dhcp", &[]),
     ("dns", &[]),
     ("firewall", &[]),
+    ("firewall.max_states", &[P::SettingsWrite]),
     ("groups", &[]),
     ("ids", &[P::IdsWrite]),
     ("mail", &[]),
@@ -55,7 +61,9 @@ const SECTIONS: &[(&str, &[P])] = &[
     // Whoever chooses the bucket and the key can read every secret of the cluster.
     ("s3_backup", &[P::HaManage]),
     ("system", &[]),
-    ("time", &[]),
+    ("system.banner", &[P::SettingsWrite]),
+    ("system.timezone", &[P::SettingsWrite]),
+    ("time", &[P::SettingsWrite]),
     ("updates", &[P::UpdatesInstall]),
     ("uplinks", &[]),
     ("vpn", &[]),
@@ -75,18 +83,23 @@ fn forbidden(actor: &Actor) -> impl Iterator<Item = (&'static str, Vec<P>)> {
 /// Returns whether a section differs between two trees. A default value equals an absent one, and a section that cannot
 /// be parsed differs from any other.
 fn differs(section: &str, before: &Tree, after: &Tree) -> bool {
-    let top = section.split('.').next().unwrap_or(section);
-    let normalised = |tree: &Tree| {
-        let part = tree.at(&[top]).map_or_else(|| json!({}), Value::from);
-        let config: Configuration = serde_json::from_value(json!({ top: part })).ok()?;
-        // A section with only default values is not serialised, but these keys are compared one by one.
-        let log = serde_json::to_value(&config.assignment_log).ok()?;
-        let mut config = serde_json::to_value(config).ok()?;
-        config["assignment_log"] = log;
-        Some(section.split('.').fold(&config, |value, key| &value[key]).clone())
+    let keys: Vec<&str> = section.split('.').collect();
+    // Only this part of the tree is parsed. Its parent may have thousands of rules, or be invalid for another reason.
+    let part = |tree: &Tree| {
+        let depth = (1..keys.len())
+            .find(|depth| tree.at(&keys[..*depth]).is_some_and(|at| at.members().is_none()));
+        let keys = &keys[..depth.unwrap_or(keys.len())];
+        tree.at(keys).map(|value| (keys, value.clone()))
     };
-    before.at(&[top]) != after.at(&[top])
-        && normalised(before).is_none_or(|old| Some(old) != normalised(after))
+    let normalised = |part: Option<(&[&str], Tree)>| {
+        let tree = part.map_or_else(
+            || json!({}),
+            |(keys, value)| keys.iter().rfold(Value::from(&value), |all, key| json!({ *key: all })),
+        );
+        serde_json::to_value(serde_json::from_value::<Configuration>(tree).ok()?).ok()
+    };
+    let (old, new) = (part(before), part(after));
+    old != new && normalised(old).is_none_or(|old| Some(old) != normalised(new))
 }
 
 /// Refuses the request if it affects a section that the actor may not change. `advice` is the next step.
@@ -176,7 +189,8 @@ mod tests {
         let dialects = keys("ApiConfig").map(|key| format!("api.{key}"));
         let all = keys("Configuration").filter(|key| *key != "api").cloned().chain(dialects);
         let sections = SECTIONS.iter().map(|(section, _)| (*section).to_owned());
-        let listed: BTreeSet<_> = sections.filter(|s| !s.starts_with("assignment_log.")).collect();
+        let listed: BTreeSet<_> =
+            sections.filter(|s| s.starts_with("api.") || !s.contains('.')).collect();
         assert_eq!(listed, all.collect::<BTreeSet<_>>(), "add the new section to SECTIONS");
     }
 
@@ -197,6 +211,8 @@ mod tests {
                 json!({ "assignment_log": { "size_mb": 300 } }),
                 false,
             ),
+            ("ddns.records", json!({}), json!({ "ddns": { "ttl": 77, "records": {} } }), false),
+            ("firewall.max_states", json!({}), json!({ "firewall": { "rules": 1 } }), false),
             ("api.aifw", json!({}), key.clone(), false),
             ("api.purenas", key.clone(), other, true),
             ("api.purenas", key, json!({}), true),

@@ -29,8 +29,7 @@ pub fn masked(keys: &[&str], mut value: Value) -> Value {
 }
 
 /// Returns the value for the path `keys` with each [`MASK`] replaced by the secret in `old`, or by `null`.
-#[must_use]
-pub fn unmasked(keys: &[&str], mut value: Value, old: &Value) -> Value {
+pub(super) fn unmasked(keys: &[&str], mut value: Value, old: &Value) -> Value {
     visit(&mut value, &owned(keys), &mut |at, value| {
         if value == MASK {
             *value = at.iter().skip(keys.len()).fold(old, |old, key| &old[key]).clone();
@@ -75,17 +74,22 @@ pub(super) fn keep(tree: &mut Tree, old: &Tree) -> Result<(), Vec<FieldError>> {
 
 /// Calls `at` for each value with the schema format `password` in the subtree at the path `keys`.
 fn visit(value: &mut Value, keys: &[String], at: &mut impl FnMut(&[String], &mut Value)) {
-    let mut schema = resolve(root());
-    for key in keys {
-        // Everything below a secret is part of it.
-        if schema.is_some_and(is_secret) {
-            break;
-        }
-        schema = schema.and_then(|schema| resolve(child_schema(schema, key)?));
-    }
-    if let Some(schema) = schema {
+    if let Some(schema) = schema_at(keys) {
         walk(value, schema, &mut keys.to_vec(), at);
     }
+}
+
+/// Returns the default value at the path `keys`; null if there is none.
+pub(super) fn default_at(keys: &[&str]) -> Value {
+    let schema = keys.split_last().and_then(|(key, parent)| child_schema(schema_at(parent)?, key));
+    schema.map(|schema| schema["default"].clone()).unwrap_or_default()
+}
+
+fn schema_at(keys: &[impl AsRef<str>]) -> Option<&'static Value> {
+    keys.iter().try_fold(resolve(root())?, |schema, key| {
+        // Everything below a secret is part of it.
+        if is_secret(schema) { Some(schema) } else { resolve(child_schema(schema, key.as_ref())?) }
+    })
 }
 
 fn root() -> &'static Value {
@@ -118,7 +122,7 @@ fn walk(
 ) {
     let Some(schema) = resolve(schema) else { return };
     if is_secret(schema) {
-        if !value.is_null() {
+        if !value.is_null() && value != "" {
             at(keys, value);
         }
         return;

@@ -2,6 +2,7 @@
 
 use super::affected::validate;
 use super::commit::dry_run;
+use super::recipients;
 use super::stored::{
     CANDIDATE, CONFIRM, Candidate, Confirm, candidate, load, put, running_tree, unchanged_since,
     version,
@@ -153,7 +154,8 @@ impl ConfigStore {
         self.edit(actor, "config.set", &|tree, old| {
             tree::set(tree, &keys, config::typed(&keys, request.value.clone()).into())
                 .map_err(|e| ApiError::invalid("path", e.to_string()))?;
-            secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })
+            secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })?;
+            recipients::check(actor, old, tree, &[&request.value])
         })
         .await
     }
@@ -169,7 +171,8 @@ impl ConfigStore {
     ) -> Result<(EditResponse, Meta), ApiError> {
         self.edit(actor, "config.load", &|tree, old| {
             *tree = config::typed(&[], new.clone()).into();
-            secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })
+            secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })?;
+            recipients::check(actor, old, tree, &[new])
         })
         .await
     }
@@ -197,13 +200,14 @@ impl ConfigStore {
     ) -> Result<(EditResponse, Meta), ApiError> {
         let keys =
             config::keys(&request.path).map_err(|e| ApiError::invalid("path", e.to_string()))?;
-        self.edit(actor, "config.delete", &|tree, _| {
+        self.edit(actor, "config.delete", &|tree, old| {
             tree::delete(tree, &keys).map_err(|e| match e {
                 tree::TreeError::Absent(path) => ApiError::not_found(format!("key {path}")),
                 other @ (tree::TreeError::Path(_) | tree::TreeError::NotASection(_)) => {
                     ApiError::invalid("path", other.to_string())
                 }
-            })
+            })?;
+            recipients::check(actor, old, tree, &[])
         })
         .await
     }

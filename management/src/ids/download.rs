@@ -38,7 +38,11 @@ pub fn status(state: &State, ruleset: &str) -> BTreeMap<String, RulesetDownload>
     state
         .nodes()
         .filter_map(|node| {
-            Some((node.name.clone(), downloads_of(state, &node.name).remove(ruleset)?))
+            let download = downloads_of(state, &node.name).remove(ruleset)?;
+            // The rest may contain a key.
+            let url =
+                reqwest::Url::parse(&download.url).map(|url| url.origin().ascii_serialization());
+            Some((node.name.clone(), RulesetDownload { url: url.unwrap_or_default(), ..download }))
         })
         .collect()
 }

@@ -3,7 +3,7 @@
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, OptionalBody, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::WriteErrors;
-use crate::operations::services::{masked, replace_section, unmasked};
+use crate::operations::services::{masked, replace_section};
 use api::types::config::MailConfig;
 use api::types::mail::MailSent;
 use api::types::{Envelope, ErrorBody};
@@ -12,7 +12,7 @@ use axum::extract::State;
 use gateway::settings::running;
 use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
-use management::config::meta_of_running;
+use management::config::{meta_of_running, unmasked};
 use management::service::Api;
 use serde_json::json;
 use std::sync::Arc;
@@ -75,7 +75,8 @@ pub async fn test_mail(
     let stored = running(&state).config.mail.clone();
     let config = match request {
         Some(given) => {
-            MailConfig { password: unmasked(given.password, stored.password.as_ref()), ..given }
+            let given = unmasked(&(&caller).into(), &["mail"], &json!(given), &json!(stored))?;
+            serde_json::from_value(given).map_err(|error| ApiError::internal(error.to_string()))?
         }
         None => stored,
     };

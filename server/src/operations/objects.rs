@@ -127,7 +127,7 @@ impl Kind {
             }
             let new = Amendment::put(
                 &self.keys(&id),
-                &unmasked(&self.keys(&id), fields.clone().into(), &before),
+                &unmasked(&caller.into(), &self.keys(&id), &fields.clone().into(), &before)?,
             )?;
             Ok(old
                 .filter(|old| *old != id)

@@ -69,8 +69,9 @@ pub struct IdsRulesetConfig {
     /// Free-text description.
     #[schema(max_length = 255)]
     pub description: String,
-    /// A file that each data node downloads: rules as text, gzip or tar.gz.
-    #[schema(max_length = 255)]
+    /// A file that each data node downloads: rules as text, gzip or tar.gz. Responses mask the URL, because that of a paid
+    /// rule set contains its key.
+    #[schema(format = Password, max_length = 255)]
     pub source_url: String,
     /// Whether the file is downloaded again regularly.
     pub auto_update: bool,

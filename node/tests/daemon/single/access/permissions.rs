@@ -60,6 +60,7 @@ async fn every_way_of_changing_a_section_needs_its_permission() {
         ("api.purenas", "key", json!(KEY), "users:write"),
         ("api.freeradius", "token", json!(KEY), "users:write"),
         ("api.aifw", "tls", json!(true), "settings:write"),
+        ("time", "local_stratum", json!(9), "settings:write"),
     ];
     for (section, key, value, needs) in rows {
         let (path, why) = (format!("{section}.{key}"), format!("section {section} needs {needs}"));
@@ -93,6 +94,63 @@ async fn every_way_of_changing_a_section_needs_its_permission() {
         assert_eq!(node.running(&eve).await, new, "{section}");
         node.call("POST", "config/commit-confirm/confirm", &admin, Value::Null).await.is(200);
         node.commit(&eve, None).await.is(200);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_whose_operation_needs_settings_write_needs_it_in_a_commit_too() {
+    let (node, _, eve) = start("engineer").await;
+    for (path, value) in [
+        ("ddns.records.www", json!({ "hostname": "www.example.net" })),
+        ("ddns.ip_echo_url_v4", json!("https://127.0.0.1/")),
+        ("dashboard.valkey_url", json!("redis://127.0.0.2")),
+        ("firewall.max_states", json!(100_000)),
+        ("system.banner", json!("changed")),
+        ("system", json!({ "timezone": "Asia/Tokyo" })),
+    ] {
+        assert_denied(node.set(&eve, path, value).await, "needs settings:write");
+    }
+    node.set(&eve, "ddns.ttl", json!(77)).await.is(200);
+    node.commit(&eve, None).await.is(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_password_goes_to_another_server_only_if_it_is_entered_again() {
+    let (node, admin, eve) = start("engineer").await;
+    let mail = json!({ "host": "127.0.0.1", "port": 1, "username": "bng", "password": KEY, "from": "a@example.net", "to": ["b@example.net"] });
+    node.set(&admin, "mail", mail).await.is(200);
+    node.commit(&admin, None).await.is(200);
+    let mut shown = node.get("notify/smtp/config", &eve).await.is(200)["data"].take();
+    node.call("PUT", "notify/smtp/config", &eve, shown.clone()).await.is(200);
+    shown["host"] = json!("127.0.0.2");
+    let mut file = node.running(&eve).await;
+    file["mail"] = shown.clone();
+    let host = json!({ "path": "mail.host", "value": "127.0.0.2" });
+    for (method, path, body) in [
+        ("POST", "notify/smtp/test", shown.clone()),
+        ("PUT", "notify/smtp/config", shown.clone()),
+        ("POST", "system/config/apply", json!({ "changes": [host] })),
+        ("POST", "system/config/set", host),
+        ("POST", "system/config/delete", json!({ "path": "mail.port" })),
+        ("POST", "system/config/load", file.clone()),
+        ("POST", "config/import", file),
+    ] {
+        let error = node.call(method, path, &eve, body).await.is(422);
+        assert!(error.to_string().contains("stored for another server"), "{path}: {error}");
+    }
+    shown["password"] = json!(KEY);
+    node.set(&eve, "mail", shown).await.is(200);
+    node.commit(&eve, None).await.is(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_in_a_rule_sets_url_is_never_shown() {
+    let (node, admin, eve) = start("viewer").await;
+    let set = json!({ "id": "paid", "source_url": format!("https://127.0.0.1:1/{KEY}/rules") });
+    node.call("POST", "ids/rulesets", &admin, set).await.is(201);
+    for (path, auth) in [("ids/rulesets", &eve), ("config/export", &admin), ("audit", &admin)] {
+        let body = node.get(path, auth).await.is(200).to_string();
+        assert!(body.contains("paid") && !body.contains(KEY), "{path}: {body}");
     }
 }
 

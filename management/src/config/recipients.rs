@@ -1,0 +1,145 @@
+//! Keeps a stored credential from being sent to another server.
+//!
+//! Responses mask secrets, but some go to a server as they are. A user who could change that server alone would get the
+//! secret, so such a request must contain it again.
+
+use super::secrets::default_at;
+use super::tree::{self, Tree};
+use crate::audit::Actor;
+use api::types::FieldError;
+use api::types::config::path;
+use api::{ApiError, Permission};
+use serde_json::Value;
+
+/// Each object that has such a secret, the secret's key, and the keys that decide who can read it.
+const CREDENTIALS: [(&str, &str, &[&str]); 6] = [
+    ("mail", "password", &["host", "port", "tls", "ca_certificate"]),
+    ("dashboard", "valkey_password", &["valkey_url"]),
+    ("acme.dns_providers.*", "secret", &["kind", "server"]),
+    ("acme.targets.*", "auth_header", &["url"]),
+    ("ai.providers.*", "api_key", &["endpoint"]),
+    (
+        "oauth.providers.*",
+        "client_secret",
+        &["provider_type", "issuer", "token_url", "ca_certificate"],
+    ),
+];
+
+/// A secret in a tree.
+struct Credential<'a> {
+    keys: Vec<&'a str>,
+    secret: Value,
+    recipient: Vec<Value>,
+}
+
+fn credentials<'a>(
+    tree: &'a Tree,
+    (objects, secret, recipient): (&'a str, &'a str, &[&'a str]),
+) -> Vec<Credential<'a>> {
+    let keys: Vec<&str> = objects.split('.').collect();
+    let objects = match keys.strip_suffix(&["*"]) {
+        Some(parent) => {
+            let names = tree.at(parent).and_then(Tree::members).into_iter().flatten();
+            names.map(|(name, _)| [parent, &[&**name]].concat()).collect()
+        }
+        None => vec![keys],
+    };
+    let credential = |object: Vec<&'a str>| {
+        let keys = |key: &'a str| [&object[..], &[key]].concat();
+        let value = |key| tree.at(&keys(key)).map_or_else(|| default_at(&keys(key)), Value::from);
+        let recipient = recipient.iter().copied().map(value).collect();
+        Credential { keys: keys(secret), secret: value(secret), recipient }
+    };
+    objects.into_iter().map(credential).filter(|one| !one.secret.is_null()).collect()
+}
+
+fn contains(request: &Value, secret: &Value) -> bool {
+    let members = request.as_object().into_iter().flat_map(|object| object.values());
+    let mut inner = members.chain(request.as_array().into_iter().flatten());
+    // A password of digits may arrive as a number.
+    let is_digits = request.as_u64().is_some_and(|number| *secret == *number.to_string());
+    request == secret || is_digits || inner.any(|value| contains(value, secret))
+}
+
+fn errors(old: &Tree, new: &Tree, request: &[&Value]) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for kind @ (_, _, settings) in CREDENTIALS {
+        let stored = credentials(old, kind);
+        for Credential { keys, secret, recipient } in credentials(new, kind) {
+            if !stored.iter().any(|old| old.secret == secret && old.recipient == recipient)
+                && !request.iter().any(|value| contains(value, &secret))
+            {
+                let why = format!(
+                    "is stored for another server: enter it again together with the new {}, or delete it first",
+                    settings.join(" or ")
+                );
+                errors.push(FieldError::new(path(&keys), why));
+            }
+        }
+    }
+    errors
+}
+
+/// Checks a change from `old` to `new`, for which the actor has sent the values in `request`.
+pub(super) fn check(
+    actor: &Actor,
+    old: &Tree,
+    new: &Tree,
+    request: &[&Value],
+) -> Result<(), ApiError> {
+    // Such a user can read every secret from a backup.
+    if actor.permissions().contains(Permission::HaManage) {
+        return Ok(());
+    }
+    ApiError::check(errors(old, new, request))
+}
+
+/// Returns the object for the path `keys` with each masked secret replaced by that in `old`, or by `null`.
+///
+/// # Errors
+/// [`ApiError::Invalid`] if a secret would go to another server.
+pub fn unmasked(
+    actor: &Actor,
+    keys: &[&str],
+    request: &Value,
+    old: &Value,
+) -> Result<Value, ApiError> {
+    let in_tree = |object: &Value| {
+        let mut all = Tree::default();
+        tree::set(&mut all, keys, object.clone().into()).map_err(crate::errors::internal)?;
+        Ok::<_, ApiError>(all)
+    };
+    let new = super::secrets::unmasked(keys, request.clone(), old);
+    check(actor, &in_tree(old)?, &in_tree(&new)?, &[request]).map(|()| new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{MASK, masked};
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn each_setting_of_the_server_needs_the_secret_again() {
+        for (object, secret, settings) in CREDENTIALS {
+            let keys = |key| Vec::from_iter(object.split('.').chain([key]));
+            let with = |tree: &Tree, key, value: Value| {
+                let mut tree = tree.clone();
+                tree::set(&mut tree, &keys(key), value.into()).unwrap();
+                tree
+            };
+            assert_eq!(masked(&keys(secret), json!("1234")), MASK, "{object}");
+            let old = with(&Tree::default(), secret, json!("1234"));
+            for &key in settings {
+                let new = with(&old, key, json!("other"));
+                let found = errors(&old, &new, &[&json!({ secret: MASK })]);
+                assert_eq!(
+                    Vec::from_iter(found.into_iter().map(|e| e.path)),
+                    [path(&keys(secret))]
+                );
+                assert_eq!(errors(&old, &new, &[&json!({ secret: 1234 })]), []);
+                assert_eq!(errors(&old, &with(&old, key, default_at(&keys(key))), &[]), []);
+            }
+        }
+    }
+}
