@@ -225,7 +225,8 @@ impl<'a> Provider<'a> {
             })?;
         let claims =
             call_json(http.get(userinfo).bearer_auth(tokens.access_token().secret())).await;
-        let claims = claims.and_then(|claims| {
+        let claims = claims.and_then(|mut claims| {
+            claims::add_keycloak_roles(&mut claims, tokens.access_token().secret());
             claims::merged(claims, tokens.extra_fields().id_token.as_deref(), &self.config, now)
         });
         Identity::of(&self.name, &self.config, &claims.map_err(|why| self.failure(&why))?)

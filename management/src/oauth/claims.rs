@@ -1,12 +1,14 @@
 //! Derives a user's name and role from the provider's claims.
 
 use super::BASE64;
+use crate::outbound::one_line;
 use api::ApiError;
 use api::types::config::OauthProviderConfig;
 use base64::Engine as _;
 use model::{ApiUser, Secret};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 
 /// Start of what such a user has in place of a password hash. No password matches it.
 const MARKER: &str = "oauth:";
@@ -45,6 +47,45 @@ fn values(claims: &Claims, name: &str) -> Vec<String> {
     }
 }
 
+fn payload(jwt: &str) -> Option<Claims> {
+    serde_json::from_slice(&BASE64.decode(jwt.split('.').nth(1)?).ok()?).ok()
+}
+
+/// Adds the roles that Keycloak puts only into the access token. It came from the token endpoint, like the ID token.
+pub(super) fn add_keycloak_roles(claims: &mut Claims, access_token: &str) {
+    for (name, roles) in payload(access_token).unwrap_or_default() {
+        if matches!(&*name, "realm_access" | "resource_access") {
+            claims.entry(name).or_insert(roles);
+        }
+    }
+}
+
+fn has_verified_email(claims: &Claims) -> bool {
+    values(claims, "email_verified") == ["true"]
+}
+
+/// Returns whether a claim has the value that a role needs.
+fn has_value(claims: &Claims, claim: &str, value: &str) -> bool {
+    // Keycloak's group mapper sends paths by default.
+    let is_path = |found: &str| claim == "groups" && found.strip_prefix('/') == Some(value);
+    (claim != "email" || has_verified_email(claims))
+        && values(claims, claim).iter().any(|found| found == value || is_path(found))
+}
+
+/// Describes what the provider has sent in a claim, for a user without a role.
+fn describe(claims: &Claims, claim: &str) -> String {
+    let found = values(claims, claim);
+    if claims.get("_claim_names").is_some_and(|left_out| left_out.get(claim).is_some()) {
+        format!("{claim} is too large for the token; have only this application's groups sent")
+    } else if claim == "email" && !has_verified_email(claims) {
+        "email is not marked as verified".to_owned()
+    } else if found.is_empty() {
+        format!("{claim} is missing")
+    } else {
+        one_line(&format!("{claim} has {}", found.join(", ")))
+    }
+}
+
 /// Adds the ID token's claims to those from UserInfo. It came from the token endpoint over TLS, so its signature is not
 /// checked (OpenID Connect Core §3.1.3.7).
 pub(super) fn merged(
@@ -54,10 +95,7 @@ pub(super) fn merged(
     now: u64,
 ) -> Result<Claims, String> {
     if let Some(token) = id_token {
-        let payload = token.split('.').nth(1).and_then(|payload| BASE64.decode(payload).ok());
-        let mut all: Claims = payload
-            .and_then(|payload| serde_json::from_slice(&payload).ok())
-            .ok_or("its ID token is malformed")?;
+        let mut all = payload(token).ok_or("its ID token is malformed")?;
         let is_issuer =
             |found: &String| found.trim_end_matches('/') == config.issuer.trim_end_matches('/');
         for (is_valid, claim) in [
@@ -74,6 +112,10 @@ pub(super) fn merged(
             if !is_valid {
                 return Err(format!("its ID token has a wrong {claim}"));
             }
+        }
+        // The token's mark does not cover another address.
+        if all.get("email").zip(claims.get("email")).is_some_and(|(one, other)| one != other) {
+            all.remove("email_verified");
         }
         all.append(&mut claims);
         claims = all;
@@ -106,11 +148,13 @@ impl Identity {
             "" => first(&["preferred_username", "login", "email"])?,
             claim => first(&[claim])?,
         };
-        let rule =
-            config.roles.iter().find(|rule| values(claims, &rule.claim).contains(&rule.value));
+        let rule = config.roles.iter().find(|rule| has_value(claims, &rule.claim, &rule.value));
         let rule = rule.ok_or_else(|| {
+            let used: BTreeSet<_> = config.roles.iter().map(|rule| &rule.claim).collect();
+            let used: String = used.iter().map(|claim| describe(claims, claim) + ". ").collect();
+            let sent = one_line(&Vec::from_iter(claims.keys().map(String::as_str)).join(", "));
             ApiError::denied(format!(
-                "You have no role here: no entry of oauth.providers.{provider}.roles matches"
+                "You have no role here: no entry of oauth.providers.{provider}.roles matches. {used}The claims are {sent}"
             ))
         })?;
         let marker =
@@ -152,7 +196,9 @@ mod tests {
     fn the_first_matching_rule_gives_the_role_and_a_foreign_token_none() {
         let ann = json!({ "sub": "7", "preferred_username": "ann", "email": "ann@example.net", "groups": ["noc"] });
         for (token, want) in [
-            (json!({}), "ann engineer"),
+            (json!({ "email_verified": true }), "ann engineer"),
+            (json!({}), "ann viewer"),
+            (json!({ "email_verified": true, "email": "other@example.org" }), "ann viewer"),
             (json!({ "realm_access": { "roles": ["root"] } }), "ann admin"),
             (json!({ "email_verified": false }), "ann viewer"),
             (json!({ "iss": "https://other.example" }), "its ID token has a wrong iss"),
@@ -165,5 +211,30 @@ mod tests {
         let stranger =
             identity(&json!({ "sub": "7", "login": "bob", "groups": "nocturnal" }), &json!({}));
         assert!(stranger.unwrap_err().contains("no role here"));
+    }
+
+    #[test]
+    fn a_group_may_be_a_path_and_a_refusal_says_what_was_sent() {
+        for (token, want) in [
+            (json!({ "groups": ["/noc"] }), "bob viewer"),
+            (
+                json!({ "groups": ["/guests/noc"] }),
+                "groups has /guests/noc. realm_access.roles is missing",
+            ),
+            (json!({ "_claim_names": { "groups": "src1" } }), "groups is too large for the token"),
+            (json!({ "email": "ann@example.net" }), "email is not marked as verified"),
+        ] {
+            let found = identity(&json!({ "sub": "7", "login": "bob" }), &token);
+            assert!(found.clone().unwrap_or_else(|why| why).contains(want), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn only_roles_are_taken_from_an_access_token() {
+        let token = json!({ "realm_access": { "roles": ["noc"] }, "email_verified": true });
+        let mut claims = Claims::new();
+        add_keycloak_roles(&mut claims, "opaque");
+        add_keycloak_roles(&mut claims, &format!("e30.{}.", BASE64.encode(token.to_string())));
+        assert_eq!(json!(claims), json!({ "realm_access": { "roles": ["noc"] } }));
     }
 }

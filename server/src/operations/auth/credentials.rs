@@ -29,7 +29,7 @@ fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
 fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> {
     let key: KeyDoc = records::read(state.document(Collection::ApiKey, id)?)?;
     let is_unexpired = key.expires_at_s.is_none_or(|expires| expires > now.as_secs());
-    let owner = state.api_user(&key.owner).filter(|owner| is_unexpired && owner.enabled)?;
+    let owner = records::enabled_user(state, &key.owner).filter(|_| is_unexpired)?;
     let identity = records::identity(state, owner);
     let scope = key.scope().unwrap_or(identity.permissions);
     let permissions = identity.permissions.intersection(scope);

@@ -3,6 +3,7 @@
 use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
+use gateway::settings::running;
 use management::caller::{CredentialRef, Identity};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
@@ -132,13 +133,22 @@ pub(super) fn identity(state: &State, user: &ApiUser) -> Identity {
     Identity { username: user.username.clone(), role: user.role.clone(), permissions }
 }
 
+/// Returns the user if it is enabled, and so is its identity provider if it has one.
+pub(super) fn enabled_user<'a>(state: &'a State, username: &str) -> Option<&'a ApiUser> {
+    let is_enabled = |provider: &str| {
+        running(state).config.oauth.providers.get(provider).is_some_and(|one| one.enabled)
+    };
+    let user = state.api_user(username).filter(|user| user.enabled)?;
+    management::oauth::Identity::provider_of(user).is_none_or(is_enabled).then_some(user)
+}
+
 /// Returns the user if it is enabled and has this generation.
 pub(super) fn live_user<'a>(
     state: &'a State,
     username: &str,
     generation: u64,
 ) -> Option<&'a ApiUser> {
-    state.api_user(username).filter(|user| user.enabled && user.generation == generation)
+    enabled_user(state, username).filter(|user| user.generation == generation)
 }
 
 /// Returns the user of an access token or stream, if it has the login's original generation or the one that the token
