@@ -4,10 +4,11 @@ use crate::errors::{host_error, internal};
 use api::types::operations::BackupInfo;
 use api::{ApiError, ByteStream};
 use futures::StreamExt as _;
+use md5::Md5;
 use model::Secret;
 use raft_store::{BackupError, State};
 use sha2::{Digest as _, Sha256};
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{Seek as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,6 +41,8 @@ pub struct Backup {
     pub info: BackupInfo,
     /// Size of `content`.
     pub bytes: u64,
+    /// MD5 digest of `content`, for S3.
+    pub(super) md5: [u8; 16],
     /// The whole file.
     pub content: ByteStream,
 }
@@ -50,13 +53,23 @@ pub struct Backup {
 /// Fails if the key is malformed or the disk is full.
 pub async fn write(dir: &Path, state: Arc<State>, key: Secret) -> Result<Backup, ApiError> {
     let dir = dir.to_owned();
-    let written = tokio::task::spawn_blocking(move || write_file(&state, &key, &dir));
-    let (info, file) = written.await.map_err(internal)??;
-    let mut line = serde_json::to_vec(&info).map_err(internal)?;
-    line.push(b'\n');
-    let bytes = line.len() as u64 + info.octets;
-    let line = futures::stream::once(std::future::ready(Ok(line.into())));
-    Ok(Backup { info, bytes, content: line.chain(api::file_stream(file, CHUNK_BYTES)).boxed() })
+    let write = move || {
+        let (info, mut file) = write_file(&state, &key, &dir)?;
+        let mut line = serde_json::to_vec(&info).map_err(internal)?;
+        line.push(b'\n');
+        let mut md5 = Md5::new_with_prefix(&line);
+        let bytes = line.len() as u64 + add_file(&mut md5, &mut file).map_err(internal)?;
+        let line = futures::stream::once(std::future::ready(Ok(line.into())));
+        let content = line.chain(api::file_stream(file, CHUNK_BYTES)).boxed();
+        Ok(Backup { info, bytes, md5: md5.finalize().into(), content })
+    };
+    tokio::task::spawn_blocking(write).await.map_err(internal)?
+}
+
+/// Adds a file to a digest and rewinds it. Returns its size.
+fn add_file(digest: &mut impl Write, file: &mut std::fs::File) -> std::io::Result<u64> {
+    let bytes = std::io::copy(file, digest)?;
+    file.rewind().map(|()| bytes)
 }
 
 /// Reads a backup, with a temporary file in `dir`.
@@ -96,17 +109,8 @@ fn write_file(
         BackupError::Empty | BackupError::Unreadable(_) => internal(e),
     })?;
     let mut file = opened.map_err(internal)?;
-    let (mut digest, mut octets) = (Sha256::new(), 0_u64);
-    let mut chunk = vec![0; CHUNK_BYTES];
-    loop {
-        let len = file.read(&mut chunk).map_err(internal)?;
-        if len == 0 {
-            break;
-        }
-        digest.update(&chunk[..len]);
-        octets += len as u64;
-    }
-    file.seek(SeekFrom::Start(0)).map_err(internal)?;
+    let mut digest = Sha256::new();
+    let octets = add_file(&mut digest, &mut file).map_err(internal)?;
     let info = BackupInfo {
         format: BackupInfo::FORMAT.to_owned(),
         cluster_id: state.cluster_id().cloned().ok_or(ApiError::NotInitialised)?,

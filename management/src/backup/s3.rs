@@ -5,7 +5,9 @@ use crate::outbound::{body, cause, element, failure, web_client};
 use api::types::config::S3BackupConfig;
 use api::types::s3_backup::{S3Object, S3Test};
 use api::{ApiError, ByteStream};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::{StreamExt as _, TryStreamExt as _};
+use md5::{Digest as _, Md5};
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::{RequestBuilder, Response};
 use rusty_s3::actions::ListObjectsV2;
@@ -75,9 +77,16 @@ impl Folder {
         Err(self.failure(&details.fold(status.to_string(), |text, more| format!("{text}: {more}"))))
     }
 
-    fn putting(&self, key: &str) -> RequestBuilder {
-        self.client
-            .put(self.bucket.put_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME))
+    /// A bucket with Object Lock refuses an object without a checksum.
+    fn putting(&self, key: &str, md5: &[u8]) -> RequestBuilder {
+        let md5 = BASE64_STANDARD.encode(md5);
+        let mut action = self.bucket.put_object(Some(&self.credentials), key);
+        action.headers_mut().insert("content-md5", &*md5);
+        self.client.put(action.sign(SIGNATURE_LIFETIME)).header("content-md5", &md5)
+    }
+
+    fn putting_text(&self, key: &str, content: String) -> RequestBuilder {
+        self.putting(key, &Md5::digest(&content)).body(content)
     }
 
     fn getting(&self, key: &str) -> RequestBuilder {
@@ -86,13 +95,15 @@ impl Folder {
     }
 
     pub(super) async fn upload(&self, key: &str, backup: Backup) -> Result<(), ApiError> {
-        let request =
-            self.putting(key).header(CONTENT_LENGTH, backup.bytes).timeout(TRANSFER_TIMEOUT);
+        let request = self
+            .putting(key, &backup.md5)
+            .header(CONTENT_LENGTH, backup.bytes)
+            .timeout(TRANSFER_TIMEOUT);
         self.send(request.body(reqwest::Body::wrap_stream(backup.content))).await.map(drop)
     }
 
     pub(super) async fn put(&self, key: &str, content: String) -> Result<(), ApiError> {
-        self.send(self.putting(key).timeout(TRANSFER_TIMEOUT).body(content)).await.map(drop)
+        self.send(self.putting_text(key, content).timeout(TRANSFER_TIMEOUT)).await.map(drop)
     }
 
     pub(super) async fn download(&self, key: &str) -> Result<ByteStream, ApiError> {
@@ -137,7 +148,7 @@ impl Folder {
     /// Writes, lists, reads and deletes a small object.
     pub(super) async fn test(&self) -> S3Test {
         let key = format!("{}test-{:016x}", self.prefix, rand::random::<u64>());
-        if let Err(error) = self.send(self.putting(&key).body(key.clone())).await {
+        if let Err(error) = self.send(self.putting_text(&key, key.clone())).await {
             return S3Test { error: Some(error.to_string()), ..S3Test::default() };
         }
         let read = async {
