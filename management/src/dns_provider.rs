@@ -8,12 +8,17 @@ use crate::ddns::wire::{self, Record};
 use crate::outbound::{failure, trusting_client};
 use api::ApiError;
 use api::types::config::{DnsProviderConfig, DnsProviderKind};
+use gateway::clock;
 use gateway::context::NodeContext;
+use model::UnixMs;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// Timeout of one request to a provider's API.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+/// Route 53 usually needs less than a minute.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(90);
+const PUBLISH_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The shortest TTL that all providers accept.
 pub(crate) const TTL_MIN: u32 = 60;
 
@@ -104,31 +109,58 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Replaces the records of one name and type.
+/// Replaces the records of one name and type. Returns an ID for [`wait_until_published`] if the provider reports the
+/// change as pending.
 pub(crate) async fn replace(
     context: &NodeContext,
     provider: &DnsProviderConfig,
     name: &str,
     ttl: u32,
     records: &RecordSet,
-) -> Result<(), String> {
+) -> Result<Option<String>, String> {
     let change = || Change::new(provider, name, ttl, records);
     let (api, done) = match provider.kind {
         DnsProviderKind::Rfc2136 => {
             let mut server = Server::of(&provider.update_server(), &context.store)
                 .ok_or("no DNS server is configured")?;
-            return server.update(&provider.zone, &[], &records.changes(name, ttl)).await.map(drop);
+            return server
+                .update(&provider.zone, &[], &records.changes(name, ttl))
+                .await
+                .map(|_| None);
         }
         DnsProviderKind::Manual => {
             return Err("the provider is manual, so its records cannot be changed".to_owned());
         }
-        DnsProviderKind::Cloudflare => ("Cloudflare", rest::cloudflare(&change()?).await),
-        DnsProviderKind::DigitalOcean => ("DigitalOcean", rest::digital_ocean(&change()?).await),
+        DnsProviderKind::Cloudflare => {
+            ("Cloudflare", rest::cloudflare(&change()?).await.map(|()| None))
+        }
+        DnsProviderKind::DigitalOcean => {
+            ("DigitalOcean", rest::digital_ocean(&change()?).await.map(|()| None))
+        }
         DnsProviderKind::Route53 => {
             ("Route 53", route53::replace(&change()?, context.store.now()).await)
         }
     };
     done.map_err(|why| format!("update of {name} at {api} failed: {why}"))
+}
+
+/// Waits until Route 53's name servers have the `pending` changes. A key that may not query their status causes the longest wait.
+pub(crate) async fn wait_until_published(
+    provider: &DnsProviderConfig,
+    pending: &[String],
+    now: impl Fn() -> UnixMs,
+) -> Result<(), String> {
+    let (deadline, none) = (clock::now() + PUBLISH_TIMEOUT, RecordSet::Text(Vec::new()));
+    for id in pending {
+        let query = Change::new(provider, "", 0, &none)?;
+        while let Err(why) = route53::check_in_sync(&query, now(), id).await {
+            if clock::now() >= deadline {
+                return Err(format!("Route 53 has not confirmed the change {id}: {why}"));
+            }
+            clock::until(Some(clock::now() + PUBLISH_POLL_INTERVAL)).await;
+        }
+    }
+    Ok(())
 }
 
 /// Creates a TXT record and deletes it again.

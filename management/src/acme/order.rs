@@ -78,23 +78,14 @@ impl Order<'_> {
         let work = async {
             let mut order = self.open(resumed.as_deref()).await?;
             proofs = self.proofs(&mut order).await?;
-            let mut deaf_nodes = String::new();
+            let mut remark = String::new();
             match automatic {
                 _ if proofs.tokens.is_empty() => {}
                 Some(provider) => {
-                    for (name, texts) in &proofs.records {
-                        dns_provider::replace(
-                            self.context,
-                            provider,
-                            name,
-                            TTL_MIN,
-                            &RecordSet::Text(texts.clone()),
-                        )
-                        .await?;
-                    }
+                    remark = self.publish(provider, &proofs).await?;
                     clock::until(Some(clock::now() + propagation)).await;
                 }
-                None if self.provider().is_none() => deaf_nodes = self.listen(&proofs).await?,
+                None if self.provider().is_none() => remark = self.listen(&proofs).await?,
                 None if resumed.is_some() => {}
                 None => {
                     let records = proofs.records.iter().flat_map(|(name, texts)| {
@@ -106,7 +97,7 @@ impl Order<'_> {
                     });
                 }
             }
-            self.validate(&mut order).await.map_err(|why| format!("{why}{deaf_nodes}"))?;
+            self.validate(&mut order).await.map_err(|why| format!("{why}{remark}"))?;
             let key = order.finalize().await.map_err(describe)?;
             let chain = order.poll_certificate(&POLLING).await.map_err(describe)?;
             checked(chain, key, self.certificate.names(), &self.config.directory_url)
@@ -131,6 +122,23 @@ impl Order<'_> {
         outcome.unwrap_or_else(|_| {
             Err(format!("the order did not end within {} s", timeout.as_secs()))
         })
+    }
+
+    /// Creates the DNS records. Returns a remark for the error of a failed validation.
+    async fn publish(
+        &self,
+        provider: &DnsProviderConfig,
+        proofs: &Proofs,
+    ) -> Result<String, String> {
+        let (context, mut pending) = (self.context, Vec::new());
+        for (name, texts) in &proofs.records {
+            let records = RecordSet::Text(texts.clone());
+            pending
+                .extend(dns_provider::replace(context, provider, name, TTL_MIN, &records).await?);
+        }
+        let published =
+            dns_provider::wait_until_published(provider, &pending, || context.store.now());
+        Ok(published.await.err().map(|why| format!("; {why}")).unwrap_or_default())
     }
 
     async fn open(&self, resumed: Option<&str>) -> Result<instant_acme::Order, String> {

@@ -4,6 +4,9 @@ use super::Change;
 use crate::outbound::{call, call_json};
 use serde_json::{Value, json};
 
+/// Cloudflare's fields that a record takes from the one that it replaces. Without `proxied`, the address would be published.
+const KEPT_FIELDS: [&str; 4] = ["proxied", "comment", "tags", "settings"];
+
 /// The records of a zone.
 struct Records {
     url: String,
@@ -39,7 +42,12 @@ async fn replace(change: &Change<'_>, records: &Records) -> Result<(), String> {
         record[records.value_field].as_str().is_some_and(|text| text.trim_matches('"') == value)
     };
     for value in wanted.iter().filter(|value| !present.iter().any(|record| has(record, value))) {
-        let record = json!({ "type": kind, "name": records.name, records.value_field: value, "ttl": change.ttl });
+        let mut record = json!({ "type": kind, "name": records.name, records.value_field: value, "ttl": change.ttl });
+        for (key, value) in present.first().and_then(|old| old.as_object()).into_iter().flatten() {
+            if KEPT_FIELDS.contains(&&**key) && !value.is_null() {
+                record[key] = value.clone();
+            }
+        }
         call(client.post(&records.url).bearer_auth(token).json(&record)).await?;
     }
     for record in present.iter().filter(|record| !wanted.iter().any(|value| has(record, value))) {
@@ -98,7 +106,7 @@ mod tests {
             let record = |id: Value, name, field: &str, value| json!({ "id": id, "type": "TXT", "name": name, field: value });
             axum::Json(json!({
                 "result": [
-                    record(json!("z1"), "a.example.net", "content", "\"kept\""),
+                    { "id": "z1", "type": "TXT", "name": "a.example.net", "content": "\"kept\"", "proxied": true },
                     record(json!("r2"), "a.example.net", "content", "old"),
                     record(json!("r3"), "b.example.net", "content", "old"),
                 ],
@@ -121,7 +129,7 @@ mod tests {
         let want = json!([
             ["GET /zones?name=example.net", null],
             ["GET /zones/z1/dns_records?type=TXT&name=a.example.net&per_page=100", null],
-            ["POST /zones/z1/dns_records", { "type": "TXT", "name": "a.example.net", "content": "new", "ttl": 60 }],
+            ["POST /zones/z1/dns_records", { "type": "TXT", "name": "a.example.net", "content": "new", "ttl": 60, "proxied": true }],
             ["DELETE /zones/z1/dns_records/r2", null],
             ["GET /domains/example.net/records?type=TXT&name=a.example.net&per_page=100", null],
             ["POST /domains/example.net/records", { "type": "TXT", "name": "a", "data": "new", "ttl": 60 }],

@@ -76,20 +76,44 @@ async fn send(
         .into_owned())
 }
 
-pub(super) async fn replace(change: &Change<'_>, now: UnixMs) -> Result<(), String> {
+/// A listing starts at the given name, and continues with other names.
+fn is_named(xml: &str, name: &str) -> bool {
+    element(xml, "Name").is_some_and(|found| found.trim_end_matches('.') == name)
+}
+
+fn id_of(xml: &str) -> Option<&str> {
+    element(xml, "Id")?.rsplit('/').next()
+}
+
+/// Returns the ID of the only public zone of this name in a listing.
+fn public_zone<'a>(listing: &'a str, name: &str) -> Result<&'a str, &'static str> {
+    let named = listing.split("<HostedZone>").skip(1).filter(|xml| is_named(xml, name));
+    let public = named.filter(|xml| element(xml, "PrivateZone") != Some("true"));
+    match public.filter_map(id_of).collect::<Vec<_>>()[..] {
+        [only] => Ok(only),
+        [] => Err("the account has no public zone of this name; for a private one, set zone_id"),
+        _ => Err("the account has several public zones of this name; set zone_id"),
+    }
+}
+
+/// Checks that all name servers have a change.
+pub(super) async fn check_in_sync(
+    change: &Change<'_>,
+    now: UnixMs,
+    id: &str,
+) -> Result<(), String> {
+    let info = send(change, now, Method::GET, &format!("change/{id}"), String::new()).await?;
+    if element(&info, "Status") == Some("INSYNC") { Ok(()) } else { Err("it is pending".into()) }
+}
+
+/// Returns the change's ID while it is pending.
+pub(super) async fn replace(change: &Change<'_>, now: UnixMs) -> Result<Option<String>, String> {
     let Change { zone, name, ttl, records, .. } = change;
     let get = async |path: String| send(change, now, Method::GET, &path, String::new()).await;
-    // A listing starts at the given name, and continues with other names if that is absent.
-    let is_named = |xml: &&str, name: &str| {
-        element(xml, "Name").is_some_and(|found| found.trim_end_matches('.') == name)
-    };
     let mut zone_id = change.provider.zone_id.clone();
     if zone_id.is_empty() {
-        let zones = get(format!("hostedzonesbyname?dnsname={zone}&maxitems=1")).await?;
-        let id = element(&zones, "HostedZone")
-            .filter(|xml| is_named(xml, zone))
-            .and_then(|xml| element(xml, "Id")?.rsplit('/').next());
-        id.ok_or("the account has no such zone")?.clone_into(&mut zone_id);
+        let zones = get(format!("hostedzonesbyname?dnsname={zone}&maxitems=100")).await?;
+        public_zone(&zones, zone)?.clone_into(&mut zone_id);
     }
     let (path, kind, values) =
         (format!("hostedzone/{zone_id}/rrset"), records.type_name(), records.values());
@@ -98,7 +122,7 @@ pub(super) async fn replace(change: &Change<'_>, now: UnixMs) -> Result<(), Stri
         let sets = get(format!("{path}?maxitems=1&name={name}&type={kind}")).await?;
         let set = element(&sets, "ResourceRecordSet")
             .filter(|xml| is_named(xml, name) && element(xml, "Type") == Some(kind));
-        let Some(set) = set else { return Ok(()) };
+        let Some(set) = set else { return Ok(None) };
         ("DELETE", set.to_owned())
     } else {
         let quote = if matches!(records, RecordSet::Text(_)) { "\"" } else { "" };
@@ -120,12 +144,59 @@ pub(super) async fn replace(change: &Change<'_>, now: UnixMs) -> Result<(), Stri
         "<ChangeResourceRecordSetsRequest xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"><ChangeBatch><Changes><Change>\
          <Action>{action}</Action><ResourceRecordSet>{set}</ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
     );
-    send(change, now, Method::POST, &format!("{path}/"), body).await.map(drop)
+    let info = send(change, now, Method::POST, &format!("{path}/"), body).await?;
+    Ok(id_of(&info).filter(|_| element(&info, "Status") == Some("PENDING")).map(str::to_owned))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::wait_until_published;
     use super::*;
+    use api::types::config::DnsProviderConfig;
+    use std::sync::{Arc, Mutex};
+
+    fn zone(id: &str, name: &str, is_private: bool) -> String {
+        format!(
+            "<HostedZone><Id>/hostedzone/{id}</Id><Name>{name}.</Name><Config><PrivateZone>{is_private}</PrivateZone></Config></HostedZone>"
+        )
+    }
+
+    #[test]
+    fn a_private_or_ambiguous_zone_needs_its_id() {
+        for listing in [zone("Z1", "a.net", true), zone("Z1", "a.net", false).repeat(2)] {
+            assert!(public_zone(&listing, "a.net").unwrap_err().contains("zone_id"));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_record_goes_to_the_public_zone_and_is_awaited() {
+        let paths = Arc::new(Mutex::new(Vec::new()));
+        let log = paths.clone();
+        let respond = move |uri: axum::http::Uri| async move {
+            let mut log = log.lock().unwrap();
+            log.push(uri.path().replace("/2013-04-01/", ""));
+            match log.len() {
+                1 => [
+                    zone("Z1", "a.net", true),
+                    zone("Z2", "a.net", false),
+                    zone("Z3", "b.net", false),
+                ]
+                .concat(),
+                2 | 3 => "<Id>/change/C1</Id><Status>PENDING</Status>".to_owned(),
+                _ => "<Id>/change/C1</Id><Status>INSYNC</Status>".to_owned(),
+            }
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
+        let provider = DnsProviderConfig { server, zone: "a.net".into(), ..Default::default() };
+        let records = RecordSet::Text(vec!["proof".into()]);
+        let change = Change::new(&provider, "www.a.net", 60, &records).unwrap();
+        let pending = Vec::from_iter(replace(&change, UnixMs(0)).await.unwrap());
+        wait_until_published(&provider, &pending, || UnixMs(0)).await.unwrap();
+        let want = ["hostedzonesbyname", "hostedzone/Z2/rrset/", "change/C1", "change/C1"];
+        assert_eq!(*paths.lock().unwrap(), want);
+    }
 
     /// The case `get-vanilla-query-order-key-case` of Amazon's Signature Version 4 test suite.
     #[test]
