@@ -16,7 +16,7 @@ pub struct WalledGardenConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(example = "https://pay.example.net/", max_length = 255)]
     pub url: String,
-    /// The captive portal API (RFC 8908) that DHCP and router advertisements announce; `url` if empty.
+    /// The captive portal API (RFC 8908) that DHCP and router advertisements announce; none if empty.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_length = 255)]
     pub api_url: String,
@@ -44,12 +44,6 @@ fn network(text: &str) -> Option<IpNet> {
 }
 
 impl WalledGardenConfig {
-    /// Returns the URL for the captive portal options of RFC 8910; empty for none.
-    #[must_use]
-    pub fn captive_portal(&self) -> &str {
-        if self.api_url.is_empty() { &self.url } else { &self.api_url }
-    }
-
     /// Returns `allowed` and `dns_servers` as networks.
     #[must_use]
     pub fn networks(&self) -> [BTreeSet<IpNet>; 2] {

@@ -71,7 +71,7 @@ impl DhcpAccess {
             cfg.gateway = gateway.unwrap_or(pool.gateway);
         }
         let running = running(state);
-        let portal = Some(running.config.walled_garden.captive_portal())
+        let portal = Some(&running.config.walled_garden.api_url)
             .filter(|url| client.is_restricted && !url.is_empty());
         let options = [
             (code::ROUTER, gateway.map(|gateway| gateway.octets().to_vec())),

@@ -12,9 +12,7 @@ use raft_store::State;
 /// Returns the URL of the captive portal options, which only a restricted session gets.
 fn captive_portal(session: Option<&Session>, state: &State) -> String {
     let restriction = session.and_then(|session| session.policy.restriction);
-    restriction
-        .map(|_| running(state).config.walled_garden.captive_portal().to_owned())
-        .unwrap_or_default()
+    restriction.map(|_| running(state).config.walled_garden.api_url.clone()).unwrap_or_default()
 }
 
 /// Returns the router advertisement settings for a subscriber.
