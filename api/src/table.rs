@@ -2,37 +2,53 @@
 //! above the header.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use std::collections::BTreeMap;
+use std::io::Read as _;
 
 /// Cell separators, most likely first.
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Number of rows examined to detect the separator and the header.
 const FIRST_ROWS: usize = 20;
+/// Maximum number of rows. Some tables have one for each attribute of a customer.
+pub(crate) const ROWS_MAX: usize = 1_000_000;
+pub(crate) const COLUMNS_MAX: usize = 200;
+pub(crate) const ROW_BYTES_MAX: usize = 1 << 20;
 
-/// One row, with trimmed cells.
+/// One row. Its cells share a string, so that it takes little more memory than its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// Line number on which the row starts, counted from 1.
     pub line: u64,
-    /// Cells, left to right.
-    pub cells: Vec<String>,
-    /// The cells that quoted spaces or a leading apostrophe were removed from, by index.
-    verbatim: BTreeMap<usize, String>,
+    text: Box<str>,
+    /// Where each cell ends in `text`.
+    ends: Box<[u32]>,
 }
 
 impl Row {
-    pub(crate) fn new(line: u64, cells: Vec<String>) -> Self {
-        Self { line, cells, verbatim: BTreeMap::new() }
+    pub(crate) fn new(line: u64, cells: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let mut text = String::new();
+        let ends = Box::from_iter(cells.into_iter().map(|cell| {
+            text += cell.as_ref();
+            u32::try_from(text.len()).unwrap_or(u32::MAX)
+        }));
+        Self { line, text: text.into(), ends }
     }
 
-    /// Returns a cell; empty if the row is too short.
-    pub(crate) fn cell(&self, at: usize) -> &str {
-        self.cells.get(at).map_or("", String::as_str)
+    /// Returns the trimmed cells, left to right.
+    pub fn cells(&self) -> impl ExactSizeIterator<Item = &str> {
+        (0..self.ends.len()).map(|at| self.cell(at))
+    }
+
+    /// Returns a trimmed cell; empty if the row is too short.
+    #[must_use]
+    pub fn cell(&self, at: usize) -> &str {
+        unescape_cell(self.verbatim(at))
     }
 
     /// Returns a cell as it is in the file, for passwords. Only spaces outside quotes are removed.
     pub(crate) fn verbatim(&self, at: usize) -> &str {
-        self.verbatim.get(&at).map_or_else(|| self.cell(at), String::as_str)
+        let Some(&end) = self.ends.get(at) else { return "" };
+        let start = at.checked_sub(1).map_or(0, |before| self.ends[before]);
+        self.text.get(start as usize..end as usize).unwrap_or_default()
     }
 }
 
@@ -52,6 +68,12 @@ pub enum TableError {
     /// The file is binary, such as a native spreadsheet or an image.
     #[error("the file is not text: save it as CSV")]
     Binary,
+    /// The file has too many rows.
+    #[error("the file has more than {ROWS_MAX} rows: split it")]
+    TooLong,
+    /// A row has too many cells.
+    #[error("the file has more than {COLUMNS_MAX} columns")]
+    TooWide,
     /// A row cannot be parsed.
     #[error("line {line}: {why}")]
     Row {
@@ -98,23 +120,17 @@ pub(crate) fn decode(
     Ok(Decoded { text: text.replace("\r\n", "\n").replace('\r', "\n"), encoding, is_malformed })
 }
 
-/// Returns the cells of a record that [`unescape_cell`] would alter. `raw` is the record's text.
-fn verbatim_cells(record: &csv::StringRecord, raw: &str) -> BTreeMap<usize, String> {
-    let verbatim = |(at, cell): (usize, &str)| {
-        let is_quoted = || raw.contains(&format!("\"{}\"", cell.replace('"', "\"\"")));
-        if cell.trim().len() < cell.len() && is_quoted() {
-            return Some((at, cell.to_owned()));
-        }
-        cell.trim().starts_with('\'').then(|| (at, cell.trim().to_owned()))
-    };
-    record.iter().enumerate().filter_map(verbatim).collect()
+/// Trims a cell unless it is in quotes. `raw` is the text of its row.
+fn trim_unquoted<'a>(cell: &'a str, raw: &str) -> &'a str {
+    let is_quoted = || raw.contains(&format!("\"{}\"", cell.replace('"', "\"\"")));
+    if cell.trim().len() < cell.len() && is_quoted() { cell } else { cell.trim() }
 }
 
 /// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
-fn unescape_cell(cell: &str) -> String {
+fn unescape_cell(cell: &str) -> &str {
     let cell = cell.trim();
     let escaped = cell.strip_prefix('\'').filter(|rest| is_formula(rest));
-    escaped.unwrap_or(cell).to_owned()
+    escaped.unwrap_or(cell)
 }
 
 fn is_formula(cell: &str) -> bool {
@@ -128,30 +144,38 @@ pub fn safe_cell(text: &str) -> String {
     if is_formula(text) && !is_number { format!("'{text}") } else { text.to_owned() }
 }
 
+/// Reads at most `rows_max` rows, and of each at most one cell more than it may have.
 fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableError> {
     let mut reader = csv::ReaderBuilder::new();
     reader.has_headers(false).flexible(true).delimiter(separator);
     let mut rows = Vec::new();
-    let (mut reader, mut row) = (reader.from_reader(text.as_bytes()), csv::StringRecord::new());
+    let (mut reader, mut row) =
+        (reader.from_reader(text.as_bytes().take(ROW_BYTES_MAX as u64)), csv::StringRecord::new());
     let malformed = |error: csv::Error| TableError::Row {
         line: error.position().map_or(0, csv::Position::line),
         why: error.to_string(),
     };
-    while reader.read_record(&mut row).map_err(malformed)? {
+    while rows.len() < rows_max {
+        let (line, has_row) = (reader.position().line(), reader.read_record(&mut row));
+        if reader.get_ref().limit() == 0 {
+            let why = format!("is longer than {} MiB: check its quotes", ROW_BYTES_MAX >> 20);
+            return Err(TableError::Row { line, why });
+        }
+        reader.get_mut().set_limit(ROW_BYTES_MAX as u64);
+        if !has_row.map_err(malformed)? {
+            break;
+        }
         // The reported position includes empty lines before the row; skip them.
         let offset = |at: &csv::Position| usize::try_from(at.byte()).unwrap_or(usize::MAX);
         let start = row.position().unwrap_or(reader.position());
         let raw = text.get(offset(start)..offset(reader.position())).unwrap_or_default();
         let empty = raw.bytes().take_while(|byte| *byte == b'\n').count();
         let line = start.line() + u64::try_from(empty).unwrap_or(0);
-        let cells: Vec<String> = row.iter().map(unescape_cell).collect();
         // The `mysql` client draws borders around its tables.
         let is_border = raw.trim().starts_with("+--") && raw.trim().ends_with("--+");
-        if !is_border && cells.iter().any(|cell| !cell.is_empty()) {
-            rows.push(Row { line, cells, verbatim: verbatim_cells(&row, raw) });
-        }
-        if rows.len() >= rows_max {
-            break;
+        if !is_border && !row.as_slice().trim().is_empty() {
+            let cells = row.iter().take(COLUMNS_MAX + 1);
+            rows.push(Row::new(line, cells.map(|cell| trim_unquoted(cell, raw))));
         }
     }
     Ok(rows)
@@ -161,7 +185,7 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
 fn separator(text: &str) -> u8 {
     let score = |separator: &u8| {
         let widths: Vec<usize> = read(text, *separator, FIRST_ROWS)
-            .map(|rows| rows.iter().map(|row| row.cells.len()).filter(|n| *n > 1).collect())
+            .map(|rows| rows.iter().map(|row| row.cells().len()).filter(|n| *n > 1).collect())
             .unwrap_or_default();
         let count_equal = |width: &usize| widths.iter().filter(|other| *other == width).count();
         widths.iter().map(count_equal).max().unwrap_or(0)
@@ -174,7 +198,7 @@ impl Table {
     /// Parses a file.
     ///
     /// # Errors
-    /// [`TableError`] if the file is empty, binary or has a malformed row.
+    /// [`TableError`] if the file is empty, binary or too large, or has a malformed row.
     pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
         Self::parse(&decode(bytes, None)?.text)
     }
@@ -184,7 +208,13 @@ impl Table {
         let declared = text.strip_prefix("sep=").and_then(|rest| rest.as_bytes().first().copied());
         let separator =
             declared.filter(|declared| *declared != b'\n').unwrap_or_else(|| separator(text));
-        let mut rows = read(text, separator, usize::MAX)?;
+        let mut rows = read(text, separator, ROWS_MAX + 1)?;
+        if rows.len() > ROWS_MAX {
+            return Err(TableError::TooLong);
+        }
+        if rows.iter().any(|row| row.cells().len() > COLUMNS_MAX) {
+            return Err(TableError::TooWide);
+        }
         if declared.is_some() {
             rows.remove(0);
         }
@@ -194,15 +224,41 @@ impl Table {
     /// Removes and returns the header row, dropping the rows above it. The header is the first of the leading rows that
     /// `is_header` accepts.
     pub fn take_titles(&mut self, is_header: impl Fn(&[String]) -> bool) -> Option<Row> {
-        let keys = |row: &Row| row.cells.iter().map(|cell| title_key(cell)).collect::<Vec<_>>();
+        let keys = |row: &Row| row.cells().map(title_key).collect::<Vec<_>>();
         let at = self.rows.iter().take(FIRST_ROWS).position(|row| is_header(&keys(row)))?;
         self.rows.drain(..=at).next_back()
     }
 }
 
+/// Returns text in lower case and without the accents of Western European languages.
+#[must_use]
+pub fn fold_letters(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let plain = |letter| match letter {
+        'à'..='å' => Some('a'),
+        'ç' => Some('c'),
+        'è'..='ë' => Some('e'),
+        'ì'..='ï' => Some('i'),
+        'ñ' => Some('n'),
+        'ò'..='ö' | 'ø' => Some('o'),
+        'ù'..='ü' => Some('u'),
+        'ý' | 'ÿ' => Some('y'),
+        'ё' => Some('е'),
+        // Combining accents.
+        '\u{300}'..='\u{36f}' => None,
+        other => Some(other),
+    };
+    text.to_lowercase().replace('ß', "ss").chars().filter_map(plain).collect()
+}
+
 /// Normalises a column title so that `Rate down`, `rate_down` and `RATE-DOWN` are equal.
+#[must_use]
 pub fn title_key(title: &str) -> String {
-    title.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    let mut key = fold_letters(title);
+    key.retain(char::is_alphanumeric);
+    key
 }
 
 #[cfg(test)]
@@ -211,7 +267,11 @@ mod tests {
 
     fn rows(bytes: &[u8]) -> Vec<(u64, Vec<String>)> {
         let table = Table::read(bytes).unwrap();
-        table.rows.into_iter().map(|row| (row.line, row.cells)).collect()
+        table
+            .rows
+            .into_iter()
+            .map(|row| (row.line, row.cells().map(str::to_owned).collect()))
+            .collect()
     }
 
     #[test]
@@ -249,7 +309,7 @@ mod tests {
         let text = "Customers of 2026,,\n,,\nUser Name,Rate-Down,Note\n\nann,100M,\n,,\n";
         let mut table = Table::read(text.as_bytes()).unwrap();
         let titles = table.take_titles(|keys| keys[0] == "username").unwrap();
-        assert_eq!((titles.line, title_key(&titles.cells[1])), (3, "ratedown".to_owned()));
+        assert_eq!((titles.line, title_key(titles.cell(1))), (3, "ratedown".to_owned()));
         assert_eq!(table.rows.iter().map(|row| row.line).collect::<Vec<_>>(), [5]);
         assert_eq!(Table::read(b"").unwrap_err(), TableError::Empty);
         assert_eq!(Table::read(b"\n,,\n").unwrap_err(), TableError::Empty);

@@ -6,13 +6,19 @@
 mod cells;
 mod chap_secrets;
 mod columns;
+mod fields;
+mod freeradius_users;
 mod options;
 mod radcheck;
 mod routeros;
+mod sheet;
 #[cfg(test)]
 mod tests;
+mod unknown;
+mod vyos;
+mod words;
 
-pub use columns::Field;
+pub use fields::Field;
 
 use super::FieldError;
 use super::import::{ImportColumn, ImportQuery};
@@ -20,16 +26,17 @@ use super::local_user::LocalUserRequest;
 use crate::error::ApiError;
 use crate::table::{Row, Table, TableError, decode};
 use columns::Columns;
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::{WINDOWS_1251, WINDOWS_1252};
 use model::{Rate, Subscriber, UnixMs};
 use options::Options;
+use sheet::Sheet;
 
 /// Maximum number of customers in one file.
 pub const CUSTOMERS_MAX: usize = 100_000;
 /// Maximum number of errors reported for one file.
 pub const ERRORS_MAX: usize = 100;
-/// Maximum number of columns, or of distinct attributes.
-const COLUMNS_MAX: usize = 200;
+/// The columns of a batch file of django-freeradius or OpenWISP, which has no header.
+const BATCH_TITLES: [&str; 5] = ["username", "password", "email", "first name", "last name"];
 /// Maximum length of an error message in bytes; messages may quote a cell.
 const MESSAGE_BYTES_MAX: usize = 300;
 
@@ -44,6 +51,8 @@ pub struct CustomerRow {
     pub request: LocalUserRequest,
     /// The rates that the file defines for the customer's plan.
     pub plan_rate: Option<Rate>,
+    /// Whether the plan's name suggests that the customer is blocked, and no option says what it means.
+    pub has_debtors_plan: bool,
 }
 
 /// A parsed customer file.
@@ -59,6 +68,8 @@ pub struct CustomerFile {
     pub encoding: String,
     /// The columns and their meanings.
     pub columns: Vec<ImportColumn>,
+    /// Parts of columns that are not imported.
+    pub unused: Vec<String>,
     /// Optional columns present in the file. Values without a column stay unchanged.
     pub present_columns: PresentColumns,
 }
@@ -74,69 +85,63 @@ pub struct PresentColumns {
     pub pools: bool,
 }
 
-/// A file in tabular form.
-struct Sheet {
-    titles: Row,
-    rows: Vec<Row>,
+/// Returns the titles for a table whose first row is a customer.
+fn implied_titles(table: &Table, options: &Options) -> Option<Row> {
+    let first = table.rows.first()?;
+    let is_batch = |row: &Row| row.cell(1).starts_with(cells::CLEARTEXT);
+    if first.cells().len() == BATCH_TITLES.len()
+        && (is_batch(first) || first.cell(2).contains('@'))
+        && table.rows.iter().any(is_batch)
+    {
+        return Some(Row::new(first.line, BATCH_TITLES));
+    }
+    // Titles in an unknown language must not become a customer with an obvious password.
+    let is_login = |(at, cell): (usize, &str)| {
+        matches!(options.field("", at), Some(Field::Username | Field::Password))
+            && cell.contains(|c: char| c.is_ascii_digit() || c == '@')
+    };
+    let titles = (1..=first.cells().len()).map(|number| format!("column {number}"));
+    first.cells().enumerate().any(is_login).then(|| Row::new(first.line, titles))
 }
 
-impl Sheet {
-    /// Converts records of names and values, with one column for each name.
-    fn of_records(records: Vec<Record>) -> Result<Self, ApiError> {
-        let mut titles: Vec<String> = Vec::new();
-        let line = records.first().map_or(1, |record| record.line);
-        let mut rows = Vec::with_capacity(records.len());
-        for Record { line, values } in records {
-            let mut cells = Vec::new();
-            for (name, value) in values {
-                let known = titles.iter().position(|title| title.eq_ignore_ascii_case(&name));
-                let at = known.unwrap_or_else(|| {
-                    titles.push(name);
-                    titles.len() - 1
-                });
-                check_width(titles.len())?;
-                cells.resize(cells.len().max(at + 1), String::new());
-                // Repeated attributes, such as Framed-Route, form a list.
-                if !cells[at].is_empty() && cells[at] != value {
-                    cells[at] += "\n";
-                    cells[at] += &value;
-                } else {
-                    cells[at] = value;
-                }
-            }
-            rows.push(Row::new(line, cells));
-        }
-        Ok(Self { titles: Row::new(line, titles), rows })
+/// Detects the format of a file and parses it.
+fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
+    if let Some(items) = routeros::json_items(text) {
+        return routeros::json_sheet(items);
     }
-
-    /// Detects the format of a file and parses it.
-    fn parse(text: &str, options: &Options) -> Result<Self, ApiError> {
-        if routeros::is_export(text) {
-            return Self::of_records(routeros::records(text, options.encoding)?);
-        }
-        if chap_secrets::is_secrets_file(text) {
-            return Self::of_records(chap_secrets::records(text)?);
-        }
-        if text.lines().take(200).any(|line| line.starts_with("INSERT INTO")) {
-            return Err(file_error("is an SQL dump: export the table as CSV instead"));
-        }
-        let mut table = Table::parse(text)?;
-        let Some(titles) = table.take_titles(|keys| columns::is_header(keys, options)) else {
-            return Err(file_error(
-                "has no header: start it with a row such as username,password,rate_down,rate_up,address,plan,state, \
-                 or name the usernames' column with --column TITLE=username",
-            ));
-        };
-        check_width(titles.cells.len())?;
-        let sheet = Self { titles, rows: table.rows };
-        radcheck::records(&sheet)?.map_or(Ok(sheet), Self::of_records)
+    if routeros::is_export(text) {
+        return routeros::sheet(text, options.encoding);
     }
+    if vyos::is_configuration(text) {
+        return vyos::sheet(text);
+    }
+    if chap_secrets::is_secrets_file(text) {
+        return chap_secrets::sheet(text);
+    }
+    if freeradius_users::is_users_file(text) {
+        return freeradius_users::sheet(text);
+    }
+    if text.lines().take(200).any(|line| line.starts_with("INSERT INTO")) {
+        return Err(file_error("is an SQL dump: export the table as CSV instead"));
+    }
+    let mut table = Table::parse(text)?;
+    let titles = table.take_titles(|keys| columns::is_header(keys, options));
+    let Some(titles) = titles.or_else(|| implied_titles(&table, options)) else {
+        return Err(file_error(
+            "has no header: start it with a row such as username,password,rate_down,rate_up,address,plan,state, \
+             or name the usernames' column with --column TITLE=username, or the file's encoding with --encoding",
+        ));
+    };
+    let sheet = radcheck::by_user(Sheet::new(&titles, table.rows))?;
+    sheet::check_count(sheet.rows.len()).map(|()| sheet)
 }
 
-/// One customer of a format that has no columns.
-struct Record {
-    line: u64,
-    values: Vec<(String, String)>,
+/// Returns whether the start of a file has a Russian title of usernames or passwords in Windows-1251.
+fn has_russian_titles(bytes: &[u8]) -> bool {
+    let head =
+        WINDOWS_1251.decode_without_bom_handling(&bytes[..bytes.len().min(4096)]).0.to_lowercase();
+    let mut titles = Field::Username.titles().chain(Field::Password.titles());
+    titles.any(|title| !title.is_ascii() && head.contains(title))
 }
 
 fn file_error(message: impl Into<String>) -> ApiError {
@@ -147,13 +152,6 @@ impl From<TableError> for ApiError {
     fn from(error: TableError) -> Self {
         file_error(error.to_string())
     }
-}
-
-fn check_width(columns: usize) -> Result<(), ApiError> {
-    if columns > COLUMNS_MAX {
-        return Err(file_error(format!("has more than {COLUMNS_MAX} columns")));
-    }
-    Ok(())
 }
 
 /// Creates an error for a line and, optionally, a column of a file.
@@ -199,7 +197,10 @@ impl CustomerFile {
     /// [`ApiError::Invalid`] if an option or the file as a whole is invalid. Errors of columns and rows are in the result.
     pub fn read(bytes: &[u8], query: &ImportQuery, local_now: UnixMs) -> Result<Self, ApiError> {
         let mut options = Options::parse(query, local_now)?;
-        let decoded = decode(bytes, options.encoding)?;
+        let decoded = decode(
+            bytes,
+            options.encoding.or_else(|| has_russian_titles(bytes).then_some(WINDOWS_1251)),
+        )?;
         let encoding = decoded.encoding.name();
         if decoded.is_malformed {
             return Err(file_error(format!(
@@ -208,18 +209,13 @@ impl CustomerFile {
         }
         options.is_encoding_guessed =
             options.encoding.is_none() && decoded.encoding == WINDOWS_1252;
-        let sheet = Sheet::parse(&decoded.text, &options)?;
-        if sheet.rows.len() > CUSTOMERS_MAX {
-            let count = sheet.rows.len();
-            return Err(file_error(format!(
-                "has {count} customers, the maximum is {CUSTOMERS_MAX}"
-            )));
-        }
+        let sheet = parse(&decoded.text, &options)?;
         let (columns, errors) = Columns::of(&sheet, &options);
         let mut file = Self {
             errors,
             encoding: encoding.to_owned(),
             columns: columns.describe(&sheet),
+            unused: columns.bursts(&sheet),
             present_columns: columns.present(),
             ..Self::default()
         };

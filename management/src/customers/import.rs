@@ -54,9 +54,14 @@ impl ImportPlan {
         if state.level() < LEVEL_PLANS {
             drop_contacts(&mut file);
         }
-        let CustomerFile { rows, errors, skipped, encoding, columns, present_columns } = file;
-        let unused = columns.iter().filter(|c| c.field.as_deref() == Some(Field::Skip.name()));
-        let unused = unused.map(|c| c.title.clone()).filter(|title| !title.is_empty()).collect();
+        let CustomerFile { rows, errors, skipped, encoding, columns, unused, present_columns } =
+            file;
+        let ignored = columns.iter().filter(|c| c.field.as_deref() == Some(Field::Skip.name()));
+        let unused = ignored
+            .map(|c| c.title.clone())
+            .filter(|title| !title.is_empty())
+            .chain(unused)
+            .collect();
         let report =
             ImportReport { encoding, unused, skipped, columns, errors, ..Default::default() };
         let (mut plan, total) = (Self { report, ..Self::default() }, rows.len());
@@ -81,7 +86,7 @@ impl ImportPlan {
         row: CustomerRow,
         columns: PresentColumns,
     ) -> Result<(), Vec<FieldError>> {
-        let CustomerRow { line, username, mut request, plan_rate } = row;
+        let CustomerRow { line, username, mut request, plan_rate, has_debtors_plan } = row;
         let username = name_to_store(state, &username, request.password.is_some());
         let refuse =
             |why: String| Err(vec![FieldError::new("username", format!("{username} {why}"))]);
@@ -102,6 +107,20 @@ impl ImportPlan {
             .plan
             .clone()
             .filter(|plan| !plan.is_empty() && state.plans().get(plan).is_none());
+        let existing = record(state, &username);
+        let has_that_already = existing.as_ref().is_some_and(|old| {
+            Some(&old.plan) == request.plan.as_ref()
+                && LocalUser::from(old).state == UserState::Active
+        });
+        let is_let_in =
+            request.state.is_none_or(|state| state == UserState::Active) && !has_that_already;
+        if let Some(plan) = unknown_plan.as_ref().filter(|_| has_debtors_plan && is_let_in) {
+            let why = format!(
+                "{plan:?} may be for blocked customers, and is not configured: configure it, or use --state VALUE=STATE \
+                 with restricted, suspended or active"
+            );
+            return Err(vec![FieldError::new("plan", why)]);
+        }
         if let Some(plan) = unknown_plan.filter(|_| request.rate_down.is_none()) {
             if let Some(rate) = plan_rate {
                 (request.rate_down, request.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
@@ -109,9 +128,13 @@ impl ImportPlan {
                 self.report.unknown_plans.push(|| plan);
             }
         }
-        let existing = record(state, &username);
         request.fill_missing(columns, existing.as_ref());
-        let new = request.plan(&username, existing.as_ref(), state.pools())?;
+        let new = request.plan(&username, existing.as_ref(), state.pools()).map_err(|mut errors| {
+            for error in errors.iter_mut().filter(|e| e.path == "password" && request.password.is_none()) {
+                error.message += ". Name their column with --column TITLE=password; RouterOS needs /export show-sensitive";
+            }
+            errors
+        })?;
         self.count(existing.as_ref(), new);
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! Search for a part of a name, phone number or MAC address.
 
+use api::table::fold_letters;
 use model::MacAddr;
 
 /// Fewer digits would match most phone numbers and MAC addresses.
 const DIGITS_MIN: usize = 4;
 
-/// A search text. Case is ignored, and so is the punctuation of phone numbers and MAC addresses.
+/// A search text. Case and accents are ignored, and so is the punctuation of phone numbers and MAC addresses.
 pub(crate) struct Needle {
     text: String,
+    /// The text without accents.
+    folded: String,
     /// The text without punctuation, if it may be part of a phone number or MAC address.
     digits: Option<String>,
 }
@@ -21,7 +24,7 @@ impl Needle {
         let text = text.trim().to_lowercase();
         let digits = without_punctuation(&text);
         let is_number = digits.len() >= DIGITS_MIN && digits.chars().all(|c| c.is_ascii_hexdigit());
-        Self { text, digits: is_number.then_some(digits) }
+        Self { folded: fold_letters(&text), text, digits: is_number.then_some(digits) }
     }
 
     /// Returns the text in lower case.
@@ -30,7 +33,7 @@ impl Needle {
     }
 
     pub(crate) fn is_in(&self, text: &str) -> bool {
-        text.to_lowercase().contains(&self.text)
+        fold_letters(text).contains(&self.folded)
     }
 
     pub(crate) fn is_in_mac(&self, mac: MacAddr) -> bool {
@@ -59,7 +62,7 @@ mod tests {
         ] {
             let needle = Needle::new(text);
             assert_eq!(needle.is_in_mac(mac), in_mac, "{text}");
-            assert_eq!(needle.is_in_contact("Ann Hart", "+1 (555) 0100"), in_contact, "{text}");
+            assert_eq!(needle.is_in_contact("Ann Härt", "+1 (555) 0100"), in_contact, "{text}");
         }
     }
 }

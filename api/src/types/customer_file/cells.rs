@@ -2,19 +2,24 @@
 
 use super::columns::{Column, Columns};
 use super::options::Options;
+use super::unknown::Doubt;
+use super::words::{self, DISABLED_GROUP, is_among};
 use super::{CustomerRow, Field, line_error};
 use crate::table::{Row, title_key};
 use crate::types::FieldError;
 use crate::types::local_user::{LocalUserRequest, UserState};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{Datelike as _, NaiveDate};
 use model::{Rate, Secret, parse_rate};
+use std::borrow::Cow;
 
 /// Password prefix used in django-freeradius exports.
-const CLEARTEXT: &str = "cleartext$";
-/// The group in which daloRADIUS puts disabled users.
-const DISABLED_GROUP: &str = "daloRADIUS-Disabled-Users";
+pub(super) const CLEARTEXT: &str = "cleartext$";
+/// More routes than any customer can have. It bounds the memory for a row.
+const ROUTES_MAX: usize = 16;
 /// RouterOS services whose secrets are for tunnels, not for subscribers.
 const OTHER_SERVICES: [&str; 5] = ["async", "l2tp", "ovpn", "pptp", "sstp"];
+const OUR_SERVICES: &str = "any pppoe ppp ipoe dhcp static internet";
 /// Date formats. Where day and month can be swapped, both readings must agree on whether the date has passed.
 const DATE_FORMATS: [&str; 9] = [
     "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d/%m/%Y", "%m/%d/%Y", "%d-%m-%Y", "%d %B %Y", "%B %d %Y",
@@ -31,23 +36,48 @@ pub(super) fn is_blank(cell: &str) -> bool {
 
 /// Returns whether a password looks like a hash exported from another system.
 fn is_hash(text: &str) -> bool {
-    let prefixes = ["$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$argon2", "pbkdf2_", "{"];
-    let marked = prefixes.iter().any(|prefix| text.starts_with(prefix));
-    marked && text.len() >= 20 && (!text.starts_with('{') || text.contains('}'))
+    let has_scheme = (text.starts_with('$') && text[1..].contains('$'))
+        || (text.starts_with('{') && text.contains('}'))
+        || ["pbkdf2", "argon2", "bcrypt", "scrypt", "md5$", "sha1$"]
+            .iter()
+            .any(|name| text.starts_with(name));
+    // The lengths of MD5 or NT, SHA-1 and SHA-2.
+    let hex = text.trim_start_matches('*').trim_start_matches("0x");
+    let is_hex = [32, 40, 56, 64, 96, 128].contains(&hex.len())
+        && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_base64 = text.ends_with('=')
+        && BASE64_STANDARD
+            .decode(text)
+            .is_ok_and(|digest| [16, 20, 32, 64].contains(&digest.len()));
+    (has_scheme && text.len() >= 20) || is_hex || is_base64
 }
 
-/// Parses the states of billing systems and of FreeRADIUS's `Auth-Type`.
-pub(super) fn known_state(cell: &str) -> Option<UserState> {
-    cell.parse().ok().or(match &*title_key(cell) {
-        "online" | "accept" | "local" | "pap" | "chap" | "y" => Some(UserState::Active),
-        "stopped" | "pending" | "paused" | "hidden" | "archived" | "terminated" | "cancelled"
-        | "canceled" | "expired" | "reject" | "n" => Some(UserState::Suspended),
-        _ => None,
-    })
+/// Checks a password in the column with this number.
+fn check_clear_text(password: &str, number: usize) -> Result<(), String> {
+    let what = match password {
+        _ if is_hash(password) => "a hash",
+        _ if password.len() > 3 && password.bytes().all(|byte| byte == b'*') => "masked",
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "is {what}; PPP needs the clear-text password. Keep the stored ones with --column {number}=skip, \
+         or use --column {number}=clear_password if this is the password"
+    ))
+}
+
+/// Returns a rate with its unit in the form that [`parse_rate`] knows.
+pub(super) fn rate_text(text: &str) -> Cow<'_, str> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    match &*title_key(unit) {
+        "кбит" | "кбитс" => format!("{number}k").into(),
+        "mega" | "megas" | "мбит" | "мбитс" => format!("{number}M").into(),
+        "giga" | "gigas" | "гбит" | "гбитс" => format!("{number}G").into(),
+        _ => text.into(),
+    }
 }
 
 fn rate(text: &str, column: &Column) -> Result<u64, String> {
-    let text = text.trim();
+    let text = &*rate_text(text.trim());
     let is_bare = text.chars().all(|c| c.is_ascii_digit() || matches!(c, '.' | ','));
     let parsed = match column.unit {
         _ if !is_bare || text == "0" => parse_rate(text),
@@ -70,14 +100,26 @@ fn rate_pair(cell: &str, column: &Column) -> Result<(u64, u64), String> {
     Ok((rate(first, column)?, second?))
 }
 
-/// Returns whether the date in a cell is before today.
-fn has_passed(cell: &str, today: i64) -> Result<bool, String> {
+/// Returns whether a pair of rates is followed by a burst rate.
+pub(super) fn has_burst(cell: &str) -> bool {
+    let mut pairs = cell.split_whitespace();
+    pairs.next().is_some_and(|rates| rates.trim_end_matches('/').contains('/'))
+        && pairs.next().is_some_and(|burst| burst.starts_with(|c| matches!(c, '1'..='9')))
+}
+
+/// Returns each reading of a date, in days since 1970.
+pub(super) fn dates(cell: &str) -> Vec<i64> {
     let text = cell.replace(',', "");
     let readings = DATE_FORMATS.iter().filter_map(|format| {
         let (date, _time) = NaiveDate::parse_and_remainder(&text, format).ok()?;
-        (date.year() >= 1970).then(|| i64::from(date.num_days_from_ce()) - EPOCH_DAYS < today)
+        (date.year() >= 1970).then(|| i64::from(date.num_days_from_ce()) - EPOCH_DAYS)
     });
-    match readings.collect::<Vec<_>>()[..] {
+    readings.collect()
+}
+
+/// Returns whether the date in a cell is before today.
+fn has_passed(cell: &str, today: i64) -> Result<bool, String> {
+    match dates(cell).iter().map(|day| *day < today).collect::<Vec<_>>()[..] {
         [] => Err(format!("{cell:?} is not a date such as 2027-01-31")),
         [one, other] if one != other => {
             Err(format!("{cell:?} is ambiguous: write it as YYYY-MM-DD"))
@@ -97,6 +139,7 @@ struct Draft {
     username: String,
     request: LocalUserRequest,
     plan_rate: Option<Rate>,
+    has_debtors_plan: bool,
     is_skipped: bool,
 }
 
@@ -119,15 +162,20 @@ impl Draft {
         self.request.state = self.request.state.into_iter().chain([state]).max_by_key(strictness);
     }
 
-    fn state(&mut self, cell: &str, is_inverted: bool, options: &Options) -> Result<(), String> {
-        let is_flag = ["yes", "no", "y", "n", "true", "false", "on", "off", "1", "0"];
-        let is_flag = is_flag.contains(&&*cell.to_lowercase());
-        let known = known_state(cell).map(|state| match state {
-            UserState::Active if is_inverted && is_flag => UserState::Suspended,
-            UserState::Suspended if is_inverted && is_flag => UserState::Active,
-            UserState::Active | UserState::Suspended | UserState::Restricted => state,
+    fn state(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), String> {
+        let is_inverted = column.field == Some(Field::Suspended);
+        let flag = column.flag(cell);
+        // `--state 1=active`, meant for a column of states, must not reverse a column such as "blocked".
+        let given = options.states.get(&title_key(cell)).copied().filter(|given| match flag {
+            Some(is_set) if is_inverted => is_set && *given != Some(UserState::Active),
+            _ => true,
         });
-        match options.states.get(&title_key(cell)).copied().or(known.map(Some)) {
+        let known = match flag {
+            Some(flag) if flag == is_inverted => Some(UserState::Suspended),
+            Some(_) => Some(UserState::Active),
+            None => words::state(cell),
+        };
+        match given.or(known.map(Some)) {
             Some(Some(state)) => self.restrict_to(state),
             Some(None) => self.is_skipped = true,
             None => {
@@ -139,11 +187,30 @@ impl Draft {
         Ok(())
     }
 
+    /// Reads one state or several: an address can be in several lists, and a user in several groups.
+    fn states(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), String> {
+        if options.states.contains_key(&title_key(cell)) {
+            return self.state(cell, column, options);
+        }
+        cell.split([',', '\n']).try_for_each(|state| self.state(state.trim(), column, options))
+    }
+
+    /// Reads a plan. Some systems block a customer by its plan or group.
+    fn plan(&mut self, name: &str, column: &Column, options: &Options) -> Result<(), String> {
+        if name == DISABLED_GROUP {
+            return self.state(name, column, options);
+        }
+        let key = title_key(name);
+        self.request.plan = Some(options.plans.get(&key).map_or(name, String::as_str).to_owned());
+        match (words::is_debtors_plan(name), options.states.contains_key(&key)) {
+            (true, true) => self.state(name, column, options)?,
+            (is_debtors_plan, _) => self.has_debtors_plan = is_debtors_plan,
+        }
+        Ok(())
+    }
+
     fn password(&mut self, cell: &str, options: &Options) -> Result<(), String> {
         let text = cell.strip_prefix(CLEARTEXT).unwrap_or(cell);
-        if is_hash(text) {
-            return Err("is a hash; PPP needs the clear-text password".to_owned());
-        }
         if text.contains('\n') {
             return Err("has several lines or values; check the quotes".to_owned());
         }
@@ -207,15 +274,22 @@ impl Draft {
         let request = &mut self.request;
         match field {
             Field::Username => cell.clone_into(&mut self.username),
-            Field::Password => self.password(row.verbatim(at), options)?,
+            Field::Password if text != cell => {}
+            Field::Password | Field::ClearPassword => {
+                if field == Field::Password {
+                    check_clear_text(cell, at + 1)?;
+                }
+                self.password(row.verbatim(at), options)?;
+            }
+            Field::State if column.is_checkbox && is_blank(cell) => {
+                let doubt =
+                    "is empty, which may mean no: use --state =suspended or --state =active";
+                self.state("", column, options).map_err(|_| doubt)?;
+            }
             Field::FullName => join(&mut request.full_name, " ", text),
             Field::Phone => request.phone = Some(text.to_owned()),
             Field::Note => join(&mut request.note, ", ", text),
-            Field::Plan if text == DISABLED_GROUP => self.restrict_to(UserState::Suspended),
-            Field::Plan => {
-                let renamed = options.plans.get(&title_key(text));
-                request.plan = Some(renamed.map_or(text, String::as_str).to_owned());
-            }
+            Field::Plan => self.plan(text, column, options)?,
             Field::Prefix => {
                 request.prefix = Some(if is_blank(cell) { "" } else { cell }.to_owned())
             }
@@ -236,10 +310,14 @@ impl Draft {
             }
             Field::Address => self.address(cell, column),
             Field::Pool => request.pool = Some(cell.to_owned()),
-            Field::State => self.state(cell, false, options)?,
-            Field::Suspended => self.state(cell, true, options)?,
+            Field::State | Field::Suspended => self.states(cell, column, options)?,
             Field::Expiry => self.expiry(cell, options)?,
-            Field::Service => self.is_skipped |= OTHER_SERVICES.contains(&cell),
+            Field::Service if OTHER_SERVICES.contains(&cell) => self.is_skipped = true,
+            Field::Service if is_among(OUR_SERVICES, &title_key(cell)) => {}
+            Field::Service => return Err(Doubt::FewValues.message(at + 1)),
+        }
+        if self.request.routes.take_if(|routes| routes.len() > ROUTES_MAX).is_some() {
+            return Err("has too many networks".to_owned());
         }
         Ok(())
     }
@@ -251,7 +329,7 @@ pub(super) fn customer(
     Columns(columns): &Columns,
     options: &Options,
 ) -> Result<Option<CustomerRow>, Vec<FieldError>> {
-    if row.cells.iter().skip(columns.len()).any(|cell| !cell.is_empty()) {
+    if row.cells().skip(columns.len()).any(|cell| !cell.is_empty()) {
         let message =
             "has more cells than the header: put text that contains the separator in quotes";
         return Err(vec![line_error(row.line, "", message.to_owned())]);
@@ -262,13 +340,17 @@ pub(super) fn customer(
             errors.push(line_error(row.line, &column.title, message));
         }
     }
-    let Draft { username, request, plan_rate, is_skipped } = draft;
+    let Draft { username, request, plan_rate, has_debtors_plan, is_skipped } = draft;
     if is_skipped {
         return Ok(None);
     }
     if username.is_empty() && errors.is_empty() {
-        errors.push(line_error(row.line, "username", "is missing".to_owned()));
+        errors.push(line_error(
+            row.line,
+            "username",
+            "is missing: a customer needs a login name or a MAC address".to_owned(),
+        ));
     }
-    let customer = CustomerRow { line: row.line, username, request, plan_rate };
+    let customer = CustomerRow { line: row.line, username, request, plan_rate, has_debtors_plan };
     if errors.is_empty() { Ok(Some(customer)) } else { Err(errors) }
 }

@@ -1,17 +1,21 @@
 //! The `chap-secrets` file of pppd and accel-ppp: client, server, secret, address or pool, and for accel-ppp the rates.
 
-use super::{Record, invalid_line};
+use super::invalid_line;
+use super::sheet::Sheet;
 use crate::error::ApiError;
 
 /// The titles of a line's words. accel-ppp writes its rates as download/upload in kbit/s.
 const TITLES: [&str; 5] =
     ["username", "server", "password", "remote-address", "rate_down_up (kbit)"];
 
+/// More words than a valid line has. The rest is not read.
+const WORDS_MAX: usize = 32;
+
 /// Splits a line into words, with pppd's quotes and backslashes, up to a comment. Returns `None` for an open quote.
-fn words(line: &str) -> Option<Vec<String>> {
+pub(super) fn words(line: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = line.chars();
-    while let Some(c) = chars.next() {
+    while let Some(c) = chars.next().filter(|_| words.len() < WORDS_MAX) {
         match (c, quote) {
             ('\\', _) => word.get_or_insert_default().extend(chars.next()),
             (_, Some(open)) if c == open => quote = None,
@@ -38,8 +42,8 @@ pub(super) fn is_secrets_file(text: &str) -> bool {
     comments.any(is_heading) || first.is_some_and(|words| words.len() >= 3 && words[1] == "*")
 }
 
-pub(super) fn records(text: &str) -> Result<Vec<Record>, ApiError> {
-    let mut records = Vec::new();
+pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
+    let mut sheet = Sheet::default();
     for (line, text) in (1..).zip(text.lines()) {
         let words = words(text).ok_or_else(|| invalid_line(line, "has an open quote"))?;
         if words.is_empty() {
@@ -57,8 +61,7 @@ pub(super) fn records(text: &str) -> Result<Vec<Record>, ApiError> {
                 "takes its secret from another file: write the secret itself",
             ));
         }
-        let values = TITLES.map(str::to_owned).into_iter().zip(words).collect();
-        records.push(Record { line, values });
+        sheet.push(line, TITLES.into_iter().zip(words))?;
     }
-    Ok(records)
+    Ok(sheet)
 }

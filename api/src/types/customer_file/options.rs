@@ -45,11 +45,12 @@ fn pairs<T>(
 
 /// Returns the rate suffix for a unit such as `kbps` or `Mbit/s`, given in normalised form.
 pub(super) fn rate_unit(key: &str) -> Option<&'static str> {
-    let prefix = ["bits", "bit", "bps", "bs"].iter().find_map(|name| key.strip_suffix(name));
+    let prefix =
+        ["bits", "bit", "bps", "bs", "битс", "бит"].iter().find_map(|name| key.strip_suffix(name));
     match prefix.unwrap_or(key) {
         "" if prefix.is_some() => Some("bit"),
-        "k" => Some("k"),
-        "m" => Some("M"),
+        "k" | "к" => Some("k"),
+        "m" | "м" => Some("M"),
         "g" => Some("G"),
         _ => None,
     }

@@ -1,37 +1,71 @@
-//! FreeRADIUS's `radcheck` and `radreply` tables and daloRADIUS's user list, which have one row for each attribute.
+//! FreeRADIUS's tables, which have several rows for a user: `radcheck`, `radreply` and daloRADIUS's user list one for each
+//! attribute, and `radusergroup` one for each group.
 
-use super::{Record, Sheet, invalid_line};
+use super::invalid_line;
+use super::sheet::{ByUser, Sheet};
+use super::words::DISABLED_GROUP;
 use crate::error::ApiError;
-use crate::table::title_key;
-use std::collections::BTreeMap;
+use crate::table::{Row, title_key};
 
-/// Returns one record for each user; `None` if the sheet is not such a table.
-pub(super) fn records(sheet: &Sheet) -> Result<Option<Vec<Record>>, ApiError> {
-    let keys: Vec<String> = sheet.titles.cells.iter().map(|title| title_key(title)).collect();
+/// Returns the title of the column for an attribute with this value.
+pub(super) fn title<'a>(attribute: &'a str, value: &str) -> &'a str {
+    match attribute {
+        "User-Password" | "Password" => "Cleartext-Password",
+        // FreeRADIUS then refuses every login.
+        "Simultaneous-Use" if value == "0" => "enabled",
+        name => name,
+    }
+}
+
+/// Returns a user's groups with their titles. The first in FreeRADIUS's order is the plan; any other may block the user.
+fn groups<'a>(rows: &[&'a Row], group: usize, priority: Option<usize>) -> Vec<(&'a str, &'a str)> {
+    let mut rows = rows.to_vec();
+    rows.sort_by_key(|row| {
+        let priority = priority.and_then(|at| row.cell(at).parse::<i64>().ok());
+        (row.cell(group) == DISABLED_GROUP, priority)
+    });
+    let titles = std::iter::once("groupname").chain(std::iter::repeat("further groups"));
+    titles.zip(rows.iter().map(|row| row.cell(group))).collect()
+}
+
+/// Returns a sheet with one row for each user. Any other kind of table stays as it is.
+pub(super) fn by_user(table: Sheet) -> Result<Sheet, ApiError> {
+    let keys: Vec<String> = table.titles.iter().map(|title| title_key(title)).collect();
     let find = |names: &[&str]| keys.iter().position(|key| names.contains(&&**key));
-    let (Some(username), Some(attribute), Some(value)) =
-        (find(&["username"]), find(&["attribute"]), find(&["value", "auth"]))
+    let attribute = find(&["attribute"]).zip(find(&["value", "auth"]));
+    let is_of_groups =
+        |key: &String| ["", "id", "username", "groupname", "priority"].contains(&&**key);
+    let group = find(&["groupname"]).filter(|_| keys.iter().all(is_of_groups));
+    let Some(username) = find(&["username"]).filter(|_| attribute.is_some() || group.is_some())
     else {
-        return Ok(None);
+        return Ok(table);
     };
-    let is_per_user =
-        |at: &usize| ![attribute, value].contains(at) && !matches!(&*keys[*at], "" | "id" | "op");
-    let (mut records, mut users) = (Vec::<Record>::new(), BTreeMap::new());
-    for row in &sheet.rows {
-        if row.cells.iter().skip(keys.len()).any(|cell| !cell.is_empty()) {
+    let is_per_user = |at: &usize| match attribute {
+        Some((name, value)) => {
+            ![name, value].contains(at) && !matches!(&*keys[*at], "" | "id" | "op")
+        }
+        None => *at == username,
+    };
+    let mut all = ByUser::new();
+    for row in &table.rows {
+        if row.cells().skip(keys.len()).any(|cell| !cell.is_empty()) {
             return Err(invalid_line(row.line, "has more cells than the header: check the quotes"));
         }
-        let user = *users.entry(row.cell(username)).or_insert_with(|| {
-            let cell = |at| (sheet.titles.cell(at).to_owned(), row.cell(at).to_owned());
-            let values = (0..keys.len()).filter(is_per_user).map(cell).collect();
-            records.push(Record { line: row.line, values });
-            records.len() - 1
-        });
-        let name = match row.cell(attribute) {
-            "User-Password" | "Password" => "Cleartext-Password",
-            name => name,
-        };
-        records[user].values.push((name.to_owned(), row.verbatim(value).to_owned()));
+        all.add(row.cell(username), row)?;
     }
-    Ok(Some(records))
+    let mut sheet = Sheet::default();
+    for rows in all.users {
+        let own = (0..keys.len()).filter(is_per_user);
+        let mut values = Vec::from_iter(own.map(|at| (&*table.titles[at], rows[0].cell(at))));
+        if let Some((name, value)) = attribute {
+            values.extend(
+                rows.iter()
+                    .map(|row| (title(row.cell(name), row.cell(value)), row.verbatim(value))),
+            );
+        }
+        values
+            .extend(group.into_iter().flat_map(|group| groups(&rows, group, find(&["priority"]))));
+        sheet.push(rows[0].line, values)?;
+    }
+    Ok(sheet)
 }

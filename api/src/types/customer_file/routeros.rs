@@ -1,21 +1,46 @@
-//! RouterOS exports: PPP secrets with their profiles, and static DHCP leases.
+//! RouterOS exports: PPP secrets with their profiles, static DHCP leases, and the address lists that they are in.
 
-use super::{Record, file_error, invalid_line};
+mod script;
+
+use super::sheet::Sheet;
+use super::{file_error, invalid_line};
 use crate::error::ApiError;
 use encoding_rs::Encoding;
-use std::collections::BTreeMap;
+use ipnet::{Ipv4Net, Ipv4Subnets};
+use script::{Item, Properties, items};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::rc::Rc;
 
 const SECRETS: &str = "ppp secret";
 const PROFILES: &str = "ppp profile";
+const SERVERS: &str = "interface pppoe-server server";
 const LEASES: &str = "ip dhcp-server lease";
-const QUEUES: &str = "queue simple";
-
-/// An `add` command.
-struct Item {
-    line: u64,
-    menu: String,
-    values: BTreeMap<String, String>,
-}
+const LISTS: &str = "ip firewall address-list";
+const FILTER: &str = "ip firewall filter";
+const RAW: &str = "ip firewall raw";
+/// Menus with customers or rates that are not imported, each with the title under which it must be skipped.
+const NOT_IMPORTED: [(&str, &str); 6] = [
+    ("queue simple", "/queue simple max-limit"),
+    ("queue tree", "/queue tree"),
+    ("user-manager user", "/user-manager user"),
+    ("tool user-manager user", "/tool user-manager user"),
+    ("ip hotspot user", "/ip hotspot user"),
+    ("ip hotspot ip-binding", "/ip hotspot ip-binding"),
+];
+/// The properties of a profile that decide a customer's service.
+const INHERITED: [&str; 6] = [
+    "rate-limit",
+    "address-list",
+    "remote-address",
+    "incoming-filter",
+    "outgoing-filter",
+    "interface-list",
+];
+const DEFAULT_PROFILE: &str = "default";
+const PROFILES_MAX: usize = 10_000;
+const LISTED_NETWORKS_MAX: usize = 1_000_000;
 
 /// Returns whether the text has RouterOS's heading or one of the menus that hold customers.
 pub(super) fn is_export(text: &str) -> bool {
@@ -25,82 +50,6 @@ pub(super) fn is_export(text: &str) -> bool {
     };
     let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
     first.starts_with('#') && first.contains("by RouterOS") || text.lines().any(is_menu)
-}
-
-/// Joins continued lines. Returns each command with the number of its first line.
-fn commands(text: &str) -> Vec<(u64, String)> {
-    let (mut commands, mut is_continued) = (Vec::<(u64, String)>::new(), false);
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim_start();
-        let continues = line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
-        let line = if continues { &line[..line.len() - 1] } else { line };
-        match commands.last_mut() {
-            Some((_, command)) if is_continued => command.push_str(line),
-            _ if line.starts_with('#') => continue,
-            _ => commands.push((number, line.to_owned())),
-        }
-        is_continued = continues;
-    }
-    commands
-}
-
-/// Splits a command into words, and resolves quotes and escapes. `\XX` is a byte in the router's code page.
-fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<String>, &'static str> {
-    let (mut words, mut word, mut has_codes, mut is_quoted) =
-        (Vec::new(), Vec::new(), false, false);
-    let mut bytes = command.bytes().chain([b' ']);
-    let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'A'..=b'F');
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' => is_quoted = !is_quoted,
-            b'\\' => word.push(match bytes.next().unwrap_or(b' ') {
-                b'_' => b' ',
-                b'n' => b'\n',
-                b'r' => b'\r',
-                b't' => b'\t',
-                high if is_hex(high) => {
-                    has_codes = true;
-                    let code = hex::decode([high, bytes.next().unwrap_or(b' ')]);
-                    code.map_err(|_| "has an invalid escape")?[0]
-                }
-                other => other,
-            }),
-            b' ' if !is_quoted => {
-                let bytes = std::mem::take(&mut word);
-                let text = match encoding.filter(|_| std::mem::take(&mut has_codes)) {
-                    Some(encoding) => encoding.decode_without_bom_handling(&bytes).0.into_owned(),
-                    None => String::from_utf8(bytes).map_err(|_| {
-                        "has text in the router's code page: name it, as in --encoding windows-1252"
-                    })?,
-                };
-                words.extend(Some(text).filter(|text| !text.is_empty()));
-            }
-            other => word.push(other),
-        }
-    }
-    if is_quoted { Err("has an open quote") } else { Ok(words) }
-}
-
-/// Returns the items of the menus that matter.
-fn items(text: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Item>, ApiError> {
-    let (mut items, mut menu) = (Vec::new(), String::new());
-    for (line, command) in commands(text) {
-        let mut command = command.as_str();
-        if command.starts_with('/') {
-            // A terse export has the menu on every line.
-            let verb = [" add ", " set "].iter().filter_map(|verb| command.find(verb)).min();
-            let (path, rest) = command.split_at(verb.unwrap_or(command.len()));
-            (menu, command) = (path.replace('/', " ").trim().to_owned(), rest.trim_start());
-        }
-        let Some(arguments) = command.strip_prefix("add ") else { continue };
-        if [SECRETS, PROFILES, LEASES, QUEUES].contains(&&*menu) {
-            let words = words(arguments, encoding).map_err(|why| invalid_line(line, why))?;
-            let pairs = words.iter().filter_map(|word| word.split_once('='));
-            let values = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            items.push(Item { line, menu: menu.clone(), values });
-        }
-    }
-    Ok(items)
 }
 
 /// Returns the column title for a property, where its name would be ambiguous.
@@ -113,34 +62,189 @@ fn title(property: &str) -> &str {
     }
 }
 
-pub(super) fn records(
-    text: &str,
-    encoding: Option<&'static Encoding>,
-) -> Result<Vec<Record>, ApiError> {
-    let items = items(text, encoding)?;
-    let of_menu = |menu| items.iter().filter(move |item| item.menu == menu);
-    let profile_rates: BTreeMap<_, _> = of_menu(PROFILES)
-        .filter_map(|item| item.values.get("name").zip(item.values.get("rate-limit")))
-        .collect();
-    let record = |item: &Item| {
-        let mut values = item.values.clone();
+/// Parses an IPv4 address, network or range; empty for a host name.
+fn networks(text: &str) -> Vec<Ipv4Net> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) => Ipv4Subnets::new(first, last, 0).collect(),
+        _ => text.parse().iter().map(Ipv4Net::trunc).collect(),
+    }
+}
+
+/// The parts of an export that apply to its customers.
+#[derive(Default)]
+struct Router {
+    profiles: BTreeMap<String, Properties>,
+    /// The `default-profile` of each PPPoE server.
+    server_profiles: BTreeSet<String>,
+    /// The names of the address lists that have a network. A firewall rule that blocks it counts as a list.
+    lists: BTreeMap<Ipv4Net, Vec<Rc<str>>>,
+    listed_networks: usize,
+    /// The first line of each part that is not imported, by its title.
+    not_imported: BTreeMap<&'static str, u64>,
+}
+
+impl Router {
+    fn list(&mut self, addresses: Option<&String>, name: &str) {
+        let name = Rc::<str>::from(name);
+        for network in addresses.into_iter().flat_map(|text| networks(text)) {
+            self.lists.entry(network).or_default().push(Rc::clone(&name));
+            self.listed_networks += 1;
+        }
+    }
+
+    fn add(&mut self, Item { line, menu, target, mut values }: Item) -> Result<(), ApiError> {
+        if values.get("disabled").is_some_and(|disabled| disabled == "yes") {
+            return Ok(());
+        }
+        match menu {
+            PROFILES => {
+                // An export names the two built-in profiles by their IDs.
+                let built_in = target.as_deref().map(|target| match target {
+                    "*0" | "0" | "[" => DEFAULT_PROFILE,
+                    "*FFFFFFFE" | "1" => "default-encryption",
+                    name => name,
+                });
+                let name = values.remove("name");
+                let built_in =
+                    built_in.filter(|_| name.is_none() || target.as_deref() != Some("["));
+                if values.contains_key("on-up") {
+                    self.not_imported.entry("/ppp profile on-up").or_insert(line);
+                }
+                values.retain(|property, _| INHERITED.contains(&&**property));
+                for name in name.as_deref().into_iter().chain(built_in) {
+                    self.profiles.entry(name.to_owned()).or_default().extend(values.clone());
+                }
+            }
+            SERVERS => {
+                let profile = values.remove("default-profile");
+                self.server_profiles.insert(profile.unwrap_or_else(|| DEFAULT_PROFILE.to_owned()));
+            }
+            LISTS => {
+                self.list(values.get("address"), values.get("list").map_or("", String::as_str))
+            }
+            FILTER | RAW => {
+                let is = |key, texts: &[&str]| {
+                    values.get(key).is_some_and(|text| texts.contains(&&**text))
+                };
+                if is("action", &["drop", "reject"])
+                    && !is("chain", &["input", "output"])
+                    && !values.contains_key("protocol")
+                {
+                    self.list(
+                        values.get("src-address").or(values.get("dst-address")),
+                        "firewall rule",
+                    );
+                }
+            }
+            _ => {
+                let title = NOT_IMPORTED.iter().find(|(name, _)| *name == menu && target.is_none());
+                title.map(|(_, title)| self.not_imported.entry(title).or_insert(line));
+            }
+        }
+        if self.profiles.len() > PROFILES_MAX || self.listed_networks > LISTED_NETWORKS_MAX {
+            return Err(file_error(format!(
+                "has more than {PROFILES_MAX} profiles, or {LISTED_NETWORKS_MAX} networks in address lists"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Adds the properties of a secret's profile. With `has_pools`, not all profiles have the same pool.
+    fn inherit(&self, secret: &mut Properties, has_pools: bool) {
+        let own = secret.get("profile").filter(|name| *name != DEFAULT_PROFILE);
+        let name =
+            own.or(self.server_profiles.first()).map_or(DEFAULT_PROFILE, String::as_str).to_owned();
+        if own.is_none() && self.server_profiles.len() > 1 {
+            secret.insert(format!("/{SERVERS} default-profile"), "differs by server".to_owned());
+            return;
+        }
+        for (property, value) in self.profiles.get(&name).into_iter().flatten() {
+            let title = match &**property {
+                "address-list" => property.clone(),
+                "remote-address" if secret.contains_key(property) => continue,
+                "remote-address" if has_pools => "profile pool".to_owned(),
+                _ => format!("profile {property}"),
+            };
+            secret.insert(title, value.clone());
+            secret.insert("profile".to_owned(), name.clone());
+        }
+    }
+
+    /// Returns the address lists that a customer's fixed address is in.
+    fn lists_of(&self, customer: &Properties) -> impl Iterator<Item = &str> {
+        let address = customer.get("remote-address").or(customer.get("address"));
+        let host = address.and_then(|address| address.parse::<Ipv4Addr>().ok()).map(Ipv4Net::from);
+        let around = std::iter::successors(host, Ipv4Net::supernet);
+        around.filter_map(|network| self.lists.get(&network)).flatten().map(|name| &**name)
+    }
+}
+
+fn columns(values: &Properties) -> impl Iterator<Item = (&str, &str)> {
+    values.iter().map(|(name, value)| (title(name), &**value))
+}
+
+pub(super) fn sheet(text: &str, encoding: Option<&'static Encoding>) -> Result<Sheet, ApiError> {
+    let mut router = Router::default();
+    let menus = [&[PROFILES, SERVERS, LISTS, FILTER, RAW][..], &NOT_IMPORTED.map(|(menu, _)| menu)]
+        .concat();
+    items(text, &menus, encoding).try_for_each(|item| router.add(item?))?;
+    let pools = router.profiles.values().map(|profile| profile.get("remote-address"));
+    let has_pools = BTreeSet::from_iter(pools).len() > 1;
+    let mut sheet = Sheet::default();
+    for item in items(text, &[SECRETS], encoding).chain(items(text, &[LEASES], encoding)) {
+        let Item { line, menu, target, mut values } = item?;
+        if target.is_some() {
+            return Err(invalid_line(
+                line,
+                "changes an earlier entry: import the router's own export",
+            ));
+        }
         // An export omits default values.
         values.entry("disabled".to_owned()).or_insert_with(|| "no".to_owned());
-        let rate = values.get("profile").and_then(|profile| profile_rates.get(profile));
-        values.extend(rate.map(|rate| ("profile rate-limit".to_owned(), (*rate).clone())));
-        let values = values.into_iter().map(|(name, value)| (title(&name).to_owned(), value));
-        Record { line: item.line, values: values.collect() }
-    };
-    let mut records: Vec<Record> = of_menu(SECRETS).chain(of_menu(LEASES)).map(record).collect();
-    let Some(first) = records.first_mut() else {
+        if menu == SECRETS {
+            router.inherit(&mut values, has_pools);
+        }
+        let parts = std::mem::take(&mut router.not_imported).into_iter();
+        let parts = Properties::from_iter(
+            parts.map(|(title, line)| (title.to_owned(), format!("line {line}"))),
+        );
+        let lists = router.lists_of(&values).map(|name| ("address-list", name));
+        sheet.push(line, columns(&values).chain(columns(&parts)).chain(lists))?;
+    }
+    if sheet.rows.is_empty() {
         return Err(file_error(
             "has no PPP secrets or DHCP leases: use /ppp export show-sensitive",
         ));
-    };
-    // Queues are not imported. As a column that may hold a rate, they must be skipped explicitly.
-    let queue_limit = of_menu(QUEUES).find_map(|item| item.values.get("max-limit"));
-    first
-        .values
-        .extend(queue_limit.map(|limit| ("/queue simple max-limit".to_owned(), limit.clone())));
-    Ok(records)
+    }
+    Ok(sheet)
+}
+
+/// Returns the text after the opening bracket, if this is a list of objects in JSON.
+pub(super) fn json_items(text: &str) -> Option<&str> {
+    text.trim_start().strip_prefix('[').filter(|rest| rest.trim_start().starts_with('{'))
+}
+
+/// Reads the secrets or leases from the REST API. An object's number serves as its line.
+pub(super) fn json_sheet(mut rest: &str) -> Result<Sheet, ApiError> {
+    let mut sheet = Sheet::default();
+    for number in 1.. {
+        let head = &rest[..rest.floor_char_boundary(crate::table::ROW_BYTES_MAX)];
+        let mut stream = serde_json::Deserializer::from_str(head).into_iter::<Map<String, Value>>();
+        // The parser's message may quote a password.
+        let Some(Ok(values)) = stream.next() else {
+            return Err(file_error(format!(
+                "is not a whole list from RouterOS's REST API, at object {number}: save it as CSV"
+            )));
+        };
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let given = values.iter().filter(|(_, value)| !value.is_null());
+        sheet.push(number, given.map(|(name, value)| (title(name), text(value))))?;
+        rest = rest[stream.byte_offset()..].trim();
+        if rest == "]" {
+            break;
+        }
+        rest = rest.strip_prefix(',').unwrap_or_default();
+    }
+    Ok(sheet)
 }

@@ -1,6 +1,8 @@
+mod formats;
+mod languages;
+
 use super::*;
 use crate::types::local_user::UserState;
-use encoding_rs::WINDOWS_1251;
 
 /// 2027-03-10.
 const NOW: UnixMs = UnixMs(1_804_680_000_000);
@@ -215,7 +217,7 @@ fn whatever_is_in_doubt_is_refused_with_the_option_that_settles_it() {
         ),
         ("user,plan,tarif\na,,50 Mbit/s", "a rate", json!({"columns": "tarif=skip"}), "a"),
         (
-            "user,plan,zustand\na,,blocked",
+            "user,plan,durum\na,,blocked",
             "a state",
             json!({"columns": "3=state"}),
             "a state=suspended",
@@ -325,7 +327,7 @@ fn a_missing_rate_and_an_empty_state_keep_their_values() {
 
 #[test]
 fn damaged_files_never_panic() {
-    let texts = TABLES.iter().map(|(text, _)| text.replace('~', ","));
+    let texts = TABLES.iter().chain(formats::FILES).map(|(text, _)| text.replace('~', ","));
     for text in texts.chain([ROUTEROS.to_owned(), CHAP_SECRETS.to_owned()]) {
         for at in 0..text.len() {
             let (head, tail) = text.as_bytes().split_at(at);

@@ -57,10 +57,10 @@ const COLUMNS: [&str; 5] = ["username", "password", "email", "firstname", "lastn
 
 /// Parses a row. `columns` has the column positions from the header row, if there is one.
 fn user(row: &Row, columns: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, String> {
-    let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
+    let cell = |at: usize| row.cell(at);
     let cells = match columns {
         Some(columns) => columns.map(|at| at.map_or("", cell)),
-        None if row.cells.len() == COLUMNS.len() => std::array::from_fn(cell),
+        None if row.cells().len() == COLUMNS.len() => std::array::from_fn(cell),
         None => return Err("Improper CSV format.".to_owned()),
     };
     let [username, secret, email, first_name, last_name] = cells;
@@ -95,7 +95,7 @@ fn rows(bytes: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
     let titles = table
         .take_titles(|keys| COLUMNS[..2].iter().all(|title| keys.iter().any(|key| key == title)));
     let columns = titles.map(|titles| {
-        let keys: Vec<String> = titles.cells.iter().map(|title| title_key(title)).collect();
+        let keys: Vec<String> = titles.cells().map(title_key).collect();
         COLUMNS.map(|column| keys.iter().position(|key| key == column))
     });
     if table.rows.len() > USERS_MAX {

@@ -1,0 +1,144 @@
+//! Decides whether a column without a field may be left out. That needs a harmless title, or values that cannot be a
+//! state, plan, rate, address or date. The values are judged alike in every language.
+
+use super::Field;
+use super::cells::{dates, rate_text};
+use super::fields::split_unit;
+use super::words::{self, is_among};
+use crate::table::title_key;
+use model::parse_rate;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Titles that have no bearing on a customer's service here.
+const HARMLESS: &str = "id no nr number customerid clientid email mail emailaddress address street street1 street2 \
+    streetaddress postaladdress billingaddress city town zip zipcode postcode country region company latitude longitude \
+    lat lng lon gps created createdat creationdate updated updatedat dateadd lastonline lastupdate billingday batch \
+    downloadmin uploadmin circuitid deviceid devicename parentnode takingipv4 takingipv6 nasipaddress \
+    server localaddress profileremoteaddress lastloggedout lastcallerid lastdisconnectreason \
+    simultaneoususe servicetype framedprotocol framedmtu framedcompression fallthrough replymessage acctinteriminterval \
+    correo correoelectronico direccion ciudad localidad barrio pais cedula dni empresa codigo \
+    endereco numero complemento bairro cidade cep uf cpf cnpj cpfcnpj rg \
+    alamat kota desa kecamatan nik ktp адрес город улица дом квартира почта договор \
+    adresse ville codepostal pays courriel societe anschrift strasse hausnummer plz ort stadt land firma kundennummer";
+
+/// The words that give a title away. A star matches any ending.
+const TITLE_WORDS: [(Doubt, &str); 5] = [
+    (
+        Doubt::State,
+        "state status disable* enable* suspend* block* active inactive expir* valid* debt* paid",
+    ),
+    (
+        Doubt::Rate,
+        "rate speed* bandwidth limit* max quota down up download* upload* filter mbps kbps mbit kbit",
+    ),
+    (Doubt::Address, "ip ipv4 ipv6 prefix route* subnet pool"),
+    (Doubt::Password, "password*"),
+    (Doubt::Device, "caller* calling*"),
+];
+/// A column with more distinct values than this, most of them used once, is neither a state nor a plan.
+const FEW_VALUES: usize = 20;
+
+/// The possible content of a column that must not be left out unnoticed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    State,
+    Rate,
+    Address,
+    Password,
+    Date,
+    /// The device from which a customer may log in.
+    Device,
+    FewValues,
+    /// It stands for a part of the file that is not imported. Its title starts with a slash.
+    Section,
+}
+
+pub(super) fn is_ip(cell: &str) -> bool {
+    cell.split(['/', ',', ' ']).next().is_some_and(|first| first.parse::<IpAddr>().is_ok())
+}
+
+impl Doubt {
+    /// Judges a column by its title and the first of its values that are not blank.
+    pub(super) fn of(title: &str, values: &[&str]) -> Option<Self> {
+        let key = title_key(title);
+        let key = split_unit(&key).0;
+        // Another column of the same kind has been preferred.
+        let spare = [Field::Username, Field::FullName, Field::Phone, Field::Note];
+        if values.is_empty()
+            || is_among(HARMLESS, key)
+            || spare.iter().any(|field| field.has_title(key))
+        {
+            return None;
+        }
+        Self::by_title(title).or_else(|| Self::by_values(values))
+    }
+
+    fn by_title(title: &str) -> Option<Self> {
+        if title.starts_with('/') {
+            return Some(Self::Section);
+        }
+        let mut spaced = String::new();
+        for c in title.chars() {
+            if c.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+                spaced.push(' ');
+            }
+            spaced.push(c);
+        }
+        let spaced = spaced.to_lowercase();
+        let has_word = |pattern: &str| {
+            let mut words = spaced.split(|c: char| !c.is_alphanumeric());
+            words.any(|word| {
+                pattern.strip_suffix('*').map_or(word == pattern, |s| word.starts_with(s))
+            })
+        };
+        TITLE_WORDS
+            .iter()
+            .find(|(_, words)| words.split(' ').any(has_word))
+            .map(|(doubt, _)| *doubt)
+    }
+
+    fn by_values(values: &[&str]) -> Option<Self> {
+        let mostly = |test: &dyn Fn(&str) -> bool| {
+            2 * values.iter().filter(|cell| test(cell)).count() > values.len()
+        };
+        let is_rate = |cell: &str| {
+            let first = cell.split('/').next().unwrap_or_default();
+            first.contains(char::is_alphabetic) && parse_rate(&rate_text(first)).is_ok()
+        };
+        let distinct = BTreeSet::from_iter(values).len();
+        let is_varied = distinct > FEW_VALUES && 2 * distinct > values.len();
+        let found = [
+            (Self::Address, mostly(&is_ip)),
+            (Self::Rate, mostly(&is_rate)),
+            (Self::State, mostly(&|cell| words::state(cell).is_some())),
+            (Self::Date, mostly(&|cell| !dates(cell).is_empty())),
+            (Self::FewValues, !is_varied && !mostly(&|cell| cell.contains('@'))),
+        ];
+        found.into_iter().find_map(|(doubt, is_found)| is_found.then_some(doubt))
+    }
+
+    /// Returns the error message for the column with this number.
+    pub(super) fn message(self, number: usize) -> String {
+        let skip = format!("leave it out with --column {number}=skip");
+        let (what, fields) = match self {
+            Self::Section => {
+                return format!(
+                    "is not imported, and may hold customers, a state or a rate: {skip}"
+                );
+            }
+            Self::Device => {
+                return format!("ties a login to a device, which is not supported: {skip}");
+            }
+            Self::State => ("a state", "state, suspended or expiry"),
+            Self::Rate => ("a rate", "rate_down, rate_up, rate_down_up, rate_up_down or plan"),
+            Self::Address => ("an address", "address, prefix, routes or pool"),
+            Self::Password => ("a password", "password, which must be in clear text"),
+            Self::Date => ("an expiry date", "expiry or note"),
+            Self::FewValues => {
+                ("a state, plan or rate", "state, suspended, plan, rate_down or note")
+            }
+        };
+        format!("may hold {what}: {skip}, or use --column {number}=FIELD with {fields}")
+    }
+}
