@@ -107,7 +107,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Session(SessionCommand),
     /// Local users (customers): passwords, rates, addresses and usage.
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "customer")]
     Subscriber(SubscriberCommand),
     /// DHCP leases.
     #[command(subcommand)]

@@ -10,7 +10,7 @@ use api::model::SessionId;
 use api::types::address::{NatHolder, NatQuery};
 use api::types::network::{CgnatSession, PageQuery};
 use clap::Subcommand;
-use std::net::IpAddr;
+use std::net::{AddrParseError, IpAddr, SocketAddr};
 
 /// Cluster time offset, in seconds, from which a lookup prints a warning.
 const OFFSET_MIN_S: i64 = 5;
@@ -40,14 +40,23 @@ pub(crate) enum NatCommand {
     ///   bngctl nat lookup 2001:db8:100:7::1 --at 2026-11-02T13:05:00Z
     #[command(verbatim_doc_comment)]
     Lookup {
-        /// The IPv4 or IPv6 address.
-        address: IpAddr,
+        /// The IPv4 or IPv6 address, also as `ADDRESS:PORT`.
+        #[arg(value_parser = parse_endpoint)]
+        address: (IpAddr, Option<u16>),
         /// The public port; default: all subscribers behind the address.
         port: Option<u16>,
-        /// Time of use: ISO 8601 (UTC unless followed by an offset or zone name) or Unix seconds. Default: any time.
+        /// Time of use: ISO 8601 (UTC unless followed by an offset or zone name), Unix seconds, or as in a mail header or
+        /// web log. Default: any time.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         at: Option<u64>,
     },
+}
+
+fn parse_endpoint(text: &str) -> Result<(IpAddr, Option<u16>), AddrParseError> {
+    match text.parse::<SocketAddr>() {
+        Ok(endpoint) => Ok((endpoint.ip(), Some(endpoint.port()))),
+        Err(_) => Ok((text.parse()?, None)),
+    }
 }
 
 pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliError> {
@@ -59,7 +68,11 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
             output::more(answer.data.next);
             Ok(())
         }
-        NatCommand::Lookup { address, port, at } => {
+        NatCommand::Lookup { address: (address, attached), port, at } => {
+            if attached.is_some() && port.is_some() {
+                return Err(CliError::Usage("the port is given twice".to_owned()));
+            }
+            let port = port.or(attached);
             let answer = client.nat_holders(address, NatQuery { port, at }).await?;
             output::answer(global.json, &answer, |found| holders(&found.holders))?;
             if let Some(since) = answer.data.known_since {

@@ -61,11 +61,12 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber set alice@example.net --password < password.txt
     ///   bngctl subscriber set 00-1A-2B-3C-4D-5E --address 100.65.0.9
     ///   bngctl subscriber set alice@example.net --without address
-    #[command(verbatim_doc_comment)]
+    #[command(verbatim_doc_comment, visible_alias = "add")]
     Set(SetArgs),
     /// Remove a customer. An active session continues until `bngctl session disconnect`.
     ///
     /// Example: bngctl subscriber remove alice@example.net
+    #[command(visible_alias = "delete")]
     Remove {
         /// Username.
         name: String,
@@ -76,6 +77,7 @@ pub(crate) enum SubscriberCommand {
     /// circuit ID with which a DHCP client authenticates.
     ///
     /// Example: bngctl subscriber disable alice@example.net
+    #[command(visible_alias = "suspend")]
     Disable {
         /// Username.
         name: String,
@@ -98,7 +100,7 @@ pub(crate) enum SubscriberCommand {
     },
     /// Add and update customers from a file, all or nothing.
     ///
-    /// The file is a CSV table, a RouterOS export, a chap-secrets file or a radcheck table.
+    /// The file is a CSV table, a chap-secrets file, or from RouterOS, VyOS or FreeRADIUS.
     /// Fields without a column and customers that are not in the file are unchanged. If a
     /// column or cell is in doubt, the error names the option that settles it.
     ///

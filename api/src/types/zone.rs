@@ -24,10 +24,18 @@ pub fn local(zone: &str, at: UnixMs) -> UnixMs {
     UnixMs(at.0.saturating_add_signed(i64::from(offset_s) * 1000))
 }
 
-/// Parses a time like [`parse_timestamp`], optionally followed by an offset or a time zone name.
+/// Parses a time like [`parse_timestamp`], optionally followed by an offset or a time zone name, or one from a mail
+/// header or a web server's log.
 #[must_use]
 pub fn parse_time(text: &str) -> Option<UnixMs> {
     let text = text.trim();
+    // The parser of RFC 2822 takes a military zone, which is one letter, for UTC.
+    let has_zone = text.rsplit(' ').next().is_some_and(|zone| zone.len() > 1);
+    let of_mail = DateTime::parse_from_rfc2822(text).ok().filter(|_| has_zone);
+    let of_log = || DateTime::parse_from_str(text.trim_matches(['[', ']']), "%d/%b/%Y:%T %z").ok();
+    if let Some(at) = of_mail.or_else(of_log) {
+        return u64::try_from(at.timestamp_millis()).ok().map(UnixMs);
+    }
     let (clock, last) = text.rsplit_once(' ').unwrap_or((text, ""));
     if last.starts_with(['+', '-']) {
         return parse_timestamp(&format!("{}{last}", clock.trim()));
@@ -56,6 +64,20 @@ pub fn first_of_month(day: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_times_of_mail_and_web_logs_need_a_known_zone() {
+        for text in [
+            "Mon, 2 Nov 2026 14:05:00 +0100 (CET)",
+            "2 Nov 2026 13:05 GMT",
+            "[02/Nov/2026:08:05:00 -0500]",
+        ] {
+            assert_eq!(parse_time(text), parse_timestamp("2026-11-02T13:05:00Z"), "{text}");
+        }
+        for text in ["2 Nov 2026 14:05:00 IST", "2 Nov 2026 14:05:00 A", "02/Nov/2026:08:05:00"] {
+            assert_eq!(parse_time(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn local_time_follows_the_zone_and_daylight_saving() {

@@ -182,6 +182,8 @@ user0@dev  02:00:00:00:00:00  100.64.0.2  *  *  -  *  -",
     site.fails(5, &["pool", "show", "none"]);
     // This port is in no block.
     assert_eq!(site.run(&["nat", "lookup", public, "1023"]).0, 5);
+    assert_eq!(site.run(&["nat", "lookup", &format!("{public}:1023")]).0, 5);
+    assert_eq!(site.run(&["nat", "lookup", &format!("{public}:{port}")]).0, 0);
 
     // An error response is printed as JSON too.
     let (code, out, err) = site.run(&["--json", "session", "show", "9"]);
