@@ -57,7 +57,7 @@ pub(super) fn is_users_file(text: &str) -> bool {
     let mut items = Items::new();
     rest.starts_with([' ', '\t'])
         && read_items(rest, &mut items).is_some()
-        && items.iter().any(|(name, _)| name.contains('-'))
+        && rest.split_once('=').is_some_and(|(name, _)| name.contains('-'))
 }
 
 pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
