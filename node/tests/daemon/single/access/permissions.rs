@@ -148,7 +148,8 @@ async fn the_key_in_a_rule_sets_url_is_never_shown() {
     let (node, admin, eve) = start("viewer").await;
     let set = json!({ "id": "paid", "source_url": format!("https://127.0.0.1:1/{KEY}/rules") });
     node.call("POST", "ids/rulesets", &admin, set).await.is(201);
-    for (path, auth) in [("ids/rulesets", &eve), ("config/export", &admin), ("audit", &admin)] {
+    for (path, auth) in [("ids/rulesets", &eve), ("config/export", &admin), ("auth/audit", &admin)]
+    {
         let body = node.get(path, auth).await.is(200).to_string();
         assert!(body.contains("paid") && !body.contains(KEY), "{path}: {body}");
     }
