@@ -303,7 +303,7 @@ impl Traffic {
             while let Some((frame, after)) = rest.split_first() {
                 match self.send(to, frame).await {
                     Ok(Ack::Kept { .. }) => rest = after,
-                    // The owner has changed again, so the unsent counters are lost.
+                    // The receiver does not know that epoch, so the unsent counters are lost.
                     Ok(Ack::Stale { .. }) => return (to, false),
                     Err(error) => {
                         debug!(%to, %error, "cannot send the final counters; retrying");

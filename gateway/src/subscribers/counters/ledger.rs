@@ -14,6 +14,9 @@ use model::{Epoch, GroupId, NodeId, SessionId};
 use raft_store::State;
 use std::collections::BTreeMap;
 
+/// Number of ended epochs whose final reports are accepted. A group can move on before such a report arrives.
+const ENDED_MAX: usize = 8;
+
 /// The kernel's counters, as the ledger uses them.
 pub trait Plane {
     /// Returns a session's total, including added traffic, or `None` if it is not programmed.
@@ -65,7 +68,8 @@ pub struct FinalReport {
 #[derive(Clone, Debug)]
 struct GroupState {
     current: Ownership,
-    previous: Option<Ownership>,
+    /// The earlier ownerships, newest first.
+    ended: Vec<Ownership>,
     /// The first epoch of the owner's run; `None` if an earlier process may have received its reports.
     run: Option<Epoch>,
     /// The newest epoch in which this node reported its own traffic, until it is settled.
@@ -122,7 +126,7 @@ impl Ledger {
     pub fn start(&mut self, group: GroupId, current: Ownership) {
         self.groups.entry(group).or_insert(GroupState {
             current,
-            previous: None,
+            ended: Vec::new(),
             run: None,
             counting: None,
             final_report: None,
@@ -158,9 +162,10 @@ impl Ledger {
         if old.is_some_and(|g| next.epoch <= g.current.epoch) {
             return;
         }
+        let ended = old.into_iter().flat_map(|g| std::iter::once(&g.current).chain(&g.ended));
         let entry = GroupState {
             current: next,
-            previous: old.map(|g| g.current),
+            ended: ended.copied().take(ENDED_MAX).collect(),
             run: match old {
                 Some(old) if old.current.owner == next.owner => old.run,
                 Some(_) | None => fresh.then_some(next.epoch),
@@ -313,22 +318,27 @@ impl Ledger {
         if frame.records.len() > RECORDS_MAX {
             return Err(format!("{} records, at most {RECORDS_MAX}", frame.records.len()));
         }
-        let Some(&GroupState { current, previous, run, .. }) = self.groups.get(&frame.group) else {
+        let Some(&GroupState { current, ref ended, run, counting, .. }) =
+            self.groups.get(&frame.group)
+        else {
             return Err(format!("group {} has no owner", frame.group));
         };
         let sent = Ownership { owner: from, epoch: frame.epoch };
-        if sent != current && !(frame.last && previous == Some(sent)) {
+        if sent != current && !(frame.last && ended.contains(&sent)) {
             return Ok(Ack::Stale { epoch: current.epoch });
         }
-        // The new owner is counting, so this node's fence is closed.
-        self.settle(frame.group, index, plane);
+        // A later owner has counted, so this node's fence is closed. An earlier one's traffic joins this node's own report.
+        if counting.is_some_and(|own| own < frame.epoch) {
+            self.settle(frame.group, index, plane);
+        }
+        let has_own_traffic = current.owner == self.me || self.is_counting(frame.group);
         let (mut at_run_start, mut above) = (Vec::new(), Vec::new());
         for record in &frame.records {
             let (id, reported) = record.read();
             if index.group_of(id) != Some(frame.group) {
                 continue;
             }
-            if current.owner == self.me {
+            if has_own_traffic {
                 // The kernel's total now includes this node's own traffic, so it must not seed the base.
                 self.totals.entry(id).or_default();
             }

@@ -319,11 +319,32 @@ fn reports_of_an_ended_epoch_are_rejected() {
     assert_eq!(b.total(S), Counters::default());
     assert_ne!(b.receive(A, &last, &alive), stale);
     assert_eq!(b.total(S), packets(100));
-    // Two epochs later, even the final report is stale.
-    for owner_epoch in [(A, 3), (B, 4)] {
-        b.own(owner_epoch.0, owner_epoch.1, &alive);
+    // Many epochs later, even the final report is stale.
+    for epoch in 3..=10 {
+        b.own(B, epoch, &alive);
     }
-    assert_eq!(b.receive(A, &last, &alive), [Ack::Stale { epoch: Epoch(4) }]);
+    assert_eq!(b.receive(A, &last, &alive), [Ack::Stale { epoch: Epoch(10) }]);
+}
+
+#[test]
+fn a_final_report_counts_once_although_the_group_has_moved_on() {
+    let alive = alive([S.0]);
+    let [mut a, mut b, _] = three_nodes(&alive);
+    a.kernel.count(S, 100);
+    for (owner, epoch) in [(B, 2), (A, 3)] {
+        a.own(owner, epoch, &alive);
+        b.own(owner, epoch, &alive);
+        let active = if owner == A { &mut a } else { &mut b };
+        active.open(epoch);
+        active.kernel.count(S, 5);
+    }
+    let last = a.last_frames(&alive);
+    for _ in 0..2 {
+        b.receive(A, &last, &alive);
+        assert_eq!(b.total(S), packets(105));
+    }
+    a.receive(B, &b.last_frames(&alive), &alive);
+    assert_eq!(a.total(S), packets(110));
 }
 
 #[test]
