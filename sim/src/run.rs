@@ -22,6 +22,8 @@ use std::time::Duration;
 const MIDNIGHT: UnixMs = UnixMs(1_798_761_600_000);
 /// Once the faults have ended, all groups must forward and writes must work within this time.
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
+/// The longest pause of a store that has failed repeatedly, and one more test of its disk.
+const REOPEN_MAX: Duration = Duration::from_millis(8_500);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Limit for everything else that the run waits for. A store that failed repeatedly pauses for 8 s.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -141,12 +143,17 @@ impl Run {
         self.cluster.heal();
         self.reference.on_action(&self.cluster);
         let (healed, limit) = (self.cluster.now, RECOVERY_MAX + self.checks.slack);
+        // Writes need a majority of working stores. Forwarding gets no more time for that.
+        self.checks.in_service_from = Some(healed + limit);
+        self.wait("most stores reopen", REOPEN_MAX, |run| {
+            let failed = run.cluster.members().filter(|(_, m)| m.context.store.failure().is_some());
+            2 * failed.count() < run.cluster.site.founders().count()
+        })?;
         self.wait("the service is back", limit, |run| {
             run.is_forwarding() && run.writes.work_since(healed)
         })?;
         self.recovery = self.cluster.now - healed;
         self.is_loaded = false;
-        self.checks.in_service_from = Some(healed + limit);
         // A login that a failover interrupts waits for the client's timeout.
         for _ in 0..2 {
             self.subscribers.connect(&self.cluster, true)?;
