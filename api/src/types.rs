@@ -47,6 +47,7 @@ pub mod s3_backup;
 pub mod service;
 pub mod status;
 mod subscriber;
+mod syntax;
 mod system;
 pub mod trace;
 pub mod updates;

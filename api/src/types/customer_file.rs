@@ -18,11 +18,13 @@ mod unknown;
 mod vyos;
 mod words;
 
+pub use super::syntax::line_error;
 pub use fields::Field;
 
 use super::FieldError;
 use super::import::{ImportColumn, ImportQuery};
 use super::local_user::LocalUserRequest;
+use super::syntax::{file_error, invalid_line};
 use crate::error::ApiError;
 use crate::table::{Row, Table, TableError, decode};
 use columns::Columns;
@@ -37,8 +39,6 @@ pub const CUSTOMERS_MAX: usize = 100_000;
 pub const ERRORS_MAX: usize = 100;
 /// The columns of a batch file of django-freeradius or OpenWISP, which has no header.
 const BATCH_TITLES: [&str; 5] = ["username", "password", "email", "first name", "last name"];
-/// Maximum length of an error message in bytes; messages may quote a cell.
-const MESSAGE_BYTES_MAX: usize = 300;
 
 /// One customer in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
     if routeros::is_export(text) {
         return routeros::sheet(text, options.encoding);
     }
-    if vyos::is_configuration(text) {
+    if super::syntax::vyos::has_server(text) {
         return vyos::sheet(text);
     }
     if chap_secrets::is_secrets_file(text) {
@@ -144,31 +144,10 @@ fn has_russian_titles(bytes: &[u8]) -> bool {
     titles.any(|title| !title.is_ascii() && head.contains(title))
 }
 
-fn file_error(message: impl Into<String>) -> ApiError {
-    ApiError::invalid("file", message)
-}
-
 impl From<TableError> for ApiError {
     fn from(error: TableError) -> Self {
         file_error(error.to_string())
     }
-}
-
-/// Creates an error for a line and, optionally, a column of a file.
-#[must_use]
-pub fn line_error(line: u64, column: &str, mut message: String) -> FieldError {
-    let column = &column[..column.floor_char_boundary(MESSAGE_BYTES_MAX)];
-    let place =
-        if column.is_empty() { format!("line {line}") } else { format!("line {line}, {column}") };
-    if message.len() > MESSAGE_BYTES_MAX {
-        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-        message.push('…');
-    }
-    FieldError::new(place, message)
-}
-
-fn invalid_line(line: u64, message: impl Into<String>) -> ApiError {
-    ApiError::Invalid { errors: vec![line_error(line, "", message.into())] }
 }
 
 impl LocalUserRequest {

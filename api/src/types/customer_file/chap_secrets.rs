@@ -3,34 +3,11 @@
 use super::invalid_line;
 use super::sheet::Sheet;
 use crate::error::ApiError;
+use crate::types::syntax::words;
 
 /// The titles of a line's words. accel-ppp writes its rates as download/upload in kbit/s.
 const TITLES: [&str; 5] =
     ["username", "server", "password", "remote-address", "rate_down_up (kbit)"];
-
-/// More words than a valid line has. The rest is not read.
-const WORDS_MAX: usize = 32;
-
-/// Splits a line into words, with pppd's quotes and backslashes, up to a comment. Returns `None` for an open quote.
-pub(super) fn words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut chars = line.chars();
-    while let Some(c) = chars.next().filter(|_| words.len() < WORDS_MAX) {
-        match (c, quote) {
-            ('\\', _) => word.get_or_insert_default().extend(chars.next()),
-            (_, Some(open)) if c == open => quote = None,
-            ('"' | '\'', None) => {
-                word.get_or_insert_default();
-                quote = Some(c);
-            }
-            ('#', None) if word.is_none() => break,
-            (_, None) if c.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    quote.is_none().then_some(words)
-}
 
 /// Returns whether the text has pppd's heading, or starts with a secret for any server.
 pub(super) fn is_secrets_file(text: &str) -> bool {

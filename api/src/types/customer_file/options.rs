@@ -58,18 +58,14 @@ pub(super) fn rate_unit(key: &str) -> Option<&'static str> {
 
 impl Options {
     pub(super) fn parse(query: &ImportQuery, local_now: UnixMs) -> Result<Self, ApiError> {
-        let encoding = query.encoding.as_deref().filter(|name| !name.is_empty()).map(|name| {
-            Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| {
-                ApiError::invalid("encoding", "is not an encoding such as utf-8 or windows-1251")
-            })
-        });
+        let encoding = crate::types::syntax::encoding(query.encoding.as_deref())?;
         let unit = query.rate_unit.as_deref().filter(|unit| !unit.is_empty()).map(|unit| {
             rate_unit(&title_key(unit))
                 .ok_or_else(|| ApiError::invalid("rate_unit", "must be bit, k, M or G"))
         });
         let state = |text: &str| if text == "skip" { Ok(None) } else { text.parse().map(Some) };
         Ok(Self {
-            encoding: encoding.transpose()?,
+            encoding,
             is_encoding_guessed: false,
             rate_unit: unit.transpose()?,
             columns: pairs("columns", query.columns.as_deref(), str::parse)?,

@@ -1,24 +1,19 @@
 //! RouterOS exports: PPP secrets with their profiles, static DHCP leases, and the address lists that they are in.
 
-mod script;
-
 use super::sheet::Sheet;
 use super::{file_error, invalid_line};
 use crate::error::ApiError;
+use crate::types::syntax::routeros::{
+    DEFAULT_PROFILE, FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, SECRETS,
+    items,
+};
 use encoding_rs::Encoding;
 use ipnet::{Ipv4Net, Ipv4Subnets};
-use script::{Item, Properties, items};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-const SECRETS: &str = "ppp secret";
-const PROFILES: &str = "ppp profile";
-const SERVERS: &str = "interface pppoe-server server";
-const LEASES: &str = "ip dhcp-server lease";
-const LISTS: &str = "ip firewall address-list";
-const FILTER: &str = "ip firewall filter";
 const RAW: &str = "ip firewall raw";
 /// Menus with customers or rates that are not imported, each with the title under which it must be skipped.
 const NOT_IMPORTED: [(&str, &str); 6] = [
@@ -38,7 +33,6 @@ const INHERITED: [&str; 6] = [
     "outgoing-filter",
     "interface-list",
 ];
-const DEFAULT_PROFILE: &str = "default";
 const PROFILES_MAX: usize = 10_000;
 const LISTED_NETWORKS_MAX: usize = 1_000_000;
 
@@ -93,30 +87,24 @@ impl Router {
         }
     }
 
-    fn add(&mut self, Item { line, menu, target, mut values }: Item) -> Result<(), ApiError> {
+    fn add(&mut self, item: Item) -> Result<(), ApiError> {
+        let built_in = item.built_in_profile().map(str::to_owned);
+        let Item { line, menu, target, mut values } = item;
         if values.get("disabled").is_some_and(|disabled| disabled == "yes") {
             return Ok(());
         }
         match menu {
             PROFILES => {
-                // An export names the two built-in profiles by their IDs.
-                let built_in = target.as_deref().map(|target| match target {
-                    "*0" | "0" | "[" => DEFAULT_PROFILE,
-                    "*FFFFFFFE" | "1" => "default-encryption",
-                    name => name,
-                });
                 let name = values.remove("name");
-                let built_in =
-                    built_in.filter(|_| name.is_none() || target.as_deref() != Some("["));
                 if values.contains_key("on-up") {
                     self.not_imported.entry("/ppp profile on-up").or_insert(line);
                 }
                 values.retain(|property, _| INHERITED.contains(&&**property));
-                for name in name.as_deref().into_iter().chain(built_in) {
-                    self.profiles.entry(name.to_owned()).or_default().extend(values.clone());
+                for name in name.into_iter().chain(built_in) {
+                    self.profiles.entry(name).or_default().extend(values.clone());
                 }
             }
-            SERVERS => {
+            PPPOE_SERVERS => {
                 let profile = values.remove("default-profile");
                 self.server_profiles.insert(profile.unwrap_or_else(|| DEFAULT_PROFILE.to_owned()));
             }
@@ -156,7 +144,10 @@ impl Router {
         let name =
             own.or(self.server_profiles.first()).map_or(DEFAULT_PROFILE, String::as_str).to_owned();
         if own.is_none() && self.server_profiles.len() > 1 {
-            secret.insert(format!("/{SERVERS} default-profile"), "differs by server".to_owned());
+            secret.insert(
+                format!("/{PPPOE_SERVERS} default-profile"),
+                "differs by server".to_owned(),
+            );
             return;
         }
         for (property, value) in self.profiles.get(&name).into_iter().flatten() {
@@ -186,8 +177,9 @@ fn columns(values: &Properties) -> impl Iterator<Item = (&str, &str)> {
 
 pub(super) fn sheet(text: &str, encoding: Option<&'static Encoding>) -> Result<Sheet, ApiError> {
     let mut router = Router::default();
-    let menus = [&[PROFILES, SERVERS, LISTS, FILTER, RAW][..], &NOT_IMPORTED.map(|(menu, _)| menu)]
-        .concat();
+    let menus =
+        [&[PROFILES, PPPOE_SERVERS, LISTS, FILTER, RAW][..], &NOT_IMPORTED.map(|(menu, _)| menu)]
+            .concat();
     items(text, &menus, encoding).try_for_each(|item| router.add(item?))?;
     let pools = router.profiles.values().map(|profile| profile.get("remote-address"));
     let has_pools = BTreeSet::from_iter(pools).len() > 1;
