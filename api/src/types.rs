@@ -11,6 +11,7 @@ pub mod clock;
 mod cluster;
 pub mod cluster_path;
 pub mod config;
+pub mod config_file;
 pub mod customer_file;
 pub mod ddns;
 pub mod dhcp;

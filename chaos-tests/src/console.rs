@@ -3,6 +3,7 @@
 
 mod aifw;
 mod browser;
+mod conversion;
 mod desk;
 mod forms;
 mod graphs;
@@ -118,6 +119,7 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
         site.has_line_history(owner).await,
     );
     checks.note("engineer", "a configuration is rolled back", site.rolls_back().await);
+    checks.note("engineer", "a RouterOS export becomes the candidate", site.converts().await);
     let _radius = forms::start_radius()?;
     site.uses_forms(checks).await;
     support_jobs(checks, &site).await;

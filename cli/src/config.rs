@@ -130,6 +130,16 @@ pub(crate) enum ConfigCommand {
         /// JSON file: the configuration tree, or the output of `config show --json`.
         file: PathBuf,
     },
+    /// Add the configuration of accel-ppp, VyOS or RouterOS to the candidate.
+    ///
+    /// It takes pools, DNS servers, RADIUS, CoA, plans, NAT and IPv6, and lists each line that
+    /// it leaves out. Fails if the result cannot be committed.
+    ///
+    /// Examples:
+    ///   bngctl config import /etc/accel-ppp.conf --dry-run
+    ///   bngctl config import export.rsc --group south
+    #[command(verbatim_doc_comment)]
+    Import(crate::config_import::ImportArgs),
     /// Edit the candidate in $EDITOR.
     ///
     /// Example: bngctl config edit
@@ -198,6 +208,7 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
                 ))),
             }
         }
+        ConfigCommand::Import(args) => crate::config_import::run(json, &client, args).await,
         ConfigCommand::Edit => edit(json, &client).await,
     }
 }

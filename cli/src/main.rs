@@ -8,6 +8,7 @@ mod bundle;
 mod ca;
 mod cluster;
 mod config;
+mod config_import;
 mod error;
 mod events;
 mod firewall;

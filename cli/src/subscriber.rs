@@ -2,6 +2,8 @@
 
 mod import;
 
+pub(crate) use import::read_import;
+
 use crate::error::CliError;
 use crate::format::{bytes, hours, or_dash, rate, time};
 use crate::global::Global;

@@ -1,4 +1,4 @@
-// The pages that follow a stream of JSON lines: the login trace and the import of customers.
+// The pages that send a file or follow a stream of JSON lines: the login trace and the imports.
 {
   const EXPIRED = "Your login has expired. Reload the page.";
   const LOST = "The connection was lost. The audit log shows whether the import was completed.";
@@ -48,6 +48,37 @@
     running = undefined;
     button.textContent = "Start trace";
   });
+
+  const convertForm = document.querySelector("[data-convert]");
+  if (convertForm) {
+    const [preview, status] = ["preview", "convert-status"].map((id) => document.getElementById(id));
+    let latest;
+    const send = async (isDryRun) => {
+      const { file: { files: [file] }, group, encoding } = convertForm.elements;
+      latest?.abort();
+      // An import must match the preview on the screen.
+      preview.replaceChildren();
+      if (!file) return;
+      if (file.size > convertForm.dataset.convert) return say(status, `✕ The file is larger than ${convertForm.dataset.convert >> 20} MiB.`, "bad");
+      latest = new AbortController();
+      say(status, "Reading the file…");
+      try {
+        const query = new URLSearchParams({ dry_run: isDryRun, group: group.value, encoding: encoding.value });
+        const html = await (await fetch(`import?${query}`, { method: "POST", body: file, signal: latest.signal })).text();
+        if (!html.includes("data-preview")) return say(status, `✕ ${EXPIRED}`, "bad");
+        preview.innerHTML = html;
+        say(status, "");
+      } catch (error) {
+        if (error.name !== "AbortError") say(status, "✕ The file could not be sent. If it has changed, choose it again.", "bad");
+      }
+    };
+    convertForm.addEventListener("change", () => send(true));
+    convertForm.addEventListener("submit", (event) => {
+      event.preventDefault();
+      // Enter in a text field also submits, and must not start the import.
+      if (event.submitter && !document.activeElement.matches("input")) send(false);
+    });
+  }
 
   const importForm = document.querySelector("[data-import]");
   if (importForm) {

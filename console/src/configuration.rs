@@ -1,5 +1,6 @@
 //! Configuration page: edit the candidate, commit it, confirm or roll back.
 
+mod import;
 mod tree;
 mod versions;
 
@@ -12,6 +13,7 @@ use api::types::config::{
     DeleteRequest, DiscardResponse, EditResponse, RollbackRequest, SetRequest, keys, path,
 };
 use api::types::history::RestoreRequest;
+use api::types::import::FILE_BYTES_MAX;
 use api::types::{ClusterStatus, FieldError};
 use api::{ApiError, Permission};
 use askama::Template;
@@ -308,8 +310,10 @@ async fn roll_back(user: User, Form(form): Form<FormData>) -> Result<Response, R
 }
 
 pub(crate) fn routes() -> Router<Console> {
+    let upload = post(import::run).layer(DefaultBodyLimit::max(FILE_BYTES_MAX));
     Router::new()
         .route("/configuration", get(show))
+        .route("/configuration/import", upload.get(import::show))
         .route("/configuration/set", post(set).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
         .route("/configuration/delete", post(delete))
         .route("/configuration/commit", post(commit))

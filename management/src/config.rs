@@ -11,6 +11,7 @@ mod commit;
 
 mod compile;
 mod confirm;
+mod convert;
 mod delta;
 mod direct;
 mod firewall;

@@ -1,11 +1,12 @@
 //! Client calls for the configuration.
 
-use super::{Answer, Call, Client, ClientError};
+use super::{Answer, Call, Client, ClientError, query_of};
 use crate::ReadLevel;
 use crate::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
 };
+use crate::types::config_file::{ConvertQuery, ConvertReport};
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -81,6 +82,17 @@ impl Client {
     /// `POST /api/v1/system/config/load`.
     pub async fn config_load(&self, tree: &Value) -> Result<Answer<EditResponse>, ClientError> {
         self.write_config("load", tree).await
+    }
+
+    /// `POST /api/v1/system/config/convert`.
+    pub async fn config_convert(
+        &self,
+        file: Vec<u8>,
+        query: &ConvertQuery,
+    ) -> Result<Answer<ConvertReport>, ClientError> {
+        let mut call = Call::new(Method::POST, &["api", "v1", "system", "config", "convert"]);
+        (call.query, call.body) = (query_of(query), Some(file));
+        self.enveloped(call).await
     }
 
     /// `POST /api/v1/system/config/commit`.

@@ -13,7 +13,7 @@ mod radcheck;
 mod routeros;
 mod sheet;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod unknown;
 mod vyos;
 mod words;

@@ -7,7 +7,7 @@ use api::table::title_key;
 use api::types::import::{FILE_BYTES_MAX, ImportProgress, ImportQuery, ImportReport, Sample};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use std::io::Read as _;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -49,23 +49,23 @@ fn pair(text: &str) -> Result<String, &'static str> {
     Ok(format!("{}={value}", title_key(name)))
 }
 
-fn read_input(file: &Path) -> Result<Vec<u8>, CliError> {
-    if file.as_os_str() != "-" {
-        return std::fs::read(file).map_err(|error| CliError::file(file, error));
-    }
+/// Reads a file to import, or standard input for `-`.
+pub(crate) fn read_import(file: &Path) -> Result<Vec<u8>, CliError> {
+    let (name, input): (&Path, std::io::Result<Box<dyn Read>>) = match file.as_os_str() == "-" {
+        true => (Path::new("standard input"), Ok(Box::new(std::io::stdin()))),
+        false => (file, std::fs::File::open(file).map(|file| Box::new(file) as Box<dyn Read>)),
+    };
     let mut all = Vec::new();
-    std::io::stdin()
-        .read_to_end(&mut all)
-        .map_err(|error| CliError::file("standard input", error))?;
+    let read = input.and_then(|input| input.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut all));
+    if read.map_err(|error| CliError::file(name, error))? > FILE_BYTES_MAX {
+        let cause = format!("is larger than {} MiB; split it", FILE_BYTES_MAX >> 20);
+        return Err(CliError::file(name, cause));
+    }
     Ok(all)
 }
 
 pub(super) async fn run(json: bool, client: &Client, args: ImportArgs) -> Result<(), CliError> {
-    let file = read_input(&args.file)?;
-    if file.len() > FILE_BYTES_MAX {
-        let cause = format!("is larger than {} MiB; split it", FILE_BYTES_MAX >> 20);
-        return Err(CliError::file(&args.file, cause));
-    }
+    let file = read_import(&args.file)?;
     let joined = |pairs: &[String]| (!pairs.is_empty()).then(|| pairs.join(","));
     let query = ImportQuery {
         dry_run: args.dry_run,

@@ -80,3 +80,40 @@ out  100  masquerade  yes  core  any  any  any  -",
     let csv = site.ok(&["firewall", "nat", "--csv", "--columns", "id,on,becomes"]);
     assert_output(&csv, "id,on,becomes\nout,yes,");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_routeros_export_becomes_the_candidate_and_then_gives_its_customers() {
+    let site = Site::start().await;
+    let text = include_str!("../../../api/src/types/config_file/samples/routeros.rsc");
+    let (code, out, _) = site.run(&["config", "import", &site.file("same.rsc", text), "--dry-run"]);
+    assert!(
+        code != 0 && out.contains("! pools.res.range: overlaps the range of pool home-pool"),
+        "{out}"
+    );
+    let text = &text.replace("100.64.", "100.66.").replace("203.0.113.", "198.18.0.");
+    let file = site.file("export.rsc", text);
+    let preview = site.ok(&["config", "import", &file, "--dry-run"]);
+    assert!(
+        preview.contains("  lines 45-46: /queue simple: queues are not converted"),
+        "{preview}"
+    );
+    assert!(site.ok(&["config", "compare"]).starts_with("no difference"));
+    let done = site.ok(&["config", "import", &file]);
+    assert!(
+        done.contains("  + plans.gold.rate_down \"100mbit\"")
+            && done.contains("Customers in the file: 1."),
+        "{done}"
+    );
+    site.ok(&["config", "commit"]);
+    let audit = site.ok(&["audit", "--json"]);
+    assert!(audit.contains("config.convert"), "{audit}");
+    assert!(![preview, done, audit].concat().contains("s3cret"));
+
+    let customers = site.file("secrets.rsc", "/ppp secret\nadd name=ann password=x profile=gold\n");
+    assert!(!site.ok(&["subscriber", "import", &customers]).contains("not configured"));
+    let without_secret =
+        site.file("hidden.rsc", &text.replace("192.0.2.10 secret=s3cret-one", "192.0.2.10"));
+    site.ok(&["config", "delete", "radius"]);
+    let (code, out, _) = site.run(&["config", "import", &without_secret]);
+    assert!(code != 0 && out.contains("! radius.login: needs a server"), "{out}");
+}

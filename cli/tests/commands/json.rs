@@ -43,7 +43,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 167] = [
+const COMMANDS: [(&str, &str); 168] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -184,6 +184,7 @@ const COMMANDS: [(&str, &str); 167] = [
     ("config history", ""),
     ("config rollback", ""),
     ("config load", "DIR/tree.json"),
+    ("config import", "DIR/accel-ppp.conf"),
     ("config edit", ""),
     ("config discard", ""),
     ("acme list", ""),
@@ -239,6 +240,7 @@ async fn every_command_prints_json_with_the_json_flag() {
     site.env.push(("EDITOR", "true".to_owned()));
     let dir = site.home.path().to_str().unwrap().to_owned();
     site.file("tree.json", &site.ok(&["config", "show", "--json"]));
+    site.file("accel-ppp.conf", "[modules]\npppoe\n");
     site.file("config.xml", "<opnsense/>");
     site.file("customers.csv", "user,note\nu1,new\n");
     batch(&site).await;

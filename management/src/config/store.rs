@@ -266,7 +266,7 @@ impl ConfigStore {
     }
 
     /// Edits the candidate, retrying after a concurrent edit.
-    async fn edit(
+    pub(super) async fn edit(
         &self,
         actor: &Actor,
         action: &'static str,

@@ -7,8 +7,11 @@ use api::types::config::{
     ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView,
     DeleteRequest, DiscardResponse, EditResponse, HistoryQuery, RollbackRequest, SetRequest,
 };
+use api::types::config_file::{ConvertQuery, ConvertReport};
+use api::types::import::FILE_BYTES_MAX;
 use api::types::{Configuration, Envelope, ErrorBody};
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use management::caller::{Caller, Meta};
 use management::config::{ConfigStore, Planner};
@@ -249,6 +252,29 @@ pub async fn load_config(
     Ok(Enveloped(edit, meta))
 }
 
+/// Add another product's configuration to the candidate
+///
+/// The body is an `accel-ppp.conf`, a VyOS configuration or a RouterOS export of up to 32 MiB. Nothing is applied. The
+/// response lists each setting that is not taken.
+#[utoipa::path(
+    post, path = "/api/v1/system/config/convert", tag = "configuration", params(ConvertQuery),
+    request_body(content = String, content_type = "text/plain"),
+    responses(
+        (status = 200, description = "Done", body = Envelope<ConvertReport>),
+        WriteErrors,
+    ),
+    security(("jwt" = ["backup:write"])),
+)]
+pub async fn convert_config(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<ConvertQuery>,
+    file: Bytes,
+) -> ApiResult<ConvertReport> {
+    let (report, meta) = configuration(&api)?.convert(file, query, &(&caller).into()).await?;
+    Ok(Enveloped(report, meta))
+}
+
 /// Commit the candidate
 ///
 /// The candidate is validated on every data node, then applied everywhere by one Raft log entry. With `confirm_s`, it
@@ -327,11 +353,12 @@ pub(crate) fn routes() -> Routes {
         show_config_schema,
     ];
     let tree = routes![load_config, apply_config].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
-    let mut all = reads.merge(routes![set_config, delete_config]).merge(tree).merge(routes![
-        commit_config,
-        rollback_config,
-        discard_config
-    ]);
+    let file = routes![convert_config].layer(DefaultBodyLimit::max(FILE_BYTES_MAX));
+    let mut all = reads
+        .merge(routes![set_config, delete_config])
+        .merge(tree)
+        .merge(file)
+        .merge(routes![commit_config, rollback_config, discard_config]);
     all.document.merge(Schemas::openapi());
     all
 }

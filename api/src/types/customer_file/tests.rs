@@ -139,7 +139,7 @@ const CHAP_SECRETS: &str =
     "# comment\n\na * x 100.64.6.1 10240/2048\n\"b c\"\tbng 'y#z' * # left\nd * w guests\n";
 
 /// Returns a text in each encoding and with each line ending.
-fn variants(text: &str) -> Vec<Vec<u8>> {
+pub(in crate::types) fn variants(text: &str) -> Vec<Vec<u8>> {
     let encodings = |text: String| {
         let utf_16 = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes);
         let latin = WINDOWS_1252.encode(&text).0.into_owned();

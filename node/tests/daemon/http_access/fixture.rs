@@ -257,6 +257,7 @@ impl Fixture {
             ("PUT", "subscribers/users/{username}") => json!({ "password": "x" }),
             ("PUT", "subscribers/users/{username}/state") => json!({ "state": "suspended" }),
             ("POST", "subscribers/import") => json!("username,password\nann,x\n"),
+            ("POST", "system/config/convert") => json!("[modules]\npppoe\n[ppp]\nmtu=1480\n"),
             ("POST", "subscribers/bulk") => json!({ "usernames": ["alice"], "state": "suspended" }),
             ("POST", "subscribers/trace" | "subscribers/capture") => {
                 json!({ "name": "ann", "seconds": 1 })

@@ -1,0 +1,151 @@
+//! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one.
+
+use super::pools::{Pool, merged, overlap, range, whole};
+use super::site::{Origin, Reason, Site, parse};
+use crate::types::config::NatConfig;
+use ipnet::Ipv4Subnets;
+use model::Ipv4Range;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// The lowest port that CGNAT assigns. A block starts at a multiple of its size.
+const FIRST_PORT: u64 = 1024;
+/// Block sizes for a file that has none, largest first.
+const BLOCK_SIZES: [u16; 4] = [2048, 1024, 512, 256];
+
+pub(super) const CONDITION: Reason = "has a condition other than its source addresses";
+pub(super) const EXCEPTION: Reason = "exceptions from NAT are not supported";
+
+/// A source NAT rule of the file.
+#[derive(Clone, Debug)]
+pub(super) struct SourceNat {
+    pub(super) origin: Origin,
+    /// The addresses that it translates. If empty, all private ones.
+    pub(super) sources: Vec<Ipv4Range>,
+    /// `None` for the outgoing interface's address.
+    pub(super) public: Option<Ipv4Range>,
+    /// The number of ports for one subscriber.
+    pub(super) ports: Option<u16>,
+}
+
+impl SourceNat {
+    fn covers(&self, pool: &Pool) -> bool {
+        let is_covered = |range: &Ipv4Range| {
+            self.sources
+                .iter()
+                .any(|source| source.first <= range.first && range.last <= source.last)
+        };
+        match self.sources.len() {
+            0 => pool.private_block().is_some(),
+            _ => pool.ranges.iter().all(is_covered),
+        }
+    }
+
+    /// Whether it gives port blocks to a part of the pool.
+    fn has_blocks_for(&self, pool: &Pool) -> bool {
+        let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *source));
+        self.ports.is_some() && self.public.is_some() && self.sources.iter().any(touches)
+    }
+}
+
+/// Returns the positions of the rules that translate a pool: those with port blocks, or else the first for all of it.
+fn rules_for(pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
+    let first = rules.iter().position(|rule| rule.covers(pool));
+    let before = 0..first.map_or(rules.len(), |first| first + 1);
+    let blocks = Vec::from_iter(before.filter(|at| rules[*at].has_blocks_for(pool)));
+    if blocks.is_empty() { Vec::from_iter(first) } else { blocks }
+}
+
+/// Adds a rule for each network of the file's rule that has a part of the pool.
+fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat) {
+    let touches =
+        |addresses: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *addresses));
+    let block = pool.private_block().filter(|_| rule.sources.is_empty()).map(whole);
+    let sources = rule.sources.iter().copied().chain(block).filter(touches);
+    let networks = sources.flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
+    for network in networks.filter(|network| touches(&whole(*network))).map(|net| net.to_string()) {
+        let name = format!("import-{}", network.replace(['.', '/'], "-"));
+        let ours = json!({ "nat_type": "masquerade", "src_addr": network });
+        site.set(&rule.origin, &["firewall", "nat", &name], ours);
+    }
+    site.note(
+        "Masqueraded connections cost more CPU, break at a failover and cannot be traced to a subscriber. \
+         With public addresses of its own, a pool's `nat` has none of these limits.",
+    );
+}
+
+/// The CGNAT of one pool.
+struct Cgnat<'a> {
+    pool: &'a Pool,
+    rule: &'a SourceNat,
+    public: Ipv4Range,
+}
+
+/// Adds CGNAT to pools. Those that share a public range need one block size.
+fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
+    for Cgnat { pool, rule, public } in all {
+        let sharing = || all.iter().filter(|other| other.public == *public);
+        let addresses: u64 = sharing().map(|other| other.pool.size()).sum();
+        let blocks = |size: u16| {
+            let size = u64::from(size.max(1));
+            public.count() * (65_536 / size).saturating_sub(FIRST_PORT.div_ceil(size))
+        };
+        let fitting = BLOCK_SIZES.into_iter().find(|size| blocks(*size) >= addresses);
+        let given = sharing().find_map(|other| other.rule.ports);
+        let ports_per_block = given.or(fitting).unwrap_or(BLOCK_SIZES[BLOCK_SIZES.len() - 1]);
+        let ours = NatConfig { public: public.to_string(), ports_per_block, extra_blocks: 0 };
+        site.set(&rule.origin, &["pools", &pool.name, "nat"], ours);
+        let blocks = blocks(ports_per_block);
+        let shortage = match blocks < addresses {
+            true => format!(" They have port blocks for only {blocks} of {addresses} subscribers."),
+            false => String::new(),
+        };
+        site.note(format!(
+            "Route the CGNAT addresses {public} to the group's core address. No host may keep one.{shortage}"
+        ));
+    }
+}
+
+/// Adds the file's source NAT for these pools. Returns the names of those that are masqueraded.
+pub(super) fn add<'a>(site: &mut Site, pools: &'a [Pool]) -> Vec<&'a str> {
+    let mut rules = std::mem::take(&mut site.nat);
+    for rule in &mut rules {
+        rule.sources = merged(std::mem::take(&mut rule.sources));
+    }
+    let (mut used, mut cgnat, mut masqueraded) = (BTreeSet::<usize>::new(), Vec::new(), Vec::new());
+    for pool in pools {
+        let own = rules_for(pool, &rules);
+        let Some(&first) = own.first() else { continue };
+        let ranges = merged(own.iter().filter_map(|at| rules[*at].public).collect());
+        let Some(public) = ranges.into_iter().max_by_key(|range| range.count()) else {
+            masquerade(site, pool, &rules[first]);
+            masqueraded.push(&*pool.name);
+            used.insert(first);
+            continue;
+        };
+        used.extend(
+            own.iter().filter(|at| rules[**at].public.is_some_and(|own| overlap(own, public))),
+        );
+        cgnat.push(Cgnat { pool, rule: &rules[first], public });
+    }
+    add_cgnat(site, &cgnat);
+    for (_, rule) in rules.iter().enumerate().filter(|(at, _)| !used.contains(at)) {
+        site.skip(
+            &rule.origin,
+            "is not the first rule for a whole pool that is taken, or has a second public range for it",
+        );
+    }
+    masqueraded
+}
+
+/// Returns the number of ports in a range such as `2000-3999`, if that is one subscriber's block.
+pub(super) fn block_size(ports: &str) -> Option<u16> {
+    let (first, last) = ports.split_once('-')?;
+    let count = last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?;
+    (count < 32_768).then(|| count + 1)
+}
+
+/// Parses an address, a range or a whole network.
+pub(super) fn addresses(text: &str) -> Result<Ipv4Range, Reason> {
+    parse(text).map(whole).or_else(|_| range(text))
+}

@@ -1,0 +1,388 @@
+//! Address pools, with their DNS servers and IPv6 networks.
+
+use super::site::{INVALID, Origin, Reason, Site, parse};
+use crate::types::Configuration;
+use crate::types::config::{Ipv6Config, PoolConfig, ServiceName, rate_text};
+use ipnet::{Ipv4Net, Ipv6Net};
+use model::{Ipv4Range, Rate};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// The limits of our configuration.
+pub(super) const POOLS_MAX: usize = 256;
+const RANGES_MAX: usize = 17;
+const DNS_MAX: usize = 4;
+const IPV6_DNS_MAX: usize = 3;
+
+pub(super) const TOO_MANY: Reason = "is beyond the limit of 256 pools";
+
+/// A pool of the file.
+#[derive(Clone, Debug)]
+pub(super) struct Pool {
+    pub(super) origin: Origin,
+    pub(super) name: String,
+    pub(super) service: ServiceName,
+    pub(super) ranges: Vec<Ipv4Range>,
+    /// The gateway, for DHCP with the length of its network. Without one, the pool's first address serves.
+    pub(super) gateway: Option<Ipv4Net>,
+    /// Whether subscribers get it without anything naming it.
+    pub(super) is_default: bool,
+    /// The outer VLANs in which it is the default; all if empty.
+    pub(super) vlans: BTreeSet<u16>,
+    /// Whether PPPoE subscribers use this DHCP pool too.
+    pub(super) is_shared: bool,
+    pub(super) next: Option<String>,
+    pub(super) dns: Vec<IpAddr>,
+    pub(super) lease_s: Option<u32>,
+    pub(super) rate: Option<Rate>,
+    pub(super) plan: Option<String>,
+    pub(super) ipv6: Vec<Prefixes>,
+}
+
+/// An IPv6 network that is divided among subscribers.
+#[derive(Clone, Debug)]
+pub(super) struct Prefixes {
+    pub(super) origin: Origin,
+    pub(super) network: Ipv6Net,
+    /// The length of a subscriber's prefix.
+    pub(super) len: u8,
+    pub(super) is_delegated: bool,
+}
+
+/// Parses an address, a range, or an address up to the end of its network.
+pub(super) fn range(text: &str) -> Result<Ipv4Range, Reason> {
+    let from_network = |net: Ipv4Net| Ipv4Range { first: net.addr(), last: net.broadcast() };
+    let address = || parse(text).map(only);
+    parse(text).or_else(|_| parse(text).map(from_network)).or_else(|_| address()).or(Err(INVALID))
+}
+
+pub(super) fn only(address: Ipv4Addr) -> Ipv4Range {
+    Ipv4Range { first: address, last: address }
+}
+
+pub(super) fn whole(network: Ipv4Net) -> Ipv4Range {
+    Ipv4Range { first: network.network(), last: network.broadcast() }
+}
+
+pub(super) fn overlap(a: Ipv4Range, b: Ipv4Range) -> bool {
+    a.first <= b.last && b.first <= a.last
+}
+
+/// Sorts ranges, and joins those that overlap or touch.
+pub(super) fn merged(mut ranges: Vec<Ipv4Range>) -> Vec<Ipv4Range> {
+    ranges.sort_by_key(|range| range.first);
+    ranges.dedup_by(|next, range| {
+        let touches = next.first.to_bits() <= range.last.to_bits().saturating_add(1);
+        if touches {
+            range.last = range.last.max(next.last);
+        }
+        touches
+    });
+    ranges
+}
+
+fn without(ranges: &[Ipv4Range], hole: Ipv4Range) -> Vec<Ipv4Range> {
+    let parts = |range: &Ipv4Range| {
+        let below = (range.first < hole.first).then(|| Ipv4Range {
+            first: range.first,
+            last: range.last.min((hole.first.to_bits() - 1).into()),
+        });
+        let above = (hole.last < range.last).then(|| Ipv4Range {
+            first: range.first.max((hole.last.to_bits() + 1).into()),
+            last: range.last,
+        });
+        below.into_iter().chain(above)
+    };
+    ranges.iter().flat_map(parts).collect()
+}
+
+/// Returns the name that a pool has here.
+pub(super) fn name(theirs: &str) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
+    theirs.chars().take(63).map(plain).collect()
+}
+
+impl Pool {
+    pub(super) fn new(origin: &Origin, name: &str, service: ServiceName) -> Self {
+        Self {
+            origin: origin.clone(),
+            name: name.to_owned(),
+            service,
+            ranges: Vec::new(),
+            gateway: None,
+            is_default: false,
+            vlans: BTreeSet::new(),
+            is_shared: false,
+            next: None,
+            dns: Vec::new(),
+            lease_s: None,
+            rate: None,
+            plan: None,
+            ipv6: Vec::new(),
+        }
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.ranges.iter().map(|range| range.count()).sum()
+    }
+
+    /// Returns the block of private or shared addresses that the pool is in.
+    pub(super) fn private_block(&self) -> Option<Ipv4Net> {
+        let blocks = ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16"];
+        let mut blocks = blocks.iter().filter_map(|block| block.parse::<Ipv4Net>().ok());
+        blocks.find(|block| self.ranges.iter().any(|range| block.contains(&range.first)))
+    }
+
+    fn is_default_everywhere(&self) -> bool {
+        self.is_default && self.vlans.is_empty()
+    }
+
+    /// Removes from the ranges what cannot be assigned: gateways, other pools' addresses, and what is outside the network.
+    fn trim(&mut self, site: &mut Site, gateways: &[Ipv4Addr], earlier: &[Self]) {
+        let mut ranges = merged(std::mem::take(&mut self.ranges));
+        if let Some(network) = self.gateway.filter(|_| self.service == ServiceName::Dhcp) {
+            let Ipv4Range { first, last } = whole(network);
+            if ranges.iter().any(|range| range.first < first || last < range.last) {
+                site.skip(&self.origin, "a part of it is outside its gateway's network");
+            }
+            ranges = without(&ranges, Ipv4Range { first: Ipv4Addr::UNSPECIFIED, last: first });
+            ranges = without(&ranges, Ipv4Range { first: last, last: Ipv4Addr::BROADCAST });
+        }
+        let mut is_cut = ranges.len() > RANGES_MAX;
+        ranges.truncate(RANGES_MAX);
+        for other in earlier {
+            for taken in &other.ranges {
+                if ranges.iter().any(|range| overlap(*range, *taken)) {
+                    site.skip(&self.origin, &format!("overlaps the pool {}", other.name));
+                    ranges = without(&ranges, *taken);
+                }
+            }
+        }
+        if self.gateway.is_none() {
+            let first = ranges.first().map(|range| range.first.to_bits());
+            // A network's own address makes a poor gateway.
+            let host =
+                first.map(|first| Ipv4Addr::from(first + u32::from(first.is_multiple_of(256))));
+            self.gateway = host.map(Ipv4Net::from);
+            ranges = host.map_or(Vec::new(), |host| {
+                without(&ranges, Ipv4Range { first: Ipv4Addr::UNSPECIFIED, last: host })
+            });
+        }
+        for gateway in gateways {
+            // The network's own address would remain as a range by itself.
+            let before = gateway.to_bits() - u32::from(gateway.octets()[3] == 1);
+            ranges = without(&ranges, Ipv4Range { first: before.into(), last: *gateway });
+        }
+        is_cut |= ranges.len() > RANGES_MAX;
+        ranges.truncate(RANGES_MAX);
+        if is_cut {
+            site.skip(&self.origin, "only the first 17 ranges of a pool are taken");
+        }
+        self.ranges = ranges;
+    }
+
+    /// Returns the length of the pool's network, which is routed as a whole.
+    fn prefix_len(&self, gateway: Ipv4Net) -> u8 {
+        if self.service == ServiceName::Dhcp {
+            return gateway.prefix_len();
+        }
+        let first = self.ranges[0];
+        let is_filled = |network: &Ipv4Net| {
+            let own =
+                [first, only(gateway.addr()), only(network.network()), only(network.broadcast())];
+            own.into_iter().fold(vec![whole(*network)], |rest, own| without(&rest, own)).is_empty()
+        };
+        let around = (8..=29).filter_map(|len| Ipv4Net::new(first.first, len).ok());
+        around.filter(is_filled).map(|network| network.prefix_len()).next().unwrap_or(32)
+    }
+
+    fn add_ipv6(&self, site: &mut Site) {
+        let dns = self.dns.iter().filter(|server| server.is_ipv6()).take(IPV6_DNS_MAX);
+        let mut ours = Ipv6Config {
+            links: None,
+            addresses: None,
+            delegated: None,
+            delegated_len: 56,
+            dns: dns.map(ToString::to_string).collect(),
+        };
+        let mut first = None;
+        for Prefixes { origin, network, len, is_delegated } in &self.ipv6 {
+            let key = match (is_delegated, len) {
+                (true, _) => &mut ours.delegated,
+                (false, 64) => &mut ours.links,
+                (false, 128) => &mut ours.addresses,
+                (false, _) => {
+                    site.skip(origin, "a link's prefix must be a /64");
+                    continue;
+                }
+            };
+            if key.is_some() {
+                site.skip(origin, "a pool has one IPv6 network of each kind");
+                continue;
+            }
+            *key = Some(network.trunc().to_string());
+            ours.delegated_len = if *is_delegated { *len } else { ours.delegated_len };
+            first.get_or_insert(origin);
+        }
+        if let Some(origin) = first {
+            site.set(origin, &["pools", &self.name, "ipv6"], ours);
+        }
+    }
+
+    fn add(&self, site: &mut Site, group: &str, all: &[Self]) {
+        let Some(gateway) = self.gateway else { return };
+        let mut base = json!({
+            "group": group, "service": self.service, "range": self.ranges[0],
+            "gateway": gateway.addr(), "prefix_len": self.prefix_len(gateway),
+        });
+        let vlans = Vec::from_iter(self.vlans.iter().map(u16::to_string)).join(",");
+        let rates = self.rate.map(|rate| [rate.down_bps, rate.up_bps].map(rate_text));
+        // Without one of these, the pool would serve other subscribers than it did, or at other rates.
+        let terms = [
+            ("on_request", (!self.is_default).then_some(json!(true))),
+            ("vlans", (self.is_default && !vlans.is_empty()).then(|| json!(vlans))),
+            ("pppoe", self.is_shared.then_some(json!(true))),
+            ("rate_down", rates.as_ref().map(|rates| json!(rates[0]))),
+            ("rate_up", rates.as_ref().map(|rates| json!(rates[1]))),
+            ("plan", self.plan.as_ref().map(|plan| json!(plan))),
+        ];
+        for (key, value) in terms.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+            base[key] = value;
+        }
+        site.set(&self.origin, &["pools", &self.name], base);
+        let next = self.next.as_deref().map(name);
+        let takes_default = |other: &Self| {
+            next.as_ref() == Some(&other.name)
+                && other.is_default_everywhere()
+                && !self.is_default_everywhere()
+        };
+        let next = match all.iter().any(takes_default) {
+            true => site.or_skip(
+                &self.origin,
+                Err("its next pool is a default, and would cease to be one"),
+            ),
+            false => next,
+        };
+        let dns = Vec::from_iter(self.dns.iter().filter(|server| server.is_ipv4()).take(DNS_MAX));
+        let details = [
+            ("extra_ranges", (self.ranges.len() > 1).then(|| json!(self.ranges[1..]))),
+            ("dns", (!dns.is_empty()).then(|| json!(dns))),
+            ("lease_s", self.lease_s.map(|seconds| json!(seconds))),
+            ("next", next.map(|next| json!(next))),
+        ];
+        for (key, value) in details.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+            site.set(&self.origin, &["pools", &self.name, key], value);
+        }
+        self.add_ipv6(site);
+    }
+}
+
+/// Adds the file's pools to a group, and returns them as they are taken.
+pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
+    let (mut theirs, mut pools) = (std::mem::take(&mut site.pools), Vec::<Pool>::new());
+    // Where ranges overlap, the default pools keep theirs.
+    theirs.sort_by_key(|pool| !pool.is_default);
+    for pool in theirs.split_off(theirs.len().min(POOLS_MAX)) {
+        site.skip(&pool.origin, TOO_MANY);
+    }
+    let gateways = BTreeSet::from_iter(theirs.iter().filter_map(|pool| Some(pool.gateway?.addr())));
+    let gateways = Vec::from_iter(gateways);
+    for mut pool in theirs {
+        let ours = name(&pool.name);
+        if pools.iter().any(|other| other.name == ours) {
+            site.skip(&pool.origin, "another pool has its name");
+            continue;
+        }
+        pool.trim(site, &gateways, &pools);
+        if pool.ranges.is_empty() {
+            site.skip(&pool.origin, "has no address that can be assigned");
+            continue;
+        }
+        if ours != pool.name {
+            site.note(format!("RADIUS and customer files must use the pool's new name, {ours}."));
+        }
+        pools.push(Pool { name: ours, ..pool });
+    }
+    pools.iter().for_each(|pool| pool.add(site, group, &pools));
+    pools
+}
+
+/// Whether an existing pool serves subscribers for whom nothing names a pool.
+fn is_default(pool: &PoolConfig) -> bool {
+    let has_selector =
+        !(pool.vlans.is_empty() && pool.service_names.is_empty() && pool.realms.is_empty());
+    !(pool.on_request || pool.restricted || has_selector)
+}
+
+/// A condition, and the note for the pools that meet it.
+type Check<'a> = (&'a dyn Fn(&Pool) -> bool, &'a str);
+
+/// Says what the operator must check about the pools that are taken.
+pub(super) fn add_notes(
+    site: &mut Site,
+    pools: &[Pool],
+    masqueraded: &[&str],
+    group: &str,
+    candidate: &Configuration,
+) {
+    let pools = Vec::from_iter(pools.iter().filter(|pool| site.has(&["pools", &pool.name])));
+    let lacks = |site: &Site, pool: &Pool, key| !site.has(&["pools", &pool.name, key]);
+    let is_next = |pool: &Pool| {
+        pools.iter().any(|other| other.next.as_deref().map(name).as_ref() == Some(&pool.name))
+    };
+    let stays_before = |pool: &Pool| {
+        let mut existing = candidate.pools.iter().filter(|(name, _)| !site.has(&["pools", name]));
+        pool.is_default_everywhere()
+            && existing.any(|(_, old)| {
+                old.group == group && old.service == pool.service && is_default(old)
+            })
+    };
+    let checks: [Check<'_>; 7] = [
+        (
+            &|_| true,
+            "Route these pools to the group's core address, once the old gateway has stopped assigning them",
+        ),
+        (
+            &|pool| candidate.pools.contains_key(&pool.name),
+            "These replace the pools of the same name",
+        ),
+        (
+            &stays_before,
+            "The group's existing pools are used before these, unless you delete them or set their `on_request`",
+        ),
+        (
+            &|pool| !pool.is_default && !is_next(pool),
+            "These serve only subscribers for whom RADIUS, a plan or a customer record names the pool or an address",
+        ),
+        (&|pool| lacks(site, pool, "dns"), "These have no DNS server: set their `dns`"),
+        (
+            &|pool| pool.gateway.is_some_and(|gateway| pool.dns.contains(&gateway.addr().into())),
+            "These name their gateway as DNS server, which needs `dns.enabled`",
+        ),
+        (
+            &|pool| {
+                pool.private_block().is_some()
+                    && lacks(site, pool, "nat")
+                    && !masqueraded.contains(&&*pool.name)
+            },
+            "These have private addresses and no NAT. Unless a router behind Tandem translates them, set their `nat`",
+        ),
+    ];
+    let note = |(applies, text): &Check<'_>| {
+        let names =
+            Vec::from_iter(pools.iter().filter(|pool| applies(pool)).map(|pool| &*pool.name));
+        (!names.is_empty()).then(|| format!("{text}: {}.", names.join(", ")))
+    };
+    let notes = Vec::from_iter(checks.iter().filter_map(note));
+    notes.into_iter().for_each(|note| site.note(note));
+    if pools.len() > 1 {
+        site.note("A pool for blocked customers gives full access until you set its `restricted`.");
+    }
+    for (service, name) in [(ServiceName::Pppoe, "PPPoE"), (ServiceName::Dhcp, "DHCP")] {
+        let serves = |pool: &&Pool| pool.service == service || pool.is_shared;
+        if site.services.contains(&service) && !pools.iter().any(serves) {
+            site.note(format!("No pool is taken for {name}. The group needs one, even if RADIUS assigns all addresses."));
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! An engineer's import of another gateway's configuration.
+
+use super::{Site, with_markup};
+use crate::lab::topology::WORK_DIR;
+use anyhow::{Result, ensure};
+use std::path::Path;
+
+impl Site {
+    /// Opens the import page and shows the preview of a RouterOS export.
+    pub(super) async fn previews_conversion(&self) -> Result<()> {
+        let service = with_markup("dsl").replace('"', "\\\"");
+        let export = format!(
+            "/ppp profile\nadd name=imported rate-limit=20M/100M\n/interface pppoe-server server\n\
+             add disabled=no service-name=\"{service}\"\n/queue simple\nadd target=192.0.2.1\n"
+        );
+        let file = Path::new(WORK_DIR).join("export.rsc");
+        std::fs::write(&file, export)?;
+        self.follow_all(&["Configuration", "Import from accel-ppp"]).await?;
+        self.browser.upload("Configuration file", &file).await?;
+        self.browser.wait_for_text("queues are not converted").await
+    }
+
+    /// Adds the export to the candidate, and discards that.
+    pub(super) async fn converts(&self) -> Result<String> {
+        let pending = async || self.lab.cluster.request(async |c| c.config_compare().await).await;
+        self.previews_conversion().await?;
+        ensure!(pending().await?.count == 0, "the preview changed the candidate");
+        self.browser.press("Add to the candidate").await?;
+        self.browser.wait_for_text("Review and commit").await?;
+        self.browser.follow("Review and commit").await?;
+        self.browser.wait_for_text("plans.imported.rate_down").await?;
+        self.browser.press("Discard changes").await?;
+        self.browser.accept_dialog().await?;
+        self.browser.wait_for_text("No pending changes").await?;
+        Ok(String::new())
+    }
+}

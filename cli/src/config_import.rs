@@ -1,0 +1,74 @@
+//! `bngctl config import`: the configuration of accel-ppp, VyOS or RouterOS.
+
+use crate::error::CliError;
+use crate::output;
+use api::Client;
+use api::types::config::text;
+use api::types::config_file::{ConvertQuery, ConvertReport};
+use std::path::PathBuf;
+
+#[derive(clap::Args)]
+pub(crate) struct ImportArgs {
+    /// The file, or `-` for standard input.
+    file: PathBuf,
+    /// Report the result without changing the candidate.
+    #[arg(long)]
+    dry_run: bool,
+    /// The group that gets the pools. Required if there are several.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// Encoding of the file, such as windows-1251. Default: Unicode, or else windows-1252.
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+}
+
+fn section(title: &str, lines: impl Iterator<Item = String>) -> Option<String> {
+    let lines = Vec::from_iter(lines.map(|line| format!("  {line}")));
+    (!lines.is_empty()).then(|| format!("{title}:\n{}", lines.join("\n")))
+}
+
+fn summary(report: &ConvertReport) -> String {
+    let ConvertReport { format, dry_run, changes, errors, skipped, notes, customers } = report;
+    let skipped = skipped.iter().map(|one| {
+        let plural = if one.count > 1 { "s" } else { "" };
+        let setting =
+            if one.setting.is_empty() { String::new() } else { format!("{}: ", one.setting) };
+        format!("line{plural} {}: {setting}{}", one.lines_text(), one.reason)
+    });
+    let mut steps = vec![match (dry_run, errors.is_empty()) {
+        (true, _) => "Nothing was changed. Run the command again without --dry-run.".to_owned(),
+        (false, true) => {
+            "`bngctl config commit` applies the candidate, and `bngctl config discard` drops it."
+                .to_owned()
+        }
+        (false, false) => {
+            "Correct the errors with `bngctl config set` or `delete`, then commit.".to_owned()
+        }
+    }];
+    steps.extend((*customers > 0).then(|| {
+        format!("Customers in the file: {customers}. After the commit, `bngctl subscriber import` takes them from it.")
+    }));
+    let sections = [
+        Some(format!("Read as a configuration of {format}.")),
+        section("Changes", text(changes).lines().map(str::to_owned)),
+        section("Not taken", skipped),
+        section("To check", notes.iter().map(|note| format!("- {note}"))),
+        section(
+            "Errors",
+            errors.iter().map(|error| format!("! {}: {}", error.path, error.message)),
+        ),
+        section("Next", steps.into_iter()),
+    ];
+    Vec::from_iter(sections.into_iter().flatten()).join("\n\n")
+}
+
+pub(crate) async fn run(json: bool, client: &Client, args: ImportArgs) -> Result<(), CliError> {
+    let ImportArgs { file, dry_run, group, encoding } = args;
+    let file = crate::subscriber::read_import(&file)?;
+    let answer = client.config_convert(file, &ConvertQuery { dry_run, group, encoding }).await?;
+    output::answer(json, &answer, summary)?;
+    match answer.data.errors.len() {
+        0 => Ok(()),
+        count => Err(CliError::Refused(format!("{count} errors prevent a commit"))),
+    }
+}

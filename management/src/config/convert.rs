@@ -1,0 +1,62 @@
+//! Puts another product's configuration into the candidate.
+
+use super::commit::dry_run;
+use super::store::{ConfigStore, check_version, masked_changes};
+use super::stored::{CANDIDATE, candidate, running_tree};
+use super::tree::{self, Tree};
+use super::{permissions, recipients, secrets};
+use crate::audit::Actor;
+use crate::caller::Meta;
+use api::ApiError;
+use api::types::Configuration;
+use api::types::config::EditResponse;
+use api::types::config_file::{Conversion, ConvertQuery, ConvertReport, convert};
+use gateway::settings::scan;
+use serde_json::Value;
+
+impl ConfigStore {
+    /// Converts a file, and sets its values in the candidate unless it is a dry run.
+    ///
+    /// # Errors
+    /// As [`convert`] and [`ConfigStore::set`].
+    pub async fn convert(
+        &self,
+        file: impl AsRef<[u8]> + Send + 'static,
+        query: ConvertQuery,
+        actor: &Actor,
+    ) -> Result<(ConvertReport, Meta), ApiError> {
+        let state = self.fresh().await?;
+        check_version(&state, CANDIDATE, actor)?;
+        let running = running_tree(&state)?;
+        let old = candidate(&state).map_or_else(|| running.clone(), |old| old.tree.clone());
+        let existing = Value::from(&old);
+        let work =
+            move || convert(file.as_ref(), &query, &Configuration::parse_lenient(existing).0);
+        let Conversion { values, report } = scan(work).await??;
+        let change = |tree: &mut Tree, old: &Tree| {
+            for (keys, value) in &values {
+                tree::set(tree, keys, value.clone().into()).map_err(|error| {
+                    ApiError::conflict(format!("correct or discard the candidate first: {error}"))
+                })?;
+            }
+            secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })?;
+            recipients::check(
+                actor,
+                old,
+                tree,
+                &Vec::from_iter(values.iter().map(|(_, value)| value)),
+            )
+        };
+        if report.dry_run {
+            let mut new = old.clone();
+            change(&mut new, &old)?;
+            permissions::check_edit(actor, &running, &old, &new)?;
+            let (changes, errors) =
+                (masked_changes(&running, &new), dry_run(&new, &state).err().unwrap_or_default());
+            return Ok((ConvertReport { changes, errors, ..report }, Meta::at(state.applied())));
+        }
+        let (EditResponse { changes, errors, .. }, meta) =
+            self.edit(actor, "config.convert", &change).await?;
+        Ok((ConvertReport { changes, errors, ..report }, meta))
+    }
+}
