@@ -155,10 +155,7 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
         }
         ConfigCommand::Explain { path } => explain(json, path.as_deref()),
         ConfigCommand::Diff { from, to } => diff(json, &client, from, to).await,
-        ConfigCommand::Set { path, value } => {
-            let value = serde_json::from_str(&value).unwrap_or(Value::String(value));
-            print_edit(json, &client.config_set(&SetRequest { path, value }).await?)
-        }
+        ConfigCommand::Set { path, value } => set(json, &client, path, value).await,
         ConfigCommand::Delete { path } => {
             print_edit(json, &client.config_delete(&DeleteRequest { path }).await?)
         }
@@ -211,6 +208,28 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
         ConfigCommand::Import(args) => crate::config_import::run(json, &client, args).await,
         ConfigCommand::Edit => edit(json, &client).await,
     }
+}
+
+/// Sets a value, and fails if its key does not exist.
+async fn set(json: bool, client: &Client, path: String, value: String) -> Result<(), CliError> {
+    let value = serde_json::from_str(&value).unwrap_or(Value::String(value));
+    let keys = config::keys(&path).unwrap_or_default();
+    let answer = client.config_set(&SetRequest { path, value }).await?;
+    print_edit(json, &answer)?;
+    // The node decides, since it may know newer keys than this build.
+    let is_unknown = |at: &usize| {
+        answer.data.errors.iter().any(|error| {
+            let unknown = error.message.strip_prefix(config::NO_SETTING).unwrap_or_default();
+            error.path == keys[..*at].join(".") && unknown.split(", ").any(|key| key == keys[*at])
+        })
+    };
+    let Some(at) = (0..keys.len()).find(is_unknown) else { return Ok(()) };
+    let (wrong, section) = (config::path(&keys[..=at]), config::path(&keys[..at]));
+    let explain = format!("bngctl config explain {section}");
+    Err(CliError::Refused(format!(
+        "there is no setting {wrong}: remove it with `bngctl config delete {wrong}`, and see `{}`",
+        explain.trim_end()
+    )))
 }
 
 async fn show(

@@ -232,14 +232,11 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
         }
         SubscriberCommand::Disable { name } => {
-            let answer = client.set_user_state(&name, UserState::Suspended).await?;
-            output::answer(json, &answer, changed)
+            block(json, &client, &name, UserState::Suspended).await
         }
-        SubscriberCommand::Restrict { name } => output::answer(
-            json,
-            &client.set_user_state(&name, UserState::Restricted).await?,
-            changed,
-        ),
+        SubscriberCommand::Restrict { name } => {
+            block(json, &client, &name, UserState::Restricted).await
+        }
         SubscriberCommand::Enable { name } => {
             let answer = client.set_user_state(&name, UserState::Active).await?;
             output::answer(json, &answer, changed)
@@ -256,6 +253,21 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             output::answer(json, &answer, |list| refused(&list.refused))
         }
     }
+}
+
+/// Suspends or restricts a customer. An unknown name may be one that only RADIUS knows, or a misspelling.
+async fn block(json: bool, client: &Client, name: &str, state: UserState) -> Result<(), CliError> {
+    let is_new =
+        client.local_user(name).await.is_err_and(|error| error.code() == Some("not_found"));
+    let answer = client.set_user_state(name, state).await?;
+    output::answer(json, &answer, changed)?;
+    if is_new && answer.data.ended == 0 && answer.data.username == name {
+        output::notice(format!(
+            "bngctl: there was no customer {name}, so a record was added. If the name is misspelt, remove it with \
+             `bngctl subscriber remove`."
+        ));
+    }
+    Ok(())
 }
 
 async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError> {

@@ -97,6 +97,7 @@ pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
 pub use routing::{BfdConfig, IpFamily, OspfConfig};
 pub use s3_backup::S3BackupConfig;
+pub use schema_error::NO_SETTING;
 pub use typed::{Explanation, Setting, SettingKind, explain, paths, setting, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{

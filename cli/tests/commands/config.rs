@@ -117,3 +117,14 @@ async fn a_routeros_export_becomes_the_candidate_and_then_gives_its_customers() 
     let (code, out, _) = site.run(&["config", "import", &without_secret]);
     assert!(code != 0 && out.contains("! radius.login: needs a server"), "{out}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_misspelt_key_or_customer_does_not_pass_unnoticed() {
+    let site = Site::start().await;
+    let (code, _, error) = site.run(&["config", "set", "pppoe.mut", "1480"]);
+    assert!(code != 0 && error.contains("bngctl config delete pppoe.mut"), "{error}");
+    site.ok(&["config", "set", "system.name", "north"]);
+    let (code, _, notice) = site.run(&["subscriber", "disable", "nobdy"]);
+    assert!(code == 0 && notice.contains("there was no customer nobdy"), "{notice}");
+    assert_eq!(site.run(&["subscriber", "restrict", "nobdy"]).2, "");
+}

@@ -7,6 +7,9 @@ use jsonschema::error::{TypeKind, ValidationErrorKind as Kind};
 use jsonschema::paths::LocationSegment;
 use serde_json::Value;
 
+/// The start of the error for a section with unknown keys, which follow it.
+pub const NO_SETTING: &str = "has no setting ";
+
 fn type_name(kind: &TypeKind) -> &'static str {
     let has = |wanted| match kind {
         TypeKind::Single(only) => *only == wanted,
@@ -47,7 +50,7 @@ pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
             "is required".to_owned()
         }
         Kind::AdditionalProperties { unexpected } => {
-            format!("has no setting {}", unexpected.join(", "))
+            format!("{NO_SETTING}{}", unexpected.join(", "))
         }
         Kind::Type { kind } => format!("must be {}", type_name(kind)),
         Kind::Enum { options } => {
