@@ -412,7 +412,7 @@ fn lease_default_s() -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NatConfig {
-    /// Range of public addresses.
+    /// The public addresses: a range, a network or one address.
     #[schema(example = "203.0.113.0-203.0.113.63")]
     pub public: String,
     /// Number of ports in a subscriber's block.

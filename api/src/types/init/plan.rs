@@ -477,7 +477,17 @@ impl Validator {
 
     fn nat(&mut self, path: &str, nat: &NatInit) -> Option<NatPool> {
         let range = format!("{path}.public");
-        let public = self.parse::<Ipv4Range>(&range, &nat.public, "an address range first-last");
+        let text = nat.public.trim();
+        let network =
+            text.parse().ok().or_else(|| text.parse::<Ipv4Addr>().ok().map(ipnet::Ipv4Net::from));
+        // With host bits, it could mean one address or the whole network.
+        let network = network.filter(|network| network.trunc() == *network);
+        let public = match network {
+            Some(network) => {
+                Some(Ipv4Range { first: network.network(), last: network.broadcast() })
+            }
+            None => self.parse(&range, text, "an address, a network or a range first-last"),
+        };
         let ports = u16::try_from(nat.ports_per_block).ok();
         let ports = ports.filter(|_| PORTS_PER_BLOCK.contains(&nat.ports_per_block));
         if ports.is_none() {

@@ -158,3 +158,19 @@ fn a_full_configuration_replaces_groups_and_pools() {
     invalid.config = Some(serde_json::json!({}));
     assert_eq!(paths(&invalid), ["config.groups"], "at least one group is required");
 }
+
+#[test]
+fn public_addresses_may_be_a_network_or_one_address() {
+    let rows = [
+        ("203.0.113.32/28", Some("203.0.113.32-203.0.113.47")),
+        (" 203.0.113.9", Some("203.0.113.9-203.0.113.9")),
+        ("203.0.113.33/28", None),
+    ];
+    for (text, want) in rows {
+        let mut request = request();
+        request.pools[0].nat.as_mut().unwrap().public = text.to_owned();
+        let public =
+            request.plan().ok().map(|plan| plan.pools[0].nat.as_ref().unwrap().public.to_string());
+        assert_eq!(public.as_deref(), want, "{text}");
+    }
+}
