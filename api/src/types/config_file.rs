@@ -6,6 +6,7 @@
 mod accel_ppp;
 mod daemon;
 mod nat;
+mod notes;
 mod pools;
 mod ppp;
 mod radius;
@@ -92,7 +93,7 @@ pub struct ConvertReport {
 
 /// A converted file.
 pub struct Conversion {
-    /// The values to set, each with its keys. A section comes before its members.
+    /// The values to set, each with its keys. A section comes before its members. Null deletes a key.
     pub values: Vec<(Vec<String>, Value)>,
     /// The report, without changes and errors.
     pub report: ConvertReport,

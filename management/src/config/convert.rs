@@ -35,7 +35,11 @@ impl ConfigStore {
         let Conversion { values, report } = scan(work).await??;
         let change = |tree: &mut Tree, old: &Tree| {
             for (keys, value) in &values {
-                tree::set(tree, keys, value.clone().into()).map_err(|error| {
+                let done = match value.is_null() {
+                    true => tree::delete(tree, keys),
+                    false => tree::set(tree, keys, value.clone().into()),
+                };
+                done.map_err(|error| {
                     ApiError::conflict(format!("correct or discard the candidate first: {error}"))
                 })?;
             }

@@ -361,9 +361,7 @@ impl Reader<'_> {
             ("ip-pool", _) => self.ip_pool(key, value),
             ("ipv6-pool", _) => self.ipv6_pool(key, value),
             ("shaper", _) => self.shaper(key, value),
-            ("dns", "dns1" | "dns2") | ("ipv6-dns", "" | "dns") => {
-                self.daemon.add_dns(parse(value)?)
-            }
+            ("dns", "dns1" | "dns2") | ("ipv6-dns", "" | "dns") => self.daemon.add_dns(value),
             ("auth", "noauth" | "any-login") if is_on(value) => {
                 self.daemon.is_open |= key == "noauth";
                 Err("PPPoE always needs a known user")

@@ -3,7 +3,7 @@
 use super::pools::{Pool, Prefixes, whole};
 use super::ppp::Ppp;
 use super::radius::{CoaSender, RadiusServer};
-use super::site::{Origin, Reason, Site};
+use super::site::{NOT_OPEN, Origin, Reason, Site};
 use crate::types::config::{AttributeConfig, AttributeMeaning, DhcpLogin, LoginOrder, ServiceName};
 use ipnet::Ipv4Net;
 use model::{Ipv4Range, Rate};
@@ -276,6 +276,13 @@ impl Daemon {
 
     pub(super) fn finish(mut self, site: &mut Site) {
         site.services.extend(self.servers.keys());
+        if self.is_open
+            && self.servers.contains_key(&ServiceName::Dhcp)
+            && site.services.contains(&ServiceName::Pppoe)
+        {
+            self.is_open = false;
+            site.note(NOT_OPEN);
+        }
         let mut pools = Vec::new();
         for (name, theirs) in &self.pools {
             let pool = match pools.len() < super::pools::POOLS_MAX {
@@ -295,7 +302,8 @@ impl Daemon {
         }
     }
 
-    pub(super) fn add_dns(&mut self, server: IpAddr) -> Result<(), Reason> {
+    pub(super) fn add_dns(&mut self, text: &str) -> Result<(), Reason> {
+        let server = super::pools::dns_server(text)?;
         let of_family = self.dns.iter().filter(|other| other.is_ipv4() == server.is_ipv4());
         if of_family.count() >= if server.is_ipv4() { 4 } else { 3 } {
             return Err("a pool has at most four DNS servers for IPv4, and three for IPv6");

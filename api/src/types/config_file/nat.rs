@@ -1,12 +1,12 @@
 //! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one.
 
-use super::pools::{Pool, merged, overlap, range, whole};
+use super::pools::{Pool, merged, overlap, private_block, range, whole};
 use super::site::{Origin, Reason, Site, parse};
 use crate::types::config::NatConfig;
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The lowest port that CGNAT assigns. A block starts at a multiple of its size.
 const FIRST_PORT: u64 = 1024;
@@ -14,21 +14,48 @@ const FIRST_PORT: u64 = 1024;
 const BLOCK_SIZES: [u16; 4] = [2048, 1024, 512, 256];
 
 pub(super) const CONDITION: Reason = "has a condition other than its source addresses";
-pub(super) const EXCEPTION: Reason = "exceptions from NAT are not supported";
+
+/// What a rule does to a source address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Translation {
+    To(Ipv4Range),
+    Masquerade,
+    /// The address stays as it is.
+    Exempt,
+}
 
 /// A source NAT rule of the file.
 #[derive(Clone, Debug)]
 pub(super) struct SourceNat {
-    pub(super) origin: Origin,
+    /// Its lines; at least one.
+    pub(super) origins: Vec<Origin>,
     /// The addresses that it translates. If empty, all private ones.
     pub(super) sources: Vec<Ipv4Range>,
-    /// `None` for the outgoing interface's address.
-    pub(super) public: Option<Ipv4Range>,
+    /// The outgoing interface; all if `None`.
+    pub(super) interface: Option<String>,
+    pub(super) translation: Translation,
     /// The number of ports for one subscriber.
     pub(super) ports: Option<u16>,
 }
 
 impl SourceNat {
+    fn public(&self) -> Option<Ipv4Range> {
+        match self.translation {
+            Translation::To(range) => Some(range),
+            Translation::Masquerade | Translation::Exempt => None,
+        }
+    }
+
+    /// Orders rules by how likely their interface is the uplink, most likely first.
+    fn rank(&self) -> u8 {
+        match self.translation {
+            Translation::To(range) if private_block(range.first).is_none() => 0,
+            Translation::Masquerade => 1,
+            Translation::To(_) => 2,
+            Translation::Exempt => 3,
+        }
+    }
+
     fn covers(&self, pool: &Pool) -> bool {
         let is_covered = |range: &Ipv4Range| {
             self.sources
@@ -44,29 +71,48 @@ impl SourceNat {
     /// Whether it gives port blocks to a part of the pool.
     fn has_blocks_for(&self, pool: &Pool) -> bool {
         let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *source));
-        self.ports.is_some() && self.public.is_some() && self.sources.iter().any(touches)
+        self.ports.is_some() && self.public().is_some() && self.sources.iter().any(touches)
     }
 }
 
-/// Returns the positions of the rules that translate a pool: those with port blocks, or else the first for all of it.
-fn rules_for(pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
-    let first = rules.iter().position(|rule| rule.covers(pool));
-    let before = 0..first.map_or(rules.len(), |first| first + 1);
-    let blocks = Vec::from_iter(before.filter(|at| rules[*at].has_blocks_for(pool)));
-    if blocks.is_empty() { Vec::from_iter(first) } else { blocks }
+/// Returns the positions of the rules that translate a pool: those with port blocks, or else one for all of it.
+fn rules_for(site: &mut Site, pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
+    let (mut first_by_interface, mut blocks) = (BTreeMap::new(), Vec::new());
+    for (at, rule) in rules.iter().enumerate() {
+        if !first_by_interface.contains_key(&rule.interface) && rule.has_blocks_for(pool) {
+            blocks.push(at);
+        } else if rule.covers(pool) {
+            first_by_interface.entry(&rule.interface).or_insert(at);
+            if rule.interface.is_none() {
+                break;
+            }
+        }
+    }
+    if !blocks.is_empty() {
+        return blocks;
+    }
+    let best = first_by_interface.values().copied().min_by_key(|at| (rules[*at].rank(), *at));
+    if let Some(best) = best.filter(|_| first_by_interface.len() > 1) {
+        let line = rules[best].origins[0].line;
+        site.note(format!("NAT differs by outgoing interface. Check that the rule in line {line} is the one for the Internet."));
+    }
+    Vec::from_iter(best)
 }
 
-/// Adds a rule for each network of the file's rule that has a part of the pool.
-fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat) {
+/// Adds a rule for each network of the file's rule that has a part of the pool. Those must spare the `exempt` addresses.
+fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat, exempt: &[Ipv4Range]) {
     let touches =
         |addresses: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *addresses));
     let block = pool.private_block().filter(|_| rule.sources.is_empty()).map(whole);
-    let sources = rule.sources.iter().copied().chain(block).filter(touches);
-    let networks = sources.flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
+    let mut sources = Vec::from_iter(rule.sources.iter().copied().chain(block).filter(touches));
+    if sources.iter().any(|source| exempt.iter().any(|range| overlap(*range, *source))) {
+        sources.clone_from(&pool.ranges);
+    }
+    let networks = sources.iter().flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
     for network in networks.filter(|network| touches(&whole(*network))).map(|net| net.to_string()) {
         let name = format!("import-{}", network.replace(['.', '/'], "-"));
         let ours = json!({ "nat_type": "masquerade", "src_addr": network });
-        site.set(&rule.origin, &["firewall", "nat", &name], ours);
+        site.set(&rule.origins[0], &["firewall", "nat", &name], ours);
     }
     site.note(
         "Masqueraded connections cost more CPU, break at a failover and cannot be traced to a subscriber. \
@@ -94,7 +140,7 @@ fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
         let given = sharing().find_map(|other| other.rule.ports);
         let ports_per_block = given.or(fitting).unwrap_or(BLOCK_SIZES[BLOCK_SIZES.len() - 1]);
         let ours = NatConfig { public: public.to_string(), ports_per_block, extra_blocks: 0 };
-        site.set(&rule.origin, &["pools", &pool.name, "nat"], ours);
+        site.set(&rule.origins[0], &["pools", &pool.name, "nat"], ours);
         let blocks = blocks(ports_per_block);
         let shortage = match blocks < addresses {
             true => format!(" They have port blocks for only {blocks} of {addresses} subscribers."),
@@ -112,30 +158,33 @@ pub(super) fn add<'a>(site: &mut Site, pools: &'a [Pool]) -> Vec<&'a str> {
     for rule in &mut rules {
         rule.sources = merged(std::mem::take(&mut rule.sources));
     }
-    let (mut used, mut cgnat, mut masqueraded) = (BTreeSet::<usize>::new(), Vec::new(), Vec::new());
+    let (mut used, mut cgnat) = (BTreeSet::<usize>::new(), Vec::new());
+    let (mut masqueraded, mut exempt) = (Vec::new(), Vec::new());
     for pool in pools {
-        let own = rules_for(pool, &rules);
-        let Some(&first) = own.first() else { continue };
-        let ranges = merged(own.iter().filter_map(|at| rules[*at].public).collect());
-        let Some(public) = ranges.into_iter().max_by_key(|range| range.count()) else {
-            masquerade(site, pool, &rules[first]);
-            masqueraded.push(&*pool.name);
-            used.insert(first);
-            continue;
-        };
-        used.extend(
-            own.iter().filter(|at| rules[**at].public.is_some_and(|own| overlap(own, public))),
-        );
-        cgnat.push(Cgnat { pool, rule: &rules[first], public });
+        let mut own = rules_for(site, pool, &rules);
+        let Some(rule) = own.first().map(|first| &rules[*first]) else { continue };
+        match rule.translation {
+            Translation::Exempt => exempt.extend(&pool.ranges),
+            Translation::Masquerade => masqueraded.push((pool, rule)),
+            Translation::To(first) => {
+                let ranges = merged(own.iter().filter_map(|at| rules[*at].public()).collect());
+                let public = ranges.into_iter().max_by_key(|range| range.count()).unwrap_or(first);
+                own.retain(|at| rules[*at].public().is_some_and(|range| overlap(range, public)));
+                cgnat.push(Cgnat { pool, rule, public });
+            }
+        }
+        used.extend(own);
     }
+    masqueraded.iter().for_each(|(pool, rule)| masquerade(site, pool, rule, &exempt));
     add_cgnat(site, &cgnat);
-    for (_, rule) in rules.iter().enumerate().filter(|(at, _)| !used.contains(at)) {
+    let unused = rules.iter().enumerate().filter(|(at, _)| !used.contains(at));
+    for origin in unused.flat_map(|(_, rule)| &rule.origins) {
         site.skip(
-            &rule.origin,
-            "is not the first rule for a whole pool that is taken, or has a second public range for it",
+            origin,
+            "covers no whole pool that is taken, or another rule is taken for that pool",
         );
     }
-    masqueraded
+    masqueraded.into_iter().map(|(pool, _)| &*pool.name).collect()
 }
 
 /// Returns the number of ports in a range such as `2000-3999`, if that is one subscriber's block.

@@ -1,8 +1,7 @@
 //! Address pools, with their DNS servers and IPv6 networks.
 
 use super::site::{INVALID, Origin, Reason, Site, parse};
-use crate::types::Configuration;
-use crate::types::config::{Ipv6Config, PoolConfig, ServiceName, rate_text};
+use crate::types::config::{Ipv6Config, ServiceName, rate_text};
 use ipnet::{Ipv4Net, Ipv6Net};
 use model::{Ipv4Range, Rate};
 use serde_json::json;
@@ -32,6 +31,7 @@ pub(super) struct Pool {
     pub(super) vlans: BTreeSet<u16>,
     /// Whether PPPoE subscribers use this DHCP pool too.
     pub(super) is_shared: bool,
+    pub(super) is_restricted: bool,
     pub(super) next: Option<String>,
     pub(super) dns: Vec<IpAddr>,
     pub(super) lease_s: Option<u32>,
@@ -97,6 +97,27 @@ fn without(ranges: &[Ipv4Range], hole: Ipv4Range) -> Vec<Ipv4Range> {
     ranges.iter().flat_map(parts).collect()
 }
 
+/// Whether one of some [`merged`] ranges has all of `part`.
+pub(super) fn is_within(ranges: &[Ipv4Range], part: Ipv4Range) -> bool {
+    let at = ranges.partition_point(|range| range.last < part.last);
+    ranges.get(at).is_some_and(|range| range.first <= part.first)
+}
+
+/// Returns the block of private or shared addresses that has this one.
+pub(super) fn private_block(address: Ipv4Addr) -> Option<Ipv4Net> {
+    let blocks = [([10, 0], 8), ([100, 64], 10), ([172, 16], 12), ([192, 168], 16)];
+    let mut blocks =
+        blocks.into_iter().filter_map(|([a, b], len)| Ipv4Net::new([a, b, 0, 0].into(), len).ok());
+    blocks.find(|block| block.contains(&address))
+}
+
+/// Refuses a DNS server that only the old gateway itself can reach.
+pub(super) fn dns_server(text: &str) -> Result<IpAddr, Reason> {
+    let address: IpAddr = parse(text)?;
+    let is_host = !(address.is_loopback() || address.is_unspecified() || address.is_multicast());
+    is_host.then_some(address).ok_or("subscribers cannot reach this address")
+}
+
 /// Returns the name that a pool has here.
 pub(super) fn name(theirs: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
@@ -114,6 +135,7 @@ impl Pool {
             is_default: false,
             vlans: BTreeSet::new(),
             is_shared: false,
+            is_restricted: false,
             next: None,
             dns: Vec::new(),
             lease_s: None,
@@ -129,12 +151,10 @@ impl Pool {
 
     /// Returns the block of private or shared addresses that the pool is in.
     pub(super) fn private_block(&self) -> Option<Ipv4Net> {
-        let blocks = ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16"];
-        let mut blocks = blocks.iter().filter_map(|block| block.parse::<Ipv4Net>().ok());
-        blocks.find(|block| self.ranges.iter().any(|range| block.contains(&range.first)))
+        self.ranges.iter().find_map(|range| private_block(range.first))
     }
 
-    fn is_default_everywhere(&self) -> bool {
+    pub(super) fn is_default_everywhere(&self) -> bool {
         self.is_default && self.vlans.is_empty()
     }
 
@@ -180,6 +200,35 @@ impl Pool {
             site.skip(&self.origin, "only the first 17 ranges of a pool are taken");
         }
         self.ranges = ranges;
+    }
+
+    /// Returns a pool for the rest of a DHCP network, if customers have fixed addresses there.
+    fn for_fixed_addresses(
+        &self,
+        site: &Site,
+        all: &[Self],
+        gateways: &[Ipv4Addr],
+    ) -> Option<Self> {
+        let network =
+            self.gateway.filter(|_| self.service == ServiceName::Dhcp && all.len() < POOLS_MAX)?;
+        let taken = all.iter().flat_map(|pool| pool.ranges.iter().copied());
+        let reserved =
+            gateways.iter().copied().chain([network.network(), network.broadcast()]).map(only);
+        let mut ranges =
+            taken.chain(reserved).fold(vec![whole(network)], |rest, hole| without(&rest, hole));
+        ranges.retain(|range| site.fixed.range(range.first..=range.last).next().is_some());
+        ranges.truncate(RANGES_MAX);
+        let name = name(&format!("fixed-{}", self.name));
+        let is_needed = !ranges.is_empty() && all.iter().all(|pool| pool.name != name);
+        is_needed.then(|| Self {
+            name,
+            ranges,
+            is_default: false,
+            is_shared: false,
+            next: None,
+            ipv6: Vec::new(),
+            ..self.clone()
+        })
     }
 
     /// Returns the length of the pool's network, which is routed as a whole.
@@ -243,6 +292,7 @@ impl Pool {
             ("on_request", (!self.is_default).then_some(json!(true))),
             ("vlans", (self.is_default && !vlans.is_empty()).then(|| json!(vlans))),
             ("pppoe", self.is_shared.then_some(json!(true))),
+            ("restricted", self.is_restricted.then_some(json!(true))),
             ("rate_down", rates.as_ref().map(|rates| json!(rates[0]))),
             ("rate_up", rates.as_ref().map(|rates| json!(rates[1]))),
             ("plan", self.plan.as_ref().map(|plan| json!(plan))),
@@ -304,85 +354,14 @@ pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
         }
         pools.push(Pool { name: ours, ..pool });
     }
+    let blocked = merged(std::mem::take(&mut site.blocked));
+    for at in 0..pools.len() {
+        let rest = pools[at].for_fixed_addresses(site, &pools, &gateways);
+        pools.extend(rest);
+    }
+    for pool in &mut pools {
+        pool.is_restricted = pool.ranges.iter().all(|range| is_within(&blocked, *range));
+    }
     pools.iter().for_each(|pool| pool.add(site, group, &pools));
     pools
-}
-
-/// Whether an existing pool serves subscribers for whom nothing names a pool.
-fn is_default(pool: &PoolConfig) -> bool {
-    let has_selector =
-        !(pool.vlans.is_empty() && pool.service_names.is_empty() && pool.realms.is_empty());
-    !(pool.on_request || pool.restricted || has_selector)
-}
-
-/// A condition, and the note for the pools that meet it.
-type Check<'a> = (&'a dyn Fn(&Pool) -> bool, &'a str);
-
-/// Says what the operator must check about the pools that are taken.
-pub(super) fn add_notes(
-    site: &mut Site,
-    pools: &[Pool],
-    masqueraded: &[&str],
-    group: &str,
-    candidate: &Configuration,
-) {
-    let pools = Vec::from_iter(pools.iter().filter(|pool| site.has(&["pools", &pool.name])));
-    let lacks = |site: &Site, pool: &Pool, key| !site.has(&["pools", &pool.name, key]);
-    let is_next = |pool: &Pool| {
-        pools.iter().any(|other| other.next.as_deref().map(name).as_ref() == Some(&pool.name))
-    };
-    let stays_before = |pool: &Pool| {
-        let mut existing = candidate.pools.iter().filter(|(name, _)| !site.has(&["pools", name]));
-        pool.is_default_everywhere()
-            && existing.any(|(_, old)| {
-                old.group == group && old.service == pool.service && is_default(old)
-            })
-    };
-    let checks: [Check<'_>; 7] = [
-        (
-            &|_| true,
-            "Route these pools to the group's core address, once the old gateway has stopped assigning them",
-        ),
-        (
-            &|pool| candidate.pools.contains_key(&pool.name),
-            "These replace the pools of the same name",
-        ),
-        (
-            &stays_before,
-            "The group's existing pools are used before these, unless you delete them or set their `on_request`",
-        ),
-        (
-            &|pool| !pool.is_default && !is_next(pool),
-            "These serve only subscribers for whom RADIUS, a plan or a customer record names the pool or an address",
-        ),
-        (&|pool| lacks(site, pool, "dns"), "These have no DNS server: set their `dns`"),
-        (
-            &|pool| pool.gateway.is_some_and(|gateway| pool.dns.contains(&gateway.addr().into())),
-            "These name their gateway as DNS server, which needs `dns.enabled`",
-        ),
-        (
-            &|pool| {
-                pool.private_block().is_some()
-                    && lacks(site, pool, "nat")
-                    && !masqueraded.contains(&&*pool.name)
-            },
-            "These have private addresses and no NAT. Unless a router behind Tandem translates them, set their `nat`",
-        ),
-    ];
-    let note = |(applies, text): &Check<'_>| {
-        let names =
-            Vec::from_iter(pools.iter().filter(|pool| applies(pool)).map(|pool| &*pool.name));
-        (!names.is_empty()).then(|| format!("{text}: {}.", names.join(", ")))
-    };
-    let notes = Vec::from_iter(checks.iter().filter_map(note));
-    notes.into_iter().for_each(|note| site.note(note));
-    if pools.len() > 1 {
-        site.note("A pool for blocked customers gives full access until you set its `restricted`.");
-    }
-    for (service, name) in [(ServiceName::Pppoe, "PPPoE"), (ServiceName::Dhcp, "DHCP")] {
-        let serves = |pool: &&Pool| pool.service == service || pool.is_shared;
-        if site.services.contains(&service) && !pools.iter().any(serves) {
-            site.note(format!("No pool is taken for {name}. The group needs one, even if RADIUS assigns all addresses."));
-        }
-    }
 }

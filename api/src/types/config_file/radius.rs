@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 /// The limit of our configuration.
 const SERVERS_MAX: usize = 16;
+const NAME_PREFIX: &str = "import-";
 const TOO_MANY: Reason = "is beyond the limit of 16";
 
 pub(super) const NO_ADDRESS: Reason = "needs an IP address, not a host name";
@@ -55,7 +56,7 @@ fn add_list<'a>(
                 }
                 site.set(
                     origin,
-                    &["radius", section, list, &format!("import-{:02}", taken.len())],
+                    &["radius", section, list, &format!("{NAME_PREFIX}{:02}", taken.len())],
                     ours,
                 );
             }
@@ -67,6 +68,11 @@ fn add_list<'a>(
 pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuration) -> String {
     let (mut servers, senders) =
         (std::mem::take(&mut site.servers), std::mem::take(&mut site.senders));
+    let unused = servers
+        .extract_if(.., |server| server.authentication_port == 0 && server.accounting_port == 0);
+    unused.for_each(|server| {
+        site.skip(&server.origin, "serves neither authentication nor accounting")
+    });
     servers.sort_by_key(|server| server.is_backup);
     for (section, usual) in
         [("authentication", AUTHENTICATION_PORT), ("accounting", ACCOUNTING_PORT)]
@@ -96,4 +102,21 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
         site.note("A RADIUS server runs on the old gateway itself. Replace its loopback address under `radius`.");
     }
     nas_address.to_owned()
+}
+
+/// Deletes the hosts that an earlier import has added and this file does not have, if it uses RADIUS.
+pub(super) fn remove_earlier(site: &mut Site, Configuration { radius, .. }: &Configuration) {
+    let names = (radius
+        .authentication
+        .servers
+        .keys()
+        .map(|name| ["radius", "authentication", "servers", name]))
+    .chain(radius.accounting.servers.keys().map(|name| ["radius", "accounting", "servers", name]))
+    .chain(radius.coa.senders.keys().map(|name| ["radius", "coa", "senders", name]));
+    let has_servers = site.has(&["radius", "nas_address"]);
+    for keys in names.filter(|keys| has_servers && keys[3].starts_with(NAME_PREFIX)) {
+        if !site.has(&keys) {
+            site.require(&keys, serde_json::Value::Null);
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Reads a RouterOS export.
 
 mod dhcp;
+mod firewall;
 mod nat;
 mod pppoe;
 mod radius;
@@ -13,7 +14,7 @@ use super::site::{
 use crate::error::ApiError;
 use crate::types::config::ServiceName;
 use crate::types::syntax::routeros::{
-    FILTER, Item, LEASES, PPPOE_SERVERS, PROFILES, Properties, SECRETS, commands,
+    FILTER, Item, LEASES, PPPOE_SERVERS, PROFILES, Properties, RAW, SECRETS, commands,
 };
 use encoding_rs::Encoding;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,13 +32,16 @@ const DHCPV6_SERVERS: &str = "ipv6 dhcp-server";
 const RADIUS: &str = "radius";
 const INCOMING: &str = "radius incoming";
 const NAT: &str = "ip firewall nat";
+const HOTSPOTS: &str = "ip hotspot";
 const TUNNELS: [&str; 4] = [
     "interface l2tp-server server",
     "interface pptp-server server",
     "interface sstp-server server",
     "interface ovpn-server server",
 ];
-const MENUS: [&str; 15] = [
+const MENUS: [&str; 17] = [
+    HOTSPOTS,
+    RAW,
     POOLS,
     IPV6_POOLS,
     VLANS,
@@ -54,6 +58,7 @@ const MENUS: [&str; 15] = [
     PROFILES,
     PPPOE_SERVERS,
 ];
+const NO_HOTSPOT: Reason = "there is no hotspot login";
 /// Values that ask for nothing. A verbose export has many.
 const NEUTRAL: [&str; 6] = ["no", "none", "default", "auto", "0", "0s"];
 
@@ -88,8 +93,7 @@ impl Entry {
     }
 
     fn origin_of(&self, property: &str) -> Origin {
-        let setting = format!("{} {}", self.origin.setting, keyword(property));
-        Origin { line: self.origin.line, setting }
+        self.origin.below(property)
     }
 
     /// Removes and converts a property. If that fails, it is listed.
@@ -137,7 +141,7 @@ fn seconds(text: &str) -> Result<u32, Reason> {
 }
 
 fn servers(text: &str) -> Result<Vec<IpAddr>, Reason> {
-    text.split(',').take(8).map(parse).collect()
+    text.split(',').take(8).map(super::pools::dns_server).collect()
 }
 
 /// The items of an export that the conversion needs.
@@ -183,18 +187,6 @@ impl Router {
         self.take(menu).into_iter().reduce(merge).unwrap_or_default()
     }
 
-    /// Remembers the address list that a firewall rule may block.
-    fn add_filter(&mut self, rule: &Entry) -> Option<()> {
-        let list = rule.get("src-address-list").filter(|list| !list.starts_with('!'))?;
-        let action =
-            rule.get("action").filter(|action| ["drop", "reject", "jump"].contains(action))?;
-        rule.get("chain").filter(|chain| *chain == "forward")?;
-        let is_outright =
-            action != "jump" && rule.get("protocol").or(rule.get("dst-address")).is_none();
-        *self.blocked_lists.entry(list.to_owned()).or_default() |= is_outright;
-        Some(())
-    }
-
     fn add(&mut self, site: &mut Site, origin: Origin, item: Item) -> Result<(), ApiError> {
         let built_in = item.built_in_profile().filter(|_| item.menu == PROFILES).map(str::to_owned);
         let says_enabled = item.values.get("disabled").is_some_and(|disabled| disabled == "no");
@@ -207,8 +199,9 @@ impl Router {
             return Ok(());
         }
         match item.menu {
-            FILTER => {
-                site.count(usize::from(self.add_filter(&entry).is_some()))?;
+            FILTER | RAW => {
+                let is_kept = firewall::read(self, site, &entry).is_some();
+                site.count(usize::from(is_kept))?;
                 site.skip(&entry.origin, FIREWALL);
             }
             menu if TUNNELS.contains(&menu) => {
@@ -301,12 +294,20 @@ fn reason(menu: &str) -> Reason {
         ["routing" | "mpls", ..] | [_, "route" | "vrf", ..] => ROUTING,
         ["interface", ..] => PORT,
         ["queue", ..] => "queues are not converted, so they limit nobody: use plans",
-        [_, "hotspot", ..] => "there is no hotspot login",
+        [_, "hotspot", ..] => NO_HOTSPOT,
         ["user-manager", ..] | ["tool", "user-manager", ..] => {
             "keep it as a RADIUS server, or import its users as CSV"
         }
         ["ip" | "ipv6", "dhcp-server" | "dhcp-relay" | "nd", ..] | ["ppp", ..] => UNSUPPORTED,
         _ => OTHER_SUBJECT,
+    }
+}
+
+fn add_customer(site: &mut Site, values: &Properties) {
+    if values.get("service").is_none_or(|service| ["any", "pppoe"].contains(&&**service)) {
+        site.customers += 1;
+        let address = values.get("remote-address").or(values.get("address"));
+        site.fixed.extend(address.and_then(|address| address.parse::<std::net::Ipv4Addr>().ok()));
     }
 }
 
@@ -318,7 +319,10 @@ pub(super) fn read(
     let (mut router, menus) = (Router::default(), [&MENUS[..], &TUNNELS].concat());
     for command in commands(text) {
         if [SECRETS, LEASES].contains(&&*command.menu) {
-            site.customers += 1;
+            // The customer import reports what it cannot read.
+            let item =
+                command.item(&[SECRETS, LEASES], encoding.or(Some(encoding_rs::WINDOWS_1252)));
+            item.and_then(Result::ok).iter().for_each(|item| add_customer(site, &item.values));
             continue;
         }
         // After an unknown verb, the path continues with the command's arguments.

@@ -8,9 +8,11 @@ use crate::error::ApiError;
 use crate::types::config::{GroupConfig, ServiceName, path};
 use crate::types::syntax::file_error;
 use crate::types::{Configuration, FieldError};
+use model::Ipv4Range;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::str::FromStr;
 
 /// Maximum number of settings that a reader keeps. Customers do not count.
@@ -31,8 +33,10 @@ pub(super) const PORT: Reason = "access ports are set in bngd.toml, and serve al
 pub(super) const OTHER_SUBJECT: Reason = "is not a setting of subscriber access";
 pub(super) const ROUTING: Reason = "set up routing anew, under `routes`, `bgp` and `ospf`";
 pub(super) const FIREWALL: Reason =
-    "rules are not converted, so nobody is blocked by them: see `firewall` and `walled_garden`";
+    "rules are not converted, and may no longer block anybody: see `firewall` and `walled_garden`";
 pub(super) const TUNNEL: Reason = "there is no server for this protocol";
+pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside PPPoE or a hotspot, would give free access on all \
+    ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
 pub(super) const SCRIPT: Reason = "scripts are not run: use webhooks";
 
 /// The place of a setting in the file.
@@ -41,6 +45,13 @@ pub(super) struct Origin {
     pub(super) line: u64,
     /// Its name, without any value.
     pub(super) setting: String,
+}
+
+impl Origin {
+    /// Returns the origin of one of the setting's members.
+    pub(super) fn below(&self, key: &str) -> Self {
+        Self { line: self.line, setting: format!("{} {}", self.setting, keyword(key)) }
+    }
 }
 
 /// Returns a word of the file if it has the form of a setting's name, and otherwise a placeholder.
@@ -62,7 +73,11 @@ pub(super) struct Site {
     pub(super) nat: Vec<SourceNat>,
     pub(super) servers: Vec<RadiusServer>,
     pub(super) senders: Vec<CoaSender>,
+    /// The addresses whose traffic the firewall drops.
+    pub(super) blocked: Vec<Ipv4Range>,
     pub(super) customers: usize,
+    /// The customers' fixed addresses.
+    pub(super) fixed: BTreeSet<Ipv4Addr>,
     /// A value without an origin stays even if it is invalid, and then prevents a commit.
     values: BTreeMap<Vec<String>, (Option<Origin>, Value)>,
     skipped: BTreeMap<(String, String), SkippedSetting>,
@@ -207,7 +222,8 @@ impl Site {
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),
         );
-        super::pools::add_notes(&mut self, &pools, &masqueraded, name, candidate);
+        super::radius::remove_earlier(&mut self, candidate);
+        super::notes::add(&mut self, &pools, &masqueraded, name, candidate);
         let mut skipped = Vec::from_iter(self.skipped.into_values());
         for setting in &mut skipped {
             setting.lines.sort_unstable();

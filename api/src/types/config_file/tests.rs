@@ -21,7 +21,10 @@ fn import(
     let Conversion { values, report } =
         convert(bytes, query, &Configuration::parse_lenient(tree.clone()).0)?;
     for (keys, value) in values {
-        *keys.iter().fold(&mut tree, |at, key| &mut at[key]) = value;
+        let (last, parents) = keys.split_last().unwrap();
+        let section = parents.iter().fold(&mut tree, |at, key| &mut at[key]);
+        section[last] = value;
+        section.as_object_mut().unwrap().retain(|_, value| !value.is_null());
     }
     Ok((tree, report))
 }
@@ -255,7 +258,7 @@ fn routeros_gives_plans_pools_and_cgnat() {
 fn encodings_line_endings_and_a_second_import_change_nothing() {
     for text in SAMPLES {
         let (tree, report) = valid(text);
-        for bytes in variants(text) {
+        for bytes in variants(text).into_iter().chain([text.replace('\n', " \t\n").into_bytes()]) {
             assert_eq!(try_import(bytes).unwrap(), (tree.clone(), report.clone()));
         }
         assert_eq!(
@@ -352,6 +355,128 @@ fn ranges_lose_gateways_and_the_addresses_of_other_pools() {
     let (tree, report) = pools("10.0.0.0/24,name=a\n10.0.1.0/24,name=b,next=a\n[pppoe]\nip-pool=a");
     assert_eq!(tree["pools"]["b"]["next"], Value::Null, "a would no longer be the default");
     assert_skipped(&report, &[("[ip-pool]", "is a default")]);
+}
+
+/// A RouterOS export with a PPPoE server, whose default profile has the pool `a`. The profile `late` has the pool `b`.
+const TWO_POOLS: &str = "/ip pool\nadd name=a ranges=10.1.0.2-10.1.0.254\nadd name=b ranges=10.2.0.2-10.2.0.254\n\
+    /ppp profile\nset *0 local-address=10.1.0.1 remote-address=a rate-limit=1M\nadd name=late local-address=10.1.0.1 remote-address=b\n\
+    /interface pppoe-server server\nadd disabled=no interface=ether2\n";
+
+#[test]
+fn the_nat_rule_for_the_internet_is_chosen_among_interfaces_and_exemptions() {
+    let nat = |rules: &[&str]| {
+        let rules =
+            String::from_iter(rules.iter().map(|rule| format!("add chain=srcnat {rule}\n")));
+        let (tree, _) = valid(&format!("{TWO_POOLS}/ip firewall nat\n{rules}"));
+        let sources = tree["firewall"]["nat"].as_object().into_iter().flat_map(|all| all.values());
+        let networks = Vec::from_iter(
+            sources
+                .map(|rule| rule["src_addr"].as_str().unwrap().parse::<ipnet::Ipv4Net>().unwrap()),
+        );
+        [("a", 1), ("b", 2)].map(|(name, octet)| {
+            match tree["pools"][name]["nat"]["public"].as_str() {
+                Some(public) => public.to_owned(),
+                None => networks
+                    .iter()
+                    .any(|net| net.contains(&std::net::Ipv4Addr::new(10, octet, 0, 9)))
+                    .to_string(),
+            }
+        })
+    };
+    let (cgnat, public) =
+        ("action=netmap out-interface=wan to-addresses=203.0.113.0/28", "203.0.113.0-203.0.113.15");
+    let rows = [
+        (["action=masquerade out-interface=vpn", cgnat], [public, public]),
+        (
+            ["action=src-nat out-interface=vpn to-addresses=172.16.0.1", "action=masquerade"],
+            ["true", "true"],
+        ),
+        (["action=masquerade out-interface=wan", cgnat], ["true", "true"]),
+        (["action=accept src-address=10.2.0.0/24", cgnat], [public, "false"]),
+        (["action=accept src-address=10.2.0.0/24", "action=masquerade"], ["true", "false"]),
+        (["action=accept ipsec-policy=out,ipsec", "action=masquerade"], ["true", "true"]),
+    ];
+    for (rules, want) in rows {
+        assert_eq!(nat(&rules), want, "{rules:?}");
+    }
+}
+
+#[test]
+fn only_a_rule_without_further_conditions_restricts_a_pool() {
+    let rows = [
+        ("filter\nadd action=drop chain=forward src-address=10.2.0.0/24", true),
+        (
+            "raw\nadd action=drop chain=prerouting dst-address-list=!bank src-address=10.2.0.0/16",
+            true,
+        ),
+        ("raw\nadd action=drop chain=prerouting in-interface=wan src-address=10.0.0.0/8", false),
+        ("filter\nadd action=drop chain=forward src-address=10.2.0.0/25", false),
+    ];
+    for (rule, want) in rows {
+        let (tree, _) = valid(&format!("{TWO_POOLS}/ip firewall {rule}"));
+        assert_eq!(
+            ["a", "b"].map(|name| tree["pools"][name]["restricted"] == true),
+            [false, want],
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn dhcp_without_a_login_is_open_only_where_there_is_no_other_login() {
+    let routeros = "/ip pool\nadd name=d ranges=10.5.0.9-10.5.0.99\n/ip dhcp-server\nadd address-pool=d interface=lan\n\
+        /ip dhcp-server network\nadd address=10.5.0.0/24 gateway=10.5.0.1\n";
+    let accel_ppp = "[ipoe]\nnoauth=1\nip-pool=d\ngw-ip-address=10.5.0.1/24\n[ip-pool]\n10.5.0.9-99,d\n[modules]\nipoe\nippool\n";
+    let vyos = [
+        "authentication mode noauth",
+        "client-ip-pool d range 10.5.0.0/24",
+        "default-pool d",
+        "gateway-address 10.5.0.1/24",
+    ];
+    let vyos = vyos.map(|setting| format!("set service ipoe-server {setting}\n")).concat();
+    let rows = [
+        (routeros, TWO_POOLS),
+        (routeros, "/ip hotspot\nadd interface=lan"),
+        (accel_ppp, "pppoe"),
+        (&vyos, "set service pppoe-server interface eth1"),
+    ];
+    for (open, login) in rows {
+        for (text, on_request, note) in [
+            (open.to_owned(), Value::Null, "admit every DHCP client"),
+            (format!("{open}{login}"), json!(true), "only known customers"),
+        ] {
+            let (tree, report) = valid(&text);
+            assert_eq!(tree["pools"]["d"]["on_request"], on_request, "{text}");
+            assert!(report.notes.iter().any(|text| text.contains(note)), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_fixed_address_gets_a_pool_in_its_dhcp_network_or_a_note() {
+    let (tree, report) = valid(&format!(
+        "{ROUTEROS}/ip dhcp-server lease\nadd address=198.51.100.5\nadd address=198.51.100.20\n\
+         /ppp secret\nadd name=b remote-address=192.0.2.77\nadd name=c remote-address=192.0.2.78 service=l2tp"
+    ));
+    let pool = &tree["pools"]["fixed-cable"];
+    assert_eq!(
+        (&pool["range"], &pool["on_request"]),
+        (&json!("198.51.100.2-198.51.100.9"), &json!(true))
+    );
+    assert!(
+        report.notes.iter().any(|note| note.contains("pools: 1, such as 192.0.2.77")),
+        "{:?}",
+        report.notes
+    );
+    assert_eq!(report.customers, 4);
+}
+
+#[test]
+fn a_corrected_file_removes_the_servers_of_the_first_import() {
+    let corrected = ACCEL_PPP.replace("server=192.0.2.11", "#");
+    let (again, _) =
+        import(valid(ACCEL_PPP).0, corrected.as_bytes(), &ConvertQuery::default()).unwrap();
+    assert_eq!(again, valid(&corrected).0);
 }
 
 #[test]

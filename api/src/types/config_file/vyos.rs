@@ -8,6 +8,7 @@ use crate::error::ApiError;
 use crate::types::config::ServiceName;
 use crate::types::syntax::vyos::{Statement, statements, user};
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 fn words(path: &[String]) -> Vec<&str> {
     path.iter().map(String::as_str).collect()
@@ -41,11 +42,14 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
     for statement in statements(text) {
         let statement = statement?;
         let path = words(&statement.path);
-        let list = match path[..] {
-            _ if user(&path).is_some() => {
-                customers.extend(user(&path).map(|(name, _)| name.to_owned()));
-                continue;
+        if let Some((name, setting)) = user(&path) {
+            customers.insert(name.to_owned());
+            if let ["static-ip", address] = setting {
+                site.fixed.extend(address.parse::<Ipv4Addr>().ok());
             }
+            continue;
+        }
+        let list = match path[..] {
             ["pppoe-server", ..] => &mut pppoe,
             ["ipoe-server", ..] => &mut ipoe,
             ["nat", "source" | "cgnat", ..] => &mut nat,

@@ -4,8 +4,8 @@ use super::sheet::Sheet;
 use super::{file_error, invalid_line};
 use crate::error::ApiError;
 use crate::types::syntax::routeros::{
-    DEFAULT_PROFILE, FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, SECRETS,
-    items,
+    DEFAULT_PROFILE, FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, RAW,
+    SECRETS, items,
 };
 use encoding_rs::Encoding;
 use ipnet::{Ipv4Net, Ipv4Subnets};
@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-const RAW: &str = "ip firewall raw";
 /// Menus with customers or rates that are not imported, each with the title under which it must be skipped.
 const NOT_IMPORTED: [(&str, &str); 6] = [
     ("queue simple", "/queue simple max-limit"),

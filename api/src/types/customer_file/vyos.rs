@@ -18,13 +18,14 @@ fn setting<'a>(path: &[&'a str]) -> Option<(&'a str, String, &'a str)> {
 }
 
 pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
-    let mut all = ByUser::new();
+    let (mut all, mut host_pool) = (ByUser::new(), None);
     for statement in statements(text) {
         let Statement { line, path } = statement?;
-        if let Some((name, title, value)) =
-            setting(&Vec::from_iter(path.iter().map(String::as_str)))
-        {
+        let path = Vec::from_iter(path.iter().map(String::as_str));
+        if let Some((name, title, value)) = setting(&path) {
             all.add(name, (line, name.to_owned(), title, value.to_owned()))?;
+        } else if let ["ipoe-server", "default-pool", name] = *path {
+            host_pool = Some(name.to_owned());
         }
     }
     let mut sheet = Sheet::default();
@@ -33,7 +34,15 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
         let values = settings.iter().map(|(_, _, title, value)| (&**title, &**value));
         let enabled =
             values.clone().all(|(title, _)| title != "disable").then_some(("disable", "no"));
-        sheet.push(*line, [("username", &**name)].into_iter().chain(values).chain(enabled))?;
+        // A pool that admits only listed hosts serves those whose record names it.
+        let is_dynamic_host = name.parse::<model::MacAddr>().is_ok()
+            && name.contains(':')
+            && values.clone().all(|(title, _)| title != "static-ip");
+        let pool = host_pool.as_deref().filter(|_| is_dynamic_host).map(|pool| ("pool", pool));
+        sheet.push(
+            *line,
+            [("username", &**name)].into_iter().chain(values).chain(enabled).chain(pool),
+        )?;
     }
     if sheet.rows.is_empty() {
         return Err(file_error("has no local users of a PPPoE or IPoE server"));

@@ -15,6 +15,7 @@ pub(crate) const PPPOE_SERVERS: &str = "interface pppoe-server server";
 pub(crate) const LEASES: &str = "ip dhcp-server lease";
 pub(crate) const LISTS: &str = "ip firewall address-list";
 pub(crate) const FILTER: &str = "ip firewall filter";
+pub(crate) const RAW: &str = "ip firewall raw";
 pub(crate) const DEFAULT_PROFILE: &str = "default";
 
 const VERBS: [&str; 6] = ["add ", "set ", "unset ", "disable ", "enable ", "remove "];
@@ -50,7 +51,7 @@ impl Item {
 
 /// Joins continued lines. Returns each command with the number of its first line.
 fn joined_lines(text: &str) -> impl Iterator<Item = (u64, String)> {
-    let mut lines = (1..).zip(text.lines().map(str::trim_start));
+    let mut lines = (1..).zip(text.lines().map(str::trim));
     std::iter::from_fn(move || {
         let (number, mut line) = lines.find(|(_, line)| !line.starts_with('#'))?;
         let mut command = String::new();

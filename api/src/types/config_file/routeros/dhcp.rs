@@ -1,13 +1,14 @@
 //! RouterOS's DHCP servers.
 
 use super::super::pools::{POOLS_MAX, Pool, TOO_MANY, whole};
-use super::super::site::{Reason, Site, parse};
+use super::super::site::{NOT_OPEN, Reason, Site, parse};
 use super::{
-    ADDRESSES, DHCP_NETWORKS, DHCP_SERVERS, DHCPV6_SERVERS, Entry, Router, make_default, seconds,
-    servers,
+    ADDRESSES, DHCP_NETWORKS, DHCP_SERVERS, DHCPV6_SERVERS, Entry, HOTSPOTS, NO_HOTSPOT, Router,
+    make_default, seconds, servers,
 };
 use crate::types::config::ServiceName;
 use ipnet::Ipv4Net;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 const NO_NETWORK: Reason = "no /ip dhcp-server network with a gateway has its addresses";
@@ -44,6 +45,8 @@ struct Reader<'a> {
     networks: Vec<Network>,
     addresses: Vec<Entry>,
     ipv6_servers: Vec<Entry>,
+    /// The interfaces with a hotspot login.
+    hotspots: BTreeSet<String>,
 }
 
 impl Reader<'_> {
@@ -60,10 +63,13 @@ impl Reader<'_> {
         let mut own = own.filter_map(|address| parse::<Ipv4Net>(address.get("address")?).ok());
         let pool =
             Pool::new(&server.origin, server.get("name").unwrap_or(interface), ServiceName::Dhcp);
-        Ok(vec![Pool {
-            ranges: vec![whole(own.next().ok_or("its interface has no address")?)],
-            ..pool
-        }])
+        let only = self
+            .networks
+            .first()
+            .filter(|_| self.networks.len() == 1)
+            .map(|network| network.gateway);
+        let network = own.next().or(only).ok_or("its interface has no address")?;
+        Ok(vec![Pool { ranges: vec![whole(network)], ..pool }])
     }
 
     fn add_ipv6(&mut self, pool: &mut Pool, interface: &str) {
@@ -112,15 +118,12 @@ impl Reader<'_> {
         if self.site.pools.len() == before {
             return Err(NO_NETWORK);
         }
-        // An open server beside PPPoE usually serves an office or a hotspot. On all access ports, it would give free access.
-        let vlan = self.router.outer_vlan(&interface);
-        if is_dynamic && (uses_radius || !self.site.services.contains(&ServiceName::Pppoe)) {
-            make_default(&mut self.site.pools, &first, vlan);
+        let has_login =
+            self.site.services.contains(&ServiceName::Pppoe) || self.hotspots.contains(&interface);
+        if is_dynamic && (uses_radius || !has_login) {
+            make_default(&mut self.site.pools, &first, self.router.outer_vlan(&interface));
         } else if is_dynamic {
-            self.site.note(
-                "A DHCP server without RADIUS beside a PPPoE server now admits only known customers. To admit every \
-                 client, remove its pool's `on_request` and set its `vlans`.",
-            );
+            self.site.note(NOT_OPEN);
         }
         server.text("name");
         server.skip_rest(self.site);
@@ -137,14 +140,19 @@ pub(super) fn read(router: &mut Router, site: &mut Site) -> bool {
         router.take(DHCPV6_SERVERS),
         router.take_servers(site, DHCP_SERVERS),
     );
-    let mut reader = Reader { router, site, networks, addresses, ipv6_servers };
+    let mut hotspots = BTreeSet::new();
+    for mut hotspot in router.take(HOTSPOTS) {
+        hotspots.extend(hotspot.text("interface"));
+        site.skip(&hotspot.origin, NO_HOTSPOT);
+    }
+    site.services.extend(servers.first().map(|_| ServiceName::Dhcp));
+    let mut reader = Reader { router, site, networks, addresses, ipv6_servers, hotspots };
     let mut logins = Vec::new();
     for (number, mut server) in servers.into_iter().enumerate() {
         let result = if number < POOLS_MAX { reader.server(&mut server) } else { Err(TOO_MANY) };
         logins.extend(reader.site.or_skip(&server.origin, result));
     }
     let Reader { site, networks, addresses, ipv6_servers, .. } = reader;
-    site.services.extend(logins.first().map(|_| ServiceName::Dhcp));
     for Network { entry, is_used, .. } in networks {
         if is_used {
             entry.skip_rest(site)

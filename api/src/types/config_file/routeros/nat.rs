@@ -1,6 +1,6 @@
 //! RouterOS's source NAT.
 
-use super::super::nat::{CONDITION, EXCEPTION, SourceNat, addresses, block_size};
+use super::super::nat::{CONDITION, SourceNat, Translation, addresses, block_size};
 use super::super::site::{Reason, Site};
 use super::{Entry, NEUTRAL};
 use crate::error::ApiError;
@@ -9,22 +9,21 @@ use encoding_rs::Encoding;
 use model::Ipv4Range;
 use std::collections::BTreeMap;
 
-/// Properties that select the uplink or have no effect on the translation.
-const IGNORED: [&str; 6] =
-    ["out-interface", "out-interface-list", "ipsec-policy", "log", "log-prefix", "same-not-by-dst"];
+/// Properties that have no effect on the translation.
+const IGNORED: [&str; 4] = ["chain", "log", "log-prefix", "same-not-by-dst"];
 
 fn rule(entry: &mut Entry, lists: &BTreeMap<String, Vec<Ipv4Range>>) -> Result<SourceNat, Reason> {
-    let public = match entry.text("action").as_deref() {
-        Some("masquerade") => entry.text("to-addresses").and(None),
-        _ if entry.get("chain") == Some("dstnat") => {
-            return Err("only source NAT is converted: see `firewall.nat`");
-        }
-        Some("src-nat" | "netmap" | "same") => {
-            Some(addresses(&entry.text("to-addresses").unwrap_or_default())?)
-        }
-        Some("accept") | None => return Err(EXCEPTION),
+    if entry.get("chain") == Some("dstnat") {
+        return Err("only source NAT is converted: see `firewall.nat`");
+    }
+    let public = entry.text("to-addresses").unwrap_or_default();
+    let translation = match entry.text("action").as_deref() {
+        Some("masquerade") => Translation::Masquerade,
+        Some("src-nat" | "netmap" | "same") => Translation::To(addresses(&public)?),
+        Some("accept") | None => Translation::Exempt,
         Some(_) => return Err("translates nothing by itself"),
     };
+    let interface = entry.text("out-interface").or(entry.text("out-interface-list"));
     let sources = match (entry.text("src-address"), entry.text("src-address-list")) {
         (Some(text), None) => vec![addresses(&text).or(Err(CONDITION))?],
         (None, Some(list)) => {
@@ -36,13 +35,15 @@ fn rule(entry: &mut Entry, lists: &BTreeMap<String, Vec<Ipv4Range>>) -> Result<S
     };
     let ports = entry.text("to-ports").and_then(|ports| block_size(&ports));
     // A block of ports needs one rule for each protocol.
-    let is_harmless = |key: &str| {
-        IGNORED.contains(&key) || key == "chain" || (key == "protocol" && ports.is_some())
+    let is_harmless = |key: &str, value: &str| {
+        let is_usual =
+            (key == "protocol" && ports.is_some()) || (key, value) == ("ipsec-policy", "out,none");
+        is_usual || IGNORED.contains(&key) || NEUTRAL.contains(&value)
     };
-    if entry.values.iter().any(|(key, value)| !is_harmless(key) && !NEUTRAL.contains(&&**value)) {
+    if !entry.values.iter().all(|(key, value)| is_harmless(key, value)) {
         return Err(CONDITION);
     }
-    Ok(SourceNat { origin: entry.origin.clone(), sources, public, ports })
+    Ok(SourceNat { origins: vec![entry.origin.clone()], sources, interface, translation, ports })
 }
 
 pub(super) fn read(

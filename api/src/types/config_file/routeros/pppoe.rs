@@ -46,15 +46,19 @@ fn rates(text: &str) -> Result<PlanConfig, Reason> {
     })
 }
 
-/// Reads the servers. Returns the default profile and the outer VLAN of each.
-fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Option<u16>)> {
-    let (mut ppp, mut defaults) = (Ppp::default(), Vec::new());
+/// Reads the servers. Returns the default profile of each with its origin, and its outer VLAN.
+fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Origin, Option<u16>)> {
+    let (mut ppp, mut defaults, mut protocol_lists) = (Ppp::default(), Vec::new(), BTreeSet::new());
     for mut server in router.take_servers(site, PPPOE_SERVERS) {
         site.services.insert(ServiceName::Pppoe);
         let profile = server.text("default-profile").unwrap_or_else(|| DEFAULT_PROFILE.to_owned());
         let interface = server.take("interface");
         let vlan = interface.as_ref().and_then(|(_, name)| router.outer_vlan(name));
-        defaults.push((router.renamed.get(&profile).cloned().unwrap_or(profile), vlan));
+        defaults.push((
+            router.renamed.get(&profile).cloned().unwrap_or(profile),
+            server.origin_of("default-profile"),
+            vlan,
+        ));
         let mut results = Vec::from_iter(interface.map(|(origin, _)| (origin, Err(PORT))));
         match server.take("service-name") {
             Some((origin, name)) => results.push((origin.clone(), ppp.service(&origin, &name))),
@@ -69,6 +73,9 @@ fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Option<u16
         }
         let all = (server.origin.clone(), "mschap2,chap,pap".to_owned());
         let (origin, protocols) = server.take("authentication").unwrap_or(all);
+        protocol_lists.insert(BTreeSet::from_iter(
+            protocols.split(',').filter(|name| *name != "mschap1").take(4).map(str::to_owned),
+        ));
         // RouterOS offers the strongest first.
         for name in ["mschap2", "mschap1", "chap", "pap"]
             .into_iter()
@@ -82,6 +89,9 @@ fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Option<u16
             site.or_skip(&origin, result);
         }
         server.skip_rest(site);
+    }
+    if protocol_lists.len() > 1 {
+        site.note("The PPPoE servers differ in their authentication protocols. `pppoe.auth` allows those of all.");
     }
     ppp.finish(site);
     defaults
@@ -188,7 +198,7 @@ fn read_profile(
 
 pub(super) fn read(router: &mut Router, site: &mut Site) {
     let defaults = read_servers(router, site);
-    let in_use = BTreeSet::from_iter(defaults.iter().map(|(name, _)| name));
+    let in_use = BTreeSet::from_iter(defaults.iter().map(|(name, ..)| name));
     let (mut profiles, mut lists) = (BTreeMap::new(), BTreeMap::new());
     let mut entries = router.take(PROFILES);
     // Where profiles share a pool, the server's own decides its gateway and DNS servers.
@@ -216,14 +226,22 @@ pub(super) fn read(router: &mut Router, site: &mut Site) {
     if let Some(origin) = lists.values().next() {
         site.set(origin, &["walled_garden", "filters"], Vec::from_iter(lists.keys()));
     }
+    if site.customers > 0 && profiles.values().any(|profile| profile.pool.is_some()) {
+        site.note("The plans have their profiles' pools. If the customer import asks, add --column 'profile pool=skip'.");
+    }
     let pool_of =
         |name: &String| profiles.get(name).and_then(|profile: &Profile| profile.pool.as_ref());
     let has_one_pool = BTreeSet::from_iter(in_use.iter().map(|name| pool_of(name))).len() == 1;
-    for (name, vlan) in &defaults {
+    let mut first_profiles = BTreeMap::new();
+    for (name, origin, vlan) in &defaults {
         let Some(pool) = pool_of(name) else { continue };
+        if *first_profiles.entry(pool).or_insert(name) != name {
+            site.skip(origin, "its pool has another server's default profile, so its customers need a plan of their own");
+        }
         make_default(&mut site.pools, pool, vlan.filter(|_| !has_one_pool));
         // The pools that continue it serve the same subscribers.
-        let mut next = Some(pool.clone()).filter(|_| profiles[name].has_terms);
+        let mut next =
+            Some(pool.clone()).filter(|_| first_profiles[pool] == name && profiles[name].has_terms);
         while let Some(pool) = site
             .pools
             .iter_mut()

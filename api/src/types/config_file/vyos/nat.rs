@@ -1,6 +1,6 @@
 //! VyOS's source NAT and CGNAT.
 
-use super::super::nat::{CONDITION, EXCEPTION, SourceNat, addresses, block_size};
+use super::super::nat::{CONDITION, SourceNat, Translation, addresses, block_size};
 use super::super::pools::merged;
 use super::super::site::{DISABLED, Origin, Reason, Site, UNSUPPORTED, parse};
 use super::{origin, words};
@@ -14,8 +14,8 @@ struct Rule<'a> {
     origins: Vec<Origin>,
     reason: Option<Reason>,
     sources: Vec<Ipv4Range>,
-    public: Option<Ipv4Range>,
-    is_masquerade: bool,
+    interface: Option<String>,
+    translation: Option<Translation>,
     ports: Option<u16>,
     /// The pools of a CGNAT rule.
     internal: &'a str,
@@ -39,14 +39,19 @@ impl<'a> Rule<'a> {
             ["source", "address", text] => self.sources.push(addresses(text).or(Err(CONDITION))?),
             ["source", "pool", name] => self.internal = name,
             ["translation", "pool", name] => self.external = name,
-            ["translation", "address", "masquerade"] => self.is_masquerade = true,
-            ["outbound-interface" | "description" | "log", ..]
-            | ["protocol", "all"]
-            | ["translation", "options", ..] => {}
-            ["translation", "address", text] => self.public = Some(addresses(text)?),
+            ["translation", "address", "masquerade"] => {
+                self.translation = self.translation.or(Some(Translation::Masquerade))
+            }
+            ["outbound-interface", .., name] => {
+                self.interface = Some(name.to_owned()).filter(|name| name != "any")
+            }
+            ["description" | "log", ..] | ["protocol", "all"] | ["translation", "options", ..] => {}
+            ["translation", "address", text] => {
+                self.translation = self.translation.or(Some(Translation::To(addresses(text)?)))
+            }
             ["translation", "port", text] => self.ports = block_size(text),
             ["disable"] => return Err(DISABLED),
-            ["exclude"] => return Err(EXCEPTION),
+            ["exclude"] => self.translation = Some(Translation::Exempt),
             _ => return Err(CONDITION),
         }
         Ok(())
@@ -76,12 +81,11 @@ impl<'a> Reader<'a> {
     /// Returns a rule with the addresses of its pools.
     fn resolve(&self, site: &mut Site, rule: &Rule<'a>) -> Result<SourceNat, Reason> {
         rule.reason.map_or(Ok(()), Err)?;
-        let (origin, sources) = (rule.origins[0].clone(), rule.sources.clone());
+        let (origins, interface) = (rule.origins.clone(), rule.interface.clone());
         if rule.internal.is_empty() && rule.external.is_empty() {
-            if rule.public.is_none() && !rule.is_masquerade {
-                return Err("translates no address");
-            }
-            return Ok(SourceNat { origin, sources, public: rule.public, ports: rule.ports });
+            let (sources, translation) =
+                (rule.sources.clone(), rule.translation.ok_or("translates no address")?);
+            return Ok(SourceNat { origins, sources, interface, translation, ports: rule.ports });
         }
         let pool = |kind, name| {
             let pool = self
@@ -94,19 +98,25 @@ impl<'a> Reader<'a> {
             (pool("internal", rule.internal)?, pool("external", rule.external)?);
         let ranges = merged(ranges);
         if ranges.len() > 1 {
-            site.skip(&origin, "only the largest of its public ranges is taken");
+            site.skip(&origins[0], "only the largest of its public ranges is taken");
         }
-        let public = ranges.into_iter().max_by_key(|range| range.count());
+        let translation = Translation::To(
+            ranges.into_iter().max_by_key(|range| range.count()).ok_or(UNSUPPORTED)?,
+        );
         // 2,000 ports are VyOS's default.
-        Ok(SourceNat { origin, sources, public, ports: ports.or(Some(2000)) })
+        Ok(SourceNat { origins, sources, interface, translation, ports: ports.or(Some(2000)) })
     }
 }
 
 pub(super) fn read(site: &mut Site, statements: &[Statement]) {
     let mut reader = Reader::default();
     for statement in statements {
-        let origin = origin(statement, 3);
-        let result = reader.statement(&origin, &words(&statement.path[1..]));
+        let path = words(&statement.path[1..]);
+        let mut origin = origin(statement, 3);
+        if let ["cgnat", "pool", _, _, key, ..] = *path {
+            origin = origin.below(key);
+        }
+        let result = reader.statement(&origin, &path);
         site.or_skip(&origin, result);
     }
     for rule in reader.rules.values() {

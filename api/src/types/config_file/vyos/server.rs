@@ -64,6 +64,10 @@ impl Reader<'_> {
             ["disable-accounting"] => server.accounting_port = 0,
             ["backup"] => server.is_backup = true,
             ["disable"] => *is_disabled = true,
+            [key, _] => {
+                self.origin = self.origin.below(key);
+                return Err(UNSUPPORTED);
+            }
             _ => return Err(UNSUPPORTED),
         }
         Ok(())
@@ -214,7 +218,7 @@ impl Reader<'_> {
             ["gateway-address", network] => self.daemon.networks.push((origin, parse(network)?)),
             ["name-server", address]
             | ["dns-servers" | "dns-server" | "dnsv6-servers" | "dnsv6-server", _, address] => {
-                self.daemon.add_dns(parse(address)?)?;
+                self.daemon.add_dns(address)?;
             }
             ["interface", _, "client-subnet", subnet] => {
                 self.daemon.subnets.push((origin, parse(subnet)?))

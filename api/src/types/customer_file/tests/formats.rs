@@ -16,6 +16,10 @@ pub(super) const FILES: &[(&str, &[&str])] = &[
         &["a password=x\\y down=20 state=active", "b state=suspended"],
     ),
     (
+        "set service ipoe-server authentication interface eth1 mac 02:00:00:00:00:01\nset service ipoe-server default-pool 'cable'",
+        &["02:00:00:00:00:01 pool=cable state=active"],
+    ),
+    (
         "service {\n pppoe-server {\n  /* Ann's */\n  authentication {\n   local-users {\n    username a {\n     password \"x y\"\n\
          rate-limit {\n upload 5000\n }\n static-ip 100.64.0.9\n }\n username b {\n disable\n }\n }\n }\n }\n}\n",
         &["a password=x y up=5 address=100.64.0.9 state=active", "b state=suspended"],
