@@ -14,6 +14,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const KERNEL: &str = "linux.uml";
+/// The script that starts it.
+const START: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.config/uml/start");
 const INIT: &str = include_str!("uml/init.sh");
 /// Mount point of the host's file system in a guest, including `/tmp` and `/run`.
 pub const HOST: &str = "/run/host";
@@ -62,10 +64,10 @@ impl Machine<'_> {
         let output = File::options().create(true).append(true).open(&console)?;
         let start = usize::try_from(output.metadata()?.len())?;
         let mut command = match self.switch {
-            None => Command::new(KERNEL),
+            None => Command::new(START),
             Some(switch) => {
                 let mut command = Command::new("nsenter");
-                command.arg(format!("--net=/run/netns/{switch}")).arg(KERNEL);
+                command.arg(format!("--net=/run/netns/{switch}")).arg(START);
                 command
             }
         };

@@ -195,7 +195,7 @@ impl Machine {
         );
         std::fs::write(&init, script).unwrap();
         assert!(Command::new("chmod").arg("+x").arg(&init).status().unwrap().success());
-        let child = Command::new("linux.uml")
+        let child = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.config/uml/start"))
             .args(["mem=512M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet"])
             .args(["con=null", "con0=null,fd:1"])
             .arg(format!("ubda={}", disk.display()))
