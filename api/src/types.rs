@@ -53,6 +53,7 @@ mod system;
 pub mod trace;
 pub mod updates;
 pub mod uplinks;
+mod validator;
 pub mod vpn;
 pub mod webhook;
 pub mod zone;
@@ -72,10 +73,10 @@ pub use cluster::{
     RaftState, RemovedMember, SessionCounts,
 };
 pub use config::Configuration;
+pub use config::addressing::GroupPlan;
 pub use envelope::{ActionAnswer, Envelope, ErrorBody, ErrorStatus, FieldError, OkStatus};
 pub use init::{
-    AdminInit, GroupInit, GroupPlan, InitPlan, InitRequest, NatInit, PoolInit, RateInit,
-    SubscriberInit,
+    AdminInit, GroupInit, InitPlan, InitRequest, NatInit, PoolInit, RateInit, SubscriberInit,
 };
 pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{

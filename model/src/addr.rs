@@ -162,11 +162,30 @@ impl Ipv4Range {
         self.first <= addr && addr <= self.last
     }
 
+    /// Returns the network of this prefix length that has `addr`.
+    #[must_use]
+    pub fn around(addr: Ipv4Addr, prefix_len: u8) -> Self {
+        let hosts = u32::MAX.checked_shr(prefix_len.into()).unwrap_or(0);
+        Self { first: (addr.to_bits() & !hosts).into(), last: (addr.to_bits() | hosts).into() }
+    }
+
+    /// Whether the ranges have an address in common.
+    #[must_use]
+    pub fn overlaps(self, other: Self) -> bool {
+        self.first <= other.last && other.first <= self.last
+    }
+
     /// The `n`-th address, `None` past the end.
     #[must_use]
     pub fn nth(self, n: u64) -> Option<Ipv4Addr> {
         let at = u32::try_from(u64::from(u32::from(self.first)).checked_add(n)?).ok()?;
         (at <= u32::from(self.last)).then(|| Ipv4Addr::from(at))
+    }
+}
+
+impl From<Ipv4Addr> for Ipv4Range {
+    fn from(addr: Ipv4Addr) -> Self {
+        Self { first: addr, last: addr }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
 
 mod acme;
+pub(super) mod addressing;
 mod ai;
 mod assignment_log;
 mod bgp;
@@ -19,13 +20,14 @@ mod ntp;
 mod oauth;
 mod options;
 mod path;
-mod plan;
+pub(super) mod plan;
 mod plugins;
 mod policing;
+mod pool;
 mod pppoe;
 mod problems;
 mod proxy;
-mod radius;
+pub(super) mod radius;
 mod radius_formats;
 mod relay;
 mod reservation;
@@ -79,6 +81,7 @@ pub use plugins::{
     LoggingPluginConfig, PluginsConfig, ReputationPluginConfig, WebhookPluginConfig,
 };
 pub use policing::{LeaseLimits, PolicingConfig};
+pub use pool::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName};
 pub use pppoe::{
     Beyond, CallLimits, HostLists, PadoDelay, PppAuth, PppoeConfig, SessionBounds, mac_prefix,
 };
@@ -257,171 +260,6 @@ pub struct SystemConfig {
     #[schema(max_length = 4096)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub banner: String,
-}
-
-/// A redundancy group: the unit of failover. The cluster assigns its ID, which never changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct GroupConfig {
-    /// Virtual router ID (VRID); unique among groups.
-    #[schema(minimum = 1, maximum = 255)]
-    pub vrid: u8,
-    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover. With a routed
-    /// core, use an address of a /31 that no link has.
-    #[schema(example = "10.0.0.1/24")]
-    pub core_address: String,
-    /// AC-Name in PADO and PADS.
-    #[schema(min_length = 1, max_length = 64)]
-    pub ac_name: String,
-    /// Access protocols: `pppoe`, `dhcp` or both.
-    #[schema(min_items = 1, max_items = 2)]
-    pub services: Vec<ServiceName>,
-    /// Names of the preferred active nodes, most preferred first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 16)]
-    pub preferred: Vec<String>,
-    /// Fail back to the most preferred node automatically after a failure. A manual failover is never reverted.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub preempt: bool,
-    /// Seconds for which the preferred node must be continuously eligible before failback.
-    #[serde(default = "hold_down_s", skip_serializing_if = "is_hold_down")]
-    #[schema(minimum = 1, maximum = 86_400)]
-    pub hold_down_s: u32,
-}
-
-fn hold_down_s() -> u32 {
-    Placement::HOLD_DOWN_S
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_hold_down(seconds: &u32) -> bool {
-    *seconds == Placement::HOLD_DOWN_S
-}
-
-/// An access protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum ServiceName {
-    /// PPPoE.
-    Pppoe,
-    /// IPoE with DHCPv4.
-    Dhcp,
-}
-
-/// An address pool.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PoolConfig {
-    /// Redundancy group that serves the pool.
-    pub group: String,
-    /// Access protocol that uses the pool.
-    pub service: ServiceName,
-    /// First and last address.
-    #[schema(example = "100.64.0.2-100.64.255.254")]
-    pub range: String,
-    /// Further ranges. Those of a DHCP pool are in the gateway's network; those of a PPPoE pool may be anywhere.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 16)]
-    pub extra_ranges: Vec<String>,
-    /// Prefix length of the network.
-    #[schema(minimum = 1, maximum = 32)]
-    pub prefix_len: u8,
-    /// Gateway address, outside the range. With `relays` it is the relaying router's address; otherwise the group
-    /// answers for it.
-    #[schema(value_type = String, example = "100.64.0.1")]
-    pub gateway: String,
-    /// DNS servers; PPP clients receive the first two.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 4)]
-    pub dns: Vec<String>,
-    /// DHCP lease time in seconds.
-    #[serde(default = "lease_default_s")]
-    #[schema(minimum = 10, maximum = 2_592_000)]
-    pub lease_s: u32,
-    /// CGNAT, for a pool of private addresses.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nat: Option<NatConfig>,
-    /// Default download rate for subscribers without their own, such as `100mbit`; unlimited if 0 or absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "100mbit")]
-    pub rate_down: Option<String>,
-    /// Default upload rate, such as `20mbit`; unlimited if 0 or absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "20mbit")]
-    pub rate_up: Option<String>,
-    /// DHCP reservations, by address. The address must be in the pool's network.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub reservations: BTreeMap<String, ReservationConfig>,
-    /// IPv6 (dual stack) for the pool's subscribers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ipv6: Option<Ipv6Config>,
-    /// Trusted DHCP relay agents, by their `giaddr`, for a pool whose network is behind routers.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub relays: BTreeMap<String, RelayConfig>,
-    /// The plan of sessions that have none of their own.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub plan: Option<String>,
-    /// Take only subscribers for whom RADIUS, a plan or a customer record names this pool or one of its addresses.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub on_request: bool,
-    /// Put the pool's sessions in the walled garden. Such a pool is never a default.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub restricted: bool,
-    /// The pool that continues this one when it is full. It is used in no other way, unless it is named or selected.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub next: Option<String>,
-    /// Take only subscribers in these outer VLANs, in preference to the default pools.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(example = "100-199,300", max_length = 1024)]
-    pub vlans: String,
-    /// Take only subscribers who ask for one of these PPPoE service names, in preference to the default pools.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(max_items = 16)]
-    pub service_names: Vec<String>,
-    /// Take only subscribers whose user name ends in `@` and one of these realms, in preference to the default pools.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(max_items = 16)]
-    pub realms: Vec<String>,
-    /// For a host that uses an address of a DHCP pool's network without a lease: `list` it as waiting, or ask `radius`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub first_packet: FirstPacket,
-    /// Stay below the rates that the access node reports for each line.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub line_rate: Option<LineRateConfig>,
-    /// Let PPPoE subscribers use this DHCP pool too, after the group's PPPoE pools.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub pppoe: bool,
-}
-
-/// The treatment of an unknown source address.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum FirstPacket {
-    /// It waits for an operator.
-    #[default]
-    List,
-    /// RADIUS decides.
-    Radius,
-}
-
-fn lease_default_s() -> u32 {
-    3600
-}
-
-/// CGNAT with port block allocation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NatConfig {
-    /// The public addresses: a range, a network or one address.
-    #[schema(example = "203.0.113.0-203.0.113.63")]
-    pub public: String,
-    /// Number of ports in a subscriber's block.
-    #[schema(minimum = 16, maximum = 32_768)]
-    pub ports_per_block: u16,
-    /// Number of further blocks that a subscriber may get when it runs out of ports.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(maximum = 3, default = 0)]
-    pub extra_blocks: u8,
 }
 
 /// Webhook delivery.

@@ -85,7 +85,7 @@ pub struct ConvertReport {
     pub errors: Vec<FieldError>,
     /// The settings that are not taken, in the order of the file.
     pub skipped: Vec<SkippedSetting>,
-    /// What to check or do before the commit.
+    /// Checks and steps that are due before the commit.
     pub notes: Vec<String>,
     /// Number of customers in the file. They need `POST /api/v1/subscribers/import`, after the commit.
     pub customers: usize,

@@ -1,9 +1,10 @@
 //! The request that bootstraps a new cluster.
 
+mod lists;
 mod plan;
 
-pub(in crate::types) use plan::{ERRORS_MAX, plan_network, plan_subscriber};
-pub use plan::{GroupPlan, InitPlan};
+pub use plan::InitPlan;
+pub(in crate::types) use plan::plan_subscriber;
 
 use crate::types::config::{Configuration, Ipv6Config};
 use model::Secret;

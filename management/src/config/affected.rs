@@ -78,7 +78,7 @@ pub(crate) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
         let overlaps =
             |range: Ipv4Range| range.contains(outside.address()) || outside.contains(range.first);
         let (pool, _) = config.pools.iter().find(|(_, pool)| {
-            pool.nat.as_ref().is_some_and(|nat| nat.public.parse().is_ok_and(overlaps))
+            pool.nat.as_ref().is_some_and(|nat| nat.public_range().is_some_and(overlaps))
         })?;
         let why = format!(
             "is a CGNAT address of pool {pool}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"

@@ -45,10 +45,6 @@ pub(super) fn limit(count: usize, exists: bool, max: usize, what: &str) -> Resul
     Ok(())
 }
 
-fn overlap(a: Ipv4Range, b: Ipv4Range) -> bool {
-    a.first <= b.last && b.first <= a.last
-}
-
 /// Checks that a range contains only unicast addresses.
 fn check_unicast(range: Ipv4Range, what: &str) -> Result<(), Refusal> {
     let unicast = Ipv4Addr::new(1, 0, 0, 0)..Ipv4Addr::new(224, 0, 0, 0);
@@ -81,7 +77,7 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
     }
     for (i, range) in pool.ranges().enumerate() {
         check_unicast(range, "the range")?;
-        if pool.ranges().take(i).any(|earlier| overlap(earlier, range)) {
+        if pool.ranges().take(i).any(|earlier| earlier.overlaps(range)) {
             return invalid(format!("the range {range} overlaps another of the same pool"));
         }
     }
@@ -128,7 +124,7 @@ fn check_relays(pool: &Pool) -> Result<(), Refusal> {
 /// Checks that two pools do not conflict.
 fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     let clash = |what: &str| invalid(format!("{what} of pool {:?}", other.name));
-    let overlaps = |pool: &Pool, range: Ipv4Range| pool.ranges().any(|own| overlap(own, range));
+    let overlaps = |pool: &Pool, range: Ipv4Range| pool.ranges().any(|own| own.overlaps(range));
     if other.ranges().any(|range| overlaps(pool, range)) {
         return clash("the range overlaps that");
     }
@@ -156,7 +152,7 @@ fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     // Identical CGNAT pools share their port blocks, but only within a group, because a public address is routed to one
     // owner.
     if let (Some(a), Some(b)) = (&pool.nat, &other.nat)
-        && overlap(a.public, b.public)
+        && a.public.overlaps(b.public)
         && (!a.has_blocks_of(b) || pool.group != other.group)
     {
         return clash("the public range overlaps that");

@@ -1,11 +1,10 @@
 //! Configuration validation: JSON Schema first, then semantic checks across values.
 
+use super::addressing::GroupPlan;
 use super::reservation::address;
-use super::{Configuration, GroupConfig, PoolConfig, ServiceName, schema_error};
+use super::{Configuration, PoolConfig, ServiceName, schema_error};
 use crate::types::FieldError;
-use crate::types::init::{
-    ERRORS_MAX, GroupInit, GroupPlan, NatInit, PoolInit, RateInit, plan_network,
-};
+use crate::types::validator::{self, ERRORS_MAX};
 use crate::types::zone::is_zone;
 use jsonschema::Validator;
 use model::{GroupService, Pool, PoolOptions, VlanSet, parse_rate};
@@ -162,9 +161,11 @@ impl Configuration {
         if self.groups.is_empty() && self.pools.is_empty() {
             return Ok((Vec::new(), Vec::new()));
         }
-        let groups: Vec<_> = self.groups.iter().map(|(name, g)| group_init(name, g)).collect();
-        let pools: Vec<_> = self.pools.iter().map(|(name, p)| pool_init(name, p)).collect();
-        let (groups, mut pools) = plan_network(&groups, &pools).map_err(|errors| {
+        let groups = Vec::from_iter(self.groups.iter().map(|(name, group)| (&**name, group)));
+        let pools = Vec::from_iter(self.pools.iter().map(|(name, pool)| (&**name, pool)));
+        let mut check = validator::Validator::default();
+        let (groups, mut pools) = check.network_plan(&groups, &pools);
+        check.finish().map_err(|errors| {
             let named = |e: FieldError| FieldError::new(self.path_by_name(&e.path), e.message);
             errors.into_iter().map(named).collect::<Vec<_>>()
         })?;
@@ -345,48 +346,6 @@ fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
         };
         Some(FieldError::new(format!("pools.{}.relays", pool.name), problem))
     })
-}
-
-fn service_text(service: ServiceName) -> String {
-    match service {
-        ServiceName::Pppoe => "pppoe".to_owned(),
-        ServiceName::Dhcp => "dhcp".to_owned(),
-    }
-}
-
-fn group_init(name: &str, group: &GroupConfig) -> GroupInit {
-    GroupInit {
-        name: name.to_owned(),
-        vrid: group.vrid.into(),
-        core_address: group.core_address.clone(),
-        ac_name: group.ac_name.clone(),
-        services: group.services.iter().map(|s| service_text(*s)).collect(),
-        preferred: group.preferred.clone(),
-    }
-}
-
-fn pool_init(name: &str, pool: &PoolConfig) -> PoolInit {
-    // An invalid rate has already been reported under its own path.
-    let bps = |text: &Option<String>| text.as_deref().map(parse_rate);
-    let bps = |text| bps(text).and_then(Result::ok).unwrap_or(0);
-    PoolInit {
-        name: name.to_owned(),
-        group: pool.group.clone(),
-        service: service_text(pool.service),
-        range: pool.range.clone(),
-        extra_ranges: pool.extra_ranges.clone(),
-        prefix_len: pool.prefix_len.into(),
-        gateway: pool.gateway.clone(),
-        dns: pool.dns.clone(),
-        lease_s: pool.lease_s,
-        nat: pool.nat.as_ref().map(|nat| NatInit {
-            public: nat.public.clone(),
-            ports_per_block: nat.ports_per_block.into(),
-            extra_blocks: nat.extra_blocks,
-        }),
-        rate: Some(RateInit { down_bps: bps(&pool.rate_down), up_bps: bps(&pool.rate_up) }),
-        ipv6: pool.ipv6.clone(),
-    }
 }
 
 #[cfg(test)]

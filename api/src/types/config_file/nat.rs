@@ -1,6 +1,6 @@
 //! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one.
 
-use super::pools::{Pool, merged, overlap, private_block, range, whole};
+use super::pools::{Pool, merged, private_block, range, whole};
 use super::site::{Origin, Reason, Site, parse};
 use crate::types::config::NatConfig;
 use ipnet::Ipv4Subnets;
@@ -15,7 +15,7 @@ const BLOCK_SIZES: [u16; 4] = [2048, 1024, 512, 256];
 
 pub(super) const CONDITION: Reason = "has a condition other than its source addresses";
 
-/// What a rule does to a source address.
+/// The effect of a rule on a source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Translation {
     To(Ipv4Range),
@@ -70,7 +70,7 @@ impl SourceNat {
 
     /// Whether it gives port blocks to a part of the pool.
     fn has_blocks_for(&self, pool: &Pool) -> bool {
-        let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *source));
+        let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*source));
         self.ports.is_some() && self.public().is_some() && self.sources.iter().any(touches)
     }
 }
@@ -102,10 +102,10 @@ fn rules_for(site: &mut Site, pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
 /// Adds a rule for each network of the file's rule that has a part of the pool. Those must spare the `exempt` addresses.
 fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat, exempt: &[Ipv4Range]) {
     let touches =
-        |addresses: &Ipv4Range| pool.ranges.iter().any(|range| overlap(*range, *addresses));
+        |addresses: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*addresses));
     let block = pool.private_block().filter(|_| rule.sources.is_empty()).map(whole);
     let mut sources = Vec::from_iter(rule.sources.iter().copied().chain(block).filter(touches));
-    if sources.iter().any(|source| exempt.iter().any(|range| overlap(*range, *source))) {
+    if sources.iter().any(|source| exempt.iter().any(|range| range.overlaps(*source))) {
         sources.clone_from(&pool.ranges);
     }
     let networks = sources.iter().flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
@@ -139,7 +139,7 @@ fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
         let fitting = BLOCK_SIZES.into_iter().find(|size| blocks(*size) >= addresses);
         let given = sharing().find_map(|other| other.rule.ports);
         let ports_per_block = given.or(fitting).unwrap_or(BLOCK_SIZES[BLOCK_SIZES.len() - 1]);
-        let ours = NatConfig { public: public.to_string(), ports_per_block, extra_blocks: 0 };
+        let ours = NatConfig::new(public.to_string(), ports_per_block);
         site.set(&rule.origins[0], &["pools", &pool.name, "nat"], ours);
         let blocks = blocks(ports_per_block);
         let shortage = match blocks < addresses {
@@ -169,7 +169,7 @@ pub(super) fn add<'a>(site: &mut Site, pools: &'a [Pool]) -> Vec<&'a str> {
             Translation::To(first) => {
                 let ranges = merged(own.iter().filter_map(|at| rules[*at].public()).collect());
                 let public = ranges.into_iter().max_by_key(|range| range.count()).unwrap_or(first);
-                own.retain(|at| rules[*at].public().is_some_and(|range| overlap(range, public)));
+                own.retain(|at| rules[*at].public().is_some_and(|range| range.overlaps(public)));
                 cgnat.push(Cgnat { pool, rule, public });
             }
         }

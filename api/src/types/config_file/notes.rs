@@ -1,6 +1,6 @@
-//! What the operator must check about the imported pools.
+//! Notes for the operator about the imported pools.
 
-use super::pools::{Pool, is_within, merged, name, only};
+use super::pools::{Pool, is_within, merged, name};
 use super::site::Site;
 use crate::types::Configuration;
 use crate::types::config::{PoolConfig, ServiceName};
@@ -15,7 +15,7 @@ fn is_default(pool: &PoolConfig) -> bool {
 /// A condition, and the note for the pools that meet it.
 type Check<'a> = (&'a dyn Fn(&Pool) -> bool, &'a str);
 
-/// Says what the operator must check about the pools that are taken.
+/// Adds the notes about the pools that are taken.
 pub(super) fn add(
     site: &mut Site,
     pools: &[Pool],
@@ -97,7 +97,7 @@ fn add_general(site: &mut Site, pools: &[&Pool]) {
     }
     let ranges = merged(pools.iter().flat_map(|pool| pool.ranges.clone()).collect());
     let outside =
-        Vec::from_iter(site.fixed.iter().filter(|address| !is_within(&ranges, only(**address))));
+        Vec::from_iter(site.fixed.iter().filter(|address| !is_within(&ranges, (**address).into())));
     if let Some(first) = outside.first() {
         let count = outside.len();
         site.note(format!(

@@ -1,6 +1,8 @@
 //! Address pools, with their DNS servers and IPv6 networks.
 
 use super::site::{INVALID, Origin, Reason, Site, parse};
+pub(super) use crate::types::config::addressing::POOLS_MAX;
+use crate::types::config::addressing::{DNS_MAX, EXTRA_RANGES_MAX};
 use crate::types::config::{Ipv6Config, ServiceName, rate_text};
 use ipnet::{Ipv4Net, Ipv6Net};
 use model::{Ipv4Range, Rate};
@@ -8,10 +10,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The limits of our configuration.
-pub(super) const POOLS_MAX: usize = 256;
-const RANGES_MAX: usize = 17;
-const DNS_MAX: usize = 4;
+const RANGES_MAX: usize = 1 + EXTRA_RANGES_MAX;
 const IPV6_DNS_MAX: usize = 3;
 
 pub(super) const TOO_MANY: Reason = "is beyond the limit of 256 pools";
@@ -53,20 +52,12 @@ pub(super) struct Prefixes {
 /// Parses an address, a range, or an address up to the end of its network.
 pub(super) fn range(text: &str) -> Result<Ipv4Range, Reason> {
     let from_network = |net: Ipv4Net| Ipv4Range { first: net.addr(), last: net.broadcast() };
-    let address = || parse(text).map(only);
+    let address = || parse::<Ipv4Addr>(text).map(Ipv4Range::from);
     parse(text).or_else(|_| parse(text).map(from_network)).or_else(|_| address()).or(Err(INVALID))
 }
 
-pub(super) fn only(address: Ipv4Addr) -> Ipv4Range {
-    Ipv4Range { first: address, last: address }
-}
-
 pub(super) fn whole(network: Ipv4Net) -> Ipv4Range {
-    Ipv4Range { first: network.network(), last: network.broadcast() }
-}
-
-pub(super) fn overlap(a: Ipv4Range, b: Ipv4Range) -> bool {
-    a.first <= b.last && b.first <= a.last
+    Ipv4Range::around(network.addr(), network.prefix_len())
 }
 
 /// Sorts ranges, and joins those that overlap or touch.
@@ -173,7 +164,7 @@ impl Pool {
         ranges.truncate(RANGES_MAX);
         for other in earlier {
             for taken in &other.ranges {
-                if ranges.iter().any(|range| overlap(*range, *taken)) {
+                if ranges.iter().any(|range| range.overlaps(*taken)) {
                     site.skip(&self.origin, &format!("overlaps the pool {}", other.name));
                     ranges = without(&ranges, *taken);
                 }
@@ -238,8 +229,12 @@ impl Pool {
         }
         let first = self.ranges[0];
         let is_filled = |network: &Ipv4Net| {
-            let own =
-                [first, only(gateway.addr()), only(network.network()), only(network.broadcast())];
+            let own = [
+                first,
+                gateway.addr().into(),
+                network.network().into(),
+                network.broadcast().into(),
+            ];
             own.into_iter().fold(vec![whole(*network)], |rest, own| without(&rest, own)).is_empty()
         };
         let around = (8..=29).filter_map(|len| Ipv4Net::new(first.first, len).ok());
@@ -331,7 +326,7 @@ impl Pool {
 /// Adds the file's pools to a group, and returns them as they are taken.
 pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
     let (mut theirs, mut pools) = (std::mem::take(&mut site.pools), Vec::<Pool>::new());
-    // Where ranges overlap, the default pools keep theirs.
+    // Where ranges the default pools keep theirs.
     theirs.sort_by_key(|pool| !pool.is_default);
     for pool in theirs.split_off(theirs.len().min(POOLS_MAX)) {
         site.skip(&pool.origin, TOO_MANY);

@@ -3,11 +3,10 @@
 use super::site::{Origin, Reason, Site};
 use crate::types::Configuration;
 use crate::types::config::GroupConfig;
+use crate::types::config::radius::SERVERS_MAX;
 use serde_json::json;
 use std::net::IpAddr;
 
-/// The limit of our configuration.
-const SERVERS_MAX: usize = 16;
 const NAME_PREFIX: &str = "import-";
 const TOO_MANY: Reason = "is beyond the limit of 16";
 

@@ -1,4 +1,4 @@
-//! What a file says, in terms that all formats share, and the record of what is left out.
+//! A file's settings in terms that all formats share, and the lines that are left out.
 
 use super::nat::SourceNat;
 use super::pools::Pool;
@@ -31,7 +31,7 @@ pub(super) const INVALID: Reason = "has a value that is not understood";
 pub(super) const DISABLED: Reason = "is disabled";
 pub(super) const PORT: Reason = "access ports are set in bngd.toml, and serve all their VLANs";
 pub(super) const OTHER_SUBJECT: Reason = "is not a setting of subscriber access";
-pub(super) const ROUTING: Reason = "set up routing anew, under `routes`, `bgp` and `ospf`";
+pub(super) const ROUTING: Reason = "set up routing again, under `routes`, `bgp` and `ospf`";
 pub(super) const FIREWALL: Reason =
     "rules are not converted, and may no longer block anybody: see `firewall` and `walled_garden`";
 pub(super) const TUNNEL: Reason = "there is no server for this protocol";

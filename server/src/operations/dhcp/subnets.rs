@@ -115,31 +115,11 @@ fn subnet_change(
     more.extend(description_change(&dhcp_config.descriptions, name, request)?);
     let dns = |servers: &[Ipv4Addr]| servers.iter().map(ToString::to_string).collect::<Vec<_>>();
     let Some(old) = old else {
+        let (prefix_len, gateway) = (subnet_net.prefix_len(), request.gateway.to_string());
         let config = PoolConfig {
-            group,
-            service: ServiceName::Dhcp,
-            range,
-            extra_ranges: Vec::new(),
-            prefix_len: subnet_net.prefix_len(),
-            gateway: request.gateway.to_string(),
             dns: dns(request.dns_servers.as_deref().unwrap_or_default()),
             lease_s,
-            nat: None,
-            rate_down: None,
-            rate_up: None,
-            reservations: BTreeMap::new(),
-            ipv6: None,
-            relays: BTreeMap::new(),
-            plan: None,
-            on_request: false,
-            restricted: false,
-            next: None,
-            vlans: Default::default(),
-            service_names: Default::default(),
-            realms: Default::default(),
-            first_packet: Default::default(),
-            pppoe: false,
-            line_rate: None,
+            ..PoolConfig::new(group, ServiceName::Dhcp, range, prefix_len, gateway)
         };
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);

@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 const NO_NETWORK: Reason = "no /ip dhcp-server network with a gateway has its addresses";
 
-/// What clients in a network get.
+/// The options for the clients in a network.
 struct Network {
     entry: Entry,
     /// With the network's prefix length.

@@ -1,4 +1,4 @@
-//! What RouterOS's firewall rules say about blocked customers.
+//! The customers that RouterOS's firewall rules block.
 
 use super::super::nat::addresses;
 use super::super::site::Site;

@@ -4,14 +4,12 @@ use super::super::pools::{self, POOLS_MAX};
 use super::super::ppp::{Ppp, one_session};
 use super::super::site::{INVALID, Origin, PORT, Reason, Site, TUNNEL, parse};
 use super::{Entry, Router, make_default, servers};
+use crate::types::config::plan::PLANS_MAX;
 use crate::types::config::{BurstConfig, PlanConfig, ServiceName, rate_text};
 use crate::types::syntax::routeros::{DEFAULT_PROFILE, PPPOE_SERVERS, PROFILES};
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-
-/// The limit of our configuration.
-const PLANS_MAX: usize = 4096;
 
 /// Converts a `rate-limit`. Its fields are rate, burst rate, threshold and time, each as upload/download.
 fn rates(text: &str) -> Result<PlanConfig, Reason> {
@@ -132,7 +130,7 @@ fn read_pool(router: &mut Router, site: &mut Site, profile: &mut Entry) -> Optio
     Some(name)
 }
 
-/// What a server needs to know about its default profile.
+/// The settings of a server's default profile.
 #[derive(Default)]
 struct Profile {
     pool: Option<String>,

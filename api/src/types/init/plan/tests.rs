@@ -1,6 +1,8 @@
 use super::*;
 use crate::types::config::Ipv6Config;
-use model::Secret;
+use crate::types::validator::ERRORS_MAX;
+use model::{GroupId, GroupService, Rate, Secret};
+use std::net::Ipv4Addr;
 
 fn request() -> InitRequest {
     serde_json::from_str(include_str!("../../../../tests/support/init.json")).unwrap()

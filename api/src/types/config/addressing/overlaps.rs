@@ -29,10 +29,7 @@ impl Validator {
     pub(super) fn overlaps(&mut self, groups: &[GroupPlan], pools: &[IndexedPool]) {
         let mut taken: Vec<(String, Ipv4Range)> = groups
             .iter()
-            .map(|g| {
-                let only = Ipv4Range { first: g.core_address, last: g.core_address };
-                (format!("the core address of group {}", g.name), only)
-            })
+            .map(|g| (format!("the core address of group {}", g.name), g.core_address.into()))
             .collect();
         let range_of = |pool: &Pool| format!("the range of pool {}", pool.name);
         for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
@@ -55,8 +52,7 @@ impl Validator {
             let ranges =
                 pool.ranges().enumerate().map(|(n, range)| (range_key(n), range_of(pool), range));
             for (field, what, range) in ranges.chain(public) {
-                let hit =
-                    taken.iter().find(|(_, t)| t.first <= range.last && range.first <= t.last);
+                let hit = taken.iter().find(|(_, t)| t.overlaps(range));
                 if let Some((other, _)) = hit {
                     self.reject(format!("pools[{i}].{field}"), format!("overlaps {other}"));
                 }
