@@ -6,7 +6,7 @@ pub(crate) use record::counts;
 pub use record::page;
 
 use super::version::Subject;
-use crate::caller::{Caller, IfMatch, Origin};
+use crate::auth::caller::{Caller, IfMatch, Origin};
 use crate::errors::{propose_error, refused};
 use api::types::CredentialKind;
 use api::{ApiError, PermissionSet};

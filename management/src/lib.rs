@@ -1,59 +1,29 @@
 //! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
 //! The `server` crate exposes it over HTTP.
 
-pub mod acme;
-pub mod assignments;
+pub mod addons;
 pub mod audit;
-pub mod backup;
-mod bans;
-pub mod blocklists;
-pub mod build_info;
-pub mod ca;
-pub mod caller;
+pub mod auth;
+pub mod cluster;
 pub mod config;
-pub mod connections;
-pub mod counters;
-pub mod customers;
-pub mod ddns;
-pub mod dns_provider;
 pub mod errors;
-pub mod events;
-pub mod health;
-pub mod host;
-pub mod ids;
-pub mod interfaces;
-mod job;
-pub mod join;
-pub mod live;
-pub mod machine;
-pub mod mail;
-pub mod metrics;
-pub mod oauth;
-pub mod opnsense;
+pub mod monitoring;
 mod outbound;
-pub mod password;
-pub mod phase;
-mod plans;
-pub mod plugins;
-pub mod policy;
-pub mod process;
-pub mod radius;
-pub mod restart;
-pub mod secret;
 pub mod service;
-pub mod switchover;
-pub mod telemetry;
-pub mod troubleshooting;
-pub mod version;
-pub mod view;
-pub mod webhook;
+pub mod subscribers;
+pub mod system;
 
-use crate::interfaces::interface_details;
+use crate::system::interfaces::interface_details;
+use addons::{acme, bans, blocklists, ddns, ids};
+use cluster::{backup, join};
 use config::Amendment;
 use gateway::member::{ManagementHandler, Member};
 use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
+use monitoring::{health, mail};
 use std::sync::Arc;
+use subscribers::{assignments, plans, webhook};
+use system::machine;
 
 /// Returns the handler for management requests from other nodes.
 #[must_use]

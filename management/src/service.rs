@@ -1,12 +1,12 @@
 //! State shared by all API operations: access to the replicated state and to audited writes.
 
 use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
-use crate::caller::Caller;
+use crate::auth::caller::Caller;
+use crate::auth::password::Hasher;
+use crate::auth::secret::{derive, same_secret};
 use crate::errors::propose_error;
-use crate::password::Hasher;
-use crate::process::{Membership, Process};
-use crate::radius::Recorder;
-use crate::secret::{derive, same_secret};
+use crate::subscribers::radius::Recorder;
+use crate::system::process::{Membership, Process};
 use api::{ApiError, ReadLevel};
 use futures::future::BoxFuture;
 use gateway::clock;
@@ -29,7 +29,7 @@ pub struct Api {
     /// request itself.
     pub keys_used: Mutex<BTreeMap<String, u64>>,
     /// The built-in plugins.
-    pub plugins: crate::plugins::Plugins,
+    pub plugins: crate::addons::plugins::Plugins,
     /// Started by the first report from a RADIUS server.
     recorder: OnceLock<Recorder>,
 }
@@ -43,7 +43,7 @@ impl Api {
             membership,
             hasher: Hasher::default(),
             keys_used: Mutex::default(),
-            plugins: crate::plugins::Plugins::default(),
+            plugins: crate::addons::plugins::Plugins::default(),
             recorder: OnceLock::new(),
         }
     }

@@ -30,12 +30,12 @@ use gateway::member::{
 use gateway::peer;
 use gateway::subscribers::pending_hosts::sync;
 use gateway::supervisor;
-use management::connections::{self, Connections};
-use management::live::{self, Live};
-use management::phase::Phase;
-use management::process::{Membership, Process};
+use management::auth::connections::{self, Connections};
+use management::monitoring::live::{self, Live};
+use management::monitoring::telemetry;
 use management::service::Api;
-use management::telemetry;
+use management::system::phase::Phase;
+use management::system::process::{Membership, Process};
 use model::{MoveReason, Node, NodeId, Secret};
 use raft_store::{ClusterCa, Failure, Identity, OpenError, OpenProgress, Remedy, Store};
 use server::http::Routers;

@@ -6,7 +6,7 @@ use api::types::{AdminInit, GroupInit, InitRequest, PoolInit};
 use gateway::clock;
 use gateway::config::{Config, DataplaneConfig, Profile};
 use gateway::subscribers::proposer::{OpOutcome, Proposer};
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::{Attachment, MacAddr, NodeRole, PortId, Secret, Vlans};
 use raft_store::{LeaseGrant, OpReply, PppoeUp, SessionOp};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

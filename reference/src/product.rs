@@ -18,7 +18,7 @@ use gateway::settings::running;
 use gateway::subscribers::access::{Engine, Output, Shared};
 use gateway::subscribers::proposer::OpOutcome;
 use gateway::subscribers::radius::{accounting_record, dynamic, quota};
-use management::assignments::{Writer, search_alone};
+use management::subscribers::assignments::{Writer, search_alone};
 use model::{
     Attachment, DownReason, Epoch, PortId, Revision, Session, SessionId, Tick, UnixMs, Usage, Vlans,
 };

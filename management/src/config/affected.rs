@@ -3,7 +3,7 @@
 use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
-use crate::assignments::deletion_warning;
+use crate::subscribers::assignments::deletion_warning;
 use api::types::config::{RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};

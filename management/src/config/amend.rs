@@ -7,7 +7,7 @@ use super::store::{self, ConfigStore, TRIES};
 use super::stored::{self, CANDIDATE, Candidate, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
 use crate::audit::Actor;
-use crate::caller::{Meta, Reply};
+use crate::auth::caller::{Meta, Reply};
 use api::ApiError;
 use api::types::config::{CommitResponse, path};
 use futures::future::BoxFuture;

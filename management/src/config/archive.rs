@@ -6,7 +6,7 @@ use super::store::{ConfigStore, hash};
 use super::stored::{self, running_tree, version};
 use super::tree::Tree;
 use super::{secrets, tree};
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
 use api::ApiError;
 use api::types::config::{ArchiveEntry, ArchiveList, ConfigView};
 use gateway::settings::document::{self, revision_of};

@@ -7,7 +7,7 @@ use super::store::ConfigStore;
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, running_tree};
 use super::tree::Tree;
 use crate::audit::{Actor, AuditEvent};
-use crate::version::Subject;
+use crate::cluster::version::Subject;
 use api::ApiError;
 use api::types::Configuration;
 use gateway::clock;

@@ -6,7 +6,7 @@ use super::stored::{CANDIDATE, candidate, running_tree};
 use super::tree::{self, Tree};
 use super::{permissions, recipients, secrets};
 use crate::audit::Actor;
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::EditResponse;

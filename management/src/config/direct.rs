@@ -9,7 +9,7 @@ use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, 
 use super::tree::Tree;
 use super::{Amendment, Planner, permissions, secrets, tree};
 use crate::audit::{Actor, AuditEvent, Write};
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
 use api::ApiError;
 use api::types::config::{
     ApplyRequest, CommitResponse, CompareResponse, ConfirmPending, SetRequest, keys, text, typed,

@@ -5,7 +5,7 @@ use super::store::check_version;
 use super::stored;
 use super::{Amendment, ConfigStore};
 use crate::audit::Actor;
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
 use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};

@@ -10,9 +10,9 @@ use super::stored::{
 use super::tree::Tree;
 use super::{archive, permissions, secrets, stored, tree};
 use crate::audit::{Actor, AuditEvent, Journal, Write};
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
+use crate::cluster::version::Subject;
 use crate::errors::propose_error;
-use crate::version::Subject;
 use api::ApiError;
 use api::types::config::{
     self, CompareResponse, ConfigChange, ConfigView, ConfirmPending, DeleteRequest,

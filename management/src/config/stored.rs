@@ -1,7 +1,7 @@
 //! Configuration documents: parsing, and writing as a patch against an existing document.
 
 use super::tree::Tree;
-use crate::caller::Meta;
+use crate::auth::caller::Meta;
 use api::ApiError;
 use gateway::settings::document;
 use gateway::settings::{RUNNING, parsed, running, unreadable};

@@ -1,7 +1,7 @@
 //! Background tasks that need the API's state or its listener.
 
 use crate::tls::ApiTls;
-use management::live::valkey;
+use management::monitoring::live::valkey;
 use management::service::Api;
 use server::operations::live::record;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use gateway::cluster::ownership;
 use gateway::cluster::raft_membership::has_one_voter;
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
 use management::audit::{Actor, AuditEvent, Journal};
-use management::backup;
+use management::cluster::backup;
 use management::errors::internal;
 use model::{ClusterId, NodeId, Revision, Secret};
 use raft_store::{ClusterCa, Identity, State};

@@ -13,8 +13,8 @@ use axum::extract::{ConnectInfo, FromRequest, FromRequestParts, Path, Query, Req
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use management::caller::jwt::Claims;
-use management::caller::{BootstrapAuth, Caller, IfMatch, LocalAuth, Meta, Origin};
+use management::auth::caller::jwt::Claims;
+use management::auth::caller::{BootstrapAuth, Caller, IfMatch, LocalAuth, Meta, Origin};
 use model::{ApiRole, Revision};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

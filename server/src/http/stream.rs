@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures::{Stream, StreamExt as _, stream};
-use management::caller::CredentialRef;
+use management::auth::caller::CredentialRef;
 use management::service::Api;
 use serde::Serialize;
 use std::sync::Arc;

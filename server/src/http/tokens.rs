@@ -1,7 +1,7 @@
 //! Cache of verified access tokens. A client sends the same token with every request.
 
 use api::ApiError;
-use management::caller::jwt::{self, Claims};
+use management::auth::caller::jwt::{self, Claims};
 use model::{ClusterId, Secret, UnixMs};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -51,7 +51,7 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use management::caller::Session;
+    use management::auth::caller::Session;
     use model::ApiRole;
 
     const NOW: UnixMs = UnixMs(1_700_000_000_000);

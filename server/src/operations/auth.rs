@@ -14,7 +14,7 @@ pub mod settings;
 mod totp;
 pub mod users;
 
-pub use management::password::hash_user;
+pub use management::auth::password::hash_user;
 
 use crate::http::routes::Routes;
 use api::ApiError;

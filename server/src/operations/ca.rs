@@ -10,8 +10,8 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use management::ca::LocalCa;
-use management::caller::{Caller, Meta};
+use management::addons::ca::LocalCa;
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use gateway::cluster::time::{self, Plan};
 use management::audit::{AuditEvent, Write};
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use serde_json::json;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use api::types::{Configuration, Envelope, ErrorBody};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::{ConfigStore, Planner};
 use management::service::Api;
 use serde_json::Value;

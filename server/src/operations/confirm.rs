@@ -10,7 +10,7 @@ use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::{Stream, StreamExt as _};
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use std::convert::Infallible;
 use std::sync::Arc;

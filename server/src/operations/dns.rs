@@ -18,10 +18,10 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::services::{DNS, Statistics, dns_statistics, is_used};
 use gateway::settings::running;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
-use management::host::name_servers;
 use management::service::Api;
+use management::system::host::name_servers;
 use std::sync::Arc;
 
 const SECTION: &str = "dns";
@@ -104,7 +104,7 @@ pub async fn dns_stats(
     let used = dns.blocklists.iter().filter(|(_, list)| is_used(&dns, list));
     let per_zone: Vec<_> = used
         .map(|(id, list)| {
-            let rules = management::blocklists::state_of(&state, id).names;
+            let rules = management::addons::blocklists::state_of(&state, id).names;
             DnsZoneStats { name: list.name.clone(), rules }
         })
         .collect();

@@ -20,7 +20,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use dataplane::FirewallText;
 use gateway::settings::{cluster_access, settings, wanted_firewall};
-use management::caller::{Caller, Meta, Reply};
+use management::auth::caller::{Caller, Meta, Reply};
 use management::config::meta_of_running;
 use management::service::Api;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use api::types::machine::SettingsChanged;
 use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::{DefaultBodyLimit, State};
 use management::audit::Actor;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::TreeSource;
 use management::service::Api;
 use serde_json::{Value, json};

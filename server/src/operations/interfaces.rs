@@ -19,11 +19,11 @@ use edit::{amendments, config_of, edited, merge, overlay};
 
 use gateway::peer::request;
 use gateway::settings::settings;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::{meta_of_running, unchanged};
 
-use management::interfaces::interface_details;
 use management::service::Api;
+use management::system::interfaces::interface_details;
 use model::Node;
 use std::sync::Arc;
 use std::time::Duration;

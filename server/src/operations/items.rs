@@ -5,7 +5,7 @@ use crate::operations::config::amend;
 use api::ApiError;
 use api::types::{Configuration, Deleted};
 use gateway::settings::running;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::Amendment;
 use management::service::Api;
 use raft_store::State;

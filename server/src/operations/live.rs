@@ -18,7 +18,7 @@ use axum::extract::{Extension, State};
 use axum::response::Response;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use management::live::follow;
+use management::monitoring::live::follow;
 use std::pin::pin;
 use std::time::Duration;
 

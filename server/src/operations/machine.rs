@@ -16,11 +16,11 @@ use api::types::{ActionAnswer, Configuration, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use management::audit::AuditEvent;
-use management::caller::{Caller, IfMatch, Meta};
-use management::host;
-use management::machine;
-use management::process::Process;
+use management::auth::caller::{Caller, IfMatch, Meta};
 use management::service::Api;
+use management::system::host;
+use management::system::machine;
+use management::system::process::Process;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

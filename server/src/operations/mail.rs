@@ -11,7 +11,7 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::settings::running;
 use management::audit::AuditEvent;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::{meta_of_running, unmasked};
 use management::service::Api;
 use serde_json::json;
@@ -86,7 +86,7 @@ pub async fn test_mail(
     }
     let context = &api.member()?.context;
     let body = format!("{} has asked for this message to test the settings.\n", caller.username);
-    let sent = management::mail::send(context, &config, "Test message", &body);
+    let sent = management::monitoring::mail::send(context, &config, "Test message", &body);
     let after = json!({ "host": config.host, "to": config.to });
     api.audited(&(&caller).into(), AuditEvent::new("mail.test", "mail"), after, sent).await?;
     let sent = MailSent { node: context.config.name.clone(), to: config.to };

@@ -19,12 +19,12 @@ use axum::response::{IntoResponse, Response};
 use futures::{StreamExt as _, TryStreamExt as _};
 use gateway::clock;
 use gateway::cluster::ownership;
-use management::assignments::archive;
 use management::audit::AuditEvent;
-use management::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
-use management::health::doctor;
+use management::auth::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
+use management::cluster::switchover::{STATUS_TIMEOUT, check_dispensable};
+use management::monitoring::health::doctor;
 use management::service::Api;
-use management::switchover::{STATUS_TIMEOUT, check_dispensable};
+use management::subscribers::assignments::archive;
 use model::{Node, NodeId, NodeRole, Secret};
 use raft_store::{Command, MemberError, TransferError};
 use serde_json::{Value, json};
@@ -206,7 +206,8 @@ pub async fn make_backup(
     // Write the audit record before any data is sent.
     let pending = api.journal()?.begin(&(&caller).into(), audit).await;
     let written =
-        management::backup::file::write(&api.process.config.data_dir, state, request.key).await;
+        management::cluster::backup::file::write(&api.process.config.data_dir, state, request.key)
+            .await;
     let outcome =
         written.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("failed: {e}"));
     api.journal()?.end(pending, &outcome, Value::Null).await;

@@ -20,7 +20,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::settings::running;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::{Amendment, masked, meta_of_running, unmasked};
 use management::service::Api;
 use serde_json::{Map, Value, json};

@@ -11,7 +11,7 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::{DefaultBodyLimit, State};
 use gateway::settings::{running, scan};
 use management::audit::Actor;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub async fn preview_opnsense(
         gateway::settings::version(&state).map_or(0, |version| version.0),
     );
     let convert = move || {
-        management::opnsense::convert(
+        management::addons::opnsense::convert(
             &request,
             &running(&state).config,
             &state.pools().cloned().collect::<Vec<_>>(),

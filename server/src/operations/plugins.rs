@@ -11,9 +11,9 @@ use api::types::plugin::{
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use gateway::settings::running;
-use management::caller::{Caller, Meta};
+use management::addons::plugins::PLUGINS;
+use management::auth::caller::{Caller, Meta};
 use management::config::{masked, meta_of_running};
-use management::plugins::PLUGINS;
 use management::service::Api;
 use model::Ipv4Net;
 use serde_json::json;

@@ -10,9 +10,9 @@ use api::types::plan::{PlanInfo, PlanList};
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use management::audit::AuditEvent;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
+use management::monitoring::view::{group_name, interface};
 use management::service::Api;
-use management::view::{group_name, interface};
 use model::{Pool, Session, SessionKind};
 use serde_json::json;
 use std::net::IpAddr;
@@ -182,7 +182,8 @@ pub async fn find_nat_holder(
         at: query.at,
     };
     let found =
-        management::assignments::search(&api.member()?.context, state.clone(), asked).await?;
+        management::subscribers::assignments::search(&api.member()?.context, state.clone(), asked)
+            .await?;
     let audit = AuditEvent::new("address.ask", format!("address/{address}"))
         .after(json!({ "port": query.port, "at": query.at, "found": found.count }));
     if !api.journal()?.record_done(&(&caller).into(), audit).await {

@@ -15,7 +15,7 @@ use api::{ApiError, Permission, ReadLevel};
 use axum::extract::State;
 use gateway::services::{PROXY, check_proxy, has_managed_services};
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use std::sync::Arc;
 

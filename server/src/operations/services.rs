@@ -18,10 +18,10 @@ use futures::future::join_all;
 use gateway::peer::{PeerRequest, Request, request};
 use gateway::services::{DAEMONS, Daemon, has_managed_services};
 use management::audit::AuditEvent;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
+use management::cluster::switchover::STATUS_TIMEOUT;
 use management::config::MASK;
 use management::service::Api;
-use management::switchover::STATUS_TIMEOUT;
 use model::Secret;
 use model::{Node, NodeRole};
 use serde::Serialize;
@@ -153,7 +153,7 @@ pub(super) async fn restart(
     if missing > 0 && missing == responses.len() {
         return Err(daemon.not_installed());
     }
-    tokio::spawn(management::restart::restart_in_turn(api.member()?.clone(), daemon));
+    tokio::spawn(management::cluster::restart::restart_in_turn(api.member()?.clone(), daemon));
     let meta = Meta::at(api.member()?.context.store.state().applied());
     let text = with_warnings("Restarting on one data node after the other", &warnings);
     Ok(WithMessage(text, ServiceSwitched { name, enabled, warnings }, meta))

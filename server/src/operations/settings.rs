@@ -10,7 +10,7 @@ use api::types::config::{
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, Permission};
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;
 use serde_json::Value;

@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use dataplane::StaticRoutes;
 use gateway::settings::settings;
 use ipnet::IpNet;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use model::{Ipv4Net, Ipv6Net, StaticRoute};

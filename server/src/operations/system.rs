@@ -9,8 +9,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use gateway::clock;
 use gateway::settings::running;
-use management::caller::Meta;
-use management::metrics;
+use management::auth::caller::Meta;
+use management::monitoring::metrics;
 use management::service::Api;
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::services::{NtpSource, TIME, sources, tracking};
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;
 use std::sync::Arc;

@@ -13,12 +13,12 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::settings::running;
 use management::audit::AuditEvent;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::{Amendment, meta_of_running};
 use management::errors::internal;
-use management::machine::packages::{self, PRODUCT};
-use management::machine::{access, jobs, power};
 use management::service::Api;
+use management::system::machine::packages::{self, PRODUCT};
+use management::system::machine::{access, jobs, power};
 use serde_json::json;
 use std::sync::Arc;
 use utoipa::IntoResponses;
@@ -78,7 +78,7 @@ pub async fn update_status(
     let checked = jobs::history().into_iter().find(|job| job.action == "check" && job.is_done);
     let status = UpdateStatus {
         node: api.process.config.name.clone(),
-        os_version: management::host::info().os_full_release,
+        os_version: management::system::host::info().os_full_release,
         last_check: checked.map(|job| job.at),
         pending_packages: pending
             .map(|[name, old, new]| format!("{name} {old} -> {new}"))

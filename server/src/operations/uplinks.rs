@@ -19,7 +19,7 @@ use futures::future::join_all;
 use gateway::peer::{PeerRequest, Request, UplinkQuery, request};
 use gateway::settings::running;
 use kinds::{GATEWAYS, GROUPS};
-use management::caller::Meta;
+use management::auth::caller::Meta;
 use management::config::meta_of_running;
 use management::service::Api;
 

@@ -18,7 +18,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use dataplane::Interfaces;
 use gateway::settings::settings;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use base64::engine::general_purpose::STANDARD;
 use curve25519_dalek::MontgomeryPoint;
 use curve25519_dalek::scalar::clamp_integer;
 use gateway::peer::request;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
 use model::Secret;

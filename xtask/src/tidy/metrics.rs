@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 const DOCUMENT: &str = "docs/reference/metrics.md";
 const PREFIX: &str = "tandem_";
 /// Path prefixes of the code that emits metrics.
-const EMITTERS: &[&str] = &["management/src/metrics.rs", "management/src/metrics/"];
+const EMITTERS: &[&str] =
+    &["management/src/monitoring/metrics.rs", "management/src/monitoring/metrics/"];
 /// Path prefixes of the dashboard and the alert rules.
 const CONSUMERS: &[&str] = &["deploy/grafana/", "deploy/prometheus/"];
 
@@ -72,20 +73,22 @@ mod tests {
 
     #[test]
     fn undocumented_and_unknown_metrics_are_reported() {
-        let code =
-            source("management/src/metrics/a.rs", "text.gauge(\"tandem_up\", \"Of tandem_old.\");");
+        let code = source(
+            "management/src/monitoring/metrics/a.rs",
+            "text.gauge(\"tandem_up\", \"Of tandem_old.\");",
+        );
         let page = source(DOCUMENT, "| `tandem_up` | gauge | | is up |\n| metric | type |\n");
         let dashboard =
             source("deploy/grafana/a.json", "\"expr\": \"rate(tandem_up{a=\\\"b\\\"}[5m])\"");
         assert_eq!(check(&[code, page, dashboard]), Vec::<String>::new());
 
-        let code = source("management/src/metrics.rs", "\n\"tandem_new\"");
+        let code = source("management/src/monitoring/metrics.rs", "\n\"tandem_new\"");
         let page = source(DOCUMENT, "\n\n| `tandem_gone` | gauge |");
         let dashboard = source("deploy/prometheus/a.yml", "expr: tandem_wrong_total > 0");
         assert_eq!(
             check(&[code, page, dashboard]),
             [
-                "management/src/metrics.rs:2: tandem_new has no row in docs/reference/metrics.md",
+                "management/src/monitoring/metrics.rs:2: tandem_new has no row in docs/reference/metrics.md",
                 "docs/reference/metrics.md:3: no node emits tandem_gone",
                 "deploy/prometheus/a.yml:1: no node emits tandem_wrong_total",
             ]

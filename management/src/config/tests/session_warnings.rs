@@ -40,7 +40,7 @@ fn warnings(authorisation: Authorisation, coa: Terms) -> Vec<String> {
             usage: None,
         }),
     );
-    crate::view::terms::warnings(&state, state.session(session).unwrap())
+    crate::monitoring::view::terms::warnings(&state, state.session(session).unwrap())
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::support::trio::{Machine, config, eventually, init_request};
 use axum::extract::State;
 use futures::FutureExt as _;
-use management::caller::BootstrapAuth;
+use management::auth::caller::BootstrapAuth;
 use model::NodeRole;
 use server::http::extract::Body;
 use server::operations::cluster::init_cluster;

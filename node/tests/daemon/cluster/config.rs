@@ -11,7 +11,7 @@ use gateway::member::Member;
 use gateway::peer::request;
 use gateway::settings::settings;
 use management::config::Amendment;
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::{Collection, NodeRole};
 use serde_json::{Value, json};
 use server::http::extract::OptionalBody;

@@ -5,7 +5,7 @@ use api::types::LoginRequest;
 use api::types::cluster_path::PathKind::{self, Additional, Primary};
 use gateway::config::{AdditionalAddressConfig, Config};
 use gateway::member::Member;
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::{NodeRole, Secret, Subscriber};
 use raft_store::Command;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};

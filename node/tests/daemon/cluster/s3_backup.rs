@@ -11,7 +11,7 @@ use model::{NodeRole, Secret};
 use serde_json::json;
 
 async fn wait_for(trio: &Trio, what: &str, holds: fn(&S3BackupStatus) -> bool) -> S3BackupStatus {
-    let status = || management::backup::status(&trio.any().context.store.state());
+    let status = || management::cluster::backup::status(&trio.any().context.store.state());
     eventually(what, || Some(status()).filter(holds)).await
 }
 

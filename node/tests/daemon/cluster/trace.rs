@@ -3,7 +3,7 @@
 use crate::cluster::events::connect_pppoe;
 use crate::support::trio::{Trio, eventually};
 use api::types::RateRequest;
-use management::telemetry;
+use management::monitoring::telemetry;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };

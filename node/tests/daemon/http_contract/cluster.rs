@@ -9,7 +9,7 @@ use api::{Client, ClientConfig, ClientError, JoinTicket, TlsTrust};
 use futures::future::join_all;
 use gateway::clock;
 use gateway::config::{Config, Profile};
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::{NodeRole, Secret};
 use serde_json::{Value, json};
 use std::path::Path;

@@ -4,7 +4,7 @@ use crate::support::trio::{Machine, client, config, eventually, init_request, jo
 use api::types::LoginRequest;
 use api::types::config::{CommitRequest, SetRequest};
 use futures::future::join_all;
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::{NodeRole, Secret};
 use serde_json::{Value, json};
 

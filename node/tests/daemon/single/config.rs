@@ -7,7 +7,7 @@ use api::types::config::{
     ArchiveList, CommitRequest, CompareResponse, ConfigView, DeleteRequest, HistoryQuery,
     RollbackRequest, SetRequest,
 };
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 use server::http::extract::{Body, NoQuery, OptionalBody};
 use server::operations::config::{

@@ -4,7 +4,7 @@ use crate::single::config::Node;
 use crate::support::call::{admin_caller, linearizable};
 use api::ApiError;
 use api::types::firewall::{Rule, RuleAction, RuleRequest};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::json;
 use server::http::extract::{Body, NoQuery, PathArg};
 use server::operations::firewall::{create_rule, delete_rule, list_rules, show_system_rules};

@@ -10,7 +10,7 @@ use api::types::dhcp::{
 };
 use api::types::network::PageQuery;
 use api::types::route::StaticRouteRequest;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use model::MacAddr;
 use serde_json::{Value, json};
 use server::http::extract::{Body, NoQuery, OptionalBody, PathArg};

@@ -2,7 +2,7 @@
 
 use api::types::CredentialKind;
 use api::{PermissionSet, ReadLevel};
-use management::caller::{Caller, IfMatch};
+use management::auth::caller::{Caller, IfMatch};
 use model::ApiRole;
 use server::http::extract::Read;
 

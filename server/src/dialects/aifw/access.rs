@@ -13,7 +13,7 @@ use api::types::{
 };
 use axum::Router;
 use axum::extract::{Extension, State};
-use management::caller::{Caller, CredentialRef, Origin};
+use management::auth::caller::{Caller, CredentialRef, Origin};
 use management::service::Api;
 use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};

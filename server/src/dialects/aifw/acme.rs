@@ -12,7 +12,7 @@ use api::types::acme::{AcmeAccount, AcmeState, AcmeStatus};
 use axum::Router;
 use axum::response::Response;
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
 /// The provider ID of the server in the section `ddns`.

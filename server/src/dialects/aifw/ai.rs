@@ -9,7 +9,7 @@ use crate::http::routes::{get, post, put};
 use crate::operations::ai::{self, ProviderQuery, SETTINGS};
 use api::ReadLevel;
 use axum::Router;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
 /// The providers that the UI shows, with their usual endpoints for OpenAI's API.

@@ -11,7 +11,7 @@ use crate::operations::firewall::named;
 use api::types::firewall::{Alias, AliasConfig, AliasRequest, AliasType, FirewallConfig};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

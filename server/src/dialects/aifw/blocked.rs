@@ -10,7 +10,7 @@ use api::types::firewall::{LoggedPacket, LoggedQuery, StateTable};
 use api::types::timestamp;
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use model::UnixMs;
 use serde_json::{Value, json};

@@ -11,7 +11,7 @@ use api::types::ca::{Ca, CaRequest, Certificate, CertificateStatus};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use axum::Router;
 use axum::extract::State;
 use gateway::clock;
 use gateway::config::Profile;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use model::NodeRole;
 use serde_json::{Value, json};

@@ -16,7 +16,7 @@ use api::types::interface::{InterfaceDetail, NodeQuery};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use gateway::clock;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

@@ -10,7 +10,7 @@ use crate::operations::firewall::countries;
 use api::types::firewall::{CountryLookup, CountryRule};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::net::IpAddr;

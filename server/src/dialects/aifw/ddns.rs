@@ -14,7 +14,7 @@ use api::types::ddns::{DdnsPolling, DdnsRecord, DdnsServer};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -15,7 +15,7 @@ use api::types::network::PageQuery;
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

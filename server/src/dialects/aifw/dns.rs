@@ -21,7 +21,7 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use futures::StreamExt as _;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

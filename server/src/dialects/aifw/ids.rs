@@ -14,7 +14,7 @@ use axum::Router;
 use axum::extract::Query;
 use axum::http::Uri;
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
 const DAY_S: u64 = 86_400;

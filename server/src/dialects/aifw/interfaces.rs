@@ -12,7 +12,7 @@ use api::types::network::Interface;
 use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

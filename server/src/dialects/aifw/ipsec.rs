@@ -13,7 +13,7 @@ use api::types::vpn::IpsecTunnel;
 use axum::Router;
 use axum::extract::State;
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;

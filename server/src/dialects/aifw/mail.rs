@@ -9,7 +9,7 @@ use crate::operations::mail;
 use api::types::config::{MailConfig, MailEvent};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;

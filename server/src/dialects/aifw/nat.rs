@@ -14,7 +14,7 @@ use api::types::firewall::{
 };
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use api::types::ntp::{TimeSettings, TimeSource};
 use api::types::service::ServiceLogQuery;
 use axum::Router;
 use axum::extract::{Query, State};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

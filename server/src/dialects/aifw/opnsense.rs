@@ -10,7 +10,7 @@ use api::ApiError;
 use api::types::opnsense::{OpnsenseImport, OpnsenseRequest};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
 /// Adds to a row what its rule matches.

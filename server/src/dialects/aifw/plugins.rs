@@ -8,7 +8,7 @@ use crate::http::routes::{get, post, put};
 use crate::operations::plugins;
 use api::types::plugin::{Plugin, PluginSettings, PluginToggle};
 use axum::Router;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
 fn row(plugin: &Plugin) -> Value {

@@ -11,7 +11,7 @@ use api::types::service::ServiceLogQuery;
 use api::{ApiError, ReadLevel};
 use axum::Router;
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::MASK;
 use serde::Deserialize;
 use serde_json::{Value, json};

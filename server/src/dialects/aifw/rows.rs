@@ -11,7 +11,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

@@ -19,7 +19,7 @@ use api::types::firewall::{
 };
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

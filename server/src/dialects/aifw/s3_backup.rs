@@ -10,7 +10,7 @@ use api::types::config::S3BackupConfig;
 use api::types::s3_backup::{S3ImportRequest, S3ListQuery, S3Object, S3Test};
 use axum::Router;
 use axum::extract::{Query, State};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use crate::operations::firewall::named;
 use api::types::firewall::{Schedule, ScheduleRequest};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::operations::objects::Section;
 use crate::operations::settings::{self, ALERTS, HISTORY, TLS, VALKEY};
 use api::{ApiError, ReadLevel};
 use axum::Router;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 

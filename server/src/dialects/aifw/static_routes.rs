@@ -11,7 +11,7 @@ use api::types::network::RouteInfo;
 use api::types::route::{StaticRouteInfo, StaticRouteRequest};
 use axum::Router;
 use axum::extract::{Query, State};
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use crate::operations::machine;
 use api::types::machine::{Banner, BannerRequest, GeneralRequest, SettingsChanged};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

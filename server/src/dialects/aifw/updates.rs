@@ -12,7 +12,7 @@ use api::types::updates::{
 };
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -91,7 +91,7 @@ async fn check_product(caller: Caller, api: Node) -> AifwResult<Bare<Value>> {
 }
 
 fn installed(result: JobResult) -> AifwResult<Bare<Value>> {
-    let (message, is_replaced) = (result?.0, management::machine::packages::is_replaced());
+    let (message, is_replaced) = (result?.0, management::system::machine::packages::is_replaced());
     Ok(Bare(
         json!({ "message": message, "restart_required": is_replaced, "reboot_recommended": false, "reboot_reason": null }),
     ))

@@ -15,7 +15,7 @@ use api::types::config::{DEFAULT_INSTANCE, UplinksConfig};
 use api::types::uplinks::{PolicyOrder, PolicySwitch, UplinkMemberRequest};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use records::{default_instance, item, record};
 use serde::de::DeserializeOwned;

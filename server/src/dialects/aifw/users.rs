@@ -14,7 +14,7 @@ use api::{ApiError, PermissionSet, builtin_role};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};

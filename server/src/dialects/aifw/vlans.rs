@@ -10,7 +10,7 @@ use crate::operations::vlans;
 use api::types::interface::{NodeQuery, Vlan, VlanDevice, VlanRequest};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

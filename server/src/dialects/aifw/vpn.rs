@@ -11,7 +11,7 @@ use api::types::vpn::{Peer, PeerFiles, PeerState, Tunnel};
 use axum::Router;
 use axum::extract::State;
 use ipnet::IpNet;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;

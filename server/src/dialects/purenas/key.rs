@@ -9,8 +9,8 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use gateway::settings::running;
 use ipnet::IpNet;
-use management::caller::Caller;
-use management::secret::same_secret;
+use management::auth::caller::Caller;
+use management::auth::secret::same_secret;
 use model::Secret;
 use std::net::IpAddr;
 

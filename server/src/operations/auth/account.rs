@@ -15,7 +15,7 @@ use api::types::{
 use api::{ApiError, ReadLevel};
 use axum::extract::{Extension, State};
 use management::audit::{self, AuditEvent, Write};
-use management::caller::{Caller, CredentialRef, Meta, Origin, Reply};
+use management::auth::caller::{Caller, CredentialRef, Meta, Origin, Reply};
 use management::service::Api;
 use model::{ApiUser, Collection, Secret};
 use raft_store::{Command, DocumentBatch, Expect};

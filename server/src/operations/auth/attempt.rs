@@ -6,7 +6,7 @@ use crate::http::router::Shared;
 use api::ApiError;
 use api::types::AuthSettings;
 use gateway::clock;
-use management::caller::Origin;
+use management::auth::caller::Origin;
 use management::service::Api;
 use std::sync::PoisonError;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use api::types::{AuditList, AuditQuery, Envelope};
 use axum::extract::State;
 use gateway::settings::scan;
 use management::audit;
-use management::caller::Meta;
+use management::auth::caller::Meta;
 use management::service::Api;
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::records::{self, KeyDoc, TicketDoc, sha256};
 use api::{API_KEY_ID_DIGITS, API_KEY_PREFIX, ApiError, PermissionSet, ReadLevel};
-use management::caller::{CredentialRef, Identity, Presented};
+use management::auth::caller::{CredentialRef, Identity, Presented};
 use management::service::Api;
 use model::{Collection, UnixMs};
 use raft_store::{Command, DocumentBatch, Expect, State};

@@ -11,9 +11,9 @@ use api::{API_KEY_ID_DIGITS, API_KEY_PREFIX, ApiError, PermissionSet, ReadLevel}
 use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{AuditEvent, Write};
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
+use management::cluster::version::Subject;
 use management::service::Api;
-use management::version::Subject;
 use model::{Collection, Secret};
 use raft_store::Expect;
 use serde_json::json;

@@ -4,7 +4,7 @@ use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
 use gateway::settings::running;
-use management::caller::{CredentialRef, Identity};
+use management::auth::caller::{CredentialRef, Identity};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
@@ -139,7 +139,7 @@ pub(super) fn enabled_user<'a>(state: &'a State, username: &str) -> Option<&'a A
         running(state).config.oauth.providers.get(provider).is_some_and(|one| one.enabled)
     };
     let user = state.api_user(username).filter(|user| user.enabled)?;
-    management::oauth::Identity::provider_of(user).is_none_or(is_enabled).then_some(user)
+    management::auth::oauth::Identity::provider_of(user).is_none_or(is_enabled).then_some(user)
 }
 
 /// Returns the user if it is enabled and has this generation.

@@ -14,9 +14,9 @@ use api::{
 use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{AuditEvent, Write};
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
+use management::cluster::version::Subject;
 use management::service::Api;
-use management::version::Subject;
 use model::{Collection, Revision};
 use raft_store::Expect;
 use serde_json::{Value, json};

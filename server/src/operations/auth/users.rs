@@ -8,10 +8,10 @@ use api::{ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{Actor, AuditEvent, Write, WriteError};
-use management::caller::{Caller, Meta};
-use management::password::{self, Hasher};
+use management::auth::caller::{Caller, Meta};
+use management::auth::password::{self, Hasher};
+use management::cluster::version::Subject;
 use management::service::Api;
-use management::version::Subject;
 use model::{ApiRole, ApiUser, Collection, Secret};
 use raft_store::{Command, DocumentOp, Expect, Refusal};
 use serde_json::{Value, json};
@@ -28,7 +28,9 @@ fn info(user: &ApiUser) -> UserInfo {
         role_id: user.role.to_string(),
         enabled: user.enabled,
         totp_enabled: user.has_totp(),
-        auth_provider: management::oauth::Identity::provider_of(user).unwrap_or("local").to_owned(),
+        auth_provider: management::auth::oauth::Identity::provider_of(user)
+            .unwrap_or("local")
+            .to_owned(),
         created_at: (user.created_at.0 > 0).then(|| user.created_at.as_secs()),
         revision: user.modified,
     }

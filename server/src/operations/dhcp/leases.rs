@@ -10,7 +10,7 @@ use api::types::network::PageQuery;
 use api::types::{Deleted, Envelope};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use model::{DhcpClient, DownReason, Session, SessionKind, octets_text};
 use std::net::Ipv4Addr;

@@ -10,7 +10,7 @@ use api::types::dhcp::{DhcpReservation, DhcpReservationList, DhcpReservationRequ
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use model::{DhcpClient, Pool, Reservation, ReservationKey, Session, octets_text};

@@ -10,7 +10,7 @@ use api::types::service::{ServiceLog, ServiceLogQuery};
 use api::types::{Envelope, ErrorBody, MessageAnswer, timestamp};
 use axum::extract::State;
 use gateway::settings::scan;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use model::{MacAddr, SessionKind};
 use serde_json::json;

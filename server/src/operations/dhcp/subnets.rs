@@ -11,7 +11,7 @@ use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::settings::settings;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use model::{Ipv4Net, Pool};

@@ -12,7 +12,7 @@ use api::types::{Deleted, Envelope, ErrorBody};
 use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::settings::running;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;
 use std::sync::Arc;

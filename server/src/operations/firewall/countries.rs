@@ -12,7 +12,7 @@ use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::kernel::geoip;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use std::net::IpAddr;
 use std::sync::Arc;

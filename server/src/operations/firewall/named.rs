@@ -11,7 +11,7 @@ use api::types::firewall::{
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use std::sync::Arc;
 

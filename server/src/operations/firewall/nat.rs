@@ -8,7 +8,7 @@ use api::types::firewall::{NatItem, NatList, NatRequest, NatRuleConfig, Rendered
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use api::types::firewall::{
 use axum::extract::State;
 use dataplane::{Hits, RuleHits};
 use gateway::peer::request;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

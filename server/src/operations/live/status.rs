@@ -11,7 +11,7 @@ use axum::extract::State;
 use gateway::clock;
 use gateway::member::Member;
 use gateway::settings::running;
-use management::live::{Sampler, View};
+use management::monitoring::live::{Sampler, View};
 use management::service::Api;
 use model::GroupService;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use axum::extract::State;
 use gateway::peer::request;
 use gateway::settings::running;
 use management::audit::AuditEvent;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
 use serde_json::Value;

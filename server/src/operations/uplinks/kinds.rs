@@ -18,7 +18,7 @@ use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::peer::request;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
 use serde::Serialize;

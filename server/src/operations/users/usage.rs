@@ -16,7 +16,7 @@ use gateway::settings::{running, scan};
 use gateway::subscribers::access::Refused;
 use gateway::subscribers::counters::Traffic;
 use gateway::subscribers::radius::usage;
-use management::caller::Meta;
+use management::auth::caller::Meta;
 use management::service::Api;
 use model::{NodeRole, UnixMs};
 use raft_store::DayUsage;

@@ -15,7 +15,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::peer::request;
 use gateway::settings::running;
-use management::caller::{Caller, Meta};
+use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
 use model::Secret;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 async fn an_import_commits_what_the_preview_lists_and_can_be_repeated() {
     let (firewall, xml) = (
         Firewall::start().await,
-        include_str!("../../../../../management/src/opnsense/sample.xml"),
+        include_str!("../../../../../management/src/addons/opnsense/sample.xml"),
     );
     let request =
         json!({ "xml": xml, "interface_map": { "opt1": "port2" }, "import_system_settings": true });

@@ -3,7 +3,7 @@
 use super::*;
 use api::{ApiError, JoinTicket};
 use gateway::config::{Config, Profile};
-use management::process::Membership as _;
+use management::system::process::Membership as _;
 use model::NodeRole;
 use server::operations::auth::credentials;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::operations::dhcp;
 use api::types::dhcp::{DhcpReservation, DhcpReservationRequest};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use model::MacAddr;
 use serde::{Deserialize, Serialize};

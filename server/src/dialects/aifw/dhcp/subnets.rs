@@ -9,7 +9,7 @@ use crate::operations::dhcp;
 use api::types::dhcp::{DhcpOption, DhcpSubnet, DhcpSubnetRequest};
 use axum::Router;
 use axum::extract::State;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use model::lease_timers;
 use serde::{Deserialize, Serialize};

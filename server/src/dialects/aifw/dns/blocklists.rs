@@ -12,7 +12,7 @@ use api::types::dns::{
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

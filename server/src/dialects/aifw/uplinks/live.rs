@@ -15,7 +15,7 @@ use api::types::uplinks::{
 };
 use api::types::uplinks::{Migrated, RoutingTables};
 use axum::Router;
-use management::caller::Caller;
+use management::auth::caller::Caller;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,0 +1,300 @@
+//! One order: its challenges, and the check of the certificate that it yields.
+
+use super::account::{self, describe};
+use crate::addons::dns_provider::{self, RecordSet, TTL_MIN};
+use crate::outbound::one_line;
+use api::types::config::{
+    AcmeCertificateConfig, AcmeChallenge, AcmeConfig, DnsProviderConfig, DnsProviderKind,
+};
+use futures::future::join_all;
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::peer::request::AcmeChallenges;
+use gateway::settings::certificate::Issued;
+use instant_acme::{
+    AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, OrderStatus, RetryPolicy,
+};
+use model::{Revision, Secret};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use x509_parser::extensions::GeneralName;
+
+const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(60));
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(4);
+const PROPAGATION_S: u32 = 30;
+
+pub(super) struct Order<'a> {
+    pub(super) context: &'a NodeContext,
+    pub(super) config: &'a AcmeConfig,
+    pub(super) name: &'a str,
+    pub(super) certificate: &'a AcmeCertificateConfig,
+    /// The revision at which it began.
+    pub(super) revision: Revision,
+}
+
+pub(super) enum Outcome {
+    Issued(Issued),
+    /// An operator must create these DNS records for the order at `url`.
+    NeedsRecords {
+        url: String,
+        records: Vec<String>,
+    },
+}
+
+/// The responses to the challenges of an order.
+#[derive(Default)]
+struct Proofs {
+    /// The key authorization for each HTTP-01 token.
+    tokens: BTreeMap<String, String>,
+    /// The TXT records of each name. A wildcard shares its name with its base.
+    records: BTreeMap<String, Vec<String>>,
+}
+
+impl Order<'_> {
+    fn provider(&self) -> Option<&DnsProviderConfig> {
+        let name = self
+            .certificate
+            .dns_provider
+            .as_ref()
+            .filter(|_| self.certificate.challenge_type == AcmeChallenge::Dns01);
+        self.config.dns_providers.get(name?)
+    }
+
+    fn challenge_type(&self) -> ChallengeType {
+        if self.provider().is_some() { ChallengeType::Dns01 } else { ChallengeType::Http01 }
+    }
+
+    /// Runs a new order, or continues the one at `resumed`.
+    pub(super) async fn run(
+        &self,
+        resumed: Option<String>,
+        timeout: Duration,
+    ) -> Result<Outcome, String> {
+        let automatic = self.provider().filter(|provider| provider.kind != DnsProviderKind::Manual);
+        let propagation = Duration::from_secs(
+            automatic.map_or(0, |provider| provider.propagation_s.unwrap_or(PROPAGATION_S)).into(),
+        );
+        let mut proofs = Proofs::default();
+        let work = async {
+            let mut order = self.open(resumed.as_deref()).await?;
+            proofs = self.proofs(&mut order).await?;
+            let mut remark = String::new();
+            match automatic {
+                _ if proofs.tokens.is_empty() => {}
+                Some(provider) => {
+                    remark = self.publish(provider, &proofs).await?;
+                    clock::until(Some(clock::now() + propagation)).await;
+                }
+                None if self.provider().is_none() => remark = self.listen(&proofs).await?,
+                None if resumed.is_some() => {}
+                None => {
+                    let records = proofs.records.iter().flat_map(|(name, texts)| {
+                        texts.iter().map(move |text| format!("{name} TXT {text}"))
+                    });
+                    return Ok(Outcome::NeedsRecords {
+                        url: order.url().to_owned(),
+                        records: records.collect(),
+                    });
+                }
+            }
+            self.validate(&mut order).await.map_err(|why| format!("{why}{remark}"))?;
+            let key = order.finalize().await.map_err(describe)?;
+            let chain = order.poll_certificate(&POLLING).await.map_err(describe)?;
+            checked(chain, key, self.certificate.names(), &self.config.directory_url)
+                .map(Outcome::Issued)
+        };
+        let outcome = tokio::time::timeout(timeout + propagation, work).await;
+        for (provider, name) in automatic
+            .into_iter()
+            .flat_map(|provider| proofs.records.keys().map(move |name| (provider, name)))
+            .collect::<Vec<_>>()
+        {
+            // A record that stays is harmless, and the next order replaces it.
+            let _ = dns_provider::replace(
+                self.context,
+                provider,
+                name,
+                TTL_MIN,
+                &RecordSet::Text(Vec::new()),
+            )
+            .await;
+        }
+        outcome.unwrap_or_else(|_| {
+            Err(format!("the order did not end within {} s", timeout.as_secs()))
+        })
+    }
+
+    /// Creates the DNS records. Returns a remark for the error of a failed validation.
+    async fn publish(
+        &self,
+        provider: &DnsProviderConfig,
+        proofs: &Proofs,
+    ) -> Result<String, String> {
+        let (context, mut pending) = (self.context, Vec::new());
+        for (name, texts) in &proofs.records {
+            let records = RecordSet::Text(texts.clone());
+            pending
+                .extend(dns_provider::replace(context, provider, name, TTL_MIN, &records).await?);
+        }
+        let published =
+            dns_provider::wait_until_published(provider, &pending, || context.store.now());
+        Ok(published.await.err().map(|why| format!("; {why}")).unwrap_or_default())
+    }
+
+    async fn open(&self, resumed: Option<&str>) -> Result<instant_acme::Order, String> {
+        let account = account::open(self.context, self.config, false).await?;
+        if let Some(url) = resumed {
+            return account.order(url.to_owned()).await.map_err(describe);
+        }
+        let names: Vec<_> = self.certificate.names().into_iter().map(Identifier::Dns).collect();
+        match account.new_order(&NewOrder::new(&names)).await {
+            Err(Error::Api(problem))
+                if problem
+                    .r#type
+                    .as_ref()
+                    .is_some_and(|kind| kind.ends_with(":accountDoesNotExist")) =>
+            {
+                account::open(self.context, self.config, true)
+                    .await?
+                    .new_order(&NewOrder::new(&names))
+                    .await
+            }
+            other => other,
+        }
+        .map_err(describe)
+    }
+
+    async fn proofs(&self, order: &mut instant_acme::Order) -> Result<Proofs, String> {
+        let (mut proofs, mut authorizations, names) =
+            (Proofs::default(), order.authorizations(), self.certificate.names());
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization.map_err(describe)?;
+            if authorization.status != AuthorizationStatus::Pending {
+                continue;
+            }
+            // The CA must not choose which records are written.
+            let host = authorization.identifier().to_string();
+            if !names.contains(&host) {
+                return Err(one_line(&format!(
+                    "the CA asks for proof of {host}, which was not ordered"
+                )));
+            }
+            let challenge = authorization
+                .challenge(self.challenge_type())
+                .ok_or("the CA does not offer this challenge type")?;
+            let proof = challenge.key_authorization();
+            proofs.tokens.insert(challenge.token.clone(), proof.as_str().to_owned());
+            let record = format!("_acme-challenge.{}", host.trim_start_matches("*."));
+            proofs.records.entry(record).or_default().push(proof.dns_value());
+        }
+        Ok(proofs)
+    }
+
+    /// Has all nodes answer the challenges. Returns a remark about those that cannot, and fails if none can.
+    async fn listen(&self, proofs: &Proofs) -> Result<String, String> {
+        let request = AcmeChallenges {
+            certificate: self.name.to_owned(),
+            revision: self.revision,
+            tokens: proofs.tokens.clone(),
+        };
+        let nodes: Vec<_> =
+            self.context.store.state().nodes().map(|node| (node.id, node.name.clone())).collect();
+        let results = join_all(
+            nodes.iter().map(|(id, _)| self.context.request(*id, &request, LISTEN_TIMEOUT)),
+        )
+        .await;
+        let failed = nodes
+            .iter()
+            .zip(results)
+            .filter_map(|((_, name), result)| Some(format!("; {name}: {}", result.err()?)));
+        let failed: Vec<_> = failed.collect();
+        if failed.len() == nodes.len() {
+            Err(format!("no node can answer the challenge{}", failed.concat()))
+        } else {
+            Ok(failed.concat())
+        }
+    }
+
+    /// Has the CA check the proofs.
+    async fn validate(&self, order: &mut instant_acme::Order) -> Result<(), String> {
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization.map_err(describe)?;
+            if authorization.status == AuthorizationStatus::Pending
+                && let Some(mut challenge) = authorization.challenge(self.challenge_type())
+            {
+                challenge.set_ready().await.map_err(describe)?;
+            }
+        }
+        if order.poll_ready(&POLLING).await.map_err(describe)? == OrderStatus::Ready {
+            return Ok(());
+        }
+        let mut authorizations = order.authorizations();
+        while let Some(Ok(mut authorization)) = authorizations.next().await {
+            let state = authorization.refresh().await.map_err(describe)?;
+            if let Some(problem) =
+                state.challenges.iter().find_map(|challenge| challenge.error.as_ref())
+            {
+                return Err(one_line(&format!("{}: {problem}", state.identifier())));
+            }
+        }
+        Err("the CA has refused the order".to_owned())
+    }
+}
+
+/// Accepts a certificate only if it has our key and all `names`.
+fn checked(
+    chain_pem: String,
+    key_pem: String,
+    names: BTreeSet<String>,
+    directory_url: &str,
+) -> Result<Issued, String> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(chain_pem.as_bytes())
+        .map_err(|_| "the CA has sent no certificate")?;
+    let leaf = pem.parse_x509().map_err(|_| "the CA has sent a malformed certificate")?;
+    let present = leaf
+        .subject_alternative_name()
+        .ok()
+        .flatten()
+        .map(|names| names.value.general_names.clone())
+        .unwrap_or_default();
+    let [not_before, not_after] = [leaf.validity.not_before, leaf.validity.not_after]
+        .map(|time| time.timestamp().try_into().unwrap_or(0));
+    if let Some(name) = names.iter().find(|name| !present.contains(&GeneralName::DNSName(name))) {
+        return Err(format!("the CA's certificate lacks the name {name}"));
+    }
+    let has_key = rcgen::KeyPair::from_pem(&key_pem)
+        .is_ok_and(|key| key.public_key_raw() == &*leaf.public_key().subject_public_key.data);
+    if !has_key {
+        return Err("the CA's certificate has another key".to_owned());
+    }
+    Ok(Issued {
+        directory_url: directory_url.to_owned(),
+        names,
+        chain_pem,
+        key_pem: Secret::new(key_pem),
+        not_before,
+        not_after,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_for_another_key_or_name_is_refused() {
+        let [own, other] =
+            [(); 2].map(|()| rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap());
+        for (chain, name, want) in [
+            (own.cert.pem(), "a.example", None),
+            (own.cert.pem(), "b.example", Some("the CA's certificate lacks the name b.example")),
+            (other.cert.pem(), "a.example", Some("the CA's certificate has another key")),
+            ("<html>".to_owned(), "a.example", Some("the CA has sent no certificate")),
+        ] {
+            let issued =
+                checked(chain, own.signing_key.serialize_pem(), [name.to_owned()].into(), "");
+            assert_eq!(issued.err().as_deref(), want);
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Dynamic DNS records of the gateway itself. Each record's outcome is replicated, so that any node can report it.
+
+use crate::addons::dns_provider::{self, RecordSet};
+use crate::audit::Journal;
+use crate::outbound::{cause, fetch, web_client};
+use api::ApiError;
+use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource, DnsProviderConfig};
+use api::types::ddns::DdnsOutcome;
+use dataplane::Interfaces;
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::settings::{document, running};
+use model::{Collection, Tick};
+use raft_store::{Expect, State};
+use std::net::IpAddr;
+use std::time::Duration;
+use tracing::warn;
+
+const KEY: &str = "ddns-outcome/";
+/// Interval between checks for due records.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout and maximum response size of the IP echo service.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(5);
+const ECHO_BYTES_MAX: usize = 64;
+
+/// Returns the outcome of a record's last update; `None` before the first attempt.
+pub fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
+    state.document(Collection::Config, &format!("{KEY}{id}")).and_then(document::read)
+}
+
+/// Deletes a record's outcome, which triggers an immediate update.
+pub async fn forget(context: &NodeContext, id: &str) -> Result<(), ApiError> {
+    let op = document::delete(Collection::Config, &format!("{KEY}{id}"), Expect::Any);
+    Journal::new(context).write(vec![op]).await
+}
+
+/// Requests this host's public address from an IP echo service.
+async fn public_address(url: &str) -> Result<Vec<IpAddr>, String> {
+    let client = web_client(ECHO_TIMEOUT, ECHO_TIMEOUT).map_err(cause)?;
+    let text = fetch(client.get(url), ECHO_BYTES_MAX).await?;
+    Ok(String::from_utf8_lossy(&text).trim().parse().into_iter().collect())
+}
+
+async fn interface_addresses(name: &str) -> Result<Vec<IpAddr>, dataplane::DataplaneError> {
+    let links = Interfaces::open()?.list().await?;
+    let all = links.iter().filter(|link| link.name == name).flat_map(|link| link.addresses.keys());
+    let is_link_local =
+        |address: &IpAddr| matches!(address, IpAddr::V6(a) if a.is_unicast_link_local());
+    Ok(all.map(ipnet::IpNet::addr).filter(|address| !is_link_local(address)).collect())
+}
+
+async fn address(
+    config: &DdnsConfig,
+    record: &DdnsRecordConfig,
+    is_v4: bool,
+) -> Result<IpAddr, String> {
+    let (source, found) = match record.source {
+        DdnsSource::Explicit => ("explicit_ip", Ok(record.explicit_ip.into_iter().collect())),
+        DdnsSource::Interface => {
+            let name = record.interface.as_deref().unwrap_or_default();
+            (name, interface_addresses(name).await.map_err(|error| error.to_string()))
+        }
+        DdnsSource::AutoPublic => {
+            let url = if is_v4 { &config.ip_echo_url_v4 } else { &config.ip_echo_url_v6 };
+            (url.as_str(), public_address(url).await)
+        }
+    };
+    let found = found?.into_iter().find(|address| address.is_ipv4() == is_v4);
+    found.ok_or_else(|| format!("{source} has no IPv{} address", if is_v4 { 4 } else { 6 }))
+}
+
+/// Determines a record's addresses and sends them to the server. Sending the same addresses again changes nothing.
+async fn write(
+    context: &NodeContext,
+    config: &DdnsConfig,
+    record: &DdnsRecordConfig,
+) -> Result<Vec<IpAddr>, String> {
+    let named = |name| running(&context.store.state()).config.acme.dns_providers.get(name).cloned();
+    let provider = record
+        .provider
+        .as_ref()
+        .and_then(named)
+        .unwrap_or_else(|| DnsProviderConfig::of_ddns(config));
+    let mut addresses = Vec::new();
+    for is_v4 in record.record_type.versions() {
+        addresses.push(address(config, record, *is_v4).await?);
+    }
+    for address in &addresses {
+        dns_provider::replace(
+            context,
+            &provider,
+            &record.hostname,
+            record.ttl,
+            &RecordSet::Address(*address),
+        )
+        .await?;
+    }
+    Ok(addresses)
+}
+
+async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
+    let written = write(context, config, record).await;
+    let stored = outcome_of(&context.store.state(), id);
+    let before = stored.clone().unwrap_or_default();
+    let now = match written {
+        Ok(addresses) if addresses == before.addresses => DdnsOutcome { error: None, ..before },
+        Ok(addresses) => {
+            DdnsOutcome { addresses, updated_at: Some(context.store.now().as_secs()), error: None }
+        }
+        Err(why) => DdnsOutcome { error: Some(why), ..before },
+    };
+    if stored.as_ref() == Some(&now) {
+        return;
+    }
+    if let Some(why) = &now.error {
+        warn!(
+            event = "TANDEM-DDNS-FAILED",
+            name = record.hostname,
+            why,
+            "dynamic DNS update failed"
+        );
+    }
+    let op = document::put(Collection::Config, &format!("{KEY}{id}"), &now, Expect::Any);
+    // Retried at the next poll.
+    let _ = Journal::new(context).write(vec![op]).await;
+}
+
+/// Updates the records while this node is the writer. Runs on every data node until the store stops.
+pub(super) async fn run(context: NodeContext) {
+    // The configuration of the last full update, and the time of the next.
+    let mut last = None;
+    while context.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        let state = context.store.state();
+        if !context.is_first_owner(&state) {
+            last = None;
+            continue;
+        }
+        let running = running(&state);
+        let config = &running.config.ddns;
+        let is_current = |(seen, due): &(DdnsConfig, Tick)| seen == config && clock::now() < *due;
+        let all_are_due = !last.as_ref().is_some_and(is_current);
+        for (id, record) in config.records.iter().filter(|(_, record)| record.enabled) {
+            if all_are_due || outcome_of(&state, id).is_none() {
+                refresh(&context, config, id, record).await;
+            }
+        }
+        if all_are_due {
+            let ids =
+                state.documents(Collection::Config).filter_map(|(key, _)| key.strip_prefix(KEY));
+            for id in ids.filter(|id| !config.records.contains_key(*id)).collect::<Vec<_>>() {
+                // Retried at the next full update.
+                let _ = forget(&context, id).await;
+            }
+            let due = clock::now() + Duration::from_secs(config.poll_interval_secs.into());
+            last = Some((config.clone(), due));
+        }
+    }
+}

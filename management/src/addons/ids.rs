@@ -1,0 +1,139 @@
+//! Management of the intrusion detection: its stored alerts, rule sets and their analysis. The `gateway` crate runs
+//! Suricata and stores the alerts.
+
+pub mod analysis;
+pub mod download;
+pub mod rules;
+
+use crate::audit::Journal;
+use crate::cluster::job::leader_turn;
+use api::types::ids::{AlertList, AlertQuery, Classification, IdsAlert, IdsStats};
+use gateway::context::NodeContext;
+use gateway::settings::{document, running};
+use model::Collection;
+use raft_store::{Document, DocumentOp, Expect, State};
+use std::collections::BTreeMap;
+
+/// Default size of a page of alerts or rules.
+const PAGE: u32 = 50;
+/// Maximum number of alerts that one Raft log entry deletes.
+const DELETIONS_MAX: usize = 200;
+
+/// Starts the background tasks.
+pub(crate) fn start(context: &NodeContext) {
+    context.supervise("expiry of intrusion alerts", expire);
+    context.supervise("intrusion rules", download::run);
+    context.supervise("alert classification", analysis::run);
+}
+
+/// Reads a stored alert.
+#[must_use]
+pub fn alert_of(id: &str, stored: &Document) -> Option<IdsAlert> {
+    Some(IdsAlert { id: id.to_owned(), ..document::read(stored)? })
+}
+
+/// Returns the write that replaces the `stored` alert, unless it has changed.
+#[must_use]
+pub fn replace(stored: &Document, mut alert: IdsAlert) -> DocumentOp {
+    let id = std::mem::take(&mut alert.id);
+    document::put(Collection::IdsAlert, &id, &alert, Expect::Revision(stored.modified))
+}
+
+/// Returns all alerts, newest first.
+fn alerts(state: &State) -> impl Iterator<Item = IdsAlert> + '_ {
+    state.documents(Collection::IdsAlert).rev().filter_map(|(id, stored)| alert_of(id, stored))
+}
+
+/// Returns a page of the alerts that match.
+#[must_use]
+pub fn page(state: &State, query: &AlertQuery) -> AlertList {
+    let matching = alerts(state).filter(|alert| {
+        query.severity.is_none_or(|wanted| wanted == alert.severity)
+            && query.src_ip.is_none_or(|wanted| wanted == alert.src_ip)
+            && query.signature_id.is_none_or(|wanted| wanted == alert.signature_id)
+            && (query.subscriber.is_none() || query.subscriber == alert.subscriber)
+            && query.acknowledged.is_none_or(|wanted| wanted == alert.acknowledged)
+            && query.classification.is_none_or(|wanted| wanted == alert.classification)
+            && query.reviewed != Some(alert.classification == Classification::Unreviewed)
+    });
+    let (total, alerts) = paged(matching, query.offset, query.limit);
+    AlertList { total, alerts }
+}
+
+/// Returns the number of items, and those of one page.
+fn paged<T>(
+    items: impl Iterator<Item = T>,
+    offset: Option<usize>,
+    limit: Option<u32>,
+) -> (usize, Vec<T>) {
+    let (mut total, mut page) = (0, Vec::new());
+    for item in items {
+        if total >= offset.unwrap_or(0) && page.len() < limit.unwrap_or(PAGE) as usize {
+            page.push(item);
+        }
+        total += 1;
+    }
+    (total, page)
+}
+
+/// Returns the statistics of the stored alerts.
+#[must_use]
+pub fn statistics(state: &State) -> IdsStats {
+    let mut counts: [BTreeMap<String, u64>; 3] = Default::default();
+    for alert in alerts(state) {
+        let severity = ["critical", "high", "medium"]
+            .get(usize::from(alert.severity).wrapping_sub(1))
+            .unwrap_or(&"info");
+        for (counts, key) in counts.iter_mut().zip([
+            (*severity).to_owned(),
+            alert.signature_msg,
+            alert.src_ip.to_string(),
+        ]) {
+            *counts.entry(key).or_default() += 1;
+        }
+    }
+    let [severity_counts, top_signatures, top_sources] = counts.map(|counts| {
+        let mut top = Vec::from_iter(counts);
+        top.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        top.truncate(10);
+        top
+    });
+    let alerts_total = state.document_count(Collection::IdsAlert);
+    IdsStats { nodes: BTreeMap::new(), alerts_total, severity_counts, top_signatures, top_sources }
+}
+
+/// Returns the deletions of the oldest alerts while `is_deleted` holds, in batches that fit a Raft log entry.
+pub fn deletions(
+    state: &State,
+    mut is_deleted: impl FnMut(&str, &Document) -> bool,
+) -> Vec<Vec<DocumentOp>> {
+    let old =
+        state.documents(Collection::IdsAlert).take_while(|(id, stored)| is_deleted(id, stored));
+    let all: Vec<_> =
+        old.map(|(id, _)| document::delete(Collection::IdsAlert, id, Expect::Any)).collect();
+    all.chunks(DELETIONS_MAX).map(<[_]>::to_vec).collect()
+}
+
+/// Deletes the alerts that exceed the configured age or size, while this node is the leader.
+async fn expire(context: NodeContext) {
+    let has_work = |state: &State| {
+        running(state).config.ids.enabled || state.document_count(Collection::IdsAlert) > 0
+    };
+    while let Some(state) = leader_turn(&context, &has_work).await {
+        let config = &running(&state).config.ids;
+        let oldest = context.store.now().as_secs().saturating_sub(config.alert_retention_s.into());
+        let mut excess = state
+            .document_bytes(Collection::IdsAlert)
+            .saturating_sub(u64::from(config.alerts_max_mb) << 20);
+        let batches = deletions(&state, |id, stored| {
+            let is_expired =
+                excess > 0 || alert_of(id, stored).is_none_or(|alert| alert.at < oldest);
+            excess = excess.saturating_sub(stored.value.len() as u64);
+            is_expired
+        });
+        if let Some(batch) = batches.into_iter().next() {
+            // Repeated at the next turn.
+            let _ = Journal::new(&context).write(batch).await;
+        }
+    }
+}

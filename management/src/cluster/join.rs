@@ -1,0 +1,196 @@
+//! Join tokens: issued by a member and redeemed by a new node, which may replace an existing member.
+
+use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
+use crate::cluster::switchover::evacuate;
+use crate::errors::propose_error;
+use api::types::{AdmitRequest, JoinToken};
+use api::{ApiError, JoinTicket};
+use gateway::member::Member;
+use model::{Group, Node, NodeId, NodeRole, Revision, Secret};
+use raft_store::{Command, LEVEL_OPERATIONS, Reply, State};
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+
+/// Lifetime of the token for an automatic rejoin.
+const REJOIN_TTL_S: u64 = 600;
+
+/// Scope of a join token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenScope<'a> {
+    /// Join under any name.
+    Any,
+    /// Join under this name.
+    Named(&'a str),
+    /// Replace the member with this name.
+    Replace(&'a str),
+}
+
+impl TokenScope<'_> {
+    /// Returns the default role: that of the replaced member, or else data node.
+    pub fn role(self, state: &State) -> NodeRole {
+        let replaced = match self {
+            Self::Replace(name) => state.nodes().find(|node| node.name == name),
+            Self::Any | Self::Named(_) => None,
+        };
+        replaced.map_or(NodeRole::Data, |node| node.role)
+    }
+}
+
+/// Returns the digest under which a token is stored. It covers the scope, so the Raft log needs no node names.
+fn digest(secret: &str, scope: TokenScope<'_>) -> Vec<u8> {
+    let digest = Sha256::new().chain_update(secret);
+    match scope {
+        TokenScope::Any => digest.finalize().to_vec(),
+        TokenScope::Named(name) => digest.chain_update([0]).chain_update(name).finalize().to_vec(),
+        TokenScope::Replace(name) => {
+            digest.chain_update([1]).chain_update(name).finalize().to_vec()
+        }
+    }
+}
+
+/// Stores a join token; returns it in the encoded form that the new node needs.
+pub async fn make_token(
+    member: &Member,
+    actor: &Actor,
+    secret: String,
+    scope: TokenScope<'_>,
+    role: NodeRole,
+    ttl_s: u64,
+) -> Result<(JoinToken, Revision), WriteError> {
+    let store = &member.context.store;
+    let expires_at = store.now().plus_secs(ttl_s);
+    let command = Command::PutJoinToken { hash: digest(&secret, scope), role, expires_at };
+    let (name, replace) = match scope {
+        TokenScope::Any => (None, false),
+        TokenScope::Named(name) => (Some(name), false),
+        TokenScope::Replace(name) => (Some(name), true),
+    };
+    let audit = AuditEvent::new("cluster.join_token", "cluster/join-token").after(json!({
+        "name": name, "replace": replace, "role": role, "expires_at": expires_at.as_secs(),
+    }));
+    let committed = Journal::new(&member.context).commit(actor, command, audit).await?;
+    let ticket = JoinTicket {
+        secret: Secret::new(secret),
+        cluster_id: member.identity.cluster_id.clone(),
+        ca_fingerprint: raft_store::fingerprint(&member.identity.ca_pem),
+        api_addrs: store.state().nodes().map(|n| n.api_addr).collect(),
+    };
+    let token = JoinToken { token: ticket.encode(), expires_at: expires_at.as_secs() };
+    Ok((token, committed.revision))
+}
+
+/// Issues a token with which a member that lost its store replaces itself, or one that a forced recovery left out returns.
+///
+/// # Errors
+/// A message for the operator.
+pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String, String> {
+    let state = member.context.store.state();
+    let known = state
+        .node(node)
+        .or(state.lost_member(node))
+        .cloned()
+        .ok_or("this node is not a cluster member")?;
+    if state.level() < LEVEL_OPERATIONS {
+        return Err(
+            "some members do not support node replacement; finish the upgrade first".to_owned()
+        );
+    }
+    let secret = hex::encode(rand::random::<[u8; 32]>());
+    let (actor, scope) = (Actor::node(&known.name, None), TokenScope::Replace(&known.name));
+    let issued = make_token(member, &actor, secret, scope, known.role, REJOIN_TTL_S).await;
+    let (token, _) = issued.map_err(|e| ApiError::from(e).to_string())?;
+    Ok(token.token.expose().to_owned())
+}
+
+/// Looks up the scope and role of a request's token; `None` if the token is unknown.
+fn scope_of<'a>(state: &State, request: &'a AdmitRequest) -> Option<(TokenScope<'a>, NodeRole)> {
+    let scopes =
+        [TokenScope::Replace(&request.name), TokenScope::Named(&request.name), TokenScope::Any];
+    let secret = request.token.expose();
+    scopes.into_iter().find_map(|p| Some((p, state.join_token(&digest(secret, p))?.role)))
+}
+
+/// Adds a node to the cluster and removes the member that it replaces; returns the new node ID.
+///
+/// # Errors
+/// [`ApiError::Unauthorized`] for an invalid token; the result of [`propose_error`] without a quorum.
+pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, ApiError> {
+    // Another member may have issued the token a moment ago.
+    member.context.store.read_index().await.map_err(|e| propose_error(&e))?;
+    let state = member.context.store.state();
+    let journal = Journal::new(&member.context);
+    let same_name = state.nodes().find(|n| n.name == request.name);
+    // A node that lost the response retries with a token that is already redeemed.
+    let is_retry = same_name.is_some_and(|n| n.raft_addr == request.raft_addr);
+    let known = scope_of(&state, request);
+    if known.is_none() && !is_retry {
+        return Err(ApiError::Unauthorized);
+    }
+    if known.is_some_and(|(_, role)| role != request.role) {
+        return Err(ApiError::conflict(
+            "the join token is for a different role: change node.role, or create a token for this role",
+        ));
+    }
+    let scope = known.map_or(TokenScope::Any, |(scope, _)| scope);
+    let address = request.raft_addr.ip();
+    if let Some(pool) = state.pools().find(|pool| pool.leads_to(address)) {
+        return Err(ApiError::conflict(format!(
+            "the node's address {address} is in the network of pool {:?}: use a different address",
+            pool.name
+        )));
+    }
+    let node = Node {
+        id: NodeId(0),
+        name: request.name.clone(),
+        role: request.role,
+        raft_addr: request.raft_addr,
+        lease_addr: request.lease_addr,
+        api_addr: request.api_addr,
+    };
+    let join = Command::UseJoinToken { hash: digest(request.token.expose(), scope), node };
+    if state.level() < LEVEL_OPERATIONS {
+        if same_name.is_some() {
+            return Err(ApiError::conflict(format!(
+                "a member named {:?} already exists",
+                request.name
+            )));
+        }
+        let committed = journal.propose(join, None).await?;
+        let Reply::NodeId(id) = committed.reply else {
+            return Err(ApiError::internal("the Raft log returned no node ID"));
+        };
+        return Ok(id);
+    }
+    let replaced = same_name.filter(|_| matches!(scope, TokenScope::Replace(_))).map(|n| n.id);
+    if let Some(replaced) = replaced {
+        evacuate(member, replaced).await?;
+    }
+    let mut also: Vec<Command> = replaced.map(Command::RemoveNode).into_iter().collect();
+    also.push(join);
+    let key = hex::encode(Sha256::digest(&request.csr_pem));
+    let actor = Actor::node(&request.name, Some(key));
+    let audit = AuditEvent::new("member.join", format!("member/{}", request.name))
+        .after(json!({ "role": request.role, "instead_of": replaced }));
+    let write = Write { also, ..Write::default() };
+    // The new node ID is the index of the entry.
+    let id = NodeId(journal.commit(&actor, write, audit).await?.revision.0);
+    if let Some(replaced) = replaced {
+        inherit_preference(&journal, &state, replaced, id).await;
+    }
+    Ok(id)
+}
+
+/// Replaces the old node with its successor in every group's preference list.
+async fn inherit_preference(journal: &Journal, state: &State, replaced: NodeId, successor: NodeId) {
+    for group in state.groups().filter(|g| g.preferred.contains(&replaced)) {
+        let preferred = group
+            .preferred
+            .iter()
+            .map(|id| if *id == replaced { successor } else { *id })
+            .collect();
+        let changed = Command::PutGroup(Group { preferred, ..group.clone() });
+        if let Err(error) = journal.propose(changed, None).await {
+            tracing::warn!(group = group.name, %error, "failed to add the new node to the group's preference list");
+        }
+    }
+}

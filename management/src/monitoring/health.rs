@@ -1,0 +1,105 @@
+//! The health checks. Their problems are part of the cluster status, and feed the console, email and metrics.
+//!
+//! Each node checks itself in the background ([`node`]). The rest is derived on request, from the members' statuses
+//! ([`cluster`]) and from the replicated state ([`stored`]). A task can also report to `NodeContext::health` directly.
+
+mod cluster;
+pub mod doctor;
+mod node;
+mod stored;
+
+use crate::cluster::switchover::STATUS_TIMEOUT;
+use crate::monitoring::view;
+use api::types::ClusterStatus;
+use api::types::problem::{HealthCheck, Problem};
+use gateway::clock;
+use gateway::cluster::ownership;
+use gateway::cluster::raft_membership::has_one_voter;
+use gateway::context::NodeContext;
+use gateway::member::Member;
+use gateway::peer::Status;
+use model::NodeId;
+use raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between two runs of the active checks.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Returns all problems, the most urgent first.
+pub(crate) fn problems(
+    context: &NodeContext,
+    status: &ClusterStatus,
+    statuses: &BTreeMap<NodeId, Status>,
+) -> Vec<Problem> {
+    let state = context.store.state();
+    let mut all = cluster::problems(status, has_one_voter(&state));
+    all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
+    all.extend(mixed_profiles(&state, statuses));
+    all.extend(older_release(&state, statuses));
+    all.extend(stored::problems(&state, context.store.now()));
+    all.sort_by_key(|problem| (problem.severity, problem.check));
+    all
+}
+
+fn mixed_profiles(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
+    let known = || {
+        state
+            .nodes()
+            .filter_map(|node| Some((&node.name, statuses.get(&node.id)?.profile.as_ref()?)))
+    };
+    let distinct: BTreeSet<_> = known().map(|(_, profile)| profile).collect();
+    (distinct.len() > 1).then(|| {
+        let each: Vec<_> = known().map(|(name, profile)| format!("{name} has {profile}")).collect();
+        let next_step =
+            format!("{}. Set the same cluster.profile in every bngd.toml.", each.join(", "));
+        HealthCheck::Timers.warning("The members have different timer profiles", next_step)
+    })
+}
+
+/// Only a release with health checks reports its timer profile.
+fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
+    let is_older = |id: &NodeId| statuses.get(id).is_some_and(|status| status.profile.is_none());
+    let older = state.nodes().filter(|node| is_older(&node.id)).map(|node| node.name.as_str());
+    let older = older.collect::<Vec<_>>().join(", ");
+    let cause = format!("An older release without health checks runs on {older}");
+    (!older.is_empty()).then(|| HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
+}
+
+/// Queries the members and returns the cluster's problems; `None` once the node has stopped.
+async fn check_cluster(member: &Weak<Member>, context: &NodeContext) -> Option<Vec<Problem>> {
+    let nodes = context.store.state().nodes().map(|node| node.id).collect();
+    let statuses = ownership::statuses(context, nodes, STATUS_TIMEOUT).await;
+    Some(view::cluster(&*member.upgrade()?, &statuses).problems)
+}
+
+/// Repeats the checks until the node stops.
+pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
+    let repeat_active = async {
+        let mut schedule = doctor::Schedule::default();
+        loop {
+            clock::until(Some(clock::now() + ACTIVE_INTERVAL)).await;
+            let Some(member) = member.upgrade() else { return };
+            schedule.run_due(&member).await;
+        }
+    };
+    tokio::select! {
+        () = repeat_active => {}
+        () = repeat_passive(&member, &context) => {}
+    }
+}
+
+async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
+    let mut logins = node::Logins::default();
+    loop {
+        clock::until(Some(clock::now() + INTERVAL)).await;
+        let Some(own) = member.upgrade() else { return };
+        context.health.report("node", node::problems(&own));
+        context.health.report("logins", logins.problems(&own));
+        drop(own);
+        let Some(all) = check_cluster(member, context).await else { return };
+        context.health.set_cluster_problems(all);
+    }
+}

@@ -1,0 +1,347 @@
+//! The active checks, which send packets, and `doctor`, which runs all checks at once.
+
+use super::node;
+use crate::cluster::switchover::STATUS_TIMEOUT;
+use crate::{monitoring::mail, monitoring::view};
+use api::ApiError;
+use api::types::config::{LoginOrder, MailConfig, RadiusConfig};
+use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
+use api::types::radius::RadiusServerStatus;
+use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
+use futures::future::{join, join_all};
+use gateway::clock;
+use gateway::cluster::ownership;
+use gateway::member::Member;
+use gateway::peer::{RequestError, request};
+use gateway::probes::{return_path, routes};
+use gateway::settings::running;
+use model::{Group, NodeId, NodeRole, Secret};
+use std::time::Duration;
+
+/// Timeout for a node's checks. The mail server gets less.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The same before a failover.
+const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time for the routers to follow a failover, before a missing route is reported.
+const CONVERGENCE: Duration = Duration::from_secs(2);
+/// The user whose login tests a RADIUS server. It must not exist there.
+const RADIUS_USER: &str = "tandem-doctor";
+/// The checks whose failure would cost subscribers something once the node is active.
+const FAILOVER_CHECKS: [HealthCheck; 4] =
+    [HealthCheck::Ports, HealthCheck::Routing, HealthCheck::Radius, HealthCheck::Services];
+
+/// Runs all checks on all members.
+pub async fn diagnose(member: &Member) -> Diagnosis {
+    let (context, state) = (&member.context, member.context.store.state());
+    let ids: Vec<NodeId> = state.nodes().map(|node| node.id).collect();
+    let checks = &request::Checks { is_active: true };
+    let responses = join_all(ids.iter().map(|node| context.request(*node, checks, TIMEOUT))).await;
+    // Each node's status now has its fresh results.
+    let statuses = ownership::statuses(context, ids, STATUS_TIMEOUT).await;
+    let mut all =
+        Diagnosis { problems: view::cluster(member, &statuses).problems, ..Diagnosis::default() };
+    for (node, response) in state.nodes().zip(responses) {
+        match response {
+            Ok(own) => {
+                all.notes.extend(own.notes);
+                all.routes.extend(own.routes);
+            }
+            Err(RequestError::Unsupported) => {
+                all.notes.push(format!("{}: not tested, since it runs an older release", node.name))
+            }
+            Err(error) if statuses.contains_key(&node.id) => {
+                let cause = format!("The checks of {} did not finish", node.name);
+                all.problems.push(
+                    HealthCheck::Services.warning(cause, format!("Cause: {error}. See its log.")),
+                );
+            }
+            // The cluster's problems say so.
+            Err(_) => {}
+        }
+    }
+    all.problems.sort_by_key(|problem| (problem.severity, problem.check));
+    all
+}
+
+/// A check that sends packets, or that nothing but an operator would change.
+#[derive(Clone, Copy)]
+enum ActiveCheck {
+    ReturnPaths,
+    Radius,
+    Mail,
+    Nics,
+}
+
+impl ActiveCheck {
+    const ALL: [Self; 4] = [Self::ReturnPaths, Self::Radius, Self::Mail, Self::Nics];
+
+    fn source(self) -> &'static str {
+        match self {
+            Self::ReturnPaths => "return paths",
+            Self::Radius => "RADIUS test",
+            Self::Mail => "mail test",
+            Self::Nics => "NICs",
+        }
+    }
+
+    /// Runs the check, and reports its problems to the node's health. Returns the rest, which only `doctor` shows.
+    async fn run(self, member: &Member, is_doctor: bool) -> Diagnosis {
+        let (context, mut found) = (&member.context, Diagnosis::default());
+        let outcomes = match self {
+            Self::ReturnPaths => {
+                found.routes = return_path::check(context).await;
+                if found.routes.iter().any(|route| route_problem(route).is_some()) {
+                    clock::until(Some(clock::now() + CONVERGENCE)).await;
+                    found.routes = return_path::check(context).await;
+                }
+                found.routes.iter().filter_map(route_problem).map(Err).collect()
+            }
+            Self::Radius => {
+                let (logins, records) = join(radius(member), accounting(member, is_doctor)).await;
+                [logins, records].concat()
+            }
+            Self::Mail => Vec::from_iter(mail(member).await),
+            Self::Nics => nics(member).await,
+        };
+        found.notes = outcomes
+            .iter()
+            .flatten()
+            .map(|note| format!("{}: {note}", context.config.name))
+            .collect();
+        context.health.report(self.source(), outcomes.into_iter().filter_map(Result::err));
+        found
+    }
+}
+
+/// Runs the active checks in the background. Those that show in other servers' logs run only while they fail, and once
+/// after a change.
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// The settings that were tested last, and whether this node was active then.
+    radius: Option<(RadiusConfig, bool)>,
+    mail: Option<MailConfig>,
+}
+
+impl Schedule {
+    pub(super) async fn run_due(&mut self, member: &Member) {
+        let (context, settings) = (&member.context, running(&member.context.store.state()));
+        let radius = Some((settings.config.radius.clone(), node::is_active(context)));
+        let mail = Some(settings.config.mail.clone());
+        let is_due = |check: &ActiveCheck| match check {
+            _ if context.health.has(check.source()) => true,
+            ActiveCheck::ReturnPaths => true,
+            ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
+            ActiveCheck::Mail => mail != self.mail,
+            ActiveCheck::Nics => false,
+        };
+        join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member, false)))
+            .await;
+        *self = Self { radius, mail };
+    }
+}
+
+/// Returns whether a server has stopped answering this node's logins, or another node has a problem with one.
+fn is_radius_in_doubt(member: &Member) -> bool {
+    let is_down = |server: &RadiusServerStatus| node::is_authentication(server) && !server.up;
+    let problems = member.context.health.cluster_problems().unwrap_or_default();
+    member.radius.status().iter().any(is_down)
+        || problems
+            .iter()
+            .any(|problem| problem.check == HealthCheck::Radius && problem.node.is_some())
+}
+
+/// Handles a [`request::Checks`].
+pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diagnosis {
+    let (context, mut all) = (&member.context, Diagnosis::default());
+    let mut lease = context.lease.status();
+    // Otherwise the failover that follows would be refused.
+    let announced =
+        async { lease.wait_for(|lease| checks.is_active || !lease.is_announcing).await.is_ok() };
+    let _ = join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, announced))
+        .await;
+    context.health.report("node", node::problems(member));
+    let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
+    for found in join_all(active.map(|check| check.run(member, true))).await {
+        all.notes.extend(found.notes);
+        all.routes.extend(found.routes);
+    }
+    Diagnosis { problems: context.problems(), ..all }
+}
+
+/// The result of an active check: a note if it passed, else the problem.
+type Outcome = Result<String, Problem>;
+
+fn route_problem(route: &CoreRoute) -> Option<Problem> {
+    let network = &route.network;
+    let check = route.via.map_or_else(
+        || "Check the core router's import filters and `bngctl routing status`".to_owned(),
+        |via| format!("Route it to {via} on the core router"),
+    );
+    let next_step = format!(
+        "{check}, and let its ACLs and uRPF accept it as a source. If they must drop the test packets, set dataplane.test_routes = false in bngd.toml."
+    );
+    let (cause, is_critical) = match route.return_path {
+        ReturnPath::Works | ReturnPath::NotTested => return None,
+        ReturnPath::Missing => {
+            (format!("The core router does not send {network} to the gateway"), true)
+        }
+        ReturnPath::ToOneNode => (
+            format!(
+                "The core router sends {network} to a node's own address or to another group, so it does not fail over"
+            ),
+            false,
+        ),
+    };
+    Some(HealthCheck::Forwarding.warning(cause, next_step).critical_if(is_critical))
+}
+
+async fn radius(member: &Member) -> Vec<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let servers = settings.config.radius.authentication.servers.keys();
+    let tests =
+        servers.filter(|_| member.context.config.role == NodeRole::Data).map(|server| async move {
+            let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
+            let test = RadiusTestRequest {
+                server: Some(server.clone()),
+                username: RADIUS_USER.to_owned(),
+                password,
+            };
+            let why = match member.radius.check_login(&test).await {
+                Ok(test) if test.outcome == RadiusTestOutcome::Accepted => {
+                    return Ok(format!("the RADIUS server {server} accepts a user that does not exist; check that this is intended"));
+                }
+                Ok(test) if test.outcome != RadiusTestOutcome::NoResponse => {
+                    return Ok(format!("the RADIUS server {server} answers"));
+                }
+                Ok(test) => test.remarks.join(" "),
+                Err(why) => why,
+            };
+            Err(HealthCheck::Radius.warning(
+                format!("The RADIUS server {server} does not answer a test login from {name}"),
+                why,
+            ))
+        });
+    let outcomes = join_all(tests).await;
+    // A server may ignore only the test user.
+    let has_answered = |server: &RadiusServerStatus| {
+        node::is_authentication(server) && server.up && !server.untested
+    };
+    let lacks_radius = settings.config.radius.login != LoginOrder::Local
+        && !outcomes.is_empty()
+        && outcomes.iter().all(Result::is_err);
+    member.context.eligibility.update_findings(|findings| findings.lacks_radius = lacks_radius);
+    let is_critical = lacks_radius
+        && node::is_active(&member.context)
+        && !member.radius.status().iter().any(has_answered);
+    outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
+}
+
+/// A server that is not known to support Status-Server gets one only on an operator's command.
+async fn accounting(member: &Member, is_doctor: bool) -> Vec<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let config = &settings.config.radius.accounting;
+    let is_due =
+        member.context.config.role == NodeRole::Data && (is_doctor || config.status_server);
+    let servers = config.servers.keys().filter(|_| is_due);
+    let tests = servers.map(|server| async move {
+        let what = format!("RADIUS accounting server {server}");
+        match member.radius.test_accounting(server).await {
+            Ok(()) => Ok(format!("the {what} answers")),
+            Err(why) if config.status_server => {
+                Err(HealthCheck::Radius.warning(format!("The {what} does not answer {name}"), why))
+            }
+            Err(_) => Ok(format!(
+                "the {what} is down or ignores Status-Server; with radius.accounting.status_server this is a problem"
+            )),
+        }
+    });
+    join_all(tests).await
+}
+
+/// Any member may be the leader, which sends the mail.
+async fn mail(member: &Member) -> Option<Outcome> {
+    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let config = Some(&settings.config.mail).filter(|config| config.enabled)?;
+    Some(mail::connect(config, TIMEOUT / 2).await.map(|()| "the mail server accepts its connection".to_owned()).map_err(|error| {
+        let next_step = format!("{error}. The Raft leader sends the notices, so every member must reach the server.");
+        HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)
+    }))
+}
+
+async fn nics(member: &Member) -> Vec<Outcome> {
+    let context = &member.context;
+    if !context.has_kernel() || context.dataplane.is_none() {
+        return Vec::new();
+    }
+    let (name, release) = (&context.config.name, dataplane::host::kernel_release());
+    let mut outcomes = vec![match dataplane::host::is_tested_kernel(&release) {
+        true => Ok(format!("Linux {release}")),
+        false => Err(HealthCheck::Dataplane.warning(
+            format!("{name} runs Linux {release}, which is not tested"),
+            "Boot Linux 6.1 or newer.",
+        )),
+    }];
+    let access = context.access_ports().map(|port| port.interface.as_str());
+    let interfaces: std::collections::BTreeSet<_> =
+        access.chain(context.config.core().interfaces()).collect();
+    for interface in interfaces {
+        // An interface that is missing is a fault already.
+        for nic in dataplane::nic::describe(interface).await.unwrap_or_default() {
+            let driver = nic.driver.as_deref().unwrap_or("virtual");
+            outcomes.push(match nic.remarks.is_empty() {
+                true => {
+                    Ok(format!("{} ({driver}, MTU {}) has {} XDP", nic.name, nic.mtu, nic.mode))
+                }
+                false => Err(HealthCheck::Dataplane.warning(
+                    format!("The NIC {} of {name} limits forwarding", nic.name),
+                    nic.remarks.join(" "),
+                )),
+            });
+        }
+    }
+    outcomes
+}
+
+/// Returns the target for an operator's failover: `to`, or a node that passes its checks if others do not.
+///
+/// # Errors
+/// [`ApiError::NotEligible`] if each candidate fails a check that the active node passes.
+pub async fn fit_target(
+    member: &Member,
+    group: &Group,
+    to: Option<NodeId>,
+) -> Result<Option<NodeId>, ApiError> {
+    let (context, state) = (&member.context, member.context.store.state());
+    let failures = async |node: NodeId| {
+        let found =
+            context.request(node, &request::Checks { is_active: false }, PASSIVE_TIMEOUT).await;
+        found.map(|found| found.problems).unwrap_or_default()
+    };
+    let Some(owner) = group.owner else { return Ok(to) };
+    let is_candidate = |node: &&model::Node| {
+        node.role == NodeRole::Data && node.id != owner && to.is_none_or(|to| to == node.id)
+    };
+    let candidates: Vec<NodeId> = state.nodes().filter(is_candidate).map(|node| node.id).collect();
+    let mut found = join_all(candidates.iter().map(|node| failures(*node))).await;
+    found.iter_mut().for_each(|problems| problems.retain(|p| FAILOVER_CHECKS.contains(&p.check)));
+    if found.iter().all(Vec::is_empty) {
+        return Ok(to);
+    }
+    let own = failures(owner).await;
+    found
+        .iter_mut()
+        .for_each(|problems| problems.retain(|p| own.iter().all(|own| own.check != p.check)));
+    if found.iter().all(Vec::is_empty) {
+        return Ok(to);
+    }
+    let passing = candidates.iter().zip(&found).find(|(_, problems)| problems.is_empty());
+    passing.map(|(node, _)| Some(*node)).ok_or_else(|| {
+        let causes: Vec<&str> =
+            found.iter().flatten().map(|problem| problem.cause.as_str()).collect();
+        let message = format!(
+            "{}. See `bngctl doctor`, or use --force (`force` in the API)",
+            causes.join("; ")
+        );
+        ApiError::NotEligible { message }
+    })
+}

@@ -1,0 +1,73 @@
+//! The checks of the replicated state: pools, accounting, backups and certificates.
+
+use crate::config::affected::source_nat_warnings;
+use api::types::problem::{HealthCheck, Problem};
+use gateway::settings::running;
+use model::{SESSIONS_MAX, UnixMs};
+use raft_store::State;
+
+/// A resource is nearly used up from this share on.
+const FULL_PERCENT: u64 = 90;
+/// Accounting records are overdue after this long.
+const ACCOUNTING_WAIT_MAX_S: u64 = 300;
+
+pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
+    let mut all = capacity(state);
+    if state
+        .accounting()
+        .next()
+        .is_some_and(|oldest| oldest.at.as_secs() + ACCOUNTING_WAIT_MAX_S < now.as_secs())
+    {
+        let cause = "Accounting records have waited for more than five minutes";
+        all.push(HealthCheck::Radius.warning(cause, "See `bngctl radius status`."));
+    }
+    if running(state).config.s3_backup.enabled
+        && let Some(error) = crate::cluster::backup::status(state).error
+    {
+        all.push(HealthCheck::Backups.warning(
+            "The backup to S3 failed",
+            format!("Cause: {error}. See `bngctl s3 status`."),
+        ));
+    }
+    all.extend(source_nat_warnings(&running(state).config).into_iter().map(|warning| {
+        let cause = "A source NAT rule shares its address with CGNAT";
+        HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
+    }));
+    all.extend(crate::monitoring::mail::problem(state));
+    all.extend(crate::addons::acme::problems(state, now.as_secs()));
+    all
+}
+
+fn nearly_full(what: &str, used: u64, total: u64, remedy: &str) -> Option<Problem> {
+    let is_nearly_full =
+        total > 0 && u128::from(used) * 100 >= u128::from(total) * u128::from(FULL_PERCENT);
+    let next_step = format!("{used} of {total} are in use. {remedy}");
+    is_nearly_full
+        .then(|| HealthCheck::Pools.warning(format!("{what} are nearly used up"), next_step))
+}
+
+fn capacity(state: &State) -> Vec<Problem> {
+    let sessions = (state.sessions().len() as u64, SESSIONS_MAX as u64);
+    let remedy = "Further subscribers need another cluster.";
+    let mut all =
+        Vec::from_iter(nearly_full("The cluster's sessions", sessions.0, sessions.1, remedy));
+    for name in state.pools().map(|pool| &pool.name) {
+        // A pool without sessions that has no free address holds only reservations.
+        let addresses = state.pool_usage(name).filter(|usage| usage.sessions > 0);
+        let addresses = addresses.map(|usage| ("addresses", usage.total - usage.free, usage.total));
+        let blocks = state.nat_usage(name).map(|usage| ("port blocks", usage.used, usage.blocks));
+        let ipv6 = state
+            .ipv6_usage(name)
+            .into_iter()
+            .map(|usage| ("IPv6 prefixes", usage.total - usage.free, usage.total));
+        for (what, used, total) in addresses.into_iter().chain(blocks).chain(ipv6) {
+            all.extend(nearly_full(
+                &format!("The {what} of pool {name}"),
+                used,
+                total,
+                "Enlarge the pool, or add another.",
+            ));
+        }
+    }
+    all
+}

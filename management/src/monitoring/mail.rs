@@ -1,0 +1,86 @@
+//! Email about failovers, alerts and backups. The cluster sends each notice once, and retries while the server fails.
+
+mod notices;
+mod smtp;
+
+pub(crate) use smtp::connect;
+pub use smtp::send;
+
+use crate::cluster::backup;
+use crate::cluster::job::Job;
+use api::types::config::MailEvent;
+use api::types::problem::{HealthCheck, Problem};
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::settings::{RUNNING, running};
+use model::Collection;
+use notices::{Debounce, Facts, Reported};
+use raft_store::State;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tracing::warn;
+
+const JOB: Job<Reported> = Job::new("mail-progress", |config| config.mail.enabled);
+/// Minimum time between two messages. Notices in between are collected.
+const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+const UNSENT: &str = "Email notices cannot be sent";
+
+/// Returns a problem while notices cannot be sent.
+pub(crate) fn problem(state: &State) -> Option<Problem> {
+    let error = running(state).config.mail.enabled.then(|| JOB.progress(state).error)??;
+    let next_step =
+        format!("{error}. The Raft leader sends them, so every member must reach the server.");
+    Some(HealthCheck::Services.warning(UNSENT, next_step))
+}
+
+/// Sends the cluster's email while this node is the leader. Runs on every node until the store stops.
+pub(crate) async fn run(context: NodeContext) {
+    let mut debounce = Debounce::default();
+    while let Some(state) = JOB.turn(&context).await {
+        let settings = running(&state);
+        let (config, mut before) = (&settings.config.mail, JOB.progress(&state));
+        let is_first = before.since_ms == 0;
+        if is_first {
+            before.since_ms =
+                state.document(Collection::Config, RUNNING).map_or(1, |config| config.at.0);
+        }
+        let (mut current, mut next_steps) = (Vec::new(), BTreeMap::new());
+        if config.events.contains(&MailEvent::Alert) {
+            let Some(all) = context.health.cluster_problems() else { continue };
+            // A failed backup has its own notice, and one about email would come too late.
+            let all =
+                all.into_iter().filter(|p| p.check != HealthCheck::Backups && p.cause != UNSENT);
+            next_steps = all.map(|problem| (problem.cause, problem.next_step)).collect();
+            current = debounce.lasting(next_steps.keys().cloned().collect(), &before, clock::now());
+        }
+        let facts = Facts {
+            now: context.store.now(),
+            takeovers: state.takeovers().collect(),
+            alerts: current,
+            next_steps,
+            backup: Some(backup::status(&state)).filter(|_| settings.config.s3_backup.enabled),
+        };
+        let (notices, after) = before.update(&facts, &config.events);
+        if (after == before && !is_first) || !JOB.claim(&context, &state, 2 * smtp::TIMEOUT).await {
+            continue;
+        }
+        let (progress, pause) = match notices::message(&notices) {
+            None => (Reported { error: None, ..after }, Duration::ZERO),
+            Some((subject, body)) => match send(&context, config, &subject, &body).await {
+                Ok(()) => (Reported { error: None, ..after }, PAUSE),
+                Err(error) => {
+                    warn!(event = "TANDEM-MAIL-FAILED", %error, "cannot send email; retrying");
+                    (
+                        Reported {
+                            error: Some(format!("{}: {error}", context.config.name)),
+                            ..before
+                        },
+                        RETRY_DELAY,
+                    )
+                }
+            },
+        };
+        JOB.finish(&context, &state, progress, pause).await;
+    }
+}

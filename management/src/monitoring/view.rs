@@ -1,0 +1,406 @@
+//! Conversion of the replicated state to API types.
+
+mod search;
+pub(crate) mod terms;
+
+use api::types::{
+    self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,
+    NatBlockInfo, NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail,
+    SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals, TypeFilter,
+};
+use dataplane::Counters;
+use gateway::member::Member;
+use gateway::peer::Status;
+use gateway::reach::Reach;
+use gateway::subscribers::forwarding_status::ForwardingStatus;
+use model::{
+    AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
+    SessionKind, UnixMs,
+};
+use raft_store::{Role, State};
+use search::SearchTerm;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Longer than the heartbeat interval of every timer profile.
+const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
+type Statuses = BTreeMap<NodeId, Status>;
+
+/// Returns whether a session has this name, or belongs to the customer who has it.
+fn has_name(state: &State, session: &Session, name: &str) -> bool {
+    let folded = model::fold_name(name);
+    session.names().any(|own| own == name)
+        || (session.names().any(|own| model::fold_name(own) == folded)
+            && state.customer_of(session).is_some_and(|customer| customer.username == name))
+}
+
+/// Returns the sessions that match `query`.
+pub fn subscribers(
+    state: &State,
+    member: &Member,
+    query: &SubscriberQuery,
+) -> Vec<SubscriberSummary> {
+    let term = query.search.as_deref().map(|text| SearchTerm::parse(text, query.partial));
+    let matches = |s: &&Arc<Session>| {
+        query.service.is_none_or(|q| SessionType::from(q) == SessionType::from(&s.kind))
+            && query.username.as_ref().is_none_or(|q| has_name(state, s, q))
+            && query.mac.is_none_or(|q| s.attachment.mac == q)
+            && query.after.is_none_or(|after| s.id > after)
+            && term.as_ref().is_none_or(|term| term.matches(state, s))
+    };
+    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
+    if query.ip.is_some() || query.ipv6.is_some() {
+        let by_ipv4 = query.ip.and_then(|address| state.session_by_address(address));
+        let by_ipv6 = query.ipv6.and_then(|address| state.session_by_ipv6(address));
+        let one = match (query.ip, query.ipv6) {
+            (Some(_), Some(_)) => by_ipv4.filter(|s| by_ipv6.is_some_and(|other| other.id == s.id)),
+            _ => by_ipv4.or(by_ipv6),
+        };
+        return one.filter(matches).map(|s| summary(state, member, s)).into_iter().collect();
+    }
+    let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
+        let found = found.filter(matches);
+        let first: Vec<_> = match query.order {
+            None => found.take(limit).collect(),
+            Some(order) => {
+                let mut all: Vec<_> = found.collect();
+                sort(&mut all, order, member);
+                if query.reverse {
+                    all.reverse();
+                }
+                all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect()
+            }
+        };
+        first.into_iter().map(|s| summary(state, member, s)).collect()
+    };
+    if let (Some(name), Some(TypeFilter::Pppoe)) = (&query.username, query.service) {
+        return summaries(
+            &mut state.pppoe_in_any_spelling(name).into_iter().filter_map(|id| state.session(id)),
+        );
+    }
+    summaries(&mut state.sessions_after(query.after))
+}
+
+fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member) {
+    let mut highest_first = |key: &dyn Fn(&Session) -> u64| {
+        sessions.sort_by_cached_key(|session| Reverse(key(session)));
+    };
+    match order {
+        SubscriberOrder::Rate => highest_first(&|s| {
+            let [down, up] = member.line_history.rate(s.id);
+            down.saturating_add(up)
+        }),
+        SubscriberOrder::Download => highest_first(&|s| member.traffic.known(s.id).bytes_down),
+        SubscriberOrder::Upload => highest_first(&|s| member.traffic.known(s.id).bytes_up),
+        SubscriberOrder::Since => highest_first(&|s| s.started_at.0),
+        SubscriberOrder::Username => sessions.sort_by(|a, b| a.username.cmp(&b.username)),
+        SubscriberOrder::Address => sessions.sort_by_key(|s| s.address),
+    }
+}
+
+/// Returns the session counts of all groups, by type.
+pub fn totals(state: &State) -> SubscriberTotals {
+    let [pppoe, dhcp, statics] =
+        [0, 1, 2].map(|kind| state.groups().map(|g| state.session_counts(g.id)[kind]).sum());
+    SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
+}
+
+/// Returns the name of a session's group, or its ID if the group is unknown.
+pub fn group_name(state: &State, session: &Session) -> String {
+    state.group(session.group).map_or_else(|| session.group.to_string(), |g| g.name.clone())
+}
+
+/// Returns the API's name for an access line.
+pub fn interface(line: Line) -> String {
+    line.to_string()
+}
+
+pub(crate) fn state_name(s: &Session) -> &'static str {
+    match s.kind {
+        SessionKind::Dhcp(_) | SessionKind::Static(_) if !s.kind.is_allowed() => "disallowed",
+        SessionKind::Static(_) if !s.attachment.is_known() => "unseen",
+        SessionKind::Pppoe(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => "active",
+    }
+}
+
+fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
+    let (counters, [bps_out, bps_in]) =
+        (member.traffic.known(s.id), member.line_history.rate(s.id));
+    SubscriberSummary {
+        id: s.id,
+        session_type: SessionType::from(&s.kind),
+        username: s.username.clone(),
+        ip_address: s.address,
+        mac_address: s.attachment.mac,
+        interface: interface(s.attachment.line()),
+        group: group_name(state, s),
+        rate_down: s.rate.down_bps,
+        rate_up: s.rate.up_bps,
+        state: state_name(s).into(),
+        started_at: s.started_at.as_secs(),
+        bytes_in: counters.bytes_up,
+        bytes_out: counters.bytes_down,
+        bps_in,
+        bps_out,
+    }
+}
+
+/// Returns the circuit ID and remote ID that the access network supplied.
+fn agent_ids(s: &Session) -> (Option<String>, Option<String>) {
+    let non_empty = |name: String| Some(name).filter(|name| !name.is_empty());
+    let AgentIds { circuit_id, remote_id, .. } = s.agent_ids();
+    (non_empty(circuit_id), non_empty(remote_id))
+}
+
+/// Returns the details of a session.
+pub fn subscriber(
+    state: &State,
+    s: &Session,
+    counters: Counters,
+    serving: ForwardingStatus,
+) -> SubscriberDetail {
+    let (circuit_id, remote_id) = agent_ids(s);
+    let (sid, lease, hostname) = match &s.kind {
+        SessionKind::Pppoe(p) => (Some(p.sid), None, None),
+        SessionKind::Dhcp(d) => (None, Some(d.expires_at.as_secs()), Some(d.hostname.clone())),
+        SessionKind::Static(_) => (None, None, None),
+    };
+    let owner = state.group(s.group).and_then(|g| g.owner).and_then(|n| state.node(n));
+    SubscriberDetail {
+        id: s.id,
+        session_type: SessionType::from(&s.kind),
+        state: state_name(s).into(),
+        username: s.username.clone(),
+        mac_address: s.attachment.mac,
+        ip_address: s.address,
+        gateway: state.pool(&s.pool).map(|p| p.gateway),
+        access_interface: interface(s.attachment.line()),
+        // Sessions are map entries, not net devices.
+        ppp_interface: None,
+        rate_down_bps: s.rate.down_bps,
+        rate_up_bps: s.rate.up_bps,
+        shaper: serving.shaper,
+        overhead_profile: serving.overhead,
+        forwarding: serving.forwarding,
+        refused_packets: serving.refused,
+        flow_limit_packets: serving.flow_limit.unwrap_or(0),
+        vrf_steered: false,
+        acct_session_id: s.accounting_id(),
+        started_at: s.started_at.as_secs(),
+        bytes_in: counters.bytes_up,
+        bytes_out: counters.bytes_down,
+        packets_in: counters.packets_up,
+        packets_out: counters.packets_down,
+        group: group_name(state, s),
+        node: owner.map(|n| n.name.clone()),
+        pool: s.pool.clone(),
+        vlan_outer: s.attachment.vlans.outer,
+        plan: s.policy.plan.clone(),
+        restricted: s.policy.restriction.map(|why| why.label().to_owned()),
+        over_quota: s.policy.is_over_quota,
+        sources: terms::sources(state, s),
+        routes: s.routes().map(|network| network.to_string()).collect(),
+        warnings: terms::warnings(state, s),
+        vlan_inner: s.attachment.vlans.inner,
+        pppoe_session_id: sid,
+        lease_expires_at: lease,
+        hostname,
+        circuit_id,
+        remote_id,
+        router_mac: Some(s.station().mac).filter(|mac| *mac != s.attachment.mac),
+        nat: s.nat.map(NatBlockInfo::from),
+        extra_blocks: s.extra_blocks.iter().map(|extra| extra.block.into()).collect(),
+        authorisation: s.current_authorisation().map(|given| authorisation(s, &given)),
+        ipv6: s.ipv6.as_deref().map(ipv6),
+        created_revision: s.created,
+        modified_revision: s.modified,
+    }
+}
+
+fn authorisation(session: &Session, given: &Authorisation) -> AuthorisationInfo {
+    let terms = &given.terms;
+    AuthorisationInfo {
+        username: given.username.clone(),
+        accounted: given.is_accounted,
+        session_timeout_s: terms.session_timeout_s.filter(|s| *s < u32::MAX),
+        timeout_at: terms::timeout_at(session).map(model::UnixMs::as_secs),
+        volume: terms::volume(session),
+        idle_timeout_s: terms.idle_timeout_s.filter(|s| *s < u32::MAX),
+        interim_s: terms.interim_s,
+        filters: terms.filters.clone(),
+        routes: given
+            .routes
+            .iter()
+            .map(ToString::to_string)
+            .chain(given.routes_v6.iter().map(ToString::to_string))
+            .collect(),
+        services: terms.services.iter().map(|service| service.text.clone()).collect(),
+    }
+}
+
+fn ipv6(ipv6: &SessionIpv6) -> Ipv6Info {
+    Ipv6Info {
+        link: ipv6.link,
+        address: ipv6.address,
+        delegated: ipv6.delegated,
+        lease_expires_at: ipv6.lease.as_ref().map(|lease| lease.expires_at.as_secs()),
+        link_local: ipv6.link_local(),
+    }
+}
+
+/// Returns the cluster's members.
+pub fn members(member: &Member) -> Vec<types::Member> {
+    let state = member.context.store.state();
+    let raft = member.context.store.status().borrow().clone();
+    let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
+    state.nodes().map(|n| types::Member::from_node(n, votes(n.id))).collect()
+}
+
+/// Returns the cluster status, given the statuses of the nodes that responded.
+pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
+    let state = member.context.store.state();
+    let mut raft = member.context.store.status().borrow().clone();
+    // Raft keeps the last leader when no successor can be elected.
+    let has_failed = |id: &NodeId| statuses.get(id).is_some_and(|s| s.store_failure.is_some());
+    // With its own store failed, this node hears no heartbeats.
+    let is_silent = !member.context.store.has_leader() && !has_failed(&raft.node);
+    // That takes ten election timeouts, so without a majority, a leader that is missing or unconfirmed counts as lost at once.
+    let has_majority =
+        gateway::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
+    let is_unconfirmed = |id: NodeId| match id == raft.node {
+        true => !raft.leads_within(CONFIRMED_WITHIN),
+        false => !statuses.contains_key(&id),
+    };
+    let is_lost = is_silent || (!has_majority && raft.leader.is_some_and(is_unconfirmed));
+    raft.leader.take_if(|id| is_lost || has_failed(id));
+    let name = |id: NodeId| state.node_name(id);
+    let applied = state.applied().0;
+    let nodes = state
+        .nodes()
+        .map(|n| {
+            let status = statuses.get(&n.id);
+            let voter = raft.membership.voters.iter().any(|set| set.contains(&n.id));
+            let store_failure = status.and_then(|s| s.store_failure.clone());
+            let in_raft = status.is_some() && store_failure.is_none();
+            NodeStatus {
+                id: n.id,
+                name: n.name.clone(),
+                role: n.role,
+                api_addr: n.api_addr,
+                raft_state: raft_state(&raft, n.id, voter, in_raft),
+                voter,
+                reachable: status.is_some(),
+                applied: status.map(|s| s.applied.0),
+                lag: status.map(|s| applied.saturating_sub(s.applied.0)),
+                drained: state.is_drained(n.id),
+                octets_in: status.and_then(|s| s.bytes).map(|(received, _)| received),
+                octets_out: status.and_then(|s| s.bytes).map(|(_, sent)| sent),
+                store_failure,
+                paths: status.map(|s| s.paths.clone()).unwrap_or_default(),
+            }
+        })
+        .collect();
+    let status = ClusterStatus {
+        cluster_id: member.identity.cluster_id.clone(),
+        leader: raft.leader.map(name),
+        term: raft.term,
+        revision: state.applied(),
+        nodes,
+        groups: state.groups().map(|g| group(member, &state, g, statuses)).collect(),
+        problems: Vec::new(),
+    };
+    ClusterStatus {
+        problems: crate::monitoring::health::problems(&member.context, &status, statuses),
+        ..status
+    }
+}
+
+fn raft_state(raft: &raft_store::RaftStatus, id: NodeId, voter: bool, in_raft: bool) -> RaftState {
+    if raft.leader == Some(id) {
+        RaftState::Leader
+    } else if !in_raft {
+        RaftState::Unknown
+    } else if id == raft.node && raft.role == Role::Candidate {
+        RaftState::Candidate
+    } else if voter {
+        RaftState::Follower
+    } else {
+        RaftState::Learner
+    }
+}
+
+fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> GroupStatus {
+    let fence_of = |id: NodeId| {
+        statuses
+            .get(&id)
+            .map(|s| if s.open.contains_key(&g.id) { Fence::Open } else { Fence::Shut })
+    };
+    let active = g.owner.and_then(|owner| statuses.get(&owner)?.reach.get(&g.id));
+    let nodes = state
+        .nodes()
+        .filter(|n| n.role == NodeRole::Data)
+        .map(|n| {
+            let status = statuses.get(&n.id);
+            let programmed = status.and_then(|s| s.programmed);
+            let reach = status.and_then(|s| s.reach.get(&g.id));
+            let deficit = reach.zip(active).filter(|(own, active)| own.cannot_replace(active));
+            let deficit =
+                deficit.filter(|_| Some(n.id) != g.owner).map(|(own, active)| own.deficit(active));
+            let no_port = reach.and_then(Reach::refusal).or(deficit);
+            let shortfall = reach.and_then(|reach| reach.shortfall(state, g));
+            let reason = match status {
+                None => Some("it does not respond".to_owned()),
+                Some(status) if status.ineligible.is_some() => status.ineligible.clone(),
+                Some(_) if no_port.is_some() => no_port,
+                Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
+                Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
+            };
+            GroupNodeStatus {
+                name: n.name.clone(),
+                programmed_revision: programmed,
+                eligible: reason.is_none(),
+                shortfall: shortfall
+                    .filter(|_| reach.is_some_and(|reach| !reach.working.is_empty())),
+                unserved_sessions: reach.is_some_and(|reach| {
+                    state.ports_in_use(g.id).any(|port| !reach.working.contains(&port))
+                }),
+                reason,
+                fence: fence_of(n.id),
+            }
+        })
+        .collect();
+    // Without a quorum, an operator may have made another node active than the Raft log names.
+    let forced =
+        statuses.iter().find(|(_, s)| s.holds.contains_key(&g.id) && s.open.contains_key(&g.id));
+    let owner = forced.map(|(id, _)| *id).or(g.owner);
+    let owner_status = owner.and_then(|owner| statuses.get(&owner));
+    let [pppoe, dhcp, statics] = state.session_counts(g.id);
+    GroupStatus {
+        id: g.id,
+        name: g.name.clone(),
+        vrid: g.vrid,
+        virtual_mac: g.virtual_mac(),
+        owner: owner.and_then(|o| state.node(o)).map(|n| n.name.clone()),
+        epoch: g.epoch,
+        fence: owner.and_then(fence_of),
+        revision: g.revision,
+        sessions: SessionCounts { pppoe, dhcp, statics },
+        strangers: member.vrid_conflicts.of(g),
+        hold: hold(member, state, g, statuses),
+        no_quorum_since: owner_status.and_then(|s| s.no_quorum_since).map(UnixMs::as_secs),
+        nodes,
+    }
+}
+
+/// Returns a group's hold. Only its node knows of an extension, so that node's figure takes precedence.
+fn hold(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Option<GroupHold> {
+    let reported = statuses.iter().find_map(|(id, status)| Some((*id, *status.holds.get(&g.id)?)));
+    let logged = state.hold(g.id).map(|hold| {
+        let end_s = hold.at.plus_secs(hold.request.duration_s.into()).as_secs();
+        (hold.request.node, end_s.saturating_sub(member.context.store.now().as_secs()))
+    });
+    let (id, remaining_s) = reported.or(logged)?;
+    Some(GroupHold { node: state.node_name(id), remaining_s })
+}

@@ -1,0 +1,102 @@
+//! Free-text session search, for support calls and abuse reports.
+
+use crate::subscribers::customers::Needle;
+use model::{Ipv4Net, MacAddr, Session, SessionId};
+use raft_store::State;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::sync::Arc;
+
+/// A parsed search term.
+pub(super) enum SearchTerm {
+    /// An IPv4 address: the subscriber's own or its public CGNAT address.
+    Address(Ipv4Addr),
+    /// A public CGNAT address and port.
+    Public(SocketAddrV4),
+    /// An IPv6 address.
+    Ipv6(Ipv6Addr),
+    /// An IPv4 network.
+    Network(Ipv4Net),
+    /// A MAC address, which may also be a username.
+    Mac(MacAddr, String),
+    /// A pool name.
+    Pool(String),
+    /// A session ID or the prefix of a name.
+    Text(Option<SessionId>, String),
+    /// Like `Text`, or any part of a name, phone number or MAC address.
+    Part(Option<SessionId>, Needle),
+}
+
+impl SearchTerm {
+    pub(super) fn parse(text: &str, is_partial: bool) -> Self {
+        let text = text.trim();
+        let lowercase = || text.to_lowercase();
+        if let Some(pool) = text.strip_prefix("pool:") {
+            Self::Pool(pool.trim().to_owned())
+        } else if let Ok(address) = text.parse() {
+            Self::Address(address)
+        } else if let Ok(public) = text.parse() {
+            Self::Public(public)
+        } else if let Ok(address) = text.parse() {
+            Self::Ipv6(address)
+        } else if let Some(network) = text.parse().ok().filter(|_| text.contains('/')) {
+            Self::Network(network)
+        } else if let Ok(mac) = text.parse() {
+            Self::Mac(mac, lowercase())
+        } else if is_partial {
+            Self::Part(text.parse().ok().map(SessionId), Needle::new(text))
+        } else {
+            Self::Text(text.parse().ok().map(SessionId), lowercase())
+        }
+    }
+
+    pub(super) fn matches(&self, state: &State, session: &Arc<Session>) -> bool {
+        let has_public_address =
+            |address: Ipv4Addr| session.nat.is_some_and(|nat| nat.public == address);
+        match self {
+            Self::Address(address) => session.address == *address || has_public_address(*address),
+            Self::Public(public) => {
+                let holder = state.session_by_nat(*public.ip(), public.port());
+                holder.is_some_and(|holder| holder.id == session.id)
+            }
+            Self::Ipv6(address) => {
+                state.session_by_ipv6(*address).is_some_and(|holder| holder.id == session.id)
+            }
+            Self::Network(network) => network.contains(session.address),
+            Self::Pool(name) => session.pool.eq_ignore_ascii_case(name),
+            Self::Mac(mac, name) => session.attachment.mac == *mac || matches_text(session, name),
+            Self::Text(id, name) => *id == Some(session.id) || matches_text(session, name),
+            Self::Part(id, part) => {
+                *id == Some(session.id)
+                    || matches_line(session, part.text())
+                    || names(session).any(|name| part.is_in(name))
+                    || part.is_in_mac(session.attachment.mac)
+                    || (state.subscriber(&session.username)).is_some_and(|customer| {
+                        part.is_in_contact(&customer.full_name, &customer.phone)
+                    })
+            }
+        }
+    }
+}
+
+/// Returns the subscriber's login name, accounting name and host name.
+fn names(session: &Session) -> impl Iterator<Item = &str> {
+    let given = session.authorisation.as_ref().map(|given| given.username.as_str());
+    let hostname = match &session.kind {
+        model::SessionKind::Dhcp(lease) => Some(lease.hostname.as_str()),
+        model::SessionKind::Pppoe(_) | model::SessionKind::Static(_) => None,
+    };
+    [Some(session.username.as_str()), given, hostname].into_iter().flatten()
+}
+
+/// Returns whether `text` is a prefix of one of the subscriber's names, or matches its line.
+fn matches_text(session: &Session, text: &str) -> bool {
+    names(session).any(|name| name.to_lowercase().starts_with(text)) || matches_line(session, text)
+}
+
+/// Returns whether `text` is part of the circuit or remote ID, or is the port or VLAN.
+fn matches_line(session: &Session, text: &str) -> bool {
+    let line = session.agent_ids();
+    [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
+        || (session.attachment.line().to_string().strip_prefix(text))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}

@@ -1,0 +1,11 @@
+//! Customers, plans and access policy; the records and events of sessions.
+
+pub mod assignments;
+pub mod counters;
+pub mod customers;
+pub mod events;
+pub(crate) mod plans;
+pub mod policy;
+pub mod radius;
+pub mod troubleshooting;
+pub mod webhook;

@@ -1,0 +1,200 @@
+//! Deletes the files that are beyond the limits.
+//!
+//! No clock can make that happen early. A file's age is the logged time since its end, in which a jump counts as one day,
+//! and lower limits apply only after the cluster has run with them for the grace period.
+
+use super::parts::{self, Part};
+use super::writer::blocking;
+use crate::cluster::job::leads;
+use api::types::config::AssignmentLogConfig;
+use api::types::problem::HealthCheck;
+use api::types::{FieldError, timestamp};
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::settings::{document, running};
+use model::{Collection, UnixMs};
+use raft_store::{Command, Expect, LEVEL_SOURCES, State};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use tracing::warn;
+
+/// Key of [`Retention`] in [`Collection::Config`].
+const KEY: &str = "assignment-retention";
+const HEALTH_SOURCE: &str = "assignment retention";
+const GRACE_DAYS: u32 = 7;
+const DAY_S: u64 = 86_400;
+const HOUR: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const DELETE_INTERVAL: Duration = Duration::from_secs(600);
+/// The most that one file adds to the age of those before it. It ends with the first entry of a new day.
+const FILE_S_MAX: u64 = DAY_S + 3600;
+/// Room for the newest file to grow.
+const RESERVE_BYTES: u64 = 32 << 20;
+
+/// How much of the log is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Limits {
+    pub(super) days: u32,
+    pub(super) size_mb: u32,
+}
+
+impl Limits {
+    fn of(config: &AssignmentLogConfig) -> Self {
+        Self { days: config.days, size_mb: config.size_mb }
+    }
+
+    fn widen(self, other: Self) -> Self {
+        Self { days: self.days.max(other.days), size_mb: self.size_mb.max(other.size_mb) }
+    }
+
+    /// Returns the limits in effect; `None` until the leader has stored them.
+    pub(super) fn in_effect(state: &State) -> Option<Self> {
+        let configured = Self::of(&running(state).config.assignment_log);
+        if state.level() < LEVEL_SOURCES {
+            return Some(configured);
+        }
+        Some(Retention::of(state)?.applied.widen(configured))
+    }
+
+    /// Returns the files that are too old, and those for which there is no room.
+    pub(super) fn excess(self, parts: &[Part]) -> (Vec<Part>, Vec<Part>) {
+        let mut sorted = parts.to_vec();
+        sorted.sort_by_key(|part| std::cmp::Reverse((part.until, part.start)));
+        let (mut old, mut too_many) = (Vec::new(), Vec::new());
+        let (mut age_s, mut bytes, mut later) = (0, RESERVE_BYTES, None::<u64>);
+        for part in sorted {
+            age_s += later.map_or(0, |later| (later - part.until).min(FILE_S_MAX));
+            bytes += part.bytes;
+            if age_s >= u64::from(self.days) * DAY_S {
+                old.push(part);
+            } else if later.is_some() && bytes > u64::from(self.size_mb) * 1_000_000 {
+                too_many.push(part);
+            }
+            later = Some(part.until);
+        }
+        (old, too_many)
+    }
+}
+
+/// The grace period's progress, which the leader counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Retention {
+    pub(super) applied: Limits,
+    configured: Limits,
+    /// Hours until the configured limits apply.
+    hours_left: u32,
+}
+
+impl Retention {
+    fn of(state: &State) -> Option<Self> {
+        state.document(Collection::Config, KEY).and_then(document::read)
+    }
+
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { applied: limits, configured: limits, hours_left: 0 }
+    }
+
+    /// Returns it after `hours` with these limits in the configuration.
+    pub(super) fn after(self, configured: Limits, hours: u32) -> Self {
+        let is_lowered = self.configured.widen(configured) != configured;
+        let hours_left =
+            if is_lowered { GRACE_DAYS * 24 } else { self.hours_left.saturating_sub(hours) };
+        let applied = self.applied.widen(configured);
+        if hours_left == 0 || applied == configured {
+            return Self::new(configured);
+        }
+        Self { applied, configured, hours_left }
+    }
+}
+
+/// Returns the warning for a commit that lowers a limit.
+pub(crate) fn deletion_warning(
+    old: &AssignmentLogConfig,
+    new: &AssignmentLogConfig,
+    state: &State,
+) -> Option<FieldError> {
+    let when = if state.level() < LEVEL_SOURCES {
+        "at once".to_owned()
+    } else {
+        format!("in {GRACE_DAYS} days, unless it is raised again")
+    };
+    let text = format!("records beyond the new limit are deleted on all nodes {when}");
+    (Limits::of(old).widen(Limits::of(new)) != Limits::of(new))
+        .then(|| FieldError::new("assignment_log", text))
+}
+
+/// Deletes what is beyond the limits. Blocks.
+pub(super) fn delete(directory: &Path, limits: Limits) -> io::Result<()> {
+    let all = parts::list(directory)?;
+    let (old, too_many) = limits.excess(&all);
+    if let Some(newest) = too_many.first() {
+        warn!(
+            event = "TANDEM-ASSIGNMENT-LOG-FULL",
+            until = timestamp(UnixMs(newest.until * 1000)),
+            size_mb = limits.size_mb,
+            "assignment records are deleted before their time; raise assignment_log.size_mb"
+        );
+    }
+    // The writer's file stays, even if a copy from a node with a wrong clock is much later.
+    let current = all.iter().rfind(|part| part.form != parts::FileForm::Copied);
+    let mut excess =
+        old.iter().chain(&too_many).filter(|part| limits.days == 0 || Some(*part) != current);
+    excess.try_for_each(|part| parts::segment(directory, part).remove())
+}
+
+/// On the leader, stores the limits and counts the grace period.
+async fn count(context: &NodeContext, state: &State, hours: u32) {
+    let configured = Limits::of(&running(state).config.assignment_log);
+    let stored = Retention::of(state);
+    let next =
+        stored.map_or_else(|| Retention::new(configured), |old| old.after(configured, hours));
+    if state.level() >= LEVEL_SOURCES && Some(next) != stored {
+        let op = document::put(Collection::Config, KEY, &next, Expect::Any);
+        // A failure is retried, or makes the grace period longer.
+        let _ = context.store.propose(Command::Documents(vec![op].into())).await;
+    }
+    let problem = (next.hours_left > 0).then(|| {
+        HealthCheck::AssignmentLog.warning(
+            format!(
+                "Assignment records beyond the lowered limits are deleted in {} hours",
+                next.hours_left
+            ),
+            format!(
+                "To keep them, set assignment_log.days to {} and size_mb to {} again.",
+                next.applied.days, next.applied.size_mb
+            ),
+        )
+    });
+    context.health.report(HEALTH_SOURCE, problem);
+}
+
+/// Applies the limits until the store stops.
+pub(super) async fn run(context: NodeContext) {
+    let (mut counted_at, mut delete_at) = (clock::now(), clock::now());
+    while context.store.status().has_changed().is_ok() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let (state, now) = (context.store.state(), clock::now());
+        let is_new_hour = now.since(counted_at) >= HOUR;
+        if is_new_hour {
+            counted_at = now;
+        }
+        if leads(&context) {
+            count(&context, &state, is_new_hour.into()).await;
+        } else {
+            context.health.report(HEALTH_SOURCE, None);
+        }
+        // A state that is still being replayed may have former limits.
+        if now < delete_at || context.store.read_index().await.is_err() {
+            continue;
+        }
+        if let Some(limits) = Limits::in_effect(&context.store.state()) {
+            delete_at = now + DELETE_INTERVAL;
+            let directory = super::directory(&context);
+            if let Err(error) = blocking(move || delete(&directory, limits)).await {
+                warn!(%error, "cannot delete old files of the assignment log");
+            }
+        }
+    }
+}

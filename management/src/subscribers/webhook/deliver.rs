@@ -1,0 +1,251 @@
+//! Webhook delivery: one task per webhook, on the leader only.
+
+use super::post::Poster;
+use super::store::{Cursor, Hook, StoredDeadLetter, Webhooks, hooks};
+use crate::audit::new_client;
+use crate::subscribers::events::Reader;
+use api::ApiError;
+use api::types::event::{EventId, SubscriberEvent};
+use api::types::webhook::WebhookFailing;
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::settings::settings;
+use model::Tick;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tracing::{error, info, warn};
+
+/// The leader posts only if a quorum confirmed it within this time, since there may be a new leader.
+const QUORUM_FRESH: Duration = Duration::from_secs(2);
+/// Interval at which the leader checks for added and deleted webhooks.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between cursor writes of a busy webhook.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before a failed cursor write is retried.
+const SAVE_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Delay after the first failed delivery; doubles with each further failure.
+const RETRY_FIRST: Duration = Duration::from_secs(1);
+/// Maximum delay between attempts.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// Returns the delay after `failed` attempts.
+fn backoff(failed: u32) -> Duration {
+    let factor = 1_u32.checked_shl(failed.saturating_sub(1)).unwrap_or(u32::MAX);
+    RETRY_FIRST.saturating_mul(factor).min(RETRY_MAX)
+}
+
+/// Delivers webhooks while this node is the leader. Runs on every node.
+pub async fn run(context: NodeContext) {
+    let poster = match Poster::new() {
+        Ok(poster) => poster,
+        Err(cause) => {
+            error!(event = "TANDEM-WEBHOOK-DISABLED", %cause, "this node cannot deliver webhooks");
+            return;
+        }
+    };
+    let mut raft = context.store.status();
+    while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
+        tokio::select! {
+            _ = raft.wait_for(|r| !r.leads_within(QUORUM_FRESH)) => {}
+            () = lead(&context, &poster) => {}
+        }
+    }
+}
+
+/// Runs a worker for each webhook. Dropping the future aborts them; the next leader repeats deliveries in flight.
+async fn lead(context: &NodeContext, poster: &Poster) {
+    // Catch up with the cursors that the previous leader wrote.
+    while context.store.read_index().await.is_err() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+    }
+    let mut tasks = JoinSet::new();
+    let mut workers = BTreeMap::new();
+    loop {
+        let wanted = hooks(&context.store.state());
+        workers.retain(|id, task: &mut tokio::task::AbortHandle| {
+            let stays = wanted.contains_key(id) && !task.is_finished();
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        for (id, (hook, cursor)) in wanted {
+            workers.entry(id.clone()).or_insert_with(|| {
+                let webhooks = Webhooks::new(context.clone());
+                let worker = Worker::new(webhooks, poster.clone(), id, hook, cursor);
+                tasks.spawn(worker.run())
+            });
+        }
+        while tasks.try_join_next().is_some() {}
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+    }
+}
+
+/// Delivers the events of one webhook.
+struct Worker {
+    webhooks: Webhooks,
+    poster: Poster,
+    id: String,
+    hook: Hook,
+    /// The cursor as stored in the Raft log.
+    saved: Cursor,
+    /// All events up to here are delivered or dead-lettered.
+    at: EventId,
+    last_save: Tick,
+}
+
+/// The webhook was deleted, or another leader took over.
+struct Stopped;
+
+impl Worker {
+    fn new(webhooks: Webhooks, poster: Poster, id: String, hook: Hook, saved: Cursor) -> Self {
+        let at = saved.at;
+        Self { webhooks, poster, id, hook, saved, at, last_save: clock::now() }
+    }
+
+    async fn run(mut self) {
+        let Err(Stopped) = self.serve().await;
+    }
+
+    async fn serve(&mut self) -> Result<std::convert::Infallible, Stopped> {
+        let store = self.webhooks.context.store.clone();
+        let (mut reader, missing) = Reader::new(&store, self.at);
+        if let Some(resync) = missing {
+            self.record_gap(resync.from).await?;
+        }
+        loop {
+            match tokio::time::timeout(SAVE_INTERVAL, reader.next()).await {
+                Ok(Ok(events)) => {
+                    for event in &events {
+                        if self.hook.events.contains(&event.event) {
+                            self.deliver(event).await?;
+                        }
+                    }
+                }
+                Ok(Err(resync)) => self.record_gap(resync.from).await?,
+                Err(_quiet) => {}
+            }
+            // Keep the cursor ahead of the snapshot: a restarted node has no older events and may become the leader.
+            let snapshot = store.status().borrow().snapshot;
+            if snapshot.is_some_and(|snapshot| self.at.revision.0 < snapshot) {
+                self.at = reader.position();
+            }
+            if clock::now() >= self.last_save + SAVE_INTERVAL {
+                self.save(self.saved.failing.clone(), None).await?;
+            }
+        }
+    }
+
+    fn attempts_max(&self) -> u32 {
+        settings(&self.webhooks.context.store.state()).webhooks.attempts
+    }
+
+    /// Posts one event until it is accepted or dead-lettered.
+    async fn deliver(&mut self, event: &SubscriberEvent) -> Result<(), Stopped> {
+        let mut failed = 0;
+        loop {
+            let Err(why) = self.poster.post(&self.id, &self.hook, event).await else { break };
+            failed += 1;
+            if failed >= self.attempts_max() {
+                warn!(
+                    event = "TANDEM-WEBHOOK-DEAD-LETTER", webhook = self.id, delivery = %event.id, attempts = failed, why,
+                    "webhook delivery abandoned"
+                );
+                let letter = StoredDeadLetter {
+                    webhook: self.id.clone(),
+                    attempts: failed,
+                    error: why.clone(),
+                    event: Some(event.clone()),
+                };
+                self.at = event.id;
+                let failing = self.saved.failing.clone();
+                return self.save(failing, Some(letter)).await;
+            }
+            if self.saved.failing.is_none() {
+                warn!(
+                    event = "TANDEM-WEBHOOK-FAILING",
+                    webhook = self.id,
+                    why,
+                    "webhook delivery is failing"
+                );
+                let since = self.webhooks.context.store.now().as_secs();
+                self.save(Some(WebhookFailing { since, error: why }), None).await?;
+            }
+            clock::until(Some(clock::now() + backoff(failed))).await;
+        }
+        self.at = event.id;
+        if self.saved.failing.is_some() {
+            info!(
+                event = "TANDEM-WEBHOOK-RECOVERED",
+                webhook = self.id,
+                "webhook delivery recovered"
+            );
+            return self.save(None, None).await;
+        }
+        if clock::now() >= self.last_save + SAVE_INTERVAL {
+            return self.save(None, None).await;
+        }
+        Ok(())
+    }
+
+    /// Records a dead letter for the events up to `from`, which have been compacted away.
+    async fn record_gap(&mut self, from: EventId) -> Result<(), Stopped> {
+        warn!(
+            event = "TANDEM-WEBHOOK-GAP", webhook = self.id, after = %self.at, %from,
+            "webhook fell too far behind; events were lost"
+        );
+        let letter = StoredDeadLetter {
+            webhook: self.id.clone(),
+            attempts: 0,
+            error: format!("events after {} up to {from} were no longer kept", self.at),
+            event: None,
+        };
+        self.at = from;
+        self.save(self.saved.failing.clone(), Some(letter)).await
+    }
+
+    /// Writes the cursor and the dead letter, retrying until they are committed. Retries reuse the client ID, so the
+    /// dead letter is written exactly once.
+    async fn save(
+        &mut self,
+        failing: Option<WebhookFailing>,
+        letter: Option<StoredDeadLetter>,
+    ) -> Result<(), Stopped> {
+        let cursor = Cursor { at: self.at, failing };
+        if cursor == self.saved && letter.is_none() {
+            return Ok(());
+        }
+        let mut client = new_client();
+        loop {
+            match self.webhooks.save(&self.id, &cursor, letter.as_ref(), client).await {
+                Ok(()) => break,
+                Err(ApiError::NotFound { .. }) => return Err(Stopped),
+                Err(cause) => {
+                    // A rejection is cached under the client ID, so use a new one. After an unknown outcome, keep it.
+                    if matches!(cause, ApiError::Conflict { .. } | ApiError::Invalid { .. }) {
+                        client = new_client();
+                    }
+                    info!(webhook = self.id, %cause, "failed to write the webhook cursor; retrying");
+                    clock::until(Some(clock::now() + SAVE_RETRY_DELAY)).await;
+                }
+            }
+        }
+        self.saved = cursor;
+        self.last_save = clock::now();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_up_to_its_maximum() {
+        let delays: Vec<u64> = (1..10).map(|n| backoff(n).as_secs()).collect();
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
+        assert_eq!(backoff(40), RETRY_MAX, "no overflow");
+    }
+}
