@@ -265,7 +265,7 @@ static __always_inline int drop_unsolicited(struct flow_packet *p)
 {
 	__u32 *slot = public_slot(unmapped(&p->tuple.destination));
 
-	if (!slot || (has_rules() && may_match(p)))
+	if (!slot || shared_at(&p->tuple.destination.in6_u.u6_addr32[3]) || (has_rules() && may_match(p)))
 		return XDP_PASS;
 	return drop_xdp(fence_open(*slot) ? DROP_NO_MAPPING : DROP_FENCE_SHUT);
 }

@@ -79,6 +79,26 @@ static __always_inline bool is_forwarded(const struct outside *at)
 	       (bpf_map_lookup_elem(&forwards, at) || bpf_map_lookup_elem(&forwards, &any_address));
 }
 
+static __always_inline struct shared_address *shared_at(const __be32 *address)
+{
+	return is_set(SHARES) ? bpf_map_lookup_elem(&shared_public, address) : NULL;
+}
+
+/* Whether an endpoint belongs to the host. ESP and GRE on a shared address do, since it may have tunnels of its own. */
+static __always_inline bool is_hosts(const struct outside *at)
+{
+	struct shared_address *shared = shared_at(&at->address);
+
+	return shared && (is_tunnel(at->protocol) || bpf_ntohs(at->port) >= shared->host_first ||
+			  bpf_map_lookup_elem(&host_ports, at));
+}
+
+/* Whether CGNAT must leave an endpoint alone. */
+static __always_inline bool is_reserved(const struct outside *at)
+{
+	return is_forwarded(at) || is_hosts(at);
+}
+
 static __always_inline __s32 idle_max(const struct mapping *m, __u8 protocol)
 {
 	if (protocol == IPPROTO_TCP)
@@ -250,7 +270,7 @@ __noinline int claim(const struct mapping_event *new, __u32 rank)
 			bpf_map_delete_elem(&moved, &old);
 		}
 		bpf_map_delete_elem(&mappings, &t.outside);
-	} else if (is_forwarded(&t.outside)) {
+	} else if (is_reserved(&t.outside)) {
 		return false;
 	}
 	return !bpf_map_update_elem(&mappings, &t.outside, &t.mapping, BPF_NOEXIST);
@@ -304,7 +324,7 @@ __noinline int try_port(__u32 step, struct search *s)
 	at = s->at;
 	at.port = port_at(s, position);
 	m = bpf_map_lookup_elem(&mappings, &at);
-	rank = m ? port_rank(&at, m, s->tick) : is_forwarded(&at) ? PORT_BUSY : PORT_FREE;
+	rank = m ? port_rank(&at, m, s->tick) : is_reserved(&at) ? PORT_BUSY : PORT_FREE;
 	if (rank > s->rank) {
 		s->rank = rank;
 		s->best = position;
@@ -464,7 +484,7 @@ static __always_inline struct mapping *nat_in(struct outside *at, const struct e
 {
 	struct mapping *m;
 
-	if (is_forwarded(at))
+	if (is_reserved(at))
 		return NULL;
 	if (is_dns(e)) {
 		at->is_shared = true;

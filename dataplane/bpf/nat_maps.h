@@ -116,6 +116,31 @@ struct {
 	__type(value, __u32);
 } forwards SEC(".maps");
 
+/* A public address that the host uses too (src/kernel/shared_addresses.rs). */
+struct shared_address {
+	__u16 host_first; /* the host's connections use the ports from this one on */
+	__u8 slot;
+	__u8 is_local; /* the core port has it; otherwise it is the group's core address */
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 256);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __be32);
+	__type(value, struct shared_address);
+} shared_public SEC(".maps");
+
+/* The lower ports of those addresses on which the host listens. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, struct outside);
+	__type(value, __u32);
+} host_ports SEC(".maps");
+
 /* Public CGNAT networks -> slot of their group. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);

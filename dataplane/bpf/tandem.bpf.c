@@ -25,6 +25,7 @@
 #include "policing.h"
 #include "queues.h"
 #include "routed_core.h"
+#include "shared_address.h"
 #include "steering.h"
 
 /* Bounds how many frames that never reach access_ingress, such as those of a bond's backup member, can hide a loss. */
@@ -317,6 +318,7 @@ int access_egress(struct __sk_buff *skb)
 SEC("classifier")
 int core_ingress(struct __sk_buff *skb)
 {
+	struct shared_address *shared;
 	__u32 mark = skb->mark;
 	struct vmac_key key = {};
 	struct handoff handoff;
@@ -349,6 +351,9 @@ int core_ingress(struct __sk_buff *skb)
 		return drop_tc(DROP_BANNED);
 	copy_mac(key.mac, eth.h_dest);
 	slot = bpf_map_lookup_elem(&vmacs, &key);
+	shared = eth.h_proto == bpf_htons(ETH_P_IP) ? shared_destination(skb) : NULL;
+	if (shared && (shared->is_local || (slot && fence_open(*slot))))
+		return shared_ingress(skb);
 	if (!slot)
 		return TC_ACT_OK; /* the node's own traffic */
 	if (!fence_open(*slot))
@@ -445,7 +450,7 @@ static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool i
 
 	if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return verdict;
-	if (!is_virtual(eth->h_dest) || !is_set(FAST))
+	if (!is_set(FAST) || !(is_virtual(eth->h_dest) || (is_set(SHARES) && address_to_group(ctx))))
 		return XDP_PASS;
 	if (eth->h_proto == bpf_htons(ETH_P_IP))
 		verdict = fast_down(ctx, false, is_steered);

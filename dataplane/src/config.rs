@@ -98,7 +98,7 @@ pub struct GroupConfig {
     pub id: GroupId,
     /// Virtual MAC address. Must differ from every interface's own address.
     pub vmac: MacAddr,
-    /// Next hop for the group's pools on the core network. The daemon answers ARP for it; no interface has it.
+    /// Next hop for the group's pools on the core network. The daemon answers ARP for it, unless it is the node's own.
     pub core_address: Ipv4Addr,
     /// Prefix length of the core network.
     pub core_prefix_len: u8,

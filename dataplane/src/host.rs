@@ -1,5 +1,7 @@
 //! Host state: reads interfaces, routes and BGP neighbours, and sets the host name and time zone.
 
+pub mod sockets;
+
 use crate::error::DataplaneError;
 use crate::sys::rtnl::STATIC_ROUTE_PROTOCOL;
 use crate::sys::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
@@ -339,6 +341,16 @@ pub fn addresses() -> Vec<(String, IpNet)> {
         Some((entry.interface_name, network))
     })
     .collect()
+}
+
+/// Returns the IPv4 addresses of an interface, also those with a label such as `eth0:1`.
+#[must_use]
+pub fn ipv4_addresses(interface: &str) -> Vec<std::net::Ipv4Addr> {
+    let of_interface = |(label, network): (String, IpNet)| match network {
+        IpNet::V4(network) if label.split(':').next() == Some(interface) => Some(network.addr()),
+        IpNet::V4(_) | IpNet::V6(_) => None,
+    };
+    addresses().into_iter().filter_map(of_interface).collect()
 }
 
 /// Returns the names of the interfaces that are up and have carrier.

@@ -21,6 +21,7 @@ mod route_audit;
 mod routed_core;
 mod routes6;
 mod session_maps;
+mod shared_addresses;
 mod slots;
 mod steering;
 
@@ -99,6 +100,7 @@ pub(crate) struct Kernel {
     pub(crate) nft: Nft,
     pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
+    shared_sync: Mutex<()>,
     flows: Arc<FlowTable>,
     /// The CPUs across which sessions are spread.
     steered_cpus: Mutex<Vec<u32>>,
@@ -177,6 +179,7 @@ impl Kernel {
             route_audit: route_audit::RouteAudit::default(),
             nft,
             firewall: Mutex::default(),
+            shared_sync: Mutex::default(),
             steered_cpus: Mutex::default(),
             redirect_limits: Mutex::default(),
             missed: Mutex::default(),
@@ -231,6 +234,7 @@ impl Kernel {
         self.write_ports(slot, &group.ports)?;
         let old = lock(&self.groups).insert(group.id, group.clone());
         self.sync_nat_networks()?;
+        self.sync_shared_addresses()?;
         if let Some(old) = &old {
             self.remove_unused(old).await?;
         }
@@ -261,6 +265,7 @@ impl Kernel {
             self.change_ipv6(&old.ipv6, &[]).await?;
             self.remove_unused(&old).await?;
             self.sync_nat_networks()?;
+            self.sync_shared_addresses()?;
             self.put_hairpin_routes().await;
         }
         self.write_rules().await

@@ -182,6 +182,12 @@ impl Nat {
         self.remove_on(forwards).inspect_err(|_| *lock(&self.reserved) = None)
     }
 
+    /// Removes the mapping of an outside endpoint, if it has one.
+    pub(crate) fn remove_at(&self, outside: &EndpointKey) -> Result<(), DataplaneError> {
+        let found = lock(&self.mappings).get(outside, 0);
+        found.map_or(Ok(()), |value| self.remove(outside, &value))
+    }
+
     fn remove_on(&self, forwards: &Forwards) -> Result<(), DataplaneError> {
         let mut at = None;
         loop {

@@ -10,9 +10,10 @@ use crate::reach::Reach;
 use crate::supervisor::Tasks;
 use api::types::problem::Problem;
 use dataplane::Dataplane;
-use model::{Group, GroupId, NodeId, Revision, UnixMs};
+use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
 use platform::Bug;
-use raft_store::{LEVEL_PORT_RANKING, Store};
+use raft_store::{LEVEL_PORT_RANKING, State, Store};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -102,7 +103,7 @@ impl NodeContext {
     /// Returns whether this node is active for the first group that has an active node. That node does the work that
     /// needs one data node for the whole cluster.
     #[must_use]
-    pub fn is_first_owner(&self, state: &raft_store::State) -> bool {
+    pub fn is_first_owner(&self, state: &State) -> bool {
         let lease = self.lease.status();
         let lease = lease.borrow();
         let is_served =
@@ -146,6 +147,25 @@ impl NodeContext {
         (self.store.has_leader() && !voters.has_quorum(answers)).then(|| NO_MAJORITY.to_owned())
     }
 
+    /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
+    pub(crate) fn has_core_address(&self, address: Ipv4Addr) -> bool {
+        self.eligibility.findings().borrow().core_addresses.contains(&address)
+    }
+
+    /// Returns the reason if a group's core address is another member's own, which this node must not take from it.
+    fn foreign_core_address(&self, group: &Group, state: &State) -> Option<String> {
+        let (address, known) = (group.core_address, self.lease.paths().addresses.borrow());
+        let has_it = |node: &&Node| {
+            let others = known.peers.get(&node.id).into_iter().flatten();
+            node.id != self.me && others.chain([&node.raft_addr.ip()]).any(|own| *own == address)
+        };
+        let holder = &state.nodes().find(has_it).filter(|_| !self.has_core_address(address))?.name;
+        Some(format!(
+            "the core address {address} is the own address of {holder}; give the group a spare one with `bngctl group set-address {} ADDRESS`",
+            group.name
+        ))
+    }
+
     /// Returns this node's eligibility for a group, provided that its kernel catches up.
     pub(crate) fn local_verdict(&self, group: GroupId, programmed: Revision) -> Candidate {
         let state = self.store.state();
@@ -156,6 +176,17 @@ impl NodeContext {
         let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
         let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
         let missing_votes = self.missing_votes();
+        let foreign = state.group(group).and_then(|group| self.foreign_core_address(group, &state));
+        if let Some(why) = foreign.filter(|_| self.has_kernel()) {
+            let (refusal, reach) = (Some(why), Some(reach));
+            return Candidate {
+                programmed,
+                refusal,
+                reach,
+                impaired: true,
+                ..Candidate::default()
+            };
+        }
         let refusal =
             (self.eligibility.refusal().or_else(|| reach.refusal()).or_else(carrier_loss))
                 .or_else(|| missing_votes.clone())

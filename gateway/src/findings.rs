@@ -26,6 +26,8 @@ pub struct Findings {
     pub lacks_radius: bool,
     /// Whether the core router has ever returned a test packet, so that it does not filter them all.
     pub router_returns_probes: bool,
+    /// This node's IPv4 addresses on a shared core.
+    pub core_addresses: Vec<Ipv4Addr>,
     /// The routes to the Internet.
     pub routes: Routes,
 }

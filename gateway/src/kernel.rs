@@ -12,4 +12,5 @@ pub mod programmer;
 pub mod redirect;
 pub mod repair;
 pub(crate) mod routed_core;
+pub mod shared_addresses;
 pub mod vrid_conflicts;

@@ -342,6 +342,7 @@ fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     context.lease.spawn(ownership::follow(context.clone(), context.config.profile.lease_timing()));
     supervisor::spawn_vital(carrier::watch(context.clone()));
     spawn_link_tasks(context, &member.resync, &sockets);
+    crate::kernel::shared_addresses::start(context);
     probes::start(context, &sockets, member.counters.clone());
     supervisor::spawn_vital(drain::watch(context.clone(), manager.clone()));
     spawn_auxiliary(member);

@@ -145,6 +145,13 @@ pub struct Pool {
 }
 
 impl Pool {
+    /// Whether it has a setting that nodes below cluster level 11 do not know.
+    #[must_use]
+    pub fn needs_level_11(&self) -> bool {
+        self.options.needs_level_11()
+            || self.nat.as_ref().is_some_and(|nat| nat.last_port.is_some())
+    }
+
     /// Whether two pools are equal, ignoring reservations.
     #[must_use]
     pub fn has_settings_of(&self, other: &Self) -> bool {
@@ -419,6 +426,9 @@ pub struct Session {
     pub rate: Rate,
     /// CGNAT port block, if the pool uses NAT.
     pub nat: Option<NatBlock>,
+    /// When it got `nat`, if that was after its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nat_since: Option<UnixMs>,
     /// Further port blocks, which it keeps until it ends.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_blocks: Vec<ExtraBlock>,
@@ -442,7 +452,10 @@ impl Session {
     /// Returns all its CGNAT port blocks, each with the time at which it got it.
     pub fn port_blocks(&self) -> impl Iterator<Item = (NatBlock, UnixMs)> + '_ {
         let extra = self.extra_blocks.iter().map(|extra| (extra.block, extra.since));
-        self.nat.map(|block| (block, self.started_at)).into_iter().chain(extra)
+        self.nat
+            .map(|block| (block, self.nat_since.unwrap_or(self.started_at)))
+            .into_iter()
+            .chain(extra)
     }
 }
 

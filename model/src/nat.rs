@@ -14,13 +14,34 @@ pub struct NatPool {
     /// Number of further blocks that a session may get when it runs out of ports.
     #[serde(default)]
     pub extra_blocks: u8,
+    /// The highest port of any block; `None` for 65535.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_port: Option<u16>,
 }
 
 impl NatPool {
+    /// The lowest port of any block. Lower ports are the well-known ports.
+    pub const FIRST_PORT: u16 = 1024;
+
+    /// Returns the first port of an address's first block, which is a multiple of the block size.
+    #[must_use]
+    pub fn first_port(&self) -> u32 {
+        u32::from(Self::FIRST_PORT).next_multiple_of(self.ports_per_block.max(1).into())
+    }
+
+    /// Returns the number of blocks on each public address; 0 if no block fits.
+    #[must_use]
+    pub fn blocks_per_address(&self) -> u64 {
+        let end = u32::from(self.last_port.unwrap_or(u16::MAX)) + 1;
+        let ports = end.saturating_sub(self.first_port());
+        ports.checked_div(self.ports_per_block.into()).unwrap_or(0).into()
+    }
+
     /// Whether two pools divide the same addresses into the same blocks, so that they can share them.
     #[must_use]
     pub fn has_blocks_of(&self, other: &Self) -> bool {
-        (self.public, self.ports_per_block) == (other.public, other.ports_per_block)
+        (self.public, self.ports_per_block, self.last_port)
+            == (other.public, other.ports_per_block, other.last_port)
     }
 }
 

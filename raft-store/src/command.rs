@@ -338,8 +338,8 @@ impl Command {
             Self::PutPlans(set) if set.plans.iter().any(|plan| plan.line_share.is_some()) => {
                 LEVEL_SOURCES
             }
-            Self::PutPool(pool) if pool.options.needs_level_11() => LEVEL_SOURCES,
-            Self::EditPool { pool, .. } if pool.options.needs_level_11() => LEVEL_SOURCES,
+            Self::PutPool(pool) if pool.needs_level_11() => LEVEL_SOURCES,
+            Self::EditPool { pool, .. } if pool.needs_level_11() => LEVEL_SOURCES,
             Self::PutPlans(_) => LEVEL_PLANS,
             Self::PutPool(pool) if pool.options != PoolOptions::default() => LEVEL_PLANS,
             Self::EditPool { pool, .. } if pool.options != PoolOptions::default() => LEVEL_PLANS,

@@ -30,6 +30,7 @@ mod pool_choice;
 mod ranges;
 mod read;
 mod recovery;
+mod renumbering;
 mod reservations;
 mod routes;
 mod session;
@@ -353,15 +354,7 @@ impl State {
         if let Some(at) = session.ends_at() {
             self.by_end.remove(&(at, id));
         }
-        for (block, since) in session.port_blocks() {
-            self.by_nat.remove(&(block.public, block.first_port));
-            if let Some(space) = self.nat_space_mut(&session.pool) {
-                space.release(block);
-            }
-            if self.level >= LEVEL_OPERATIONS {
-                self.nat_log.add(NatRecord::of(&session, block, since..self.time));
-            }
-        }
+        self.release_port_blocks(&session);
         if let Some(pool) = self.pools.get_mut(&session.pool) {
             pool.sessions -= 1;
         }

@@ -239,7 +239,12 @@ impl Gateway {
     fn group(&self) -> GroupConfig {
         let Access { pppoe, nat, mix } = self.variant.access;
         let public = Ipv4Range { first: PUBLIC[0], last: PUBLIC[1] };
-        let nat = nat.then_some(NatPool { public, ports_per_block: BLOCK_PORTS, extra_blocks: 0 });
+        let nat = nat.then_some(NatPool {
+            public,
+            ports_per_block: BLOCK_PORTS,
+            extra_blocks: 0,
+            last_port: None,
+        });
         let mtu = if pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
         let pool = |(network, nat)| PoolRoute { network, prefix_len: 16, port: PORT, mtu, nat };
         let router = Ipv6Addr::from(u128::from(NETWORK6) + 1);

@@ -39,6 +39,7 @@ pub(crate) const CORE_XDP: u32 = 0x10;
 pub(crate) const ISOLATED: u32 = 0x20;
 pub(crate) const ROUTED: u32 = 0x40;
 pub(crate) const NO_FIB6: u32 = 0x80;
+pub(crate) const SHARES: u32 = 0x100;
 
 // Flags of `struct runtime`.
 pub(crate) const XDP_ATTACHED: u32 = 0x01;
@@ -196,6 +197,10 @@ layout!(
 layout!(
     /// `struct outside` and `struct inside`: an address and a port in network order.
     EndpointKey, 8, { address: [u8; 4], port: [u8; 2], protocol: u8, pad: u8 }
+);
+layout!(
+    /// `struct shared_address`.
+    SharedAddressValue, 4, { host_first: u16, slot: u8, is_local: u8 }
 );
 layout!(
     /// `struct mapping`.

@@ -3,7 +3,7 @@
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
     GroupNetworkValue, GroupValue, MappingValue, OverShareValue, PortValue, PortVlanKey,
-    RelayValue, RuleBits, RuntimeValue, UpKey, UpValue, VmacKey,
+    RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
@@ -79,6 +79,9 @@ pub(crate) struct Maps {
     pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
     /// Public CGNAT networks, with the slot of their group.
     pub(crate) nat_public: LpmTrie<MapData, [u8; 4], u32>,
+    /// Public addresses that the host uses too, and the ports on which it listens.
+    pub(crate) shared_public: HashMap<MapData, [u8; 4], SharedAddressValue>,
+    pub(crate) host_ports: HashMap<MapData, EndpointKey, u32>,
     /// Networks behind IPsec tunnels. The value is unused.
     pub(crate) protected: LpmTrie<MapData, [u8; 4], u32>,
     /// The members' additional addresses, with their Raft and lease ports in network order.
@@ -198,6 +201,8 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         relays: take(&mut ebpf, "relays")?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
+        shared_public: take(&mut ebpf, "shared_public")?,
+        host_ports: take(&mut ebpf, "host_ports")?,
         protected: take(&mut ebpf, "protected")?,
         cluster_ports: take(&mut ebpf, "cluster_ports")?,
         forwards: take(&mut ebpf, "forwards")?,

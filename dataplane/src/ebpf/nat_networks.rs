@@ -84,6 +84,7 @@ mod tests {
                 public: range.parse().unwrap(),
                 ports_per_block: 64,
                 extra_blocks: 0,
+                last_port: None,
             }),
         };
         let group = GroupConfig {

@@ -2,7 +2,7 @@
 
 use crate::config::core::Core;
 use crate::ebpf::abi::{
-    BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, NO_FIB6, ROUTED, TRACKED,
+    BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, NO_FIB6, ROUTED, SHARES, TRACKED,
 };
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
@@ -86,6 +86,7 @@ impl Kernel {
             (BY_SOURCE, selector >= RuleSelector::Source || found.len() > 1),
             (BY_PORTS, selector == RuleSelector::Ports),
             (NO_FIB6, suppresses_ipv6),
+            (SHARES, had(SHARES)),
             (TRACKED, is_tracked),
             (ISOLATED, firewall.map_or(had(ISOLATED), |firewall| firewall.isolate_nat)),
         ];

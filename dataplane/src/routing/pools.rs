@@ -13,7 +13,7 @@ use rtnetlink::{AddressMessageBuilder, Handle, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Mutex;
-use tracing::warn;
+use tracing::info;
 
 /// Protocol number that identifies our pool routes (`/etc/iproute2/rt_protos`).
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
@@ -133,7 +133,7 @@ impl Routes {
             RouteKind::Direct => put(message(key).scope(RouteScope::Link)).await,
             RouteKind::NextHop => match put(via_onlink(message(key), self.next_hop(group))).await {
                 Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
-                    warn!(
+                    info!(
                         address = %group.core_address, group = %group.id,
                         "the group's core address is local to this host; using a dummy next hop for its subscribers"
                     );

@@ -195,6 +195,7 @@ fn nat_rules_apply_to_subscribers_and_preserve_port_blocks() {
             public: "203.0.113.1-203.0.113.9".parse().unwrap(),
             ports_per_block: 64,
             extra_blocks: 0,
+            last_port: None,
         };
         lab.dp().put_group(&group(Some(pool))).await.unwrap();
         lab.open_fence();

@@ -22,6 +22,7 @@ pub(crate) fn private() -> NatPool {
         public: "203.0.113.1-203.0.113.9".parse().unwrap(),
         ports_per_block: 64,
         extra_blocks: 0,
+        last_port: None,
     }
 }
 

@@ -203,6 +203,7 @@ fn purge_takes_everything_out_of_the_kernel() {
             public: "203.0.113.1-203.0.113.9".parse().unwrap(),
             ports_per_block: 64,
             extra_blocks: 0,
+            last_port: None,
         };
         lab.dp().put_group(&group(Some(nat))).await.unwrap();
         lab.put(rich()).await;

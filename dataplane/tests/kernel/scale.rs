@@ -75,7 +75,7 @@ fn mappings_of_sixty_thousand_sessions_are_installed_and_released() {
     run("size", Setup::default(), async |lab: &mut Lab| {
         let last = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + SESSIONS / BLOCKS);
         let public = format!("{FIRST_PUBLIC}-{last}").parse().unwrap();
-        let nat = NatPool { public, ports_per_block: PORTS, extra_blocks: 0 };
+        let nat = NatPool { public, ports_per_block: PORTS, extra_blocks: 0, last_port: None };
         lab.dp().put_group(&group(Some(nat))).await.unwrap();
         lab.open_fence();
         let subscribers: Vec<_> = (0..SESSIONS).map(subscriber).collect();

@@ -266,7 +266,7 @@ mod tests {
     fn remote_public_pools_and_their_routes_go_through_the_core() {
         let public = "203.0.113.250-203.0.113.253".parse().unwrap();
         let private = Pool {
-            nat: Some(NatPool { public, ports_per_block: 64, extra_blocks: 0 }),
+            nat: Some(NatPool { public, ports_per_block: 64, extra_blocks: 0, last_port: None }),
             ..pool(2, "100.67.0.2-100.67.0.9", 16)
         };
         let state = state(vec![

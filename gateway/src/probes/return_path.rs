@@ -28,10 +28,19 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let (announced, settings) = (Announced::of(&state, context), running(&state));
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
-    networks.retain(|_, group| open.contains_key(&group.id));
-    let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
-    // The probes already name that cause.
+    // The probes already name some causes.
     let findings = context.eligibility.findings().borrow().clone();
+    // The router needs no route to an address on its link.
+    let is_on_link = |network: &IpNet, group: &AnnouncedGroup| {
+        let core = model::Ipv4Net::around(group.core_address, group.core_prefix_len);
+        let has_router =
+            core.zip(findings.routes.next_hop).is_some_and(|(core, hop)| core.contains(hop.router));
+        let answered =
+            findings.core_addresses.iter().chain(has_router.then_some(&group.core_address));
+        answered.map(|address| IpNet::from(IpAddr::V4(*address))).any(|host| host == *network)
+    };
+    networks.retain(|network, group| open.contains_key(&group.id) && !is_on_link(network, group));
+    let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
     let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
     let can_send = is_enabled
         && has_router
@@ -48,6 +57,11 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
             None => ReturnPath::NotTested,
             Some(None) => ReturnPath::Missing,
             Some(Some(to)) if announced.is_routed || *to == MacAddr::virtual_router(group.vrid) => {
+                ReturnPath::Works
+            }
+            Some(Some(_))
+                if network.addr().is_ipv4() && context.has_core_address(group.core_address) =>
+            {
                 ReturnPath::Works
             }
             Some(Some(_)) => ReturnPath::ToOneNode,

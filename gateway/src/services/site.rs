@@ -29,6 +29,8 @@ pub(super) struct Site {
     pub(super) subscribers: BTreeSet<IpNet>,
     /// Subscribers' addresses and networks outside those. Only the services that subscribers query get them.
     pub(super) outside: BTreeSet<IpNet>,
+    /// The highest port that CGNAT may use on an address of the host.
+    pub(super) cgnat_last_port: Option<u16>,
     /// Addresses of the members.
     pub(super) members: BTreeSet<IpAddr>,
     /// Blocked names, one per line, by blocklist ID.
@@ -94,6 +96,8 @@ impl Site {
             site.gateways
                 .extend(pool.ipv6.as_ref().and_then(|ipv6| ipv6.router()).map(IpAddr::from));
             site.subscribers.extend(pool.ip_networks());
+            site.cgnat_last_port =
+                site.cgnat_last_port.max(pool.nat.as_ref().and_then(|nat| nat.last_port));
         }
         site
     }

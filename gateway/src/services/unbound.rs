@@ -29,6 +29,8 @@ const PRIVATE: [&str; 7] = [
     "fc00::/7",
     "fe80::/10",
 ];
+/// Above this, too few ports would be left for queries.
+const AVOIDED_PORT_MAX: u16 = 64_511;
 /// TTL of locally defined records.
 const TTL_S: u32 = 300;
 /// How long expired records may be served. RFC 8767 §5, §6.
@@ -88,6 +90,10 @@ fn listen(dns: &DnsConfig, site: &Site) -> String {
     lines.extend(site.gateways.iter().map(|address| format!("  interface: {address}")));
     // The kernel may get a gateway address after Unbound has started.
     lines.push("  ip-freebind: yes".to_owned());
+    // Unbound chooses its ports itself.
+    if let Some(last) = site.cgnat_last_port.filter(|last| *last <= AVOIDED_PORT_MAX) {
+        lines.push(format!("  outgoing-port-avoid: {}-{last}", model::NatPool::FIRST_PORT));
+    }
     if dns
         .forwarding_servers
         .iter()

@@ -172,7 +172,8 @@ async fn announce_on_takeover(context: NodeContext, id: GroupId, ports: Ports) {
         announced = open;
         let state = context.store.state();
         if let (Some(_), Some(group)) = (open, state.group(id)) {
-            ports.announce(&Announcer::new(group, &state).start(clock::now()));
+            let is_own = context.has_core_address(group.core_address);
+            ports.announce(&Announcer::new(group, &state, is_own).start(clock::now()));
         }
     }
 }
@@ -301,7 +302,8 @@ impl Access {
         let state = self.context.store.state();
         let Some(group) = state.group(self.group).cloned() else { return };
         let Ok(mut feed) = self.context.store.changes(state.applied()) else { return };
-        let mut announcer = Announcer::new(&group, &state);
+        let is_own = self.context.has_core_address(group.core_address);
+        let mut announcer = Announcer::new(&group, &state, is_own);
         let mut moved = self.ports.moved.subscribe();
         self.ports.announce(&announcer.start(clock::now()));
         self.announce_vlans(epoch, &group, &state);
@@ -352,7 +354,8 @@ impl Access {
             if now >= poll_at {
                 poll_at = now + UNKNOWN_POLL;
                 self.poll(&mut engine, &state, now);
-                is_outdated |= self.mtu() != mtu;
+                is_outdated |= (self.mtu(), self.context.has_core_address(group.core_address))
+                    != (mtu, is_own);
             }
             restart_at = restart_at.or(is_outdated.then_some(now + SETTLE_TIMEOUT));
             engine.on_time(&state, now);
@@ -516,9 +519,10 @@ impl Access {
         let nas = nas_source(&crate::settings::running(&state).config.radius);
         let nas =
             nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
-        let reply =
-            arp::arp_reply(group, &[group.core_address, nas.unwrap_or(group.core_address)], frame)
-                .or_else(|| ipv6::core_reply(group, frame, clock::now()));
+        let mut addresses = Vec::from_iter(nas.into_iter().chain([group.core_address]));
+        addresses.retain(|address| !self.context.has_core_address(*address));
+        let reply = arp::arp_reply(group, &addresses, frame)
+            .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply
             && let Err(error) = core.send_batch(&[&reply])
         {

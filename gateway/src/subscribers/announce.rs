@@ -22,7 +22,8 @@ pub struct Frames {
 pub struct Announcer {
     /// Announces to subscribers; `None` if the group has no gateway address.
     access: Option<vrrp::Announcer>,
-    core: vrrp::Announcer,
+    /// `None` if the core address is the node's own, whose traffic must not depend on the group.
+    core: Option<vrrp::Announcer>,
 }
 
 /// The ports and VLANs in which a group has sessions. Switches learn the virtual MAC per VLAN, so PPPoE VLANs need an
@@ -58,9 +59,9 @@ impl TaggedVlans {
 }
 
 impl Announcer {
-    /// Builds the frames of `group`.
+    /// Builds the frames of `group`. `is_own_address` says that the node's kernel has its core address.
     #[must_use]
-    pub fn new(group: &Group, state: &State) -> Self {
+    pub fn new(group: &Group, state: &State, is_own_address: bool) -> Self {
         let gateways: BTreeSet<Ipv4Addr> =
             state.pools().filter(|p| p.group == group.id).filter_map(Pool::own_gateway).collect();
         let access = gateways.first().map(|first| {
@@ -74,26 +75,27 @@ impl Announcer {
         let core = group.core_address;
         let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
         core.announcements.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
-        Self { access, core: vrrp::Announcer::new(core) }
+        Self { access, core: (!is_own_address).then(|| vrrp::Announcer::new(core)) }
     }
 
     /// Returns the first announcement, to send as soon as the fence opens.
     pub fn start(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.start(now));
-        Frames { access: access.unwrap_or_default(), core: self.core.start(now) }
+        let core = self.core.as_mut().map(|core| core.start(now));
+        Frames { access: access.unwrap_or_default(), core: core.unwrap_or_default() }
     }
 
     /// Returns the frames that are due.
     pub fn step(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.step(now));
-        Frames { access: access.unwrap_or_default(), core: self.core.step(now) }
+        let core = self.core.as_mut().map(|core| core.step(now));
+        Frames { access: access.unwrap_or_default(), core: core.unwrap_or_default() }
     }
 
     /// Returns when [`Announcer::step`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
-        let access = self.access.as_ref().and_then(vrrp::Announcer::deadline);
-        access.into_iter().chain(self.core.deadline()).min()
+        self.access.iter().chain(&self.core).filter_map(vrrp::Announcer::deadline).min()
     }
 }
 

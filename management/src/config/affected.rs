@@ -4,7 +4,7 @@ use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{RadiusSource, path};
+use api::types::config::{GroupConfig, RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
@@ -46,7 +46,25 @@ pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldEr
     let known = all(running);
     let new = all(config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
-    new.chain(deletion).collect()
+    new.chain(deletion).chain(core_warnings(running, config)).collect()
+}
+
+/// Names the groups whose new core address is in none of the core networks in use. On a routed core each has its own /31.
+fn core_warnings(running: &Configuration, config: &Configuration) -> Vec<FieldError> {
+    let core = |group: &GroupConfig| group.core_address.parse::<ipnet::Ipv4Net>().ok();
+    let known = Vec::from_iter(running.groups.values().filter_map(core));
+    let warning = |(name, group): (&String, &GroupConfig)| {
+        let new = core(group).filter(|new| new.prefix_len() < 31)?;
+        let old = known.first()?.trunc();
+        known.iter().all(|known| !known.contains(&new.addr())).then(|| {
+            let why = format!(
+                "is outside the core network {old}: downloads stop unless the core router has an address in {} and routes to it",
+                new.trunc()
+            );
+            FieldError::new(path(&["groups", name, "core_address"]), why)
+        })
+    };
+    config.groups.iter().filter_map(warning).collect()
 }
 
 /// Says when nobody answers ARP for the NAS address. It may be that of another device, which must keep its traffic.
@@ -127,11 +145,15 @@ fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
         before.sessions().zip(after.sessions()).filter(|(old, new)| !Arc::ptr_eq(old, new))
     {
         let place = match new.policy.plan.as_ref().or(old.policy.plan.as_ref()) {
+            _ if old.nat != new.nat => path(&["pools", &new.pool, "nat", "public"]),
             Some(plan) => of_plan(plan),
             None if old.rate != new.rate => path(&["pools", &new.pool]),
             None => "walled_garden".to_owned(),
         };
         let what = match (old.policy.restriction, new.policy.restriction) {
+            _ if old.nat != new.nat => {
+                "sessions that get another public address, which ends their open connections"
+            }
             (None, Some(_)) => "sessions put in the walled garden at once",
             (Some(_), None) => "sessions let out of the walled garden at once",
             _ if old.rate != new.rate => "sessions whose rate changes at once",

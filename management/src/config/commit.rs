@@ -5,7 +5,7 @@ use super::archive::{self, Archived};
 use super::compile;
 use super::delta::Delta;
 use super::firewall::firewall_errors;
-use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
+use super::interfaces::{address_conflicts, address_errors, interface_errors, unknown_nodes};
 use super::levels::{ipv6_errors, level_errors};
 use super::permissions;
 use super::services::{missing_daemons, service_errors};
@@ -99,6 +99,7 @@ pub async fn dry_run_changes(
 async fn host_errors(context: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let mut errors = firewall_errors(context, state, compiled).await;
     errors.extend(interface_errors(context, state, &compiled.config).await);
+    errors.extend(address_errors(context, state, &compiled.config));
     errors.extend(service_errors(context, state, &compiled.config).await);
     errors.extend(vpn_errors(context, state, &compiled.config.vpn).await);
     errors.extend(uplink_errors(context, state, &compiled.config.uplinks));

@@ -50,6 +50,7 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             public: nat.public.to_string(),
             ports_per_block: nat.ports_per_block,
             extra_blocks: nat.extra_blocks,
+            last_port: nat.last_port,
         }),
         rate_down: rate(pool.rate.down_bps),
         rate_up: rate(pool.rate.up_bps),

@@ -4,6 +4,7 @@ use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
 use dataplane::Interfaces;
 use gateway::context::NodeContext;
+use gateway::kernel::shared_addresses::Host;
 use gateway::routing::interfaces::{
     OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals,
     remove_diverting_addresses,
@@ -114,6 +115,21 @@ pub(super) async fn interface_errors(
     if context.config.role == NodeRole::Data {
         errors.extend(route_errors(before, config, &members));
     }
+    errors
+}
+
+/// Returns the new conflicts between this host's addresses and those of groups, CGNAT and RADIUS.
+pub(super) fn address_errors(
+    context: &NodeContext,
+    state: &State,
+    config: &Configuration,
+) -> Vec<FieldError> {
+    let Some(host) = Host::read(&context.config) else { return Vec::new() };
+    let Ok((groups, pools)) = config.plan() else { return Vec::new() };
+    let known = host.state_errors(state);
+    let mut errors = host.errors(&groups, &pools);
+    errors.extend(host.radius_error(&config.radius));
+    errors.retain(|error| !known.contains(error));
     errors
 }
 

@@ -91,6 +91,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("plans.*.quota.start_day", 11),
     ("pools.*.first_packet", 11),
     ("pools.*.line_rate", 11),
+    ("pools.*.nat.last_port", 11),
     ("pools.*.pppoe", 11),
     ("pppoe.mtu", 11),
     ("radius.accounting.services", 11),

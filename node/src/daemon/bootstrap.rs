@@ -3,6 +3,7 @@
 use super::files::save_ca;
 use super::{Daemon, DaemonError, START_TIMEOUT, recovery};
 use gateway::clock;
+use gateway::kernel::shared_addresses::Host;
 use gateway::member::{DataplanePolicy, OpenedDataplane, open_store};
 use management::errors::internal;
 use model::{ClusterId, Epoch, Group, Node, NodeId, Placement, Revision, Secret};
@@ -31,6 +32,10 @@ impl Daemon {
                 pool.name
             );
             return Err(api::ApiError::invalid("pools", why));
+        }
+        let errors = Host::read(&self.config).map(|host| host.errors(&plan.groups, &plan.pools));
+        if let Some(errors) = errors.filter(|errors| !errors.is_empty()) {
+            return Err(api::ApiError::Invalid { errors });
         }
         let cluster_id = ClusterId(format!("{}-{:08x}", plan.cluster_name, rand::random::<u32>()));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;

@@ -15,7 +15,7 @@ message!(Pool = Pool, "pool" {
     name, group, service, range, prefix_len, gateway, dns, lease_s, nat, rate, reservations, ipv6, relays,
     options,
 });
-message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, extra_blocks, });
+message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, extra_blocks, last_port, });
 message!(Subscriber = Subscriber, "subscriber" {
     username, password, rate, address, pool, is_suspended = suspended, plan, note, is_restricted = restricted, prefix,
     routes, full_name, phone,
@@ -23,7 +23,7 @@ message!(Subscriber = Subscriber, "subscriber" {
 message!(Totp = Totp, "totp" { secret, active, last_step, recovery, });
 message!(Session = Session, "session" {
     id, group, attachment, kind, username, address, pool, rate, nat, authorisation, ipv6,
-    started_at = started_at_ms, created, modified, extra_blocks, policy,
+    started_at = started_at_ms, created, modified, extra_blocks, policy, nat_since = nat_since_ms,
 });
 message!(PppoeSession = PppoeSession, "pppoe_session" {
     sid, local_magic, peer_magic, mtu, mru, agent,

@@ -112,3 +112,6 @@ pub const LEVEL_PORT_RANKING: u32 = 10;
 
 /// Level at which the sources of a session's terms are stored apart, and a DHCP lease outlives its session.
 pub const LEVEL_SOURCES: u32 = 11;
+
+/// Level at which sessions follow their pool to other public addresses, and members can change their addresses.
+pub const LEVEL_RENUMBERING: u32 = 11;

@@ -72,6 +72,7 @@ fn pool() -> Pool {
             public: "198.51.100.1-198.51.100.4".parse().unwrap(),
             ports_per_block: 1024,
             extra_blocks: 0,
+            last_port: None,
         }),
         rate: Rate { down_bps: 100_000_000, up_bps: 20_000_000 },
         reservations: imbl::OrdMap::new(),
@@ -150,6 +151,7 @@ fn put_static() -> PutStatic {
 fn session(kind: SessionKind) -> Session {
     Session {
         extra_blocks: Vec::new(),
+        nat_since: None,
 
         id: SessionId(8193),
         group: GroupId(1),

@@ -256,6 +256,7 @@ mod tests {
             rate: model::Rate::default(),
             nat: None,
             extra_blocks: Vec::new(),
+            nat_since: None,
             authorisation: Some(Box::new(model::Authorisation {
                 terms: model::Terms { class: vec![vec![7; class]], ..Default::default() },
                 ..Default::default()

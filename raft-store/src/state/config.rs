@@ -1,7 +1,7 @@
 //! Validates and applies changes to groups and pools.
 
 use super::apply::Effects;
-use super::nat::{NatSpace, blocks_per_address};
+use super::nat::NatSpace;
 use super::policy::{check_mac, check_vlans};
 use super::pool::PoolState;
 use super::ranges::RangeSet;
@@ -60,7 +60,7 @@ fn check_nat(nat: &NatPool) -> Result<(), Refusal> {
     if nat.public.count() > NAT_PUBLIC_MAX {
         return invalid(format!("a NAT pool has at most {NAT_PUBLIC_MAX} public addresses"));
     }
-    if blocks_per_address(nat.ports_per_block) == 0 {
+    if nat.blocks_per_address() == 0 {
         return invalid(format!("a block of {} ports fits nowhere", nat.ports_per_block));
     }
     if nat.extra_blocks > model::ExtraBlock::MAX {
@@ -235,9 +235,14 @@ impl State {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
         let mut trial = self.clone();
+        let renumbered = trial.release_blocks(pool);
         let old = trial.detach_pool(&pool.name);
         trial.attach_pool(pool, old.as_ref())?;
+        let renumbered = trial.assign_blocks(pool, renumbered)?;
         *self = trial;
+        for session in renumbered {
+            self.store_version(session, effects);
+        }
         if let Some(old) = old {
             let has_new_rate =
                 old.pool.rate != pool.rate && self.level >= crate::command::LEVEL_SOURCES;
@@ -350,6 +355,9 @@ impl State {
             .extend(pool.services().map(|service| (pool.group, service, pool.name.clone())));
         self.pools_by_first.extend(pool.ranges().map(|range| (range.first, pool.name.clone())));
         self.refresh_address(pool.gateway);
+        if old.is_some_and(|old| self.is_renumbered(&old.pool, pool)) {
+            return Ok(());
+        }
         self.retain_nat_blocks(pool, &sessions, space_existed)
     }
 
@@ -360,10 +368,10 @@ impl State {
         sessions: &[Arc<Session>],
         space_existed: bool,
     ) -> Result<(), Refusal> {
+        let blocks =
+            sessions.iter().flat_map(|s| s.port_blocks().map(move |(block, _)| (s, block)));
         let Some(space) = self.nat_space_mut(&pool.name) else { return Ok(()) };
-        for (session, (block, _)) in
-            sessions.iter().flat_map(|s| s.port_blocks().map(move |block| (s, block)))
-        {
+        for (session, block) in blocks {
             let kept = if space_existed { space.is_allocated(block) } else { space.take(block) };
             if !kept {
                 return Err(Refusal::InUse(format!("session {} would lose its ports", session.id)));

@@ -4,9 +4,6 @@ use super::ranges::RangeSet;
 use model::{NatBlock, NatPool, UnixMs};
 use std::net::Ipv4Addr;
 
-/// The lowest port in any block. Lower ports are the well-known ports.
-const FIRST_PORT: u32 = 1024;
-const PORTS: u32 = 65_536;
 /// Time before a released block is reused while others are free, RFC 6888 REQ-8.
 const REUSE_AFTER_MS: u64 = 120_000;
 /// Free blocks that one allocation compares. Changing it needs a new cluster level.
@@ -34,30 +31,15 @@ pub(super) struct NatSpace {
     free: RangeSet,
 }
 
-/// Returns the first port of an address's first block, which is a multiple of the block size.
-fn first_port(ports_per_block: u16) -> u32 {
-    let size = u32::from(ports_per_block).max(1);
-    FIRST_PORT.div_ceil(size) * size
-}
-
-/// Returns the number of blocks per public address; 0 if no block fits.
-pub(super) fn blocks_per_address(ports_per_block: u16) -> u64 {
-    if ports_per_block == 0 {
-        return 0;
-    }
-    let ports = PORTS.saturating_sub(first_port(ports_per_block));
-    u64::from(ports / u32::from(ports_per_block))
-}
-
 impl NatSpace {
     pub(super) fn new(nat: NatPool) -> Self {
-        let blocks = nat.public.count() * blocks_per_address(nat.ports_per_block);
+        let blocks = nat.public.count() * nat.blocks_per_address();
         let free = blocks.checked_sub(1).map_or_else(RangeSet::default, |n| RangeSet::span(0, n));
         Self { nat, pools: 0, free }
     }
 
     pub(super) fn usage(&self) -> NatUsage {
-        let blocks = self.nat.public.count() * blocks_per_address(self.nat.ports_per_block);
+        let blocks = self.nat.public.count() * self.nat.blocks_per_address();
         NatUsage { blocks, used: blocks - self.free.count() }
     }
 
@@ -66,11 +48,11 @@ impl NatSpace {
     }
 
     fn block(&self, n: u64) -> Option<NatBlock> {
-        let per_address = blocks_per_address(self.nat.ports_per_block);
+        let per_address = self.nat.blocks_per_address();
         let public = self.nat.public.nth(n.checked_div(per_address)?)?;
         let slot = u32::try_from(n % per_address).ok()?;
         let size = u32::from(self.nat.ports_per_block);
-        let first = first_port(self.nat.ports_per_block) + slot * size;
+        let first = self.nat.first_port() + slot * size;
         Some(NatBlock {
             public,
             first_port: u16::try_from(first).ok()?,
@@ -80,9 +62,9 @@ impl NatSpace {
 
     fn number(&self, block: NatBlock) -> Option<u64> {
         let NatBlock { public, first_port: first, .. } = block;
-        let per_address = blocks_per_address(self.nat.ports_per_block);
+        let per_address = self.nat.blocks_per_address();
         let offset = u64::from(u32::from(public)).checked_sub(number(self.nat.public.first))?;
-        let above = u32::from(first).checked_sub(first_port(self.nat.ports_per_block))?;
+        let above = u32::from(first).checked_sub(self.nat.first_port())?;
         let slot = u64::from(above.checked_div(self.nat.ports_per_block.into())?);
         let n = offset.checked_mul(per_address)?.checked_add(slot)?;
         // Reject a block with a different size or alignment.
@@ -119,7 +101,7 @@ impl NatSpace {
         if self.free.count() <= self.usage().blocks / RESERVE_PARTS {
             return None;
         }
-        let per_address = blocks_per_address(self.nat.ports_per_block);
+        let per_address = self.nat.blocks_per_address();
         let start = self.number(first)? / per_address * per_address;
         let free =
             std::iter::successors(self.free.at_or_above(start), |n| self.free.at_or_above(n + 1));
@@ -167,7 +149,12 @@ mod tests {
     use super::*;
 
     fn space(public: &str, ports_per_block: u16) -> NatSpace {
-        NatSpace::new(NatPool { public: public.parse().unwrap(), ports_per_block, extra_blocks: 0 })
+        NatSpace::new(NatPool {
+            public: public.parse().unwrap(),
+            ports_per_block,
+            extra_blocks: 0,
+            last_port: None,
+        })
     }
 
     #[test]
@@ -195,6 +182,17 @@ mod tests {
                 space.release(block);
                 assert!(space.take(block));
             }
+        }
+    }
+
+    #[test]
+    fn no_block_reaches_beyond_the_last_port() {
+        for (size, last_port, blocks) in [(256, 32_767, 124), (256, 32_766, 123), (1000, 2998, 0)] {
+            let nat = space("198.51.100.1-198.51.100.1", size).nat;
+            let mut space = NatSpace::new(NatPool { last_port: Some(last_port), ..nat });
+            let all = Vec::from_iter(std::iter::from_fn(|| space.allocate(0, UnixMs(0), |_| None)));
+            assert_eq!(all.len(), blocks, "{size} up to {last_port}");
+            assert!(all.iter().all(|block| block.last_port <= last_port));
         }
     }
 

@@ -357,6 +357,7 @@ impl State {
             rate,
             nat,
             extra_blocks: Vec::new(),
+            nat_since: None,
             authorisation: draft.authorisation.cloned().map(Box::new),
             ipv6,
             started_at: self.time,

@@ -84,6 +84,7 @@ pub(crate) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>
                 public,
                 ports_per_block: 16_384,
                 extra_blocks: 0,
+                last_port: None,
             }),
             rate: rate(rates),
             reservations: Default::default(),

@@ -169,7 +169,7 @@ impl Validator {
         }
         let nat = match &p.nat {
             None => None,
-            Some(nat) => Some(self.nat(&at("nat"), nat)?),
+            Some(nat) => Some(self.nat(&at("nat"), nat, group.map(|g| groups[g].1))?),
         };
         // An invalid rate is reported under its own path.
         let bps = |text: &Option<String>| text.as_deref().and_then(|text| parse_rate(text).ok());
@@ -232,7 +232,7 @@ impl Validator {
         }
     }
 
-    fn nat(&mut self, path: &str, nat: &NatConfig) -> Option<NatPool> {
+    fn nat(&mut self, path: &str, nat: &NatConfig, group: Option<&GroupConfig>) -> Option<NatPool> {
         let public = nat.public_range();
         if public.is_none() {
             let text =
@@ -249,7 +249,16 @@ impl Validator {
             let text = format!("{} is not 0 to {}", nat.extra_blocks, ExtraBlock::MAX);
             self.reject(format!("{path}.extra_blocks"), text);
         }
-        Some(NatPool { public: public?, ports_per_block: ports?, extra_blocks: nat.extra_blocks })
+        let (public, ports_per_block) = (public?, ports?);
+        let core_address = group.and_then(|group| host_part(&group.core_address).parse().ok());
+        let is_shared = core_address.is_some_and(|address| public.contains(address));
+        let last_port = nat.last_port.or(is_shared.then_some(NatConfig::SHARED_LAST_PORT));
+        let nat = NatPool { public, ports_per_block, extra_blocks: nat.extra_blocks, last_port };
+        if nat.blocks_per_address() == 0 {
+            let text = format!("no block of this size ends at or below port {}", last_port?);
+            self.reject(format!("{path}.ports_per_block"), text);
+        }
+        Some(nat)
     }
 }
 

@@ -14,8 +14,8 @@ pub struct GroupConfig {
     /// Virtual router ID (VRID); unique among groups.
     #[schema(minimum = 1, maximum = 255)]
     pub vrid: u8,
-    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover. With a routed
-    /// core, use an address of a /31 that no link has.
+    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover. A single server
+    /// may use its own address. With a routed core, use an address of a /31 that no link has.
     #[schema(example = "10.0.0.1/24")]
     pub core_address: String,
     /// AC-Name in PADO and PADS.
@@ -240,13 +240,21 @@ pub struct NatConfig {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(maximum = 3, default = 0)]
     pub extra_blocks: u8,
+    /// The highest port of any block. Default: 65535, or 32767 if `public` has the group's core address, whose other
+    /// ports the nodes use themselves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1024, maximum = 65_535)]
+    pub last_port: Option<u16>,
 }
 
 impl NatConfig {
+    /// The last port below those that Linux chooses for its own connections by default.
+    pub const SHARED_LAST_PORT: u16 = 32_767;
+
     /// Returns CGNAT with the defaults of the other settings.
     #[must_use]
     pub fn new(public: String, ports_per_block: u16) -> Self {
-        Self { public, ports_per_block, extra_blocks: 0 }
+        Self { public, ports_per_block, extra_blocks: 0, last_port: None }
     }
 
     /// Returns the public addresses, if they are valid.

@@ -36,6 +36,7 @@ fn conntrack_is_on_only_with_firewall_rules_and_the_mss_is_clamped() {
         public: "203.0.113.1-203.0.113.9".parse().unwrap(),
         ports_per_block: 64,
         extra_blocks: 0,
+        last_port: None,
     };
     let group = GroupConfig {
         id: GroupId(1),

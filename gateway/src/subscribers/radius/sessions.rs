@@ -36,8 +36,8 @@ pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// For how long after its start a session's delegated prefix is assumed not to have been reported.
 const NEW_SESSION_S: u64 = 30;
 
-/// The assignments that a session can get after its Start record: an IPv6 address, a delegated prefix, and a number of port blocks.
-type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize);
+/// The assignments that a session can get after its Start record: an IPv6 address, a delegated prefix, a number of further port blocks, and the time of a new first one.
+type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize, Option<UnixMs>);
 
 fn late_assignments(session: &Session) -> LateAssignments {
     let ipv6 = session.ipv6.as_deref();
@@ -45,6 +45,7 @@ fn late_assignments(session: &Session) -> LateAssignments {
         ipv6.and_then(|ipv6| ipv6.address),
         ipv6.and_then(|ipv6| ipv6.delegated),
         session.extra_blocks.len(),
+        session.nat_since,
     )
 }
 

@@ -53,6 +53,7 @@ fn session(id: u64, n: u16, name: &str) -> Arc<Session> {
             last_port: first_port + 1023,
         }),
         extra_blocks: Vec::new(),
+        nat_since: None,
         authorisation: None,
         ipv6: Some(Box::new(ipv6)),
         policy: Default::default(),

@@ -52,7 +52,12 @@ fn only_an_empty_group_is_removed_and_its_epoch_survives() {
 fn a_pool_is_validated() {
     let mut cluster = Cluster::new();
     let nat = |public: &str, ports_per_block| {
-        Some(NatPool { public: public.parse().unwrap(), ports_per_block, extra_blocks: 0 })
+        Some(NatPool {
+            public: public.parse().unwrap(),
+            ports_per_block,
+            extra_blocks: 0,
+            last_port: None,
+        })
     };
     type Mutation<'a> = Box<dyn Fn(&mut Pool) + 'a>;
     let mutations: Vec<(&str, Mutation<'_>)> = vec![

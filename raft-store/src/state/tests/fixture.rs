@@ -77,6 +77,7 @@ pub(super) fn ppp_pool() -> Pool {
         public: "198.51.100.1-198.51.100.2".parse().unwrap(),
         ports_per_block: 16_384,
         extra_blocks: 0,
+        last_port: None,
     };
     Pool { nat: Some(nat), ..pool("ppp", GroupService::Pppoe, "10.0.0.10-10.0.0.13", "10.0.0.1") }
 }

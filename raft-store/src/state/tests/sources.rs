@@ -165,7 +165,7 @@ fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
 fn a_pool_without_port_blocks_is_skipped() {
     let mut c = cluster_at(LEVEL_SOURCES);
     let public = "198.51.100.9-198.51.100.9".parse().unwrap();
-    let nat = Some(NatPool { public, ports_per_block: 32_768, extra_blocks: 0 });
+    let nat = Some(NatPool { public, ports_per_block: 32_768, extra_blocks: 0, last_port: None });
     c.done(Command::PutPool(Pool {
         nat,
         ..pool("a", GroupService::Pppoe, "10.0.2.2-10.0.2.9", "10.0.2.1")

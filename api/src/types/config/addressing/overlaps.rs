@@ -44,7 +44,7 @@ impl Validator {
             };
             let public = pool.nat.as_ref().filter(|_| !pools[..at].iter().any(shares)).map(|nat| {
                 let what = format!(
-                    "the public range of pool {}, which only pools of its group with the same range and block size can share",
+                    "the public range of pool {}, which only pools of its group with the same range, block size and last port can share",
                     pool.name
                 );
                 ("nat.public".to_owned(), what, nat.public)
@@ -52,7 +52,10 @@ impl Validator {
             let ranges =
                 pool.ranges().enumerate().map(|(n, range)| (range_key(n), range_of(pool), range));
             for (field, what, range) in ranges.chain(public) {
-                let hit = taken.iter().find(|(_, t)| t.overlaps(range));
+                // CGNAT may share its own group's core address.
+                let own = groups.iter().position(|g| g.id == pool.group && field == "nat.public");
+                let others = taken.iter().enumerate().filter(|(at, _)| Some(*at) != own);
+                let hit = others.map(|(_, other)| other).find(|(_, t)| t.overlaps(range));
                 if let Some((other, _)) = hit {
                     self.reject(format!("pools[{i}].{field}"), format!("overlaps {other}"));
                 }

@@ -95,7 +95,7 @@ fn each_error_is_reported_with_its_path() {
             r.pools[0].nat.as_mut().unwrap().ports_per_block = 65_536;
         }),
         ("pools[0].nat.public", |r| {
-            r.pools[0].nat.as_mut().unwrap().public = "10.0.0.0-10.0.0.9".into();
+            r.pools[0].nat.as_mut().unwrap().public = "100.64.0.2-100.64.0.9".into();
         }),
         ("pools[0].rate.up_bps", |r| r.pools[0].rate.as_mut().unwrap().up_bps = u64::MAX),
         ("subscribers[0].username", |r| r.subscribers[0].username = "x".repeat(254)),
@@ -175,4 +175,17 @@ fn public_addresses_may_be_a_network_or_one_address() {
             request.plan().ok().map(|plan| plan.pools[0].nat.as_ref().unwrap().public.to_string());
         assert_eq!(public.as_deref(), want, "{text}");
     }
+}
+
+#[test]
+fn cgnat_on_the_core_address_leaves_the_upper_ports_to_the_nodes() {
+    let mut request = request();
+    assert_eq!(request.plan().unwrap().pools[0].nat.as_ref().unwrap().last_port, None);
+    request.pools[0].nat.as_mut().unwrap().public = "10.0.0.1".into();
+    assert_eq!(request.plan().unwrap().pools[0].nat.as_ref().unwrap().last_port, Some(32_767));
+    let mut other = request.groups[0].clone();
+    (other.name, other.vrid, other.core_address) = ("north".into(), 99, "10.0.0.2/24".into());
+    request.groups.push(other);
+    request.pools[0].nat.as_mut().unwrap().public = "10.0.0.1-10.0.0.2".into();
+    assert_eq!(request.plan().unwrap_err()[0].message, "overlaps the core address of group north");
 }

@@ -1,0 +1,96 @@
+//! Divides the ports of an address between CGNAT and the host (`bpf/shared_address.h`).
+
+use super::Kernel;
+use crate::ebpf::abi::{EndpointKey, SHARES, SharedAddressValue};
+use crate::ebpf::map::{ignore_missing, map_error};
+use crate::error::DataplaneError;
+use crate::host::{self, sockets};
+use crate::sys::mutex::lock;
+use crate::{Dataplane, Inner};
+use aya::Pod;
+use aya::maps::{HashMap, MapData};
+use model::NatPool;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+impl Dataplane {
+    /// Follows the host's addresses and listening ports, which CGNAT must leave to it. Blocks.
+    ///
+    /// # Errors
+    /// [`DataplaneError`] if a map cannot be written.
+    pub fn follow_host(&self) -> Result<(), DataplaneError> {
+        let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
+        // Until the groups are known, the maps are those of the previous process.
+        if kernel.groups().is_empty() { Ok(()) } else { kernel.sync_shared_addresses() }
+    }
+}
+
+/// Gives a map these entries. Returns the keys that it has added, changed or removed.
+fn replace<K: Pod + Ord, V: Pod + PartialEq>(
+    map: &mut HashMap<MapData, K, V>,
+    wanted: &BTreeMap<K, V>,
+    name: &'static str,
+) -> Result<Vec<K>, DataplaneError> {
+    let installed: BTreeMap<K, V> =
+        map.iter().collect::<Result<_, _>>().map_err(map_error(name))?;
+    let mut changed = Vec::new();
+    for (key, value) in wanted.iter().filter(|(key, value)| installed.get(key) != Some(value)) {
+        map.insert(key, value, 0).map_err(map_error(name))?;
+        changed.push(*key);
+    }
+    for key in installed.keys().filter(|key| !wanted.contains_key(key)) {
+        ignore_missing(map.remove(key)).map_err(map_error(name))?;
+        changed.push(*key);
+    }
+    Ok(changed)
+}
+
+impl Kernel {
+    /// Returns the public addresses that are among `own`, or are their group's core address.
+    fn shared_addresses(
+        &self,
+        own: &[Ipv4Addr],
+        host_first: u16,
+    ) -> BTreeMap<[u8; 4], SharedAddressValue> {
+        let mut shared = BTreeMap::new();
+        for group in lock(&self.groups).values() {
+            let Ok(slot) = self.slot(group.id) else { continue };
+            let ranges = || group.pools.iter().filter_map(|pool| Some(pool.nat.as_ref()?.public));
+            let candidates = own.iter().chain([&group.core_address]);
+            for address in
+                candidates.filter(|address| ranges().any(|range| range.contains(**address)))
+            {
+                let is_local = own.contains(address).into();
+                shared.insert(address.octets(), SharedAddressValue { host_first, slot, is_local });
+            }
+        }
+        shared
+    }
+
+    pub(super) fn sync_shared_addresses(&self) -> Result<(), DataplaneError> {
+        let own = self.cfg.core.shared().map(host::ipv4_addresses).unwrap_or_default();
+        let host_first = sockets::first_ephemeral_port();
+        let is_used = !self.shared_addresses(&own, host_first).is_empty();
+        let mut listeners = if is_used { sockets::listeners() } else { Vec::new() };
+        listeners.retain(|(_, port)| (NatPool::FIRST_PORT..host_first).contains(port));
+
+        // One call at a time, so that the last one writes the current groups.
+        let _syncing = lock(&self.shared_sync);
+        let shared = self.shared_addresses(&own, host_first);
+        let endpoints = shared.keys().flat_map(|&address| {
+            listeners.iter().map(move |&(protocol, port)| {
+                (EndpointKey { address, port: port.to_be_bytes(), protocol, pad: 0 }, 1)
+            })
+        });
+        let mut maps = self.maps_mut();
+        let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
+        let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
+        let mut core = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
+        core.flags = if shared.is_empty() { core.flags & !SHARES } else { core.flags | SHARES };
+        maps.core_device.set(0, core, 0).map_err(map_error("core_device"))?;
+        // A subscriber that has a port on which the host now listens gets another with its next packet.
+        ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;
+        maps.keep_cache_if(ports.is_empty() && addresses.is_empty());
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! The addresses that a group or CGNAT shares with the host, as on a single server with one public address.
+
+use crate::clock;
+use crate::config::Config;
+use crate::context::NodeContext;
+use crate::settings::running;
+use api::types::config::{RadiusConfig, RadiusSource, path};
+use api::types::problem::{HealthCheck, Problem};
+use api::types::{FieldError, GroupPlan};
+use dataplane::host::{self, sockets};
+use ipnet::IpNet;
+use model::{NodeRole, Pool};
+use raft_store::State;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+use tracing::warn;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The host's addresses and ports.
+pub struct Host<'a> {
+    config: &'a Config,
+    /// Each address with its interface.
+    addresses: Vec<(String, IpNet)>,
+    first_ephemeral_port: u16,
+}
+
+impl<'a> Host<'a> {
+    /// Reads them. Returns `None` on a node that forwards no packets.
+    #[must_use]
+    pub fn read(config: &'a Config) -> Option<Self> {
+        config
+            .dataplane
+            .as_ref()
+            .filter(|plane| !plane.simulated && platform::simulated().is_none())?;
+        let first_ephemeral_port = sockets::first_ephemeral_port();
+        Some(Self { config, addresses: host::addresses(), first_ephemeral_port })
+    }
+
+    /// Returns the IPv4 addresses, each with whether it is on a shared core.
+    fn ipv4(&self) -> impl Iterator<Item = (Ipv4Addr, bool)> + '_ {
+        self.addresses.iter().filter_map(|(label, network)| {
+            let IpAddr::V4(address) = network.addr() else { return None };
+            Some((address, label.split(':').next() == self.config.core().shared()))
+        })
+    }
+
+    /// Returns why a pool's CGNAT cannot share its addresses with this host.
+    fn nat_error(&self, pool: &Pool, core_address: Ipv4Addr) -> Option<FieldError> {
+        let nat = pool.nat.as_ref()?;
+        let (name, at) = (&self.config.name, |key| path(&["pools", &pool.name, "nat", key]));
+        let own = || self.ipv4().filter(|(address, _)| nat.public.contains(*address));
+        if let Some((address, _)) = own().find(|(_, is_on_core)| !is_on_core) {
+            let why = format!(
+                "has {address}, which {name} uses itself; only an address on the interface `dataplane.core` can be shared"
+            );
+            return Some(FieldError::new(at("public"), why));
+        }
+        let core = Some(core_address).filter(|address| nat.public.contains(*address));
+        let shared = core.or_else(|| own().next().map(|(address, _)| address))?;
+        let first = self.first_ephemeral_port;
+        (nat.last_port.unwrap_or(u16::MAX) >= first).then(|| {
+            let why = format!(
+                "must be below {first}, where the ports of {name}'s own connections from {shared} begin (net.ipv4.ip_local_port_range)"
+            );
+            FieldError::new(at("last_port"), why)
+        })
+    }
+
+    /// Returns why RADIUS requests cannot be sent from the NAS address.
+    #[must_use]
+    pub fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
+        let nas = radius.nas_address().filter(|_| radius.source == RadiusSource::NasAddress)?;
+        self.ipv4().any(|own| own == (nas, true)).then(|| {
+            let why =
+                format!("must be `node` while {nas} is the own address of {}", self.config.name);
+            FieldError::new("radius.source", why)
+        })
+    }
+
+    /// Returns the errors in the pools of planned groups.
+    #[must_use]
+    pub fn errors(&self, groups: &[GroupPlan], pools: &[Pool]) -> Vec<FieldError> {
+        let error = |pool: &Pool| {
+            self.nat_error(pool, groups.iter().find(|group| group.id == pool.group)?.core_address)
+        };
+        pools.iter().filter_map(error).collect()
+    }
+
+    /// Returns the errors in the running configuration.
+    #[must_use]
+    pub fn state_errors(&self, state: &State) -> Vec<FieldError> {
+        let pools = state
+            .pools()
+            .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
+        pools.chain(self.radius_error(&running(state).config.radius)).collect()
+    }
+
+    fn problems(&self, state: &State) -> Vec<Problem> {
+        let name = &self.config.name;
+        let errors = self.state_errors(state).into_iter().map(|error| {
+            let cause = format!("{} does not fit the addresses of {name}", error.path);
+            HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message))
+        });
+        let has_standby = state.nodes().filter(|node| node.role == NodeRole::Data).count() > 1;
+        let tied = state.pools().filter(|_| has_standby).filter_map(|pool| {
+            let (public, group) = (pool.nat.as_ref()?.public, state.group(pool.group)?);
+            let is_tied = |own: &Ipv4Addr| public.contains(*own) && *own != group.core_address;
+            let own = self.ipv4().map(|(address, _)| address).find(is_tied)?;
+            let cause = format!(
+                "Pool {} uses {own}, the address of {name}, which does not fail over",
+                pool.name
+            );
+            Some(HealthCheck::Redundancy.warning(cause, "Set its nat.public to other addresses."))
+        });
+        errors.chain(tied).collect()
+    }
+}
+
+fn publish(context: &NodeContext) {
+    let own = context.config.core().shared().map(host::ipv4_addresses).unwrap_or_default();
+    context.eligibility.update_findings(|findings| findings.core_addresses = own);
+}
+
+/// Publishes the host's core addresses before any group is announced, and keeps following the host.
+pub(crate) fn start(context: &NodeContext) {
+    if context.has_kernel() {
+        publish(context);
+        context.supervise("shared addresses", run);
+    }
+}
+
+async fn run(context: NodeContext) {
+    while context.store.status().has_changed().is_ok() {
+        let context = context.clone();
+        let follow = move || {
+            publish(&context);
+            if let Some(Err(error)) = context.dataplane.as_ref().map(|plane| plane.follow_host()) {
+                warn!(%error, "cannot reserve the host's ports; retrying");
+            }
+            let problems =
+                Host::read(&context.config).map(|host| host.problems(&context.store.state()));
+            context.health.report("shared addresses", problems.unwrap_or_default());
+        };
+        let _ = platform::spawn_blocking(follow).await;
+        clock::until(Some(clock::now() + INTERVAL)).await;
+    }
+}

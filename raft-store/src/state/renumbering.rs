@@ -1,0 +1,56 @@
+//! Moves a pool's sessions to other public addresses.
+
+use super::{NatRecord, State};
+use crate::command::{LEVEL_RENUMBERING, Refusal};
+use model::{Pool, Session};
+use std::sync::Arc;
+
+impl State {
+    /// Whether a pool's new version has none of its former public addresses.
+    pub(super) fn is_renumbered(&self, old: &Pool, new: &Pool) -> bool {
+        let both = old.nat.as_ref().zip(new.nat.as_ref());
+        self.level >= LEVEL_RENUMBERING
+            && both.is_some_and(|(old, new)| !old.public.overlaps(new.public))
+    }
+
+    /// Releases the port blocks of a pool that is about to be renumbered, and returns their sessions.
+    pub(super) fn release_blocks(&mut self, new: &Pool) -> Vec<Arc<Session>> {
+        if !self.pool(&new.name).is_some_and(|old| self.is_renumbered(old, new)) {
+            return Vec::new();
+        }
+        let has_block = |session: &&Arc<Session>| session.pool == new.name && session.nat.is_some();
+        let sessions = Vec::from_iter(self.sessions.values().filter(has_block).cloned());
+        sessions.iter().for_each(|session| self.release_port_blocks(session));
+        sessions
+    }
+
+    /// Frees a session's port blocks, and puts them on record.
+    pub(super) fn release_port_blocks(&mut self, session: &Session) {
+        for (block, since) in session.port_blocks() {
+            self.by_nat.remove(&(block.public, block.first_port));
+            if let Some(space) = self.nat_space_mut(&session.pool) {
+                space.release(block);
+            }
+            if self.level >= crate::command::LEVEL_OPERATIONS {
+                self.nat_log.add(NatRecord::of(session, block, since..self.time));
+            }
+        }
+    }
+
+    /// Allocates one block for each session, and returns the sessions' new versions. A refusal leaves the state half
+    /// changed.
+    pub(super) fn assign_blocks(
+        &mut self,
+        pool: &Pool,
+        sessions: Vec<Arc<Session>>,
+    ) -> Result<Vec<Session>, Refusal> {
+        let assign = |session: Arc<Session>| {
+            let block = self.allocate_block(pool, session.id);
+            let block = block.ok_or_else(|| Refusal::NatExhausted { pool: pool.name.clone() })?;
+            self.by_nat.insert((block.public, block.first_port), session.id);
+            let (nat, nat_since) = (Some(block), Some(self.time));
+            Ok(Session { nat, nat_since, extra_blocks: Vec::new(), ..Session::clone(&session) })
+        };
+        sessions.into_iter().map(assign).collect()
+    }
+}
