@@ -83,6 +83,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("plugins", 9),
     ("proxy", 9),
     ("assignment_log.syslog_framing", 11),
+    ("dhcp.customers_only", 11),
     ("dhcp.managed_flag", 11),
     ("dhcp.routed_ipv6_only", 11),
     ("plans.*.additive", 11),

@@ -20,6 +20,9 @@ pub struct DhcpConfig {
     /// Stop answering DHCPv4 clients in all groups. Existing leases run until they expire.
     #[serde(skip_serializing_if = "super::is_default")]
     pub stopped: bool,
+    /// Admit only hosts that have a customer record or a reservation. With `radius.dhcp`, the RADIUS server decides instead.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub customers_only: bool,
     /// Set the M flag in router advertisements of pools that only delegate prefixes, for routers that otherwise ask for none.
     #[serde(skip_serializing_if = "super::is_default")]
     pub managed_flag: bool,

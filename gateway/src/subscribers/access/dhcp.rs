@@ -138,6 +138,7 @@ impl DhcpAccess {
         });
         let host_logins = HostLogins::new(
             settings.radius.dhcp,
+            dhcp_config.customers_only,
             LoginChecker::new(settings.radius, counters.clone(), group.id, true),
         );
         let addresses = pools().filter_map(Pool::own_gateway).chain([group.core_address]);

@@ -5,12 +5,13 @@ use super::engine::{Ingress, Output, Pending, Wire};
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
 };
+use api::refusal::UNKNOWN_USER;
 use api::types::config::{DhcpLogin, TemplateValues};
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
 use model::{
-    AgentIds, Attachment, Authorisation, GroupId, GroupService, SecretOctets, Session, SessionId,
-    SessionKind, Tick,
+    AgentIds, Attachment, Authorisation, DhcpClient, GroupId, GroupService, SecretOctets, Session,
+    SessionId, SessionKind, Tick,
 };
 use ppp::Credentials;
 use raft_store::{LEVEL_SOURCES, SessionOp, State};
@@ -75,6 +76,31 @@ impl Trigger {
     }
 }
 
+/// Returns whether a host has a session, a customer record or a reservation.
+fn is_known(
+    state: &State,
+    group: GroupId,
+    host: Attachment,
+    agent: &AgentIds,
+    trigger: &Trigger,
+) -> bool {
+    let is_reserved = |client_id: &[u8]| {
+        let client = DhcpClient { attachment: host, client_id, relay_info: &agent.to_relay_info() };
+        state.reserved_address(group, None, &client).is_some()
+    };
+    state
+        .sessions_by_attachment(group, &host)
+        .any(|session| !matches!(session.kind, SessionKind::Pppoe(_)))
+        || state.subscriber_by_login(&host.mac.to_string()).is_some()
+        || match trigger {
+            Trigger::Dhcp { payload, .. } => Message::decode(payload).is_ok_and(|message| {
+                is_reserved(message.options.get(code::CLIENT_ID).unwrap_or_default())
+            }),
+            Trigger::Ended(session) => state.reserved_for(session.address).is_some(),
+            Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Renewal(_) => is_reserved(&[]),
+        }
+}
+
 enum AuthState {
     /// With the identifiers that the request has.
     Pending(LoginId, Box<PendingLogin>, Box<Authorisation>),
@@ -100,6 +126,8 @@ pub(super) enum Admission {
 /// Authorisation state of IPoE hosts.
 pub(super) struct HostLogins {
     mode: DhcpLogin,
+    /// Whether a host needs a customer record or a reservation, if RADIUS is not asked.
+    is_for_customers: bool,
     pub(super) checker: LoginChecker,
     cache: BTreeMap<Attachment, CacheEntry>,
     by_expiry: BTreeSet<(Tick, Attachment)>,
@@ -107,9 +135,9 @@ pub(super) struct HostLogins {
 }
 
 impl HostLogins {
-    pub(super) fn new(mode: DhcpLogin, checker: LoginChecker) -> Self {
+    pub(super) fn new(mode: DhcpLogin, is_for_customers: bool, checker: LoginChecker) -> Self {
         let (cache, by_expiry, requests) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { mode, checker, cache, by_expiry, requests }
+        Self { mode, is_for_customers, checker, cache, by_expiry, requests }
     }
 
     /// Returns the cached RADIUS grant of a host.
@@ -171,8 +199,8 @@ impl HostLogins {
         now: Tick,
     ) -> Admission {
         // Leave malformed messages to the pool's server, which counts them.
-        let message =
-            if self.mode == DhcpLogin::Open { None } else { Message::decode(udp.payload).ok() };
+        let is_open = self.mode == DhcpLogin::Open && !self.is_for_customers;
+        let message = if is_open { None } else { Message::decode(udp.payload).ok() };
         let Some(message) = message else { return Admission::Admit(None) };
         let host = Attachment { mac: message.chaddr, ..from };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
@@ -219,6 +247,15 @@ impl HostLogins {
             return Admission::Deny(Some(SUSPENDED));
         }
         if self.mode == DhcpLogin::Open {
+            if self.is_for_customers && !is_known(state, wire.group, host, agent, &newest.trigger) {
+                self.checker.refuse(
+                    &host.mac.to_string(),
+                    HostLine { host: &host, agent },
+                    UNKNOWN_USER,
+                    state,
+                );
+                return Admission::Deny(Some("unknown_customer"));
+            }
             return Admission::Admit(None);
         }
         let is_stale = |entry: &CacheEntry| entry.until <= now || entry.agent.is_other_line(agent);
