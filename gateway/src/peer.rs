@@ -104,6 +104,8 @@ pub enum Request {
     /// See [`request::Rejoin`].
     #[serde(rename = "return")]
     Rejoin,
+    /// See [`request::ChangeAddresses`].
+    ChangeAddresses(request::ChangeAddresses),
     /// See [`request::ClusterCa`].
     #[serde(rename = "authority")]
     ClusterCa,

@@ -80,6 +80,9 @@ async fn handle_request(
         Request::Rejoin => {
             request::Rejoin::encode_response(&join::rejoin_token(&member, from).await?)
         }
+        Request::ChangeAddresses(to) => request::ChangeAddresses::encode_response(
+            &join::change_addresses(&member, from, to).await?,
+        ),
         Request::Assignments(query) => {
             request::Assignments::encode_response(&assignments::search_here(context, query).await?)
         }

@@ -1,5 +1,6 @@
 //! Daemon lifecycle: startup, API listener, resuming cluster membership, and shutdown.
 
+mod address;
 mod aifw;
 mod bootstrap;
 mod files;
@@ -36,7 +37,7 @@ use management::monitoring::telemetry;
 use management::service::Api;
 use management::system::phase::Phase;
 use management::system::process::{Membership, Process};
-use model::{MoveReason, Node, NodeId, Secret};
+use model::{MoveReason, NodeId, Secret};
 use raft_store::{ClusterCa, Failure, Identity, OpenError, OpenProgress, Remedy, Store};
 use server::http::Routers;
 use std::io::ErrorKind;
@@ -474,7 +475,7 @@ impl Daemon {
         member
             .context
             .supervise("member list", move |context| recovery::save_members(context, dir.clone()));
-        tokio::spawn(compare_addresses(member.clone(), self.node_record(member.context.me)));
+        tokio::spawn(address::update(member.clone(), self.node_record(member.context.me)));
         Ok(member)
     }
 }
@@ -495,29 +496,6 @@ fn api_tls(config: &Config) -> Result<ApiTls, DaemonError> {
             Ok(of_pem(cluster)?.until(chain, key))
         }
         (given, _) => given.map_err(file_error(chain)),
-    }
-}
-
-/// Warns if the addresses that the cluster has on record for this node differ from the configured ones. Peers keep
-/// using those on record.
-async fn compare_addresses(member: Arc<Member>, own: Node) {
-    // Use the local state: with changed addresses the node may receive no new entries.
-    let mut applied = member.context.store.applied();
-    while member.context.store.state().node(own.id).is_none() {
-        if applied.changed().await.is_err() {
-            return;
-        }
-    }
-    let state = member.context.store.state();
-    let addresses = |node: &Node| [node.raft_addr, node.lease_addr, node.api_addr];
-    if let Some(known) = state.node(own.id).filter(|known| addresses(known) != addresses(&own)) {
-        let (known, own) = (addresses(known), addresses(&own));
-        warn!(
-            event = "TANDEM-ADDRESS-CHANGED",
-            ?known,
-            ?own,
-            "the cluster still uses the addresses that this node joined with; restore them, or rejoin the node"
-        );
     }
 }
 

@@ -308,6 +308,16 @@ impl Identity {
             .map_err(|source| IdentityError::File { path: dir.to_owned(), source })
     }
 
+    /// Returns whether the certificate is valid for an IP address.
+    #[must_use]
+    pub fn has_address(&self, address: IpAddr) -> bool {
+        let der = self.cert_der().ok();
+        let parsed =
+            der.as_ref().and_then(|der| rustls::server::ParsedCertificate::try_from(der).ok());
+        parsed
+            .is_some_and(|cert| rustls::client::verify_server_name(&cert, &address.into()).is_ok())
+    }
+
     fn cert_der(&self) -> Result<CertificateDer<'static>, IdentityError> {
         CertificateDer::from_pem_slice(self.cert_pem.as_bytes())
             .map_err(|_| IdentityError::Pem { what: "node certificate" })

@@ -336,6 +336,14 @@ impl Store {
         self.inner.admin(AdminOp::AddLearner(node, addr)).await.into()
     }
 
+    /// Changes the address of a member. Only the leader can.
+    ///
+    /// # Errors
+    /// [`MemberError`].
+    pub async fn set_address(&self, node: NodeId, addr: SocketAddr) -> Result<(), MemberError> {
+        self.inner.set_address(node, addr).await.into()
+    }
+
     /// Promotes a learner that has caught up to voter.
     ///
     /// # Errors

@@ -9,10 +9,13 @@ use crate::clock;
 use crate::cluster::ownership;
 use crate::cluster::voters::VoterWatch;
 use crate::context::NodeContext;
-use model::{NodeId, Tick};
+use model::{Node, NodeId, Tick};
 use quorum_lease::Timing;
-use raft_store::{LEVEL_PORT_RANKING, MemberError, RaftStatus, Role, State};
+use raft_store::{
+    LEVEL_PORT_RANKING, LEVEL_RENUMBERING, MemberError, Membership, RaftStatus, Role, State,
+};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 use tracing::{debug, info};
 
@@ -25,6 +28,7 @@ const LAG_MAX: u64 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     AddLearner(NodeId),
+    SetAddress(NodeId, SocketAddr),
     Promote(NodeId),
     Remove(NodeId),
     Demote(NodeId),
@@ -34,7 +38,7 @@ enum Step {
 impl Step {
     fn changes_voters(self, status: &RaftStatus) -> bool {
         match self {
-            Self::AddLearner(_) | Self::TransferLeadership(_) => false,
+            Self::AddLearner(_) | Self::SetAddress(..) | Self::TransferLeadership(_) => false,
             Self::Promote(_) | Self::Demote(_) => true,
             Self::Remove(id) => !status.membership.learners.contains(&id),
         }
@@ -64,7 +68,9 @@ pub async fn run(context: NodeContext) {
         } else {
             up_since.clear();
         }
-        let Some(step) = next_step(&desired, only_voter, &status) else { continue };
+        let step =
+            moved_member(&state, &status).or_else(|| next_step(&desired, only_voter, &status));
+        let Some(step) = step else { continue };
         if step.changes_voters(&status)
             && !(is_settled(&context, &voters, &status).await
                 && active_nodes_follow(&context, &state).await)
@@ -76,6 +82,7 @@ pub async fn run(context: NodeContext) {
                 Some(node) => context.store.add_learner(id, node.raft_addr).await,
                 None => Ok(()),
             },
+            Step::SetAddress(id, addr) => context.store.set_address(id, addr).await,
             Step::Promote(id) => context.store.promote(id).await,
             Step::Remove(id) => context.store.remove(id).await,
             Step::Demote(id) => context.store.demote(id).await,
@@ -164,6 +171,20 @@ async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
     owners.iter().all(|id| up.get(id).is_some_and(|status| status.store_failure.is_none()))
 }
 
+/// Returns the change for a member whose address on record is not the one that Raft uses.
+fn moved_member(state: &State, status: &RaftStatus) -> Option<Step> {
+    let Membership { addresses, voters, .. } = &status.membership;
+    let is_moved = |node: &&Node| {
+        addresses.get(&node.id).is_some_and(|used| *used != node.raft_addr.to_string())
+    };
+    let can_change = voters.len() == 1 && state.level() >= LEVEL_RENUMBERING;
+    state
+        .nodes()
+        .filter(|_| can_change)
+        .find(is_moved)
+        .map(|node| Step::SetAddress(node.id, node.raft_addr))
+}
+
 /// Returns the next change. `only_voter` is the node that should vote in a pair.
 fn next_step(
     desired: &BTreeSet<NodeId>,
@@ -207,7 +228,6 @@ fn next_step(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft_store::Membership;
 
     fn set(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()

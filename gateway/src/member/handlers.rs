@@ -63,6 +63,7 @@ impl Member {
             | Request::TryChanges(_)
             | Request::Interfaces
             | Request::Rejoin
+            | Request::ChangeAddresses(_)
             | Request::Checks(_)
             | Request::IdsRules(_)
             | Request::IdsReload

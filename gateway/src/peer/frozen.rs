@@ -125,6 +125,12 @@ fn management_requests_are_frozen() {
         ],
     );
     check(&request::Rejoin, r#"{"kind":"return"}"#, &[r#""tandem1.token""#]);
+    let [raft, lease, api] = [7400, 7401, 8443].map(|port| ([192, 0, 2, 1], port).into());
+    check(
+        &request::ChangeAddresses { raft, lease, api },
+        r#"{"kind":"change_addresses","raft":"192.0.2.1:7400","lease":"192.0.2.1:7401","api":"192.0.2.1:8443"}"#,
+        &["null"],
+    );
     check(&request::ClusterCa, r#"{"kind":"authority"}"#, &[r#"["certificate","key"]"#]);
 }
 

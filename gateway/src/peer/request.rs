@@ -123,6 +123,17 @@ pub struct Interfaces;
 #[derive(Clone, Copy, Debug)]
 pub struct Rejoin;
 
+/// Puts the sender's new addresses on record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeAddresses {
+    /// Of the Raft transport.
+    pub raft: std::net::SocketAddr,
+    /// Of the quorum lease.
+    pub lease: std::net::SocketAddr,
+    /// Of the API.
+    pub api: std::net::SocketAddr,
+}
+
 /// Requests the certificate and key of the cluster CA, in PEM, for a member that has just joined.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterCa;
@@ -394,6 +405,7 @@ responses! {
     TryChanges => Option<Vec<FieldError>>,
     Interfaces => InterfaceDetailList,
     Rejoin => String,
+    ChangeAddresses => (),
     ClusterCa => (String, String),
     Traffic => Record,
     LastCounts => Vec<Record>,
@@ -454,6 +466,7 @@ wire_forms! {
     TryChanges => |request| Request::TryChanges(request),
     Interfaces => |_| Request::Interfaces,
     Rejoin => |_| Request::Rejoin,
+    ChangeAddresses => |request| Request::ChangeAddresses(request),
     ClusterCa => |_| Request::ClusterCa,
     Frame => |request| Request::Counters(request),
     Traffic => |request| Request::Traffic(request),

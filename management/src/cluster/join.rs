@@ -6,8 +6,9 @@ use crate::errors::propose_error;
 use api::types::{AdmitRequest, JoinToken};
 use api::{ApiError, JoinTicket};
 use gateway::member::Member;
+use gateway::peer::request::ChangeAddresses;
 use model::{Group, Node, NodeId, NodeRole, Revision, Secret};
-use raft_store::{Command, LEVEL_OPERATIONS, Reply, State};
+use raft_store::{Command, LEVEL_OPERATIONS, LEVEL_RENUMBERING, Reply, State};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -100,6 +101,39 @@ pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String
     let issued = make_token(member, &actor, secret, scope, known.role, REJOIN_TTL_S).await;
     let (token, _) = issued.map_err(|e| ApiError::from(e).to_string())?;
     Ok(token.token.expose().to_owned())
+}
+
+/// Puts a member's new addresses on record. The leader then changes the Raft membership.
+///
+/// # Errors
+/// A message for the operator.
+pub(crate) async fn change_addresses(
+    member: &Member,
+    node: NodeId,
+    to: ChangeAddresses,
+) -> Result<(), String> {
+    member.context.store.read_index().await.map_err(|e| propose_error(&e).to_string())?;
+    let state = member.context.store.state();
+    let old = state.node(node).ok_or("this node is not a cluster member")?;
+    let new = Node { raft_addr: to.raft, lease_addr: to.lease, api_addr: to.api, ..old.clone() };
+    if state.level() < LEVEL_RENUMBERING {
+        return Err("some members run an older release; finish the upgrade first".to_owned());
+    }
+    if let Some(other) = state.nodes().find(|other| other.id != node && other.raft_addr == to.raft)
+    {
+        return Err(format!("{} is the address of {}", to.raft, other.name));
+    }
+    if let Some(pool) = state.pools().find(|pool| pool.leads_to(to.raft.ip())) {
+        return Err(format!("{} is in the network of pool {}", to.raft.ip(), pool.name));
+    }
+    if new == *old {
+        return Ok(());
+    }
+    let audit = AuditEvent::new("member.address", format!("member/{}", old.name))
+        .after(json!({ "address": to.raft, "instead_of": old.raft_addr }));
+    let (journal, actor) = (Journal::new(&member.context), Actor::node(&old.name, None));
+    let committed = journal.commit(&actor, Command::PutNode(new), audit).await;
+    committed.map(drop).map_err(|e| ApiError::from(e).to_string())
 }
 
 /// Looks up the scope and role of a request's token; `None` if the token is unknown.

@@ -40,7 +40,9 @@ impl Daemon {
         let cluster_id = ClusterId(format!("{}-{:08x}", plan.cluster_name, rand::random::<u32>()));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
         let node = self.node_record(NodeId(1));
-        let cert = ca.issue(node.id, &cluster_id, &self.addresses()).map_err(internal)?;
+        let cert = ca
+            .issue(node.id, &cluster_id, &super::files::certified_addresses(&self.config))
+            .map_err(internal)?;
         let identity = Identity {
             node: node.id,
             cluster_id: cluster_id.clone(),

@@ -5,6 +5,7 @@ use gateway::config::Config;
 use model::Secret;
 use raft_store::files::{write_private, write_private_dir};
 use raft_store::{ClusterCa, Identity};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 /// Returns a function that attaches `path` to an I/O error.
@@ -13,10 +14,25 @@ pub(super) fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> DaemonEr
     move |source| DaemonError::File { path, source }
 }
 
-/// Loads the node's identity; `None` before init or join.
+/// Loads the node's identity; `None` before init or join. After a change of its address, the certificate is a new one.
 pub(super) fn load_identity(config: &Config) -> Result<Option<Identity>, DaemonError> {
     let dir = config.data_dir.join("identity");
-    if dir.exists() { Ok(Some(Identity::load(&dir)?)) } else { Ok(None) }
+    if !dir.exists() {
+        return Ok(None);
+    }
+    let mut identity = Identity::load(&dir)?;
+    if !identity.has_address(config.api_addr.ip())
+        && let Some(ca) = load_ca(config)?
+    {
+        let new = ca.issue(identity.node, &identity.cluster_id, &certified_addresses(config))?;
+        (identity.cert_pem, identity.key_pem) = (new.cert_pem, new.key_pem);
+    }
+    Ok(Some(identity))
+}
+
+/// Returns the addresses for which the node's certificate must be valid.
+pub(super) fn certified_addresses(config: &Config) -> [IpAddr; 2] {
+    [config.api_addr.ip(), Ipv4Addr::LOCALHOST.into()]
 }
 
 /// Loads the cluster CA, if this node has a copy.

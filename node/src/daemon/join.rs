@@ -5,7 +5,6 @@ use gateway::member::{DataplanePolicy, OpenedDataplane, open_store};
 use management::errors::internal;
 use model::{Node, NodeId};
 use raft_store::{Identity, JoinRequest as KeyRequest};
-use std::net::{IpAddr, Ipv4Addr};
 use tracing::info;
 
 impl Daemon {
@@ -87,10 +86,6 @@ impl Daemon {
             lease_addr: self.config.lease_addr,
             api_addr: self.config.api_addr,
         }
-    }
-
-    pub(super) fn addresses(&self) -> Vec<IpAddr> {
-        vec![self.config.api_addr.ip(), IpAddr::V4(Ipv4Addr::LOCALHOST)]
     }
 }
 

@@ -53,7 +53,9 @@ impl Daemon {
         let cluster_id = ClusterId(format!("{name}-{:08x}", rand::random::<u32>()));
         let node = self.node_record(NodeId(state.applied().0 + State::RECOVERY_OFFSET));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
-        let cert = ca.issue(node.id, &cluster_id, &self.addresses()).map_err(internal)?;
+        let cert = ca
+            .issue(node.id, &cluster_id, &super::files::certified_addresses(&self.config))
+            .map_err(internal)?;
         let identity = Identity {
             node: node.id,
             cluster_id: cluster_id.clone(),

@@ -84,6 +84,8 @@ pub(crate) struct Peers {
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The path to each node that is not reached at its cluster address. Lock `peers` first.
     paths: Mutex<BTreeMap<NodeId, NetworkPath>>,
+    /// The members' current addresses. A replication stream keeps the one that it began with. Lock `peers` first.
+    members: Mutex<BTreeMap<NodeId, String>>,
     /// Where this node also listens, and for whom.
     pub(crate) additional: watch::Sender<AdditionalAddresses>,
     silent: Mutex<BTreeMap<u64, Silence>>,
@@ -113,6 +115,7 @@ impl Peers {
             timeouts,
             peers: Mutex::default(),
             paths: Mutex::default(),
+            members: Mutex::default(),
             additional: watch::Sender::default(),
             silent: Mutex::default(),
         })
@@ -178,6 +181,8 @@ impl Peers {
 
     fn peer(&self, node: u64, addr: &str) -> Result<Arc<Peer>, Status> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let addr = members.get(&NodeId(node)).map_or(addr, String::as_str);
         if let Some(peer) = peers.get(&node)
             && peer.addr == addr
         {
@@ -231,10 +236,20 @@ impl Peers {
         Ok(self.peer(node, addr)?.control.clone())
     }
 
-    /// Drops the connections to nodes for which `keep` returns false.
-    pub(crate) fn retain(&self, keep: impl Fn(u64) -> bool) {
+    /// Drops the connections to former members and to former addresses.
+    pub(crate) fn set_members(&self, new: &BTreeMap<NodeId, String>) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
-        peers.retain(|node, _| keep(*node));
+        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.retain(|node, peer| match new.get(&NodeId(*node)) {
+            Some(addr) if *addr != peer.addr => {
+                peer.superseded.cancel();
+                false
+            }
+            member => member.is_some(),
+        });
+        if *members != *new {
+            members.clone_from(new);
+        }
     }
 }
 

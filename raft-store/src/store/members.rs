@@ -194,6 +194,19 @@ impl Inner {
         timeout(CHANGE_TIMEOUT, work).await.unwrap_or(AdminOutcome::Timeout)
     }
 
+    /// An address cannot make one node pass for another, since TLS verifies the node ID.
+    pub(super) async fn set_address(&self, node: NodeId, addr: SocketAddr) -> AdminOutcome {
+        let work = async {
+            let _guard = self.admin_lock.lock().await;
+            if !self.is_member(node) {
+                return AdminOutcome::Refused(format!("node {node} is not a member"));
+            }
+            let change = ChangeMembers::SetNodes(BTreeMap::from([(node.0, BasicNode::new(addr))]));
+            to_outcome(self.raft().change_membership(change, true).await)
+        };
+        timeout(CHANGE_TIMEOUT, work).await.unwrap_or(AdminOutcome::Timeout)
+    }
+
     async fn remove(&self, node: NodeId) -> AdminOutcome {
         let membership = self.status.borrow().membership.clone();
         if !membership.addresses.contains_key(&node) {

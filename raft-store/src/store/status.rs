@@ -130,7 +130,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         let members = status.membership.addresses.clone();
         // A new Raft instance reports no members at first. The quorum lease must not see that.
         if !members.is_empty() || inner.status.borrow().membership.addresses.is_empty() {
-            inner.peers.retain(|node| members.contains_key(&NodeId(node)));
+            inner.peers.set_members(&members);
             inner.status.send_if_modified(|old| {
                 report_reverted(old, &status);
                 let changed = *old != status;
