@@ -58,6 +58,19 @@ pub enum ConfigError {
     },
 }
 
+impl ConfigError {
+    /// Returns the error for an interface that the file names.
+    #[must_use]
+    pub fn interface(path: &Path, core: &Core, name: &str, why: &str) -> Self {
+        let text = std::fs::read_to_string(path).unwrap_or_default();
+        let quoted = [format!("\"{name}\""), format!("'{name}'")];
+        let names_it = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
+        let line = text.lines().position(names_it).map_or(1, |at| at + 1);
+        let key = if core.has(name) { "dataplane.core" } else { "dataplane.access" };
+        Self::Value { path: path.to_owned(), line, key, problem: format!("interface {name} {why}") }
+    }
+}
+
 /// Settings of this node.
 #[derive(Clone, Debug)]
 pub struct Config {

@@ -8,7 +8,7 @@ use gateway::member::MemberError;
 use management::monitoring::telemetry::{self, TelemetryError};
 use management::system::build_info::BuildInfo;
 use node::daemon::{Daemon, DaemonError};
-use node::precheck;
+use node::precheck::{self, interfaces::Interfaces};
 use node::selftest::{self, SelftestArgs, SelftestError};
 use raft_store::OpenError;
 use std::io::ErrorKind;
@@ -166,6 +166,9 @@ fn run(args: Args) -> anyhow::Result<()> {
     match args.command.unwrap_or(Task::Run) {
         Task::CheckConfig => {
             let config = Config::load(&args.config)?;
+            let interfaces = Interfaces::read();
+            interfaces.check_access(&args.config, &config)?;
+            interfaces.check_names(&args.config, &config)?;
             gateway::kernel::links::check(&args.config, &config)?;
             println!("{}: valid: {} node {:?}", args.config.display(), role(&config), config.name);
             for warning in precheck::warnings(&config) {
@@ -175,6 +178,7 @@ fn run(args: Args) -> anyhow::Result<()> {
         }
         Task::Run => {
             let config = Config::load(&args.config)?;
+            Interfaces::read().check_access(&args.config, &config)?;
             telemetry.node.clone_from(&config.name);
             on_runtime(&telemetry, async move {
                 for warning in precheck::warnings(&config) {

@@ -1,7 +1,9 @@
-//! Warnings about a valid but suspicious `bngd.toml`, reported by `bngd check-config` and at startup.
+//! Checks of a well-formed `bngd.toml` against this machine, for `bngd check-config` and at startup.
 //!
-//! They catch mistakes that would leave the node unreachable or exposed. None is an error, since the file may be meant
+//! They catch mistakes that would leave the node unreachable or exposed. Most are warnings, since the file may be meant
 //! for another machine.
+
+pub mod interfaces;
 
 use gateway::config::Config;
 use std::net::{IpAddr, UdpSocket};
@@ -10,6 +12,7 @@ use std::net::{IpAddr, UdpSocket};
 #[must_use]
 pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = contradictions(config);
+    warnings.extend(interfaces::Interfaces::read().warnings(config));
     let address = config.raft_addr.ip();
     if !is_local(address) {
         warnings.push(format!(

@@ -55,14 +55,7 @@ pub fn check(path: &Path, config: &Config) -> Result<(), ConfigError> {
             Ok(())
         }
         Ok(Err(DataplaneError::InterfaceUnsuitable { name, why, remedy: instead })) => {
-            let text = std::fs::read_to_string(path).unwrap_or_default();
-            let quoted = [format!("\"{name}\""), format!("'{name}'")];
-            let names_interface = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
-            let line = text.lines().position(names_interface).map_or(1, |at| at + 1);
-            let is_core = plane.core.has(&name);
-            let key = if is_core { "dataplane.core" } else { "dataplane.access" };
-            let problem = format!("interface {name} {why}; {instead}");
-            Err(ConfigError::Value { path: path.to_owned(), line, key, problem })
+            Err(ConfigError::interface(path, &plane.core, &name, &format!("{why}; {instead}")))
         }
         // The check cannot run on this machine.
         Ok(Err(_)) | Err(_) => Ok(()),

@@ -27,6 +27,7 @@ pub(super) fn is_active(context: &NodeContext) -> bool {
 pub(super) fn problems(member: &Member) -> Vec<Problem> {
     let context = &member.context;
     let mut all = faults(context);
+    all.extend(unknown_group(context));
     all.extend(hung_voter(context));
     all.extend(reverted_members(context));
     all.extend(neighbors(member));
@@ -77,6 +78,20 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
         )
     };
     context.eligibility.subscribe().borrow().iter().filter_map(problem).collect()
+}
+
+/// Ports may be listed before their group is created, so this needs all of them to be without one.
+fn unknown_group(context: &NodeContext) -> Option<Problem> {
+    let (state, name) = (context.store.state(), &context.config.name);
+    let groups = Vec::from_iter(state.groups().map(|group| &*group.name));
+    let is_idle =
+        !groups.is_empty() && context.access_ports().all(|port| !groups.contains(&&*port.group));
+    let group = &context.access_ports().next().filter(|_| is_idle)?.group;
+    let cause =
+        format!("The access ports of {name} are for the group {group}, which does not exist");
+    let next_step =
+        format!("Correct `group` in its bngd.toml. The cluster has {}.", groups.join(", "));
+    Some(HealthCheck::Ports.warning(cause, next_step))
 }
 
 /// The only voter cannot hand over, since that takes a write.
