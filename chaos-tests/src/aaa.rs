@@ -2,7 +2,7 @@
 //! server goes down.
 
 mod fake_server;
-mod server;
+pub(crate) mod server;
 
 use crate::access::checks::until;
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, user_name};

@@ -2,13 +2,14 @@
 //! containers.
 
 mod addons;
+mod first_day;
 mod host_management;
 mod services;
 mod vpn;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};
-use crate::lab::subscribers::{Plan, Subscribers};
+use crate::lab::subscribers::{Plan, Subscribers, mac_of};
 use crate::scenario::DATA_NODES;
 use anyhow::{Context as _, Result, ensure};
 use api::types::ClusterStatus;
@@ -30,12 +31,26 @@ const CAPABILITIES: u64 = (1 << 10) | (1 << 12) | (1 << 13) | (1 << 38) | (1 << 
 const WITNESS_DROP_IN: &str =
     "[Service]\nAmbientCapabilities=\nCapabilityBoundingSet=\nWatchdogSec=10\n";
 
+/// A way from the package to a cluster.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum Guide {
+    /// `bngctl setup` on one server, which then grows to three.
+    OneServer,
+    /// `bngctl setup` on three nodes, with RADIUS and IPv6.
+    ThreeNodes,
+    /// The sample files, and then the operation of the hosts.
+    ByHand,
+}
+
 /// Command-line options of the install test.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InstallArgs {
     /// The package.
     #[arg(long)]
     pub deb: PathBuf,
+    /// The way through the manual.
+    #[arg(long, value_enum, default_value_t = Guide::ByHand)]
+    pub guide: Guide,
     /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
@@ -89,11 +104,20 @@ pub async fn run(args: InstallArgs) -> Result<()> {
 impl Site {
     async fn all(&mut self, args: &InstallArgs) -> Result<usize> {
         self.boot().await?;
+        match args.guide {
+            Guide::OneServer => self.one_server(&args.deb).await,
+            Guide::ThreeNodes => self.three_nodes(&args.deb).await,
+            Guide::ByHand => self.by_hand(args).await,
+        }
+    }
+
+    async fn by_hand(&mut self, args: &InstallArgs) -> Result<usize> {
         self.install(args)?;
         self.make_cluster().await?;
         self.check_confinement()?;
-        // The PPPoE pool of the example is behind NAT.
-        let subscribers = Subscribers::start(Plan { private: 1, ..Plan::new(1, 1) })?;
+        // The pools of the example are behind NAT.
+        let subscribers =
+            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::new(1, 1) })?;
         self.serve(&subscribers).await?;
         let mark = subscribers.mark();
         self.fail_over(&subscribers).await?;
@@ -176,6 +200,7 @@ impl Site {
         let fingerprint = field(&made, "/ca_fingerprint")?;
         let login = ["--fingerprint", &fingerprint, "login", "--username", "admin"];
         first.run_with("bngctl", &login, &[("BNGCTL_PASSWORD", ADMIN_PASSWORD)])?;
+        ctl(first, &["subscriber", "set", &mac_of(1).to_string()])?;
         for (machine, name, role) in [(second, "bng2", "data"), (witness, "witness", "witness")] {
             let token = ctl(first, &["cluster", "token", "--name", name, "--role", role])?;
             ctl(machine, &["cluster", "join", &field(&token, "/token")?])?;

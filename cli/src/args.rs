@@ -38,6 +38,7 @@ use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
 Examples:
+  bngctl setup
   bngctl --url https://192.0.2.1:8443 --ca ca.pem login --username ann
   bngctl cluster status
   bngctl session list --user alice@example.net
@@ -70,6 +71,7 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    Setup(Box<crate::setup::SetupArgs>),
     /// Log in and store the access token.
     ///
     /// The token, node URLs and TLS settings are stored in ~/.config/bngctl/token.json. Later commands refresh

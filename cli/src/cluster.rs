@@ -1,5 +1,6 @@
 //! `bngctl cluster`: bootstrap, membership, status, backup and recovery.
 
+mod add;
 mod assignments;
 pub(crate) mod clock;
 mod paths;
@@ -15,7 +16,6 @@ use api::types::{ClusterStatus, InitRequest, JoinRequest, JoinTokenRequest, Memb
 use clap::{Args, Subcommand};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// Maximum size of a configuration or token file, in bytes.
 const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
@@ -23,8 +23,6 @@ const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 const SAMPLE_PASSWORD: &str = "change-this-password";
 const PAIR_NOTICE: &str = "Of two members only the active one votes. If it fails, run `bngctl cluster recover` on the other; \
     the last changes may be lost. Add a witness for automatic failover.";
-/// Polling interval while a node joins.
-const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct Bootstrap {
@@ -88,24 +86,11 @@ pub(crate) enum ClusterCommand {
     /// `cluster token` only creates the token.
     ///
     /// Examples:
-    ///   bngctl cluster add bng3
+    ///   bngctl cluster add bng2 --core-address 192.0.2.1
     ///   bngctl cluster add wit --role witness
     ///   bngctl cluster add bng2 --replace
     #[command(verbatim_doc_comment)]
-    Add {
-        /// Name of the new node, as in `node.name` of its bngd.toml.
-        name: String,
-        /// Role of the node; default: that of the replaced member, otherwise `data`.
-        #[arg(long, value_enum)]
-        role: Option<Role>,
-        /// Replace the member of the same name, which is removed when the new node joins.
-        #[arg(long)]
-        replace: bool,
-        /// Seconds to wait, 60 to 86400; also the lifetime of the token.
-        #[arg(long, value_name = "SECONDS", default_value_t = 1800,
-            value_parser = clap::value_parser!(u32).range(60..=86400))]
-        within: u32,
-    },
+    Add(add::AddArgs),
     /// Create a single-use join token.
     ///
     /// Examples:
@@ -213,9 +198,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
     match command {
         ClusterCommand::Init { config, bootstrap } => init(global, &config, &bootstrap).await,
         ClusterCommand::Join { token, bootstrap } => join(global, token, &bootstrap).await,
-        ClusterCommand::Add { name, role, replace, within } => {
-            add(global, name, role, replace, within).await
-        }
+        ClusterCommand::Add(args) => add::run(global, args).await,
         ClusterCommand::Promote { node } => {
             let client = global.client()?;
             let answer = client.promote(resolve(&client, &node).await?).await?;
@@ -276,48 +259,6 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
 /// Returns whether there are two members, of which one votes.
 fn is_pair(status: &ClusterStatus) -> bool {
     status.nodes.len() == 2 && status.nodes.iter().any(|node| !node.voter)
-}
-
-/// Creates a join token and waits until the new node is a voter, or has caught up as the second member.
-async fn add(
-    global: &Global,
-    name: String,
-    role: Option<Role>,
-    replace: bool,
-    within: u32,
-) -> Result<(), CliError> {
-    let client = global.client()?;
-    let before: Vec<NodeId> = client.members().await?.data.members.iter().map(|m| m.id).collect();
-    let role = role.map(Into::into);
-    let request = JoinTokenRequest { ttl_s: Some(within), name: Some(name.clone()), role, replace };
-    let token = client.join_token(&request).await?.data.token;
-    output::notice(format!("on {name} run:\n  bngctl cluster join {}", token.expose()));
-    let mut last_step = "";
-    let wait = async {
-        loop {
-            // Ignore errors: nodes may be briefly unreachable during a join.
-            if let Ok(now) = client.cluster().await
-                && let Some(n) =
-                    now.data.nodes.iter().find(|n| n.name == name && !before.contains(&n.id))
-            {
-                if n.voter || (is_pair(&now.data) && n.lag == Some(0)) {
-                    return (n.id, n.voter);
-                }
-                let step = if n.reachable { "replicating the Raft log" } else { "admitted" };
-                if step != last_step {
-                    output::notice(format!("{name}: {step} ..."));
-                    last_step = step;
-                }
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    match tokio::time::timeout(Duration::from_secs(within.into()), wait).await {
-        Ok((id, _)) if global.json => output::line(serde_json::json!({ "id": id, "name": name })),
-        Ok((id, true)) => output::text(format!("node {name} ({id}) joined and is a voter")),
-        Ok((id, false)) => output::text(format!("node {name} ({id}) joined. {PAIR_NOTICE}")),
-        Err(_) => Err(CliError::NotYet(format!("{name} is not a voter after {within} s"))),
-    }
 }
 
 fn read_file(path: &Path) -> Result<String, CliError> {

@@ -210,6 +210,31 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
     }
 }
 
+/// Commits these values, and nothing else. If they are invalid, the candidate stays as it was.
+pub(crate) async fn commit_values(
+    client: &Client,
+    values: Vec<(String, Value)>,
+    comment: String,
+) -> Result<Answer<CommitResponse>, CliError> {
+    let now = client.config().await?.data;
+    if now.pending || now.confirm.is_some() {
+        let why = "there are uncommitted or unconfirmed changes; see `bngctl config compare`, then commit or discard them";
+        return Err(CliError::Refused(why.to_owned()));
+    }
+    let commit = async {
+        for (path, value) in values {
+            client.config_set(&SetRequest { path, value }).await?;
+        }
+        warn_before_commit(client).await;
+        client.config_commit(&CommitRequest { comment, confirm_s: None }).await
+    };
+    let done = commit.await;
+    if done.is_err() {
+        let _best_effort = client.config_discard().await;
+    }
+    Ok(done?)
+}
+
 /// Sets a value, and fails if its key does not exist.
 async fn set(json: bool, client: &Client, path: String, value: String) -> Result<(), CliError> {
     let value = serde_json::from_str(&value).unwrap_or(Value::String(value));
@@ -396,7 +421,7 @@ fn compare_text(answer: &CompareResponse) -> String {
     text
 }
 
-fn committed(done: &CommitResponse) -> String {
+pub(crate) fn committed(done: &CommitResponse) -> String {
     if done.confirmed {
         return format!("confirmed: version {} is permanent", done.version);
     }

@@ -20,6 +20,9 @@ pub(crate) enum CliError {
     Usage(String),
     #[error("{0}")]
     NotFound(String),
+    /// A program or the network of this machine failed.
+    #[error("{0}")]
+    Host(String),
     /// The node found the input invalid.
     #[error("{0}")]
     Refused(String),
@@ -68,7 +71,7 @@ fn hint(e: &ClientError) -> &'static str {
     match e.code() {
         Some("unauthorized") => "\nhint: log in with `bngctl login`, or pass --token",
         Some("not_initialised") => {
-            "\nhint: run `bngctl cluster init` or `bngctl cluster join` on that node"
+            "\nhint: run `bngctl setup`, or `bngctl cluster init` or `bngctl cluster join`, on that node"
         }
         Some("no_leader") => {
             "\nhint: `bngctl status` says what is missing. Commands that have --local can read this node's own state"
@@ -103,6 +106,7 @@ impl CliError {
             other @ (Self::File { .. }
             | Self::Usage(_)
             | Self::NotFound(_)
+            | Self::Host(_)
             | Self::Refused(_)
             | Self::NotYet(_)
             | Self::Unhealthy(_)
@@ -132,9 +136,11 @@ impl CliError {
             Self::Usage(_) => code::USAGE,
             Self::NotFound(_) => code::NOT_FOUND,
             Self::NotYet(_) => code::UNKNOWN_OUTCOME,
-            Self::File { .. } | Self::Unhealthy(_) | Self::Output(_) | Self::OutputClosed => {
-                code::FAILURE
-            }
+            Self::File { .. }
+            | Self::Host(_)
+            | Self::Unhealthy(_)
+            | Self::Output(_)
+            | Self::OutputClosed => code::FAILURE,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `bngctl group`: status, takeover history, planned failover and holds of redundancy groups.
 
+pub(crate) mod address;
+
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
@@ -20,6 +22,17 @@ pub(crate) enum GroupCommand {
     ///
     /// Example: bngctl group list
     List,
+    /// Change a group's core address, and commit.
+    ///
+    /// CGNAT and RADIUS follow if they use that address. Sessions stay up, but connections through CGNAT on it end.
+    ///
+    /// Example: bngctl group set-address main 192.0.2.1
+    SetAddress {
+        /// Group name.
+        group: String,
+        /// The new address; with a prefix length if it is in another network.
+        address: String,
+    },
     /// Show a group and each node's eligibility to take over.
     ///
     /// The line `owner` names the active node, as in the API.
@@ -104,6 +117,11 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
             let answer = client.groups().await?;
             output::answer(global.json, &answer, |list| group_table(&list.groups))
         }
+        GroupCommand::SetAddress { group, address } => output::answer(
+            global.json,
+            &address::set(&client, &group, &address).await?,
+            crate::config::committed,
+        ),
         GroupCommand::Show { group } => {
             let answer = client.group(&group).await?;
             output::answer(global.json, &answer, show)

@@ -6,9 +6,10 @@ use crate::profile::{Profile, Refresh};
 use crate::{format, output};
 use api::model::Secret;
 use api::types::{LoginRequest, TokenAnswer, TotpLoginRequest};
-use api::{Client, ClientError, TlsTrust};
+use api::{Answer, Client, ClientError, TlsTrust};
 use clap::Args;
 use std::io::{BufRead, IsTerminal};
+use std::path::PathBuf;
 
 /// Maximum length of a password or code read from standard input, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 1024;
@@ -118,23 +119,19 @@ async fn show_banner(client: &Client) {
     }
 }
 
-pub(crate) async fn run(global: &Global, args: LoginArgs) -> Result<(), CliError> {
-    // An unreadable stored profile must not prevent a new login.
-    let old = Profile::load().unwrap_or(None);
-    let urls = global.urls(old.as_ref());
-    let trust = global.trust()?.or(old.map(|p| p.trust)).unwrap_or(TlsTrust::System);
+/// Logs in, and stores the token. Returns the response and the path of the file.
+pub(crate) async fn log_in(
+    global: &Global,
+    (urls, trust): (Vec<String>, TlsTrust),
+    username: &str,
+    password: Secret,
+    code: Option<String>,
+) -> Result<(Answer<TokenAnswer>, PathBuf), CliError> {
     let client = global.connect(urls.clone(), None, trust.clone())?;
-    let password = match args.password {
-        Some(password) => password,
-        None => {
-            show_banner(&client).await;
-            read_secret("password", "Password: ")?
-        }
-    };
-    let request = LoginRequest { username: args.username, password: Secret::new(password) };
+    let request = LoginRequest { username: username.to_owned(), password };
     let answer = match client.login(&request).await {
         Err(ClientError::CodeNeeded { challenge }) => {
-            let code = match args.code {
+            let code = match code {
                 Some(code) => code,
                 None => read_secret("code", "Code: ")?,
             };
@@ -148,12 +145,29 @@ pub(crate) async fn run(global: &Global, args: LoginArgs) -> Result<(), CliError
         other => other?,
     };
     let token = answer.data.access_token.clone();
-    let (refresh, username) = (refresh_state(&answer.data), Some(request.username.clone()));
+    let (refresh, username) = (refresh_state(&answer.data), Some(request.username));
     let path = Profile { token, urls, trust, refresh, username }.save()?;
+    Ok((answer, path))
+}
+
+pub(crate) async fn run(global: &Global, args: LoginArgs) -> Result<(), CliError> {
+    // An unreadable stored profile must not prevent a new login.
+    let old = Profile::load().unwrap_or(None);
+    let urls = global.urls(old.as_ref());
+    let trust = global.trust()?.or(old.map(|p| p.trust)).unwrap_or(TlsTrust::System);
+    let client = global.connect(urls.clone(), None, trust.clone())?;
+    let password = match args.password {
+        Some(password) => password,
+        None => {
+            show_banner(&client).await;
+            read_secret("password", "Password: ")?
+        }
+    };
+    let (answer, path) =
+        log_in(global, (urls, trust), &args.username, Secret::new(password), args.code).await?;
     output::answer(global.json, &answer, |token| {
         let until = format::time(token.access_expires_at);
-        let role = &token.role;
-        let name = &request.username;
+        let (role, name) = (&token.role, &args.username);
         format!("logged in as {name} ({role}) until {until}; token stored in {}", path.display())
     })
 }

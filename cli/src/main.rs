@@ -39,6 +39,7 @@ mod routing;
 mod s3;
 mod service;
 mod session;
+mod setup;
 mod status;
 mod subscriber;
 mod system;
@@ -79,6 +80,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         login::refresh(&cli.global).await;
     }
     let done = match cli.command {
+        Command::Setup(args) => setup::run(&cli.global, *args).await,
         Command::Login(args) => login::run(&cli.global, args).await,
         Command::Logout => login::logout(&cli.global).await,
         Command::User(command) => user::run(&cli.global, command).await,

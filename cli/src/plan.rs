@@ -3,7 +3,9 @@
 use crate::error::CliError;
 use crate::format::{or_dash, rate};
 use crate::global::Global;
-use crate::output;
+use crate::{config, output};
+use api::model::parse_rate;
+use api::types::config::{path, rate_text};
 use api::types::plan::PlanList;
 use clap::Subcommand;
 
@@ -15,11 +17,36 @@ pub(crate) enum PlanCommand {
     ///
     /// Example: bngctl plan list
     List,
+    /// Add a plan or change its rates, and commit. Sessions with the plan get the rates at once.
+    ///
+    /// Example: bngctl plan set home --down 100M --up 20M
+    #[command(visible_alias = "add")]
+    Set {
+        /// Name of the plan.
+        name: String,
+        /// Download rate in bits per second, such as 100M, or `unlimited`.
+        #[arg(long, value_name = "RATE", value_parser = parse_rate, required_unless_present = "up")]
+        down: Option<u64>,
+        /// Upload rate.
+        #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+        up: Option<u64>,
+    },
 }
 
 pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<(), CliError> {
-    let PlanCommand::List = command;
-    output::answer(global.json, &global.client()?.plans().await?, plans)
+    let client = global.client()?;
+    match command {
+        PlanCommand::List => output::answer(global.json, &client.plans().await?, plans),
+        PlanCommand::Set { name, down, up } => {
+            let rates = [("rate_down", down), ("rate_up", up)].into_iter();
+            let values = rates.filter_map(|(key, bps)| {
+                Some((path(&["plans", &name, key]), rate_text(bps?).into()))
+            });
+            let answer =
+                config::commit_values(&client, values.collect(), format!("plan {name}")).await?;
+            output::answer(global.json, &answer, config::committed)
+        }
+    }
 }
 
 fn plans(list: &PlanList) -> String {

@@ -33,7 +33,7 @@ fn text(status: &ClusterStatus) -> String {
     format!("{}\n\n{}", problems(&status.problems), group::group_table(&status.groups))
 }
 
-fn diagnosis(found: &Diagnosis) -> String {
+pub(crate) fn diagnosis(found: &Diagnosis) -> String {
     let mut table = output::table(&["GROUP", "NETWORK", "VIA", "PROBE"]);
     for route in &found.routes {
         let via = route.via.map_or_else(|| "announced".to_owned(), |via| via.to_string());

@@ -290,8 +290,8 @@ impl Daemon {
         }
         let Some(identity) = load_identity(&self.config)? else {
             let token = self.config.data_dir.join(BOOTSTRAP_FILE);
-            info!(bootstrap_token = %token.display(), "not a cluster member: run `bngctl cluster init` or `bngctl cluster join`");
-            supervisor::status("not a cluster member yet: run `bngctl cluster init` or `join`");
+            info!(bootstrap_token = %token.display(), "not a cluster member: run `bngctl setup`, or `bngctl cluster init` or `join`");
+            supervisor::status("not a cluster member yet: run `bngctl setup`");
             return Ok(());
         };
         info!(node = %identity.node, cluster = %identity.cluster_id, "member of a cluster");

@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// A minimal virtual server. Debian 12's version adds Message-Authenticator only when configured to (see
 /// `docs/subscribers/radius.md`).
-const SITE: &str = "server lab {
+pub(crate) const SITE: &str = "server lab {
 	listen {
 		type = auth
 		ipaddr = 10.255.0.254

@@ -94,6 +94,8 @@ pub struct Plan {
     pub auth: AuthMode,
     /// Number of PPPoE subscribers (the last ones) behind CGNAT; the core sees only their translated addresses.
     pub private: usize,
+    /// Whether the DHCP subscribers are behind CGNAT too.
+    pub is_dhcp_private: bool,
     /// Whether they are dual stack.
     pub ipv6: bool,
     /// Suffix of user names and host names.
@@ -117,6 +119,7 @@ impl Plan {
             tagging: Tagging::None,
             auth: AuthMode::Any,
             private: 0,
+            is_dhcp_private: false,
             ipv6: false,
             suffix: "",
             is_realtime: false,
@@ -126,7 +129,7 @@ impl Plan {
     /// Whether subscriber `i` has a private address.
     #[must_use]
     pub fn is_private(&self, i: usize) -> bool {
-        i < self.pppoe && i + self.private >= self.pppoe
+        if i < self.pppoe { i + self.private >= self.pppoe } else { self.is_dhcp_private }
     }
 
     /// Total number of subscribers.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Commands not run here: they print a script, or need an outside server, Suricata, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 26] = [
+const SKIPPED: [&str; 27] = [
     "acme publish",
     "acme renew",
     "acme test",
@@ -33,6 +33,7 @@ const SKIPPED: [&str; 26] = [
     "s3 import",
     "s3 list",
     "s3 test",
+    "setup",
     "time restart",
     "time start",
     "webhook dismiss",
@@ -43,7 +44,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 168] = [
+const COMMANDS: [(&str, &str); 170] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -72,6 +73,8 @@ const COMMANDS: [(&str, &str); 168] = [
     ("cluster transfer-leader", "--to bng1"),
     ("cluster backup", "DIR/backup --key-file DIR/backup.key"),
     ("cluster restore-assignments", "DIR/backup.assignments --key-file DIR/backup.key"),
+    ("plan set", "basic --down 10M --up 2M"),
+    ("group set-address", "south 10.0.0.2"),
     ("plan list", ""),
     ("routing neighbors", ""),
     ("routing announced", ""),

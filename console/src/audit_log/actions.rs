@@ -26,6 +26,7 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
     ("kernel.reload", "started a kernel state check on all nodes"),
     ("login", "logged in"),
     ("logout", "logged out"),
+    ("member.address", "changed its address"),
     ("member.join", "joined the cluster"),
     ("token.reused", "reused an old refresh token; the login was revoked"),
     ("totp.disable", "disabled 2FA"),

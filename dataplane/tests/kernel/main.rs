@@ -38,6 +38,7 @@ mod routed_core;
 mod routes;
 mod scale;
 mod shaping;
+mod shared_address;
 mod shared_port;
 mod site;
 mod steering;

@@ -24,7 +24,7 @@ fn addresses(node: &Node) -> ChangeAddresses {
 pub(super) async fn update(member: Arc<Member>, own: Node) {
     let (context, wanted) = (&member.context, addresses(&own));
     let (file, address) = (context.config.data_dir.join(CONFIRMATION_FILE), own.raft_addr.ip());
-    let mut is_moved = false;
+    let (mut is_moved, mut failure) = (false, String::new());
     while context.store.status().has_changed().is_ok() {
         // Use the local state: at new addresses the node may receive no entries.
         let state = context.store.state();
@@ -57,6 +57,12 @@ pub(super) async fn update(member: Arc<Member>, own: Node) {
                 .then(|| HealthCheck::Redundancy.warning(cause, &*next_step));
             if !std::mem::replace(&mut is_moved, true) && !is_confirmed {
                 warn!(event = "TANDEM-ADDRESS-CHANGED", ?known, own = ?wanted, "the cluster still uses this node's former addresses. {next_step}");
+            }
+            if is_confirmed
+                && !next_step.is_empty()
+                && std::mem::replace(&mut failure, next_step.clone()) != next_step
+            {
+                warn!(%address, "the cluster does not use this node's new address yet. {next_step}");
             }
             context.health.report(HEALTH_SOURCE, problem);
         }

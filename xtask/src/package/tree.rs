@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 /// Files copied unchanged: path in the checkout, path in the package.
 const FILES: &[(&str, &str)] = &[
-    ("deploy/config/bngd.toml", "etc/tandem/bngd.toml"),
+    ("deploy/config/bngd.toml", "usr/share/tandem/bngd.toml"),
     ("deploy/systemd/bngd.service", "usr/lib/systemd/system/bngd.service"),
     ("deploy/systemd/tandem-time.service", "usr/lib/systemd/system/tandem-time.service"),
     ("deploy/systemd/tandem-dns.service", "usr/lib/systemd/system/tandem-dns.service"),
@@ -101,6 +101,8 @@ pub(super) fn stage(root: &Path, bin_dir: &Path, release: &Release) -> Result<()
         let to = prepare_path(root, to)?;
         fs::copy(host::root().join(from), to).with_context(|| format!("cannot copy {from}"))?;
     }
+    // `postinst` puts the sample there. As a conffile, each change of it would stop an upgrade with a question.
+    fs::create_dir_all(root.join("etc/tandem"))?;
     copy_manual(&host::root().join("docs"), root, "usr/share/doc/tandem")?;
     for (name, to) in PROGRAMS {
         let to = prepare_path(root, to)?;

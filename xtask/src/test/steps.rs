@@ -387,6 +387,9 @@ pub(super) fn package(notes: &mut Notes) -> Result<Done> {
     } else {
         notes.line("SKIPPED: promtool is not installed, so the alert rules were not tested");
     }
+    for guide in ["one-server", "three-nodes"] {
+        in_lab(&["install", "--deb", deb, "--guide", guide], notes, verdicts::install)?;
+    }
     in_lab(&["install", "--deb", deb], notes, verdicts::install)
 }
 

@@ -183,3 +183,45 @@ fn extra_blocks_are_on_the_same_address_and_on_record_from_their_own_start() {
         assert_eq!([holders(since.0 - 1), holders(since.0)], [0, 1], "{block:?}");
     }
 }
+
+#[test]
+fn sessions_follow_their_pool_to_other_public_addresses() {
+    let mut cluster = Cluster::new();
+    let on = |public: &str| {
+        let mut pool = ppp_pool();
+        pool.nat.as_mut().unwrap().public = public.parse().unwrap();
+        Command::PutPool(pool)
+    };
+    let sessions = [1, 2, 3, 4].map(|n| cluster.up(pppoe(n, n.into(), &format!("u{n}"))));
+    cluster.state.level = crate::command::LEVEL_RENUMBERING - 1;
+    assert!(matches!(cluster.refused(on("203.0.113.1-203.0.113.2")), crate::Refusal::InUse(_)));
+    cluster.state.level += 1;
+    // One address has three blocks.
+    assert!(matches!(
+        cluster.refused(on("203.0.113.1-203.0.113.1")),
+        crate::Refusal::NatExhausted { .. }
+    ));
+    cluster.now_s += 10;
+    cluster.done(on("203.0.113.1-203.0.113.2"));
+    let changed =
+        cluster.changes.iter().filter(|change| matches!(change, crate::Change::SessionChanged(_)));
+    assert_eq!((changed.count(), cluster.state.nat_usage("ppp").unwrap().used), (4, 4));
+    let moved_at = cluster.state.time();
+    cluster.state = crate::state::State::from_sections(cluster.state.write_sections()).unwrap();
+    for old in sessions {
+        let new = cluster.state.session(old.id).unwrap().nat.unwrap();
+        assert_eq!(cluster.state.session_by_nat(new.public, new.last_port).unwrap().id, old.id);
+        cluster.now_s += 1;
+        cluster.down(old.id);
+        let holders = |block: model::NatBlock| {
+            let at = |ms| {
+                cluster
+                    .state
+                    .nat_history(block.public, Some(block.first_port), Some(model::UnixMs(ms)))
+                    .count()
+            };
+            [at(moved_at.0 - 1), at(moved_at.0)]
+        };
+        assert_eq!([holders(old.nat.unwrap()), holders(new)], [[1, 0], [0, 1]]);
+    }
+}

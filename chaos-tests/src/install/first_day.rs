@@ -1,0 +1,275 @@
+//! Follows the install guide with `bngctl setup`, and counts the commands.
+
+use super::{Site, TIMEOUT, ctl, flowing};
+use crate::aaa::server::SITE;
+use crate::lab::cluster::{PASSWORD, eventually, user_name};
+use crate::lab::freeradius::FreeRadius;
+use crate::lab::machine::Machine;
+use crate::lab::netns::{self, ip_batch};
+use crate::lab::subscribers::{Plan, Subscribers, mac_of};
+use crate::lab::topology::{CORE_VIP, TARGET, VRID, node_ns};
+use anyhow::{Context as _, Result, ensure};
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+/// The first node's own address on the core.
+const OWN: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 11);
+const INSTALL: &str = "apt-get install --yes /root/tandem.deb";
+const SECRET: &str = "first-day-secret";
+/// The package of release 0.3.0, reduced to what an upgrade depends on: its version, and `bngd.toml` as a conffile.
+const FORMER_PACKAGE: &str = "mkdir -p /root/old/DEBIAN /root/old/etc/tandem && cd /root/old
+    printf 'Package: tandem\\nVersion: 0.1.0-1\\nArchitecture: all\\nMaintainer: none\\nDescription: former\\n' > DEBIAN/control
+    echo /etc/tandem/bngd.toml > DEBIAN/conffiles && echo '# sample' > etc/tandem/bngd.toml
+    dpkg-deb --build . ../old.deb && dpkg --install ../old.deb
+    printf '[node]\\nname = \"edited\"\\n[cluster]\\naddress = \"10.255.0.3\"\\n' > /etc/tandem/bngd.toml";
+
+/// The operator, who types each command.
+struct Operator<'a> {
+    site: &'a Site,
+    commands: usize,
+}
+
+fn shell(machine: &Machine, command: &str) -> Result<String> {
+    machine.run("sh", &["-ec", &format!("exec 2>&1; {command}")])
+}
+
+impl Operator<'_> {
+    fn run(&mut self, node: usize, command: &str) -> Result<String> {
+        self.commands += 1;
+        let output = shell(&self.site.machines[node], command)?;
+        if command != INSTALL {
+            self.site.print(&format!("n{}# {command}\n{output}", node + 1));
+        }
+        Ok(output)
+    }
+
+    /// Runs `cluster add` on the first node, and what it prints on the new one.
+    async fn grow(&mut self, node: usize, flags: &str, answers: &str) -> Result<()> {
+        let first = &self.site.machines[0];
+        self.run(0, &format!("bngctl cluster add n{} {flags} > /root/add.out 2>&1 &", node + 1))?;
+        let said = || Ok::<_, anyhow::Error>(fs::read_to_string(first.path("root/add.out"))?);
+        let command = eventually("the first node prints a command", TIMEOUT, || async {
+            let said = said()?;
+            let line = said.lines().map(str::trim).find(|line| line.contains("setup --name"));
+            line.map(str::to_owned).with_context(|| said.clone())
+        });
+        let command = command.await?;
+        self.run(node, &format!("{command} {answers}"))?;
+        eventually("the node has joined", TIMEOUT, || async {
+            ensure!(said()?.contains(") joined"), "{}", said()?);
+            Ok(())
+        })
+        .await?;
+        self.site.print(&said()?);
+        Ok(())
+    }
+
+    /// Adds the standby and the witness, and fails over. `flags` are for the standby's `cluster add`.
+    async fn grow_to_three(&mut self, flags: &str) -> Result<()> {
+        self.run(1, INSTALL)?;
+        self.grow(1, flags, "--access acc").await?;
+        self.run(2, INSTALL)?;
+        self.grow(2, "--role witness", "").await?;
+        self.site.wait("the standby is ready", |_| true).await?;
+        self.run(0, "bngctl group failover main --to n2 --wait").map(drop)
+    }
+}
+
+async fn await_up(subscribers: &Subscribers, want: (usize, usize)) -> Result<()> {
+    eventually("the subscribers are up", TIMEOUT, || async {
+        subscribers.check()?;
+        ensure!(subscribers.up() == want, "{:?} are up", subscribers.up());
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until both subscribers have traffic from this public address, and the assignment log knows their ports.
+async fn await_translated(
+    first: &Machine,
+    subscribers: &Subscribers,
+    public: Ipv4Addr,
+) -> Result<()> {
+    flowing(subscribers).await?;
+    for (seen, name) in subscribers.shared().seen.iter().zip([user_name(0), mac_of(1).to_string()])
+    {
+        eventually("the lookup names the subscriber", TIMEOUT, || async {
+            let outside = seen
+                .outside()
+                .filter(|outside| *outside.ip() == public)
+                .context("another source")?;
+            let found =
+                ctl(first, &["nat", "lookup", &public.to_string(), &outside.port().to_string()])?;
+            ensure!(found.to_string().contains(&name), "{found}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Checks that the router and the first node reach each other at the node's own address, over ICMP and TCP.
+fn check_host(first: &Machine) -> Result<()> {
+    netns::run(
+        "ip",
+        &["netns", "exec", "tdm-core", "fping", "-q", "-b", "3000", &OWN.to_string()],
+    )?;
+    let listener = netns::within("tdm-core", || Ok(std::net::TcpListener::bind((TARGET, 0))?))?;
+    let port = listener.local_addr()?.port();
+    first.run("bash", &["-c", &format!("exec 3<> /dev/tcp/{TARGET}/{port}")]).map(drop)
+}
+
+/// Gives a node a further address, and makes that its cluster address.
+fn change_address(site: &Site, node: usize, address: &str) -> Result<()> {
+    ip_batch(Some(&node_ns(node)), &format!("addr replace {address}/24 dev mgmt\n"))?;
+    site.print(&shell(&site.machines[node], &format!("bngctl setup --address {address}"))?);
+    Ok(())
+}
+
+impl Site {
+    fn provide_package(&self, deb: &Path) -> Result<Operator<'_>> {
+        for machine in &self.machines {
+            fs::copy(deb, machine.path("root/tandem.deb"))
+                .with_context(|| deb.display().to_string())?;
+            // Rebuilding the man page index takes longer than everything else.
+            machine.run("rm", &["-f", "/var/lib/man-db/auto-update"])?;
+        }
+        Ok(Operator { site: self, commands: 0 })
+    }
+
+    /// One server with CGNAT on its own address, which then grows to three. Returns the number of sessions kept.
+    pub(super) async fn one_server(&self, deb: &Path) -> Result<usize> {
+        let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
+        operator.run(0, INSTALL)?;
+        let refused = shell(first, "! bngctl setup --access mgmt; ! systemctl is-enabled bngd")?;
+        ensure!(refused.contains("mgmt has the address 10.255.0.1/24"), "{refused}");
+        let setup = format!(
+            "bngctl setup --access acc --dns {TARGET} --customer {}={PASSWORD}",
+            user_name(0)
+        );
+        let said = operator.run(0, &setup)?;
+        ensure!(said.contains("Console: https://10.255.0.1:8443/"), "{said}");
+
+        let subscribers =
+            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::new(1, 1) })?;
+        subscribers.connect_all();
+        eventually("the unknown DHCP client is refused", TIMEOUT, || async {
+            let refused = ctl(first, &["subscriber", "refused"])?.to_string();
+            ensure!(
+                refused.contains(&mac_of(1).to_string()) && subscribers.up() == (1, 0),
+                "{refused}"
+            );
+            Ok(())
+        })
+        .await?;
+        operator.run(0, &format!("bngctl subscriber add {}", mac_of(1)))?;
+        await_up(&subscribers, (1, 1)).await?;
+        subscribers.probe(true);
+        await_translated(first, &subscribers, OWN).await?;
+        ensure!(operator.commands <= 3, "{} commands", operator.commands);
+        self.print(&format!(
+            "{} commands gave a PPPoE and a DHCP subscriber Internet",
+            operator.commands
+        ));
+
+        let (mark, daemon) = (subscribers.mark(), first.property("bngd", "MainPID")?);
+        check_host(first)?;
+        self.print(&shell(first, &setup)?);
+        ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
+        first.run("systemctl", &["stop", "bngd"])?;
+        check_host(first).context("without the daemon")?;
+        change_address(self, 0, "10.255.0.21")?;
+        flowing(&subscribers).await?;
+
+        shell(&self.machines[2], FORMER_PACKAGE)?;
+        operator.grow_to_three(&format!("--core-address {CORE_VIP}")).await?;
+        let former =
+            fs::read_to_string(self.machines[2].path("etc/tandem/bngd.toml.before-setup"))?;
+        ensure!(former.contains("edited"), "the upgrade replaced the operator's file: {former}");
+        await_translated(first, &subscribers, CORE_VIP).await?;
+        check_host(first)?;
+        change_address(self, 1, "10.255.0.22")?;
+        change_address(self, 2, "10.255.0.23")?;
+        let is_moved =
+            |node: &api::types::NodeStatus| node.api_addr.to_string().starts_with("10.255.0.2");
+        self.wait("all nodes work at their new addresses", |status| {
+            status.nodes.iter().all(is_moved)
+        })
+        .await?;
+        flowing(&subscribers).await?;
+        let kept = subscribers.kept(&mark);
+        ensure!(kept.kept == kept.sessions, "{kept:?}");
+        Ok(kept.kept)
+    }
+
+    /// Three nodes with RADIUS and IPv6, through a failover. Returns the number of sessions kept.
+    pub(super) async fn three_nodes(&self, deb: &Path) -> Result<usize> {
+        let radius = netns::within("tdm-core", start_radius)?;
+        eventually("FreeRADIUS runs", TIMEOUT, || async { radius.ready() }).await?;
+        let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
+        operator.run(0, INSTALL)?;
+        let flags = format!(
+            "--vrid {VRID} --core-address {CORE_VIP} --ipv6 2001:db8:6000::/36 --radius {TARGET} --radius-secret {SECRET}"
+        );
+        operator.run(0, &format!("bngctl setup --access acc --dns {TARGET} {flags}"))?;
+        let subscribers = Subscribers::start(Plan {
+            private: 1,
+            is_dhcp_private: true,
+            ipv6: true,
+            ..Plan::new(1, 1)
+        })?;
+        subscribers.connect_all();
+        await_up(&subscribers, (1, 1)).await.with_context(|| radius.log())?;
+        subscribers.probe(true);
+        flowing(&subscribers).await?;
+        let mark = subscribers.mark();
+        operator.grow_to_three("").await?;
+        await_translated(first, &subscribers, CORE_VIP).await?;
+        let since = dataplane::boottime_now();
+        eventually("IPv6 flows both ways", TIMEOUT, || async {
+            for ipv6 in subscribers.shared().seen.iter().map(|seen| &seen.ipv6) {
+                // The address from the delegated prefix.
+                ensure!(
+                    ipv6.up[2].last() > since && ipv6.down[2].last() > since,
+                    "{:?}",
+                    ipv6.addresses()
+                );
+            }
+            Ok(())
+        })
+        .await?;
+        // CoA arrives at the address that CGNAT uses too.
+        let coa = format!(
+            "printf 'User-Name={}\\nWISPr-Bandwidth-Max-Down=7000000\\n' | radclient -r 3 -t 2 {CORE_VIP}:3799 coa {SECRET}",
+            user_name(0)
+        );
+        ip_batch(Some("tdm-core"), &format!("route add {CORE_VIP}/32 dev core src {TARGET}\n"))?;
+        netns::run("ip", &["netns", "exec", "tdm-core", "sh", "-c", &coa])?;
+        ensure!(operator.commands <= 10, "{} commands", operator.commands);
+        self.print(&format!(
+            "{} commands gave three nodes with RADIUS and IPv6, and a failover",
+            operator.commands
+        ));
+        let kept = subscribers.kept(&mark);
+        ensure!(kept.kept == kept.sessions, "{kept:?}");
+        Ok(kept.kept)
+    }
+}
+
+/// Starts a server behind the core router that knows both subscribers, and only the NAS address as a client.
+fn start_radius() -> Result<FreeRadius> {
+    FreeRadius::start(|dir: &Path| {
+        let site = SITE.replace("10.255.0.254", &TARGET.to_string()).replace("sqlippool", "");
+        fs::write(dir.join("sites-enabled/lab"), site)?;
+        fs::write(
+            dir.join("clients.conf"),
+            format!("client nas {{\n\tipaddr = {CORE_VIP}\n\tsecret = {SECRET}\n}}\n"),
+        )?;
+        let users =
+            [(user_name(0), PASSWORD.to_owned()), (mac_of(1).to_string(), mac_of(1).to_string())];
+        let users = users
+            .map(|(name, password)| format!("\"{name}\" Cleartext-Password := \"{password}\"\n"));
+        Ok(fs::write(dir.join("mods-config/files/authorize"), users.concat())?)
+    })
+}

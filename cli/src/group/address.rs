@@ -1,0 +1,100 @@
+//! `bngctl group set-address`: moves a group to another core address, with all that uses the former one.
+
+use crate::error::CliError;
+use crate::setup::host::Host;
+use crate::{config, output};
+use api::Client;
+use api::types::Configuration;
+use api::types::config::{CommitResponse, path};
+use ipnet::Ipv4Net;
+use serde_json::Value;
+use std::net::Ipv4Addr;
+
+async fn running(client: &Client) -> Result<Configuration, CliError> {
+    let mut tree = client.config().await?.data.config;
+    // A newer node may have sections that this build does not know.
+    tree.as_object_mut()
+        .into_iter()
+        .for_each(|all| all.retain(|key, _| ["groups", "pools", "radius"].contains(&&**key)));
+    serde_json::from_value(tree).map_err(|error| {
+        CliError::Refused(format!(
+            "this bngctl cannot read the configuration ({error}); upgrade it"
+        ))
+    })
+}
+
+/// Returns the groups whose core address is the own address of a data node, each with that address.
+pub(crate) async fn tied_groups(client: &Client) -> Result<Vec<(String, Ipv4Net)>, CliError> {
+    let mut own = Vec::new();
+    for member in client.members().await?.data.members {
+        let listed =
+            client.interface_details(Some(member.name)).await.map(|list| list.data.interfaces);
+        own.extend(
+            listed.unwrap_or_default().into_iter().flat_map(|link| link.interface.addresses),
+        );
+    }
+    let is_own = |core: &Ipv4Net| {
+        own.iter().any(|own| own.split('/').next() == Some(&core.addr().to_string()))
+    };
+    let groups = running(client).await?.groups.into_iter();
+    Ok(groups
+        .filter_map(|(name, group)| Some((name, group.core_address.parse().ok().filter(is_own)?)))
+        .collect())
+}
+
+/// Parses a new core address. Without a prefix length, it must be in the network of `old`.
+pub(crate) fn parse(text: &str, old: Ipv4Net) -> Result<Ipv4Net, String> {
+    let new = match (text.parse::<Ipv4Net>(), text.parse::<Ipv4Addr>()) {
+        (Ok(new), _) => new,
+        (_, Ok(address)) if old.contains(&address) => {
+            Ipv4Net::new(address, old.prefix_len()).unwrap_or(old)
+        }
+        (_, Ok(_)) => {
+            return Err(format!(
+                "{text} is outside the core network {}; for another network, add its prefix length",
+                old.trunc()
+            ));
+        }
+        (Err(_), Err(_)) => return Err(format!("{text} is not an IPv4 address")),
+    };
+    // Only a machine on the core network can tell.
+    if let Ok(host) = Host::read()
+        && new.addr() != old.addr()
+    {
+        host.check_spare(new.addr())?;
+    }
+    Ok(new)
+}
+
+/// Commits the change.
+pub(crate) async fn set(
+    client: &Client,
+    group: &str,
+    text: &str,
+) -> Result<api::Answer<CommitResponse>, CliError> {
+    let now = running(client).await?;
+    let old = now.groups.get(group).and_then(|group| group.core_address.parse::<Ipv4Net>().ok());
+    let old = old.ok_or_else(|| CliError::NotFound(format!("there is no group {group}")))?;
+    let new = parse(text, old).map_err(CliError::Usage)?;
+    let mut changes =
+        vec![(path(&["groups", group, "core_address"]), Value::from(new.to_string()))];
+    for (name, pool) in now.pools.iter().filter(|(_, pool)| pool.group == group) {
+        if pool.nat.as_ref().and_then(|nat| nat.public_range()) == Some(old.addr().into()) {
+            changes.push((path(&["pools", name, "nat", "public"]), new.addr().to_string().into()));
+        }
+    }
+    let has_nas = now.radius.nas_address() == Some(old.addr()) && new.addr() != old.addr();
+    changes
+        .extend(has_nas.then(|| ("radius.nas_address".to_owned(), new.addr().to_string().into())));
+    let answer = config::commit_values(client, changes, format!("core address of {group}")).await?;
+    output::notice(format!(
+        "The core address of {group} is now {new}. Routes via {} must follow; `bngctl doctor` lists them.",
+        old.addr()
+    ));
+    if has_nas {
+        output::notice(
+            "The NAS address has changed too. Send CoA to it, and check the clients on your RADIUS servers.",
+        );
+    }
+    Ok(answer)
+}

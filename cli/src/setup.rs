@@ -1,0 +1,313 @@
+//! `bngctl setup`: from an installed package to a running gateway, or to a new member of one.
+
+pub(crate) mod host;
+mod plan;
+pub(crate) mod prompt;
+pub(crate) mod service;
+#[cfg(test)]
+mod tests;
+
+use crate::cluster::Role;
+use crate::error::CliError;
+use crate::global::Global;
+use crate::{login, output, status};
+use api::model::{Fence, Secret};
+use api::types::JoinRequest;
+use api::types::local_user::LocalUserRequest;
+use api::types::problem::ProblemSeverity;
+use api::{Client, JoinTicket, TlsTrust};
+use host::Host;
+use plan::{Customer, GatewayPlan, NodePlan};
+use prompt::Prompt;
+use serde_json::json;
+use service::NodeFile;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+const ADMIN: &str = "admin";
+/// Time for a new node to start forwarding, before the checks say why it does not.
+const FORWARDING_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(200);
+
+const NODE: &str = "This node";
+const NEW: &str = "A new gateway";
+
+/// Set up this machine as a gateway, or as a further node of one.
+///
+/// Lists the interfaces, asks up to six questions, starts the service, logs in and runs
+/// `doctor`. The result is one server with PPPoE and DHCP for known customers, and CGNAT on
+/// its own address. Nothing changes until all answers are valid. On a node that is set up, it
+/// only starts the service, logs in, adds missing customers and applies a new --address.
+///
+/// Examples:
+///   bngctl setup
+///   bngctl setup --yes --access eth1 --customer alice --customer 02:00:00:00:00:01
+///   bngctl setup --name bng2 --join tandem1.eyJzZWNyZXQi...
+///   bngctl setup --address 10.255.0.7
+#[derive(clap::Args, Default)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct SetupArgs {
+    /// Ask nothing, and take the default of each missing answer.
+    #[arg(long, short)]
+    yes: bool,
+    /// Interface towards the Internet (`dataplane.core`). Default: that of the default route.
+    #[arg(long, value_name = "INTERFACE", visible_alias = "core", help_heading = NODE)]
+    uplink: Option<String>,
+    /// Interfaces towards the subscribers, comma-separated. They must have no addresses.
+    #[arg(long, value_name = "INTERFACES", help_heading = NODE)]
+    access: Option<String>,
+    /// Address for the console and for other nodes. Default: that of your SSH connection, of a third interface, or of the
+    /// uplink.
+    #[arg(long, help_heading = NODE)]
+    address: Option<IpAddr>,
+    /// Node name. Default: the host name.
+    #[arg(long, help_heading = NODE)]
+    name: Option<String>,
+    /// Timer profile, the same on all nodes.
+    #[arg(long, value_parser = ["fastest", "fast", "default", "wan"], help_heading = NODE)]
+    profile: Option<String>,
+    /// The group that the access interfaces serve. Default: `main`.
+    #[arg(long, value_name = "NAME", help_heading = NODE)]
+    group: Option<String>,
+    /// Join a cluster. `bngctl cluster add` on a member prints the whole command.
+    #[arg(long, value_name = "TOKEN", help_heading = NODE, conflicts_with = "Gateway")]
+    join: Option<String>,
+    /// Role of a joining node. Default: `data`.
+    #[arg(long, value_enum, requires = "join", help_heading = NODE)]
+    role: Option<Role>,
+    /// A first customer: a PPPoE username, or the MAC address of a DHCP client. Repeat it for more. A missing password is
+    /// generated.
+    #[arg(long, value_name = "NAME[=PASSWORD]", help_heading = NEW)]
+    customer: Vec<String>,
+    /// Password of the user `admin`. Default: a generated one.
+    #[arg(long, env = "BNGCTL_PASSWORD", hide_env_values = true, value_name = "PASSWORD", help_heading = NEW)]
+    admin_password: Option<String>,
+    /// Shared secret of the RADIUS servers. If absent, it is prompted for.
+    #[arg(long, env = "BNGCTL_RADIUS_SECRET", hide_env_values = true, value_name = "SECRET", help_heading = NEW)]
+    radius_secret: Option<String>,
+    #[command(flatten)]
+    gateway: Gateway,
+}
+
+/// The flags that become the cluster's first configuration.
+#[derive(clap::Args, Default, PartialEq)]
+struct Gateway {
+    /// Public addresses for CGNAT: the server's own, a spare one in the uplink's network, or a range that the router sends
+    /// here. Default: the core address.
+    #[arg(long, value_name = "ADDRESSES", help_heading = NEW)]
+    nat: Option<String>,
+    /// A spare address in the uplink's network, which can move to a standby. Default: the server's own.
+    #[arg(long, value_name = "ADDRESS", help_heading = NEW)]
+    core_address: Option<Ipv4Addr>,
+    /// DNS servers for subscribers, comma-separated. Default: this machine's.
+    #[arg(long, value_name = "ADDRESSES", help_heading = NEW)]
+    dns: Option<String>,
+    /// An IPv6 prefix of /48 or shorter for the subscribers.
+    #[arg(long, value_name = "PREFIX", help_heading = NEW)]
+    ipv6: Option<ipnet::Ipv6Net>,
+    /// RADIUS servers for authentication, accounting and CoA, comma-separated. Local PPPoE customers come first.
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', help_heading = NEW)]
+    radius: Vec<IpAddr>,
+    /// The group's VRID. Default: one that follows from the uplink's MAC address.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..), help_heading = NEW)]
+    vrid: Option<u8>,
+}
+
+pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError> {
+    service::require_root()?;
+    let (host, prompt) = (Host::read()?, Prompt::new(args.yes));
+    let file = NodeFile::read()?;
+    if file.is_none() && service::has_default_identity() {
+        let why =
+            "this machine is a cluster member, but /etc/tandem/bngd.toml is missing; restore it";
+        return Err(CliError::Refused(why.to_owned()));
+    }
+    if let Some(file) = file.filter(NodeFile::is_member) {
+        return resume(global, &args, &host, &file, prompt).await;
+    }
+    let ticket = args.join.as_deref().map(JoinTicket::decode).transpose();
+    let ticket = ticket.map_err(|error| CliError::Usage(format!("--join: {error}")))?;
+    let cluster = ticket.map(|ticket| host::address_towards(&ticket.api_addrs)).transpose()?;
+    if !global.json && !matches!(args.role, Some(Role::Witness)) {
+        output::text(host.table())?;
+    }
+    let node = NodePlan::ask(&args, &host, cluster, prompt)?;
+    match &args.join {
+        Some(token) => join(global, &node, token).await,
+        None => create(global, &node, &GatewayPlan::ask(&args, &host, &node, prompt)?).await,
+    }
+}
+
+/// Writes the node's file, and starts a daemon that uses it.
+async fn start(global: &Global, node: &NodePlan) -> Result<(NodeFile, Client), CliError> {
+    let is_changed = service::install(&node.file())?;
+    let client = global.bootstrap_client()?;
+    service::start(&client, is_changed).await?;
+    Ok((NodeFile::parse(&node.file())?, client))
+}
+
+async fn join(global: &Global, node: &NodePlan, token: &str) -> Result<(), CliError> {
+    let (file, client) = start(global, node).await?;
+    let request = JoinRequest { token: Secret::new(token.trim()) };
+    let answer = client.cluster_join(&request, &file.bootstrap_token()?).await?;
+    output::answer(global.json, &answer, |done| {
+        format!(
+            "{} has joined the cluster {}. Its console is at {}",
+            node.name,
+            done.cluster_id,
+            console(&file)
+        )
+    })
+}
+
+async fn create(global: &Global, node: &NodePlan, plan: &GatewayPlan) -> Result<(), CliError> {
+    let (file, client) = start(global, node).await?;
+    let password = &plan.request.admin.password;
+    if plan.is_password_generated {
+        // Before the cluster exists, so that an interruption cannot lose it.
+        output::notice(format!("The password of {ADMIN} is {}", password.expose()));
+    }
+    client.cluster_init(&plan.request, &file.bootstrap_token()?).await?;
+    plan.notes.iter().for_each(output::notice);
+    log_in(global, &file, password.clone()).await?;
+    finish(global, &file, &plan.customers).await
+}
+
+/// Completes an interrupted run, or changes the node's address.
+async fn resume(
+    global: &Global,
+    args: &SetupArgs,
+    host: &Host,
+    file: &NodeFile,
+    prompt: Prompt,
+) -> Result<(), CliError> {
+    file.check_same(args)?;
+    let customers = plan::customers(&args.customer)
+        .map_err(|why| CliError::Usage(format!("--customer: {why}")))?;
+    output::notice(format!("{} is set up already.", file.name()));
+    if args.gateway != Gateway::default() {
+        output::notice(
+            "Its configuration stays as it is, whatever the flags say. Change it with `bngctl config`.",
+        );
+    }
+    let client = global.bootstrap_client()?;
+    let moved;
+    let file = match args.address.filter(|address| !file.is_known_at(*address)) {
+        Some(address) => {
+            host.check_address(address)
+                .map_err(|why| CliError::Usage(format!("--address: {why}")))?;
+            moved = file.move_to(&client, address).await?;
+            &moved
+        }
+        None => service::start(&client, false).await.map(|()| file)?,
+    };
+    let is_logged_in = async { global.client().ok()?.members().await.ok() };
+    if is_logged_in.await.is_none() {
+        let password = match &args.admin_password {
+            Some(password) => password.clone(),
+            None if prompt.is_interactive() && args.join.is_none() => {
+                login::read_secret("password", &format!("Password of {ADMIN}: "))?
+            }
+            None if !customers.is_empty() => {
+                return Err(CliError::Usage("adding customers needs --admin-password".to_owned()));
+            }
+            None if global.json => return output::line(json!({ "console": console(file) })),
+            None => return output::text(format!("Console: {}", console(file))),
+        };
+        log_in(global, file, Secret::new(password)).await?;
+    }
+    finish(global, file, &customers).await
+}
+
+async fn log_in(global: &Global, file: &NodeFile, password: Secret) -> Result<(), CliError> {
+    let trust = TlsTrust::Ca { pem: file.ca_pem()? };
+    login::log_in(global, (global.urls(None), trust), ADMIN, password, None).await.map(drop)
+}
+
+fn console(file: &NodeFile) -> String {
+    format!("https://{}/", SocketAddr::new(file.address(), file.api_port()))
+}
+
+/// Adds the customers that do not exist, and returns them.
+async fn add_customers<'a>(
+    client: &Client,
+    customers: &'a [Customer],
+) -> Result<Vec<&'a Customer>, CliError> {
+    let mut added = Vec::new();
+    for customer in customers {
+        match client.local_user(&customer.name).await {
+            Ok(_) => {
+                output::notice(format!("The customer {} exists, and is unchanged.", customer.name))
+            }
+            Err(error) if error.code() == Some("not_found") => {
+                let request =
+                    LocalUserRequest { password: customer.password.clone(), ..Default::default() };
+                client.put_local_user(&customer.name, &request).await?;
+                added.push(customer);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(added)
+}
+
+/// Waits until every group is served, or for a while.
+async fn await_forwarding(client: &Client) {
+    let is_forwarding = async || {
+        let groups = client.groups().await;
+        groups
+            .is_ok_and(|list| list.data.groups.iter().all(|group| group.fence == Some(Fence::Open)))
+    };
+    let wait = async {
+        while !is_forwarding().await {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let _ = tokio::time::timeout(FORWARDING_TIMEOUT, wait).await;
+}
+
+/// Adds the customers, runs the checks and prints the result.
+async fn finish(global: &Global, file: &NodeFile, customers: &[Customer]) -> Result<(), CliError> {
+    let client = global.client()?;
+    let added = add_customers(&client, customers).await?;
+    let shown = |customer: &Customer| {
+        customer
+            .password
+            .as_ref()
+            .filter(|_| customer.is_generated)
+            .map(|password| password.expose().to_owned())
+    };
+    for customer in added.iter().filter(|_| !global.json) {
+        output::text(match (&customer.password, shown(customer)) {
+            (None, _) => format!("Added the DHCP client {}", customer.name),
+            (Some(_), None) => format!("Added the PPPoE customer {}", customer.name),
+            (Some(_), Some(password)) => {
+                format!("Added the PPPoE customer {} with the password {password}", customer.name)
+            }
+        })?;
+    }
+    output::notice("Running the checks ...");
+    await_forwarding(&client).await;
+    let found = client.diagnose().await?.data;
+    if global.json {
+        let added = added
+            .iter()
+            .map(|one| json!({ "username": one.name, "generated_password": shown(one) }));
+        output::line(
+            json!({ "console": console(file), "customers": Vec::from_iter(added), "doctor": found }),
+        )?;
+    } else {
+        output::text(format!(
+            "\n{}\n\nConsole: {} (user {ADMIN})",
+            status::diagnosis(&found),
+            console(file)
+        ))?;
+    }
+    let is_critical =
+        found.problems.iter().any(|problem| problem.severity == ProblemSeverity::Critical);
+    if is_critical {
+        Err(CliError::Unhealthy("a critical problem; after fixing it, run `bngctl doctor`"))
+    } else {
+        Ok(())
+    }
+}

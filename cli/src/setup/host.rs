@@ -1,0 +1,351 @@
+//! This machine's interfaces, routes and resolvers.
+
+use super::service::tool;
+use crate::error::CliError;
+use crate::output;
+use api::model::Ipv4Range;
+use ipnet::{IpNet, Ipv4Net};
+use serde::Deserialize;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+/// The first file has the real servers where systemd-resolved runs.
+const RESOLVER_FILES: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
+/// How often and how long the ARP table is watched for a reply.
+const ARP_POLLS: (usize, Duration) = (12, Duration::from_millis(100));
+const DISCARD_PORT: u16 = 9;
+
+/// An interface, as `ip -json -details address` prints it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Link {
+    #[serde(rename = "ifname")]
+    pub(super) name: String,
+    flags: Vec<String>,
+    link_type: String,
+    #[serde(rename = "address")]
+    pub(super) mac: String,
+    master: Option<String>,
+    /// The lower device of a VLAN device, or the peer of a veth.
+    link: Option<String>,
+    linkinfo: LinkInfo,
+    addr_info: Vec<Address>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LinkInfo {
+    info_kind: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Address {
+    local: Option<IpAddr>,
+    prefixlen: u8,
+    scope: String,
+    dynamic: bool,
+}
+
+/// An IPv4 route, as `ip -json route` prints it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Route {
+    dst: String,
+    dev: String,
+    gateway: Option<Ipv4Addr>,
+    prefsrc: Option<Ipv4Addr>,
+}
+
+/// The facts from which `setup` takes its defaults.
+#[derive(Default)]
+pub(crate) struct Host {
+    pub(super) name: String,
+    pub(super) links: Vec<Link>,
+    pub(super) routes: Vec<Route>,
+    pub(super) resolvers: Vec<Ipv4Addr>,
+    /// This machine's end of the operator's SSH connection.
+    pub(super) ssh_address: Option<IpAddr>,
+    /// The lowest port that the kernel chooses for a connection.
+    pub(super) first_ephemeral_port: Option<u16>,
+}
+
+impl Link {
+    /// Returns its addresses, without the link-local ones.
+    fn addresses(&self) -> impl Iterator<Item = IpNet> + '_ {
+        let global = self.addr_info.iter().filter(|address| address.scope == "global");
+        global.filter_map(|address| IpNet::new(address.local?, address.prefixlen).ok())
+    }
+
+    fn has(&self, address: IpAddr) -> bool {
+        self.addr_info.iter().any(|own| own.local == Some(address))
+    }
+
+    /// Whether this address has a lifetime, as one from a DHCP server has.
+    pub(super) fn is_leased(&self, address: Ipv4Addr) -> bool {
+        self.addr_info.iter().any(|own| own.dynamic && own.local == Some(address.into()))
+    }
+
+    fn state(&self) -> &'static str {
+        let has = |flag: &str| self.flags.iter().any(|own| own == flag);
+        match (has("UP"), has("LOWER_UP")) {
+            (true, true) => "up",
+            (true, false) => "no carrier",
+            (false, _) => "down",
+        }
+    }
+}
+
+impl Route {
+    fn network(&self) -> Option<Ipv4Net> {
+        match &*self.dst {
+            "default" => Some(Ipv4Net::default()),
+            to => to.parse().ok().or_else(|| to.parse::<Ipv4Addr>().ok().map(Ipv4Net::from)),
+        }
+    }
+}
+
+fn ip<T: serde::de::DeserializeOwned>(args: &[&str]) -> Result<T, CliError> {
+    serde_json::from_str(&tool("ip", args)?)
+        .map_err(|error| CliError::Host(format!("unexpected output of ip: {error}")))
+}
+
+/// Returns the IPv4 name servers of a `resolv.conf` that other hosts can reach.
+pub(super) fn resolvers(text: &str) -> Vec<Ipv4Addr> {
+    let servers = text.lines().filter_map(|line| {
+        line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok()
+    });
+    servers.filter(|server: &Ipv4Addr| !server.is_loopback() && !server.is_link_local()).collect()
+}
+
+impl Host {
+    pub(crate) fn read() -> Result<Self, CliError> {
+        let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+        let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
+        let ports = read("/proc/sys/net/ipv4/ip_local_port_range");
+        Ok(Self {
+            name: read("/proc/sys/kernel/hostname").trim().to_owned(),
+            links: ip(&["-json", "-details", "address"])?,
+            routes: ip(&["-json", "-4", "route"])?,
+            resolvers: RESOLVER_FILES
+                .iter()
+                .map(|file| resolvers(&read(file)))
+                .find(|all| !all.is_empty())
+                .unwrap_or_default(),
+            ssh_address: ssh.split(' ').nth(2).and_then(|own| own.split('%').next()?.parse().ok()),
+            first_ephemeral_port: ports
+                .split_whitespace()
+                .next()
+                .and_then(|port| port.parse().ok()),
+        })
+    }
+
+    fn ethernet(&self) -> impl Iterator<Item = &Link> {
+        self.links.iter().filter(|link| link.link_type == "ether")
+    }
+
+    pub(super) fn link(&self, name: &str) -> Result<&Link, String> {
+        self.ethernet().find(|link| link.name == name).ok_or_else(|| {
+            let names = Vec::from_iter(self.ethernet().map(|link| &*link.name));
+            format!("there is no Ethernet interface {name}; this machine has {}", names.join(", "))
+        })
+    }
+
+    /// Returns the route to an address. Of equal ones, `ip` prints the best first.
+    fn route_to(&self, address: Ipv4Addr) -> Option<&Route> {
+        let prefix_len = |route: &Route| {
+            route.network().filter(|net| net.contains(&address)).map(|net| net.prefix_len())
+        };
+        self.routes
+            .iter()
+            .rev()
+            .filter(|route| prefix_len(route).is_some())
+            .max_by_key(|route| prefix_len(route))
+    }
+
+    fn default_route(&self) -> Option<&Route> {
+        self.routes.iter().find(|route| route.dst == "default")
+    }
+
+    pub(super) fn default_uplink(&self) -> Option<&str> {
+        self.default_route().map(|route| &*route.dev)
+    }
+
+    /// Returns whether subscribers would reach an address, which they can only through the uplink.
+    pub(super) fn is_behind(&self, uplink: &str, address: Ipv4Addr) -> bool {
+        !self.has(address.into()) && self.route_to(address).is_some_and(|route| route.dev == uplink)
+    }
+
+    /// Returns the machine's address on an interface that can be its uplink.
+    pub(super) fn check_uplink(&self, name: &str) -> Result<Ipv4Net, String> {
+        let link = self.link(name)?;
+        let route = self
+            .default_route()
+            .ok_or("this machine has no IPv4 default route; add one through the uplink")?;
+        if route.dev != name {
+            return Err(format!(
+                "the default route leaves by {}, not by {name}; subscribers' traffic would follow it",
+                route.dev
+            ));
+        }
+        let own = Vec::from_iter(link.addresses().filter_map(|own| match own {
+            IpNet::V4(own) => Some(own),
+            IpNet::V6(_) => None,
+        }));
+        let source = own.iter().find(|own| Some(own.addr()) == route.prefsrc);
+        let on_link =
+            || own.iter().find(|own| route.gateway.is_some_and(|router| own.contains(&router)));
+        source
+            .or_else(on_link)
+            .or(own.first())
+            .copied()
+            .ok_or_else(|| format!("{name} has no IPv4 address"))
+    }
+
+    /// Refuses an interface on which the machine's own traffic depends.
+    pub(super) fn check_access(&self, name: &str, uplink: &str) -> Result<(), String> {
+        let link = self.link(name)?;
+        if name == uplink {
+            return Err(format!(
+                "{name} is the uplink; subscribers need an interface of their own"
+            ));
+        }
+        if let Some(master) = &link.master {
+            return Err(format!("{name} is a member of {master}"));
+        }
+        let is_above = |other: &&Link| {
+            other.link.as_deref() == Some(name) && other.linkinfo.info_kind != "veth"
+        };
+        for used in std::iter::once(link).chain(self.links.iter().filter(is_above)) {
+            let what = if used.name == name {
+                name.to_owned()
+            } else {
+                format!("{}, on {name},", used.name)
+            };
+            if self.ssh_address.is_some_and(|address| used.has(address)) {
+                return Err(format!("{what} carries your SSH connection, which would be cut"));
+            }
+            if let Some(address) = used.addresses().next() {
+                return Err(format!(
+                    "{what} has the address {address}, which would no longer answer; if nothing uses it, remove it from the network configuration"
+                ));
+            }
+            if let Some(master) = &used.master {
+                return Err(format!("{what} is a member of {master}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first interface that can serve subscribers, if possible one with a carrier.
+    pub(super) fn default_access(&self, uplink: &str) -> Option<&str> {
+        let is_port =
+            |link: &&Link| ["", "bond", "vlan", "veth"].contains(&&*link.linkinfo.info_kind);
+        let free = self
+            .ethernet()
+            .filter(is_port)
+            .filter(|link| self.check_access(&link.name, uplink).is_ok());
+        free.min_by_key(|link| link.state() != "up").map(|link| &*link.name)
+    }
+
+    fn has(&self, address: IpAddr) -> bool {
+        self.links.iter().any(|link| link.has(address))
+    }
+
+    pub(super) fn check_address(&self, address: IpAddr) -> Result<(), String> {
+        let is_global = |link: &Link| link.addresses().any(|own| own.addr() == address);
+        if self.links.iter().any(is_global) || (address.is_loopback() && self.has(address)) {
+            return Ok(());
+        }
+        Err(format!(
+            "no interface of this machine has {address}; add it to the network configuration first"
+        ))
+    }
+
+    /// Returns the address at which the operator most likely reaches this machine.
+    pub(super) fn management_address(&self, uplink: &str) -> Option<IpAddr> {
+        let ssh =
+            self.ssh_address.filter(|own| !own.is_loopback() && self.check_address(*own).is_ok());
+        // Bridges mostly belong to containers and guests.
+        let others = self.ethernet().filter(|link| {
+            link.name != uplink && link.linkinfo.info_kind != "bridge" && link.state() == "up"
+        });
+        ssh.or_else(|| others.flat_map(Link::addresses).map(|own| own.addr()).find(IpAddr::is_ipv4))
+    }
+
+    /// Returns whether the machine has an address or a route in a network, or around it.
+    pub(super) fn uses(&self, network: Ipv4Net) -> bool {
+        let mut routed =
+            self.routes.iter().filter_map(Route::network).filter(|net| net.prefix_len() >= 8);
+        routed.any(|net| net.contains(&network) || network.contains(&net))
+            || self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some()
+    }
+
+    /// Returns one of the machine's addresses in a range.
+    pub(super) fn address_in(&self, range: Ipv4Range) -> Option<Ipv4Addr> {
+        self.links.iter().flat_map(Link::addresses).find_map(|own| match own {
+            IpNet::V4(own) => Some(own.addr()).filter(|own| range.contains(*own)),
+            IpNet::V6(_) => None,
+        })
+    }
+
+    /// Refuses an address on one of this machine's links for which another host answers ARP.
+    pub(crate) fn check_spare(&self, address: Ipv4Addr) -> Result<(), String> {
+        let is_on_link = self.route_to(address).is_some_and(|route| route.gateway.is_none());
+        if !is_on_link || self.has(address.into()) {
+            return Ok(());
+        }
+        // The datagram makes the kernel ask.
+        let _ = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
+            .and_then(|socket| socket.send_to(&[], (address, DISCARD_PORT)));
+        for _ in 0..ARP_POLLS.0 {
+            let found: Vec<serde_json::Value> =
+                ip(&["-json", "neighbour", "show", &address.to_string()]).unwrap_or_default();
+            if let Some(mac) = found.iter().find_map(|neighbour| neighbour["lladdr"].as_str()) {
+                return Err(format!("{address} is in use by {mac}"));
+            }
+            std::thread::sleep(ARP_POLLS.1);
+        }
+        Ok(())
+    }
+
+    pub(super) fn table(&self) -> String {
+        let mut table = output::table(&["INTERFACE", "STATE", "MAC", "ADDRESSES", "USE"]);
+        for link in self.ethernet() {
+            let uses = [
+                (self.default_uplink() == Some(&link.name)).then(|| "default route".to_owned()),
+                self.ssh_address.filter(|own| link.has(*own)).map(|_| "your connection".to_owned()),
+                link.master.as_ref().map(|master| format!("member of {master}")),
+            ];
+            let addresses = Vec::from_iter(link.addresses().map(|own| own.to_string())).join(" ");
+            let uses = Vec::from_iter(uses.into_iter().flatten()).join(", ");
+            table.add_row([
+                link.name.clone(),
+                link.state().to_owned(),
+                link.mac.clone(),
+                addresses,
+                uses,
+            ]);
+        }
+        output::rows(&table)
+    }
+}
+
+/// Returns this machine's source address towards the first member that accepts a connection.
+pub(super) fn address_towards(members: &[SocketAddr]) -> Result<IpAddr, CliError> {
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    let remote = Vec::from_iter(members.iter().filter(|member| !member.ip().is_loopback()));
+    if remote.is_empty() {
+        let why = "the cluster has only a loopback address; run `bngctl setup --address ADDRESS` there, then `bngctl cluster add` again";
+        return Err(CliError::Usage(why.to_owned()));
+    }
+    let source = |member: &&SocketAddr| {
+        std::net::TcpStream::connect_timeout(member, TIMEOUT).ok()?.local_addr().ok()
+    };
+    remote.iter().find_map(source).map(|own| own.ip()).ok_or_else(|| {
+        let tried = Vec::from_iter(remote.iter().map(ToString::to_string)).join(", ");
+        CliError::Host(format!(
+            "no member answers at {tried}; check this machine's network. Nothing was changed."
+        ))
+    })
+}

@@ -1,0 +1,309 @@
+//! The node's `bngd.toml`, its data directory and its service.
+
+use super::plan::API_PORT;
+use super::prompt::items;
+use super::{POLL, SetupArgs};
+use crate::error::CliError;
+use crate::output;
+use api::Client;
+use api::model::Secret;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io::Write as _;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use tempfile::NamedTempFile;
+
+const DIRECTORY: &str = "/etc/tandem";
+const FILE: &str = "/etc/tandem/bngd.toml";
+const BACKUP: &str = "/etc/tandem/bngd.toml.before-setup";
+const DATA_DIR: &str = "/var/lib/bngd";
+/// The file that the package installs.
+const SAMPLE: &str = "/usr/share/tandem/bngd.toml";
+/// Time for the cluster to take over a new address.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Runs a program, and returns its output.
+pub(super) fn tool(program: &str, args: &[&str]) -> Result<String, CliError> {
+    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
+    let done = Command::new(program).args(args).env("PATH", path).output();
+    let done = done.map_err(|error| CliError::Host(format!("cannot run {program}: {error}")))?;
+    if !done.status.success() {
+        let said = String::from_utf8_lossy(&done.stderr);
+        return Err(CliError::Host(format!("{program} failed: {}", said.trim())));
+    }
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+pub(super) fn require_root() -> Result<(), CliError> {
+    match fs::metadata("/proc/self") {
+        Ok(process) if process.uid() != 0 => {
+            Err(CliError::Usage("setup needs root: run it with sudo".to_owned()))
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Returns whether the default data directory is a member's.
+pub(super) fn has_default_identity() -> bool {
+    Path::new(DATA_DIR).join("identity").exists()
+}
+
+/// The keys of `bngd.toml` that `setup` needs.
+#[derive(Deserialize)]
+pub(crate) struct NodeFile {
+    node: Node,
+    cluster: Cluster,
+    api: Option<Api>,
+    dataplane: Option<Dataplane>,
+}
+
+#[derive(Deserialize)]
+struct Node {
+    name: String,
+    data_dir: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+struct Cluster {
+    address: IpAddr,
+    profile: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Api {
+    listen: Option<SocketAddr>,
+}
+
+#[derive(Deserialize)]
+struct Dataplane {
+    core: Option<String>,
+    #[serde(default)]
+    access: Vec<Access>,
+}
+
+#[derive(Deserialize)]
+struct Access {
+    interface: String,
+    group: String,
+}
+
+/// Returns the text of a file with another cluster address. An API that listened only there follows it.
+pub(super) fn with_address(text: &str, old: IpAddr, new: IpAddr) -> String {
+    let edit = |line: &str| {
+        let key = line.split('=').next().unwrap_or_default().trim();
+        let value = line.split(['"', '\'']).nth(1).unwrap_or_default();
+        match (key, value.parse::<IpAddr>(), value.parse::<SocketAddr>()) {
+            ("address", Ok(address), _) if address == old => {
+                line.replacen(value, &new.to_string(), 1)
+            }
+            ("listen", _, Ok(listen)) if listen.ip() == old => {
+                line.replacen(value, &SocketAddr::new(new, listen.port()).to_string(), 1)
+            }
+            _ => line.to_owned(),
+        }
+    };
+    text.split_inclusive('\n').map(edit).collect()
+}
+
+impl NodeFile {
+    pub(super) fn parse(text: &str) -> Result<Self, CliError> {
+        toml::from_str(text).map_err(|error| {
+            CliError::file(
+                FILE,
+                format!("{}\nCorrect it, or move it away.", error.to_string().trim_end()),
+            )
+        })
+    }
+
+    pub(crate) fn read() -> Result<Option<Self>, CliError> {
+        match fs::read_to_string(FILE) {
+            Ok(text) => Self::parse(&text).map(Some),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(CliError::file(FILE, error)),
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.node.name
+    }
+
+    pub(crate) fn address(&self) -> IpAddr {
+        self.cluster.address
+    }
+
+    pub(crate) fn profile(&self) -> &str {
+        self.cluster.profile.as_deref().unwrap_or("default")
+    }
+
+    pub(super) fn api_port(&self) -> u16 {
+        self.api.as_ref().and_then(|api| api.listen).map_or(API_PORT, |listen| listen.port())
+    }
+
+    fn data(&self, name: &str) -> PathBuf {
+        self.node.data_dir.as_deref().unwrap_or(Path::new(DATA_DIR)).join(name)
+    }
+
+    fn read_data(&self, name: &str) -> Result<String, CliError> {
+        fs::read_to_string(self.data(name)).map_err(|error| CliError::file(self.data(name), error))
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        self.data("identity").exists()
+    }
+
+    pub(super) fn bootstrap_token(&self) -> Result<Secret, CliError> {
+        Ok(Secret::new(self.read_data("bootstrap-token")?.trim()))
+    }
+
+    pub(super) fn ca_pem(&self) -> Result<String, CliError> {
+        self.read_data("identity/ca.pem")
+    }
+
+    /// Returns whether the file and the Raft membership both have this address.
+    pub(super) fn is_known_at(&self, address: IpAddr) -> bool {
+        let members = self.read_data("members.json").ok();
+        let members = members
+            .and_then(|text| serde_json::from_str::<BTreeMap<String, SocketAddr>>(&text).ok());
+        self.address() == address
+            && members.is_none_or(|all| all.values().any(|member| member.ip() == address))
+    }
+
+    /// Refuses flags that contradict the file of a member.
+    pub(super) fn check_same(&self, args: &SetupArgs) -> Result<(), CliError> {
+        let ports = || self.dataplane.iter().flat_map(|plane| &plane.access);
+        let core = self.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
+        let cluster = args
+            .join
+            .as_deref()
+            .and_then(|token| api::JoinTicket::decode(token).ok())
+            .map(|ticket| ticket.cluster_id);
+        let own_name = self.read_data("identity/identity").unwrap_or_default();
+        if args.join.is_some() && cluster.is_none_or(|id| !own_name.contains(&format!(".{id}."))) {
+            let why = format!(
+                "{} belongs to another cluster. To give that up with all its data, run `apt-get purge tandem` and install again.",
+                self.name()
+            );
+            return Err(CliError::Refused(why));
+        }
+        let differs = [
+            ("--name", args.name.as_ref().is_some_and(|name| name != self.name())),
+            ("--profile", args.profile.as_ref().is_some_and(|profile| profile != self.profile())),
+            ("--uplink", args.uplink.as_ref().is_some_and(|uplink| Some(uplink) != core)),
+            (
+                "--access",
+                args.access
+                    .as_ref()
+                    .is_some_and(|names| !items(names).eq(ports().map(|port| &*port.interface))),
+            ),
+            (
+                "--group",
+                args.group.as_ref().is_some_and(|group| ports().any(|port| port.group != *group)),
+            ),
+        ];
+        differs.iter().find(|(_, differs)| *differs).map_or(Ok(()), |(flag, _)| {
+            Err(CliError::Refused(format!(
+                "{} is set up with another {flag}. Nothing was changed. Edit {FILE}, then restart bngd.",
+                self.name()
+            )))
+        })
+    }
+
+    /// Gives a member another address, and waits until the cluster uses it.
+    pub(super) async fn move_to(&self, client: &Client, address: IpAddr) -> Result<Self, CliError> {
+        let text = fs::read_to_string(FILE).map_err(|error| CliError::file(FILE, error))?;
+        let text = with_address(&text, self.address(), address);
+        let moved = Some(Self::parse(&text)?).filter(|moved| moved.address() == address);
+        let moved = moved.ok_or_else(|| {
+            CliError::file(FILE, "set cluster.address by hand, then run this again")
+        })?;
+        let checked = check(&text)?;
+        let confirmation = self.data("new-address");
+        fs::write(&confirmation, address.to_string())
+            .and_then(|()| fs::set_permissions(&confirmation, Permissions::from_mode(0o644)))
+            .map_err(|error| CliError::file(&confirmation, error))?;
+        put(checked)?;
+        start(client, true).await?;
+        let wait = async {
+            while !moved.is_known_at(address) {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        tokio::time::timeout(MOVE_TIMEOUT, wait).await.map_err(|_| {
+            CliError::NotYet(format!("the cluster does not use {address} yet; bngd keeps trying, and `journalctl -u bngd` says why"))
+        })?;
+        output::notice(format!("The cluster now knows {} at {address}.", self.name()));
+        Ok(moved)
+    }
+}
+
+/// Writes a temporary file, which `bngd` has checked.
+fn check(text: &str) -> Result<NamedTempFile, CliError> {
+    let write = || {
+        fs::create_dir_all(DIRECTORY)?;
+        let mut file = NamedTempFile::with_prefix_in("bngd.toml.", DIRECTORY)?;
+        file.write_all(text.as_bytes())?;
+        file.as_file().set_permissions(Permissions::from_mode(0o644))?;
+        file.as_file().sync_all().map(|()| file)
+    };
+    let file = write().map_err(|error| CliError::file(DIRECTORY, error))?;
+    let path = file.path().to_string_lossy().into_owned();
+    let said = tool("bngd", &["check-config", "--config", &path]).map_err(|error| {
+        let why = error.to_string();
+        let why = why
+            .split_once(&path)
+            .and_then(|(_, place)| place.split_once(' '))
+            .map_or(&*why, |(_, why)| why);
+        CliError::Refused(format!("{why}. Nothing was changed."))
+    })?;
+    said.lines().filter(|line| line.starts_with("warning: ")).for_each(output::notice);
+    Ok(file)
+}
+
+fn put(checked: NamedTempFile) -> Result<(), CliError> {
+    checked.persist(FILE).map_err(|error| CliError::file(FILE, error.error))?;
+    fs::File::open(DIRECTORY)
+        .and_then(|directory| directory.sync_all())
+        .map_err(|error| CliError::file(DIRECTORY, error))
+}
+
+/// Replaces `bngd.toml`, and returns whether that changed it. One that an operator wrote is kept beside it.
+pub(super) fn install(text: &str) -> Result<bool, CliError> {
+    let (checked, old) = (check(text)?, fs::read_to_string(FILE).ok());
+    if old.as_deref() == Some(text) {
+        return Ok(false);
+    }
+    let is_ours =
+        |old: &str| old.lines().next() == text.lines().next() && Path::new(BACKUP).exists();
+    if old.is_some_and(|old| !is_ours(&old) && fs::read_to_string(SAMPLE).ok() != Some(old)) {
+        fs::copy(FILE, BACKUP).map_err(|error| CliError::file(BACKUP, error))?;
+        output::notice(format!("The former file is now {BACKUP}"));
+    }
+    put(checked)?;
+    output::notice(format!("Wrote {FILE}"));
+    Ok(true)
+}
+
+/// Enables the service, and returns when it runs. `restarts` says that a running one has other settings.
+pub(super) async fn start(client: &Client, restarts: bool) -> Result<(), CliError> {
+    if !Path::new("/run/systemd/system").exists() {
+        if !restarts && client.health().await.is_ok() {
+            return Ok(());
+        }
+        let why =
+            "systemd does not run here. Start `bngd run`, or restart it, and repeat this command";
+        return Err(CliError::Host(why.to_owned()));
+    }
+    tool("systemctl", &["enable", "bngd"])?;
+    tool("systemctl", &[if restarts { "restart" } else { "start" }, "bngd"]).map(drop).map_err(
+        |_| {
+            let log = tool("journalctl", &["--unit=bngd", "--lines=5", "--output=cat"])
+                .unwrap_or_default();
+            CliError::Host(format!("bngd did not start. The end of its log:\n{}", log.trim_end()))
+        },
+    )
+}

@@ -1,0 +1,179 @@
+use super::host::{Host, resolvers};
+use super::plan::{GatewayPlan, NodePlan};
+use super::prompt::Prompt;
+use super::service::with_address;
+use super::*;
+use clap::Parser;
+use serde_json::Value;
+
+/// A server with a management NIC, an uplink, a trunk with a VLAN device in use, a bond member and two free NICs.
+fn host() -> Host {
+    let link = |name: &str, address: Option<(&str, u8)>, more: Value| {
+        let addresses = address
+            .map(|(local, len)| json!({ "local": local, "prefixlen": len, "scope": "global" }));
+        let mut link = json!({
+            "ifname": name, "link_type": "ether", "flags": ["UP", "LOWER_UP"], "address": "02:00:00:00:00:01",
+            "addr_info": Vec::from_iter(addresses),
+        });
+        link.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        link
+    };
+    let links = [
+        link("eth0", Some(("10.255.0.1", 24)), json!({})),
+        link("eth1", Some(("192.0.2.11", 24)), json!({})),
+        link("eth2", None, json!({})),
+        link(
+            "eth2.7",
+            Some(("100.64.7.1", 24)),
+            json!({ "link": "eth2", "linkinfo": { "info_kind": "vlan" } }),
+        ),
+        link("eth3", None, json!({ "master": "bond0" })),
+        link("eth4", None, json!({ "flags": [] })),
+        link("eth5", None, json!({})),
+    ];
+    // The uplink's network has no route of its own here, so no address is probed.
+    let routes = json!([
+        { "dst": "default", "dev": "eth1", "gateway": "192.0.2.254" },
+        { "dst": "10.255.0.0/24", "dev": "eth0" },
+    ]);
+    Host {
+        name: "BNG_1.example.net".to_owned(),
+        links: serde_json::from_value(links.to_vec().into()).unwrap(),
+        routes: serde_json::from_value(routes).unwrap(),
+        resolvers: resolvers(
+            "# local\nnameserver 127.0.0.53\nnameserver 10.255.0.53\nnameserver\t198.51.100.53 # ours\n",
+        ),
+        ssh_address: Some([10, 255, 0, 1].into()),
+        first_ephemeral_port: Some(32_768),
+    }
+}
+
+fn planned(flags: &str) -> Result<(NodePlan, GatewayPlan), String> {
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: SetupArgs,
+    }
+    let words = ["setup"].into_iter().chain(flags.split_whitespace());
+    let args = Command::try_parse_from(words).map_err(|error| error.to_string())?.args;
+    let prompt = if args.yes { Prompt::Defaults } else { Prompt::Script };
+    let node = NodePlan::ask(&args, &host(), None, prompt).map_err(|error| error.to_string())?;
+    let gateway =
+        GatewayPlan::ask(&args, &host(), &node, prompt).map_err(|error| error.to_string())?;
+    Ok((node, gateway))
+}
+
+fn config(flags: &str) -> Value {
+    planned(flags).unwrap().1.request.config.unwrap()
+}
+
+#[test]
+fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
+    let (node, gateway) = planned("--yes").unwrap();
+    let want = toml::toml! {
+        node = { name = "bng-1", role = "data" }
+        cluster = { address = "10.255.0.1", profile = "default" }
+        api = { listen = "10.255.0.1:8443" }
+        dataplane = { core = "eth1", access = [{ interface = "eth5", group = "main", port = 1 }] }
+    };
+    assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
+    let config = gateway.request.config.unwrap();
+    assert_eq!(config["groups"]["main"]["core_address"], "192.0.2.11/24");
+    assert_eq!(config["dhcp"]["customers_only"], true);
+    let nat = json!({ "public": "192.0.2.11", "ports_per_block": 256, "extra_blocks": 3, "last_port": 32_767 });
+    // The machine has an address in 100.64.0.0/16, and subscribers cannot reach its first resolver.
+    for (pool, gateway) in [("pppoe", "100.65.0.1"), ("dhcp", "100.66.0.1")] {
+        let pool = &config["pools"][pool];
+        assert_eq!(
+            (&pool["gateway"], &pool["nat"], &pool["dns"]),
+            (&json!(gateway), &nat, &json!(["198.51.100.53"]))
+        );
+    }
+    assert!(gateway.notes[0].ends_with("room for 124 of them."), "{:?}", gateway.notes);
+}
+
+#[test]
+fn a_spare_address_becomes_the_core_address() {
+    for (flags, core, public) in [
+        ("--nat 192.0.2.20", "192.0.2.20/24", "192.0.2.20"),
+        ("--core-address 192.0.2.20", "192.0.2.20/24", "192.0.2.20"),
+        ("--nat 203.0.113.16/28", "192.0.2.11/24", "203.0.113.16/28"),
+        ("--nat 203.0.113.16/28 --core-address 192.0.2.1", "192.0.2.1/24", "203.0.113.16/28"),
+    ] {
+        let config = config(&format!("--yes {flags}"));
+        let got =
+            (&config["groups"]["main"]["core_address"], &config["pools"]["dhcp"]["nat"]["public"]);
+        assert_eq!(got, (&json!(core), &json!(public)), "{flags}");
+    }
+}
+
+#[test]
+fn radius_and_ipv6_are_flags() {
+    let config = config(
+        "-y --core-address 192.0.2.1 --ipv6 2001:db8::/32 --radius 192.0.2.5,192.0.2.6 --radius-secret s3cret",
+    );
+    let networks =
+        |pool: &str| ["links", "delegated"].map(|key| config["pools"][pool]["ipv6"][key].clone());
+    assert_eq!(networks("pppoe"), ["2001:db8::/35", "2001:db8:8000::/33"]);
+    assert_eq!(networks("dhcp"), ["2001:db8:2000::/35", "2001:db8:4000::/34"]);
+    let radius = &config["radius"];
+    assert_eq!(
+        (&radius["source"], &radius["nas_address"]),
+        (&json!("nas-address"), &json!("192.0.2.1"))
+    );
+    assert_eq!(
+        radius["coa"]["senders"]["radius2"],
+        json!({ "address": "192.0.2.6", "secret": "s3cret" })
+    );
+}
+
+#[test]
+fn customers_are_pppoe_users_or_mac_addresses() {
+    let (_, gateway) =
+        planned("-y --customer ann --customer bob=a=b --customer 0200.0000.00AB").unwrap();
+    let [ann, bob, client] = &gateway.customers[..] else { panic!() };
+    assert!(ann.is_generated && ann.password.as_ref().unwrap().expose().len() == 14);
+    assert_eq!(bob.password.as_ref().unwrap().expose(), "a=b");
+    assert_eq!((&*client.name, &client.password), ("02:00:00:00:00:ab", &None));
+}
+
+#[test]
+fn a_wrong_answer_is_refused_with_its_reason() {
+    for (flags, want) in [
+        ("", "--access: is needed"),
+        ("--access eth0", "eth0 carries your SSH connection"),
+        ("--access eth1", "eth1 is the uplink"),
+        ("--access eth2", "eth2.7, on eth2, has the address 100.64.7.1/24"),
+        ("--access eth3", "eth3 is a member of bond0"),
+        ("--access eht4", "there is no Ethernet interface eht4; this machine has eth0, eth1"),
+        ("--access eth4,eth4", "eth4 is named twice"),
+        ("-y --uplink eth0", "the default route leaves by eth1"),
+        ("-y --address 10.9.9.9", "no interface of this machine has 10.9.9.9"),
+        ("-y --nat nowhere", "nowhere is not an address"),
+        ("-y --nat 192.0.2.0/28", "CGNAT can use only one address"),
+        ("-y --nat 192.0.2.255", "network or broadcast address"),
+        ("-y --nat 10.255.0.1", "this machine uses 10.255.0.1"),
+        ("-y --nat 224.0.0.1", "is not a range of unicast addresses"),
+        ("-y --core-address 10.255.0.9", "is outside 192.0.2.0/24"),
+        ("-y --dns 10.255.0.53", "subscribers cannot reach 10.255.0.53"),
+        ("-y --dns dns.example", "is not an IPv4 address"),
+        ("-y --ipv6 2001:db8::/56", "is not a network of /20 to /48"),
+        ("-y --radius 192.0.2.5", "needs --radius-secret"),
+        ("-y --customer 02:00:00:00:00", "is not a MAC address"),
+        ("-y --customer ann=", "the password of ann"),
+        ("-y --admin-password short", "8 to 128 characters"),
+        ("-y --group a/b", "invalid configuration"),
+        ("--join x --nat 192.0.2.9", "cannot be used with"),
+    ] {
+        let got = planned(flags).err().unwrap_or_default();
+        assert!(got.contains(want), "{flags}: {got}");
+    }
+}
+
+#[test]
+fn a_new_address_changes_only_its_two_keys() {
+    let file = "# 10.0.0.1\r\n[cluster]\r\naddress = '10.0.0.1' # ours\r\nadditional_addresses = [\"10.0.0.1\"]\r\n[api]\r\nlisten = \"10.0.0.1:443\"";
+    let want =
+        file.replace("'10.0.0.1'", "'2001:db8::1'").replace("10.0.0.1:443", "[2001:db8::1]:443");
+    assert_eq!(with_address(file, [10, 0, 0, 1].into(), "2001:db8::1".parse().unwrap()), want);
+}
