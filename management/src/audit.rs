@@ -14,8 +14,8 @@ use gateway::context::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{
-    Command, Committed, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_DOCUMENTS, Refusal, Reply,
-    RequestId, State, Store,
+    Command, Committed, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply, RequestId,
+    State, Store,
 };
 use record::AuditDoc;
 use serde_json::Value;
@@ -347,21 +347,8 @@ impl Journal {
         audit: AuditEvent,
     ) -> Result<Committed, WriteError> {
         write.expect(actor, &audit.object).map_err(WriteError::Failed)?;
-        let Write { mut ops, mut also, attempt, subject } = write;
+        let Write { mut ops, also, attempt, subject } = write;
         let client = actor.client(&audit, attempt);
-        if self.store.state().level() < LEVEL_DOCUMENTS && ops.is_empty() && also.len() == 1 {
-            // Until all members support documents, apply plain commands without a record.
-            if let Some(command) = also.pop() {
-                tracing::warn!(
-                    event = "TANDEM-AUDIT-MISSING",
-                    user = actor.username,
-                    action = audit.action,
-                    object = audit.object,
-                    "write not audited: some members do not support the audit log yet"
-                );
-                return self.propose(command, client).await;
-            }
-        }
         ops.push(self.append(actor, audit.clone(), "done"));
         let result = self.propose(Command::Documents(DocumentBatch { ops, also }), client).await;
         if let Err(WriteError::Refused(refusal)) = &result

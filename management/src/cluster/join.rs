@@ -8,7 +8,7 @@ use api::{ApiError, JoinTicket};
 use gateway::member::Member;
 use gateway::peer::request::ChangeAddresses;
 use model::{Group, Node, NodeId, NodeRole, Revision, Secret};
-use raft_store::{Command, LEVEL_OPERATIONS, LEVEL_RENUMBERING, Reply, State};
+use raft_store::{Command, LEVEL_RENUMBERING, State};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -91,11 +91,6 @@ pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String
         .or(state.lost_member(node))
         .cloned()
         .ok_or("this node is not a cluster member")?;
-    if state.level() < LEVEL_OPERATIONS {
-        return Err(
-            "some members do not support node replacement; finish the upgrade first".to_owned()
-        );
-    }
     let secret = hex::encode(rand::random::<[u8; 32]>());
     let (actor, scope) = (Actor::node(&known.name, None), TokenScope::Replace(&known.name));
     let issued = make_token(member, &actor, secret, scope, known.role, REJOIN_TTL_S).await;
@@ -182,19 +177,6 @@ pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, Ap
         api_addr: request.api_addr,
     };
     let join = Command::UseJoinToken { hash: digest(request.token.expose(), scope), node };
-    if state.level() < LEVEL_OPERATIONS {
-        if same_name.is_some() {
-            return Err(ApiError::conflict(format!(
-                "a member named {:?} already exists",
-                request.name
-            )));
-        }
-        let committed = journal.propose(join, None).await?;
-        let Reply::NodeId(id) = committed.reply else {
-            return Err(ApiError::internal("the Raft log returned no node ID"));
-        };
-        return Ok(id);
-    }
     let replaced = same_name.filter(|_| matches!(scope, TokenScope::Replace(_))).map(|n| n.id);
     if let Some(replaced) = replaced {
         evacuate(member, replaced).await?;

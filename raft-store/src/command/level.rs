@@ -1,6 +1,8 @@
 //! Cluster levels: the feature version that every member supports.
 //!
 //! Each constant is the minimum level for one feature. The leader raises the level once all members are upgraded.
+//!
+//! The first release starts at level 7, so code outside this crate need not check for a lower one.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
 pub const LEVEL_SUPPORTED: u32 = 11;

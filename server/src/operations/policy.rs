@@ -18,7 +18,7 @@ use management::errors::{internal, refused};
 use management::service::Api;
 use management::subscribers::policy::{self, check_lease_binding};
 use model::{BanScope, Ipv4Net, Line, MacAddr, Rate, SessionKind};
-use raft_store::{Command, Committed, LEVEL_LEASE_POLICY, LeaseEdit, Refusal, StaticEdit};
+use raft_store::{Command, Committed, LeaseEdit, Refusal, StaticEdit};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -336,9 +336,7 @@ pub async fn shape_address(
         Some(SessionKind::Static(_)) => {
             Command::EditStatic { address, edit: StaticEdit::Rate(rate) }
         }
-        Some(SessionKind::Dhcp(_)) | None
-            if state.is_leased(address) && state.level() >= LEVEL_LEASE_POLICY =>
-        {
+        Some(SessionKind::Dhcp(_)) | None if state.is_leased(address) => {
             Command::EditLease { address, edit: LeaseEdit::Rate(rate) }
         }
         Some(SessionKind::Pppoe(_) | SessionKind::Dhcp(_)) | None => {

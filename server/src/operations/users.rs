@@ -26,7 +26,7 @@ use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use management::subscribers::customers;
 use model::{Collection, DownReason, Revision, SessionId, Subscriber};
-use raft_store::{Command, DocumentBatch, Expect, LEVEL_CUSTOMERS, LEVEL_KEPT_PASSWORDS, Refusal};
+use raft_store::{Command, DocumentBatch, Expect, LEVEL_CUSTOMERS, Refusal};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -238,7 +238,7 @@ pub async fn put_local_user(
             login.is_active = state_now.map_or(login.is_active, |s| s != UserState::Suspended);
         }));
         user.password = Default::default();
-    } else if !has_password && state.level() >= LEVEL_KEPT_PASSWORDS {
+    } else if !has_password {
         // An empty password keeps the stored one, which another caller may be changing.
         user.password = Default::default();
     }

@@ -11,9 +11,7 @@ use model::{
     Ipv6Use, LoginResult, Pool, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
-use raft_store::{
-    LEVEL_ACCESS, LEVEL_CUSTOMERS, LEVEL_SOURCES, PppoeUp, SessionLimits, SessionOp, State,
-};
+use raft_store::{LEVEL_CUSTOMERS, LEVEL_SOURCES, PppoeUp, SessionLimits, SessionOp, State};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tracing::warn;
@@ -214,13 +212,12 @@ impl Login {
         state: &State,
     ) -> SessionOp {
         let granted = self.take_grant().unwrap_or_default();
-        let has_level = state.level() >= LEVEL_ACCESS;
-        let LineLimits { mut agent, limits } = if has_level { line } else { LineLimits::default() };
+        let LineLimits { mut agent, limits } = line;
         agent.line.retain(|_| state.level() >= LEVEL_SOURCES);
         self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
         self.address = granted.address;
-        let stores_authorisation = has_level && granted.authorisation != Authorisation::default();
+        let stores_authorisation = granted.authorisation != Authorisation::default();
         let is_rejected = granted.authorisation.terms.result == LoginResult::Rejected;
         let mut names =
             state.pools_of(group, GroupService::Pppoe).flat_map(|pool| &pool.options.service_names);
@@ -247,7 +244,7 @@ impl Login {
             agent,
             limits,
             authorisation: stores_authorisation.then(|| Box::new(granted.authorisation)),
-            ipv6: granted.ipv6.filter(|_| has_level).map(Box::new),
+            ipv6: granted.ipv6.map(Box::new),
         })
     }
 }

@@ -14,7 +14,7 @@ use model::{
 };
 use platform::Bug;
 use ppp::Credentials;
-use raft_store::{LEVEL_DNS_V6, LEVEL_PLANS, LEVEL_SOURCES, State};
+use raft_store::{LEVEL_PLANS, LEVEL_SOURCES, State};
 
 /// Maximum number of attributes that a session lists as not honoured.
 const UNUSABLE_MAX: usize = 4;
@@ -57,9 +57,6 @@ pub fn outcome(
     rate_filters.retain(|name| !accept.limits.filters.contains(name));
     problems.extend(unfit(&accept, login, state));
     problems.extend(remove_unroutable(&mut accept, login, state));
-    if state.level() < LEVEL_DNS_V6 {
-        accept.dns_v6.clear();
-    }
     let has_rates = accept.limits.rate.down_bps.and(accept.limits.rate.up_bps).is_some();
     let unusable =
         problems.iter().filter(|problem| is_unusable(problem, has_rates)).take(UNUSABLE_MAX);

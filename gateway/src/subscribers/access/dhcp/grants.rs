@@ -10,7 +10,7 @@ use model::{
     SessionKind, fold_name,
 };
 use platform::Bug;
-use raft_store::{LEVEL_ACCESS, LEVEL_SOURCES, LeaseGrant, SessionOp, State};
+use raft_store::{LEVEL_SOURCES, LeaseGrant, SessionOp, State};
 use std::net::Ipv4Addr;
 
 /// A smaller change of a line's rate is not worth an entry in the Raft log.
@@ -30,7 +30,6 @@ pub(super) fn ops(
             if let Some(SessionKind::Dhcp(lease)) = kept.map(|kept| &kept.session.kind) {
                 relay_info.clone_from(&lease.relay_info);
             }
-            let grant = grant.filter(|_| state.level() >= LEVEL_ACCESS);
             // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
             let login = lease_of(state, pool.group, &key.attachment)
                 .filter(|session| grant.is_none() && session.authorisation.is_some());

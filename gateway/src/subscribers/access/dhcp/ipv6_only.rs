@@ -19,7 +19,7 @@ use model::{
     AgentIds, Attachment, DhcpClient, DownReason, GroupId, GroupService, Ipv6Net, Pool, Session,
     Tick,
 };
-use raft_store::{HostUp, LEVEL_HOSTS, LEVEL_SOURCES, OpReply, SessionOp, State};
+use raft_store::{HostUp, LEVEL_SOURCES, OpReply, SessionOp, State};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -277,7 +277,7 @@ impl DhcpAccess {
         let is_known = state.sessions_by_attachment(wire.group, &from).next().is_some();
         let mut pools = state.pools_of(wire.group, GroupService::Dhcp);
         let has_ipv6 = pools.any(|pool| pool.ipv6.is_some() && !pool.is_routed());
-        if is_known || !has_ipv6 || state.level() < LEVEL_HOSTS {
+        if is_known || !has_ipv6 {
             return self.counters.add("ipv6_drop", "no_session");
         }
         let Ipv6Host { address, agent, is_confirmed } = host;
