@@ -108,7 +108,11 @@ pub(crate) struct Axis {
 impl Axis {
     /// Returns the axis for the last `length_s` seconds, with the failovers and commits that the user may see.
     pub(crate) async fn of(user: &User, clock: &Clock, length_s: u64) -> Self {
-        let span = TimeSpan::ending_at(clock.now.as_secs(), length_s);
+        Self::of_span(user, clock, TimeSpan::ending_at(clock.now.as_secs(), length_s)).await
+    }
+
+    /// Like [`Self::of`], for any time.
+    pub(crate) async fn of_span(user: &User, clock: &Clock, span: TimeSpan) -> Self {
         let commits = user.get::<HistoryList>("/api/v1/config/history?limit=50&consistency=local");
         let (commits, takeovers) = tokio::join!(commits, takeovers(user));
         let commits = commits.into_iter().flat_map(|list| list.versions).map(|one| Mark {
@@ -122,7 +126,10 @@ impl Axis {
                 is_failover: true,
                 text: format!("{} {}", one.to, describe_takeover(&one)),
             });
-        let marks = takeovers.chain(commits).filter(|mark| mark.at > span.from).collect();
+        let marks = takeovers
+            .chain(commits)
+            .filter(|mark| mark.at > span.from && mark.at <= span.to)
+            .collect();
         Self { span, zone: clock.zone().to_owned(), marks }
     }
 }
@@ -199,9 +206,10 @@ impl Chart {
         let mut lines = Vec::new();
         for (label, name) in series {
             let path = format!(
-                "/api/v1/metrics/series?name={}&range_secs={}",
+                "/api/v1/metrics/series?name={}&range_secs={}&until={}",
                 url_encode(name),
-                axis.span.length_s()
+                axis.span.length_s(),
+                axis.span.to
             );
             lines.extend(user.get::<Series>(&path).await.map(|series| Line {
                 name: label,

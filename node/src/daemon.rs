@@ -276,6 +276,7 @@ impl Daemon {
         if let Some(member) = self.member.get() {
             member.context.store.clone().shutdown().await;
         }
+        self.live.save(&self.config.data_dir);
         ended
     }
 

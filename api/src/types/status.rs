@@ -89,6 +89,8 @@ pub struct SeriesQuery {
     /// Time range in seconds; default 1800.
     #[param(minimum = 1, maximum = 2_592_000)]
     pub range_secs: Option<u32>,
+    /// End of the range (Unix seconds); default now.
+    pub until: Option<u64>,
     /// Return only this many of the newest points.
     #[param(minimum = 1, maximum = 10_080)]
     pub limit: Option<u32>,

@@ -2,6 +2,7 @@
 
 pub mod frames;
 mod recorder;
+mod saved;
 mod subscribers;
 mod trace;
 pub mod valkey;
@@ -19,7 +20,7 @@ use model::Tick;
 use recorder::{Recorder, SERIES};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, broadcast};
 use trace::Traces;
 
@@ -30,6 +31,8 @@ pub use trace::Trace;
 const FRAMES_BEHIND_MAX: usize = 16;
 /// Maximum number of concurrent conntrack dumps; each walks the kernel's whole table.
 const FLOW_LISTS_MAX: usize = 2;
+/// Seconds for which a saved series is kept although its group or pool is unknown.
+const CATCH_UP_S: u64 = 300;
 
 /// Series names, in the order of [`Sampler::sample`]. The first ones match AiFw's names.
 pub const NAMES: [&str; 14] = [
@@ -54,6 +57,8 @@ pub struct Live {
     recorder: Mutex<Recorder<SERIES>>,
     /// The series of subscribers, groups and pools, by name.
     named: Mutex<BTreeMap<String, Recorder<1>>>,
+    /// When the saved series were read; 0 if there were none.
+    restored_at_s: AtomicU64,
     traces: Mutex<Traces>,
     frames: broadcast::Sender<Arc<LiveFrame>>,
     requests: AtomicU64,
@@ -69,6 +74,7 @@ impl Default for Live {
         Self {
             recorder: Mutex::default(),
             named: Mutex::default(),
+            restored_at_s: AtomicU64::new(0),
             traces: Mutex::default(),
             frames: broadcast::Sender::new(FRAMES_BEHIND_MAX),
             requests: AtomicU64::new(0),
@@ -84,12 +90,15 @@ fn named(values: [f64; SERIES]) -> BTreeMap<String, f64> {
     NAMES.iter().map(|name| (*name).to_owned()).zip(values).collect()
 }
 
-/// Returns the monotonic clock in seconds, so that points stay ordered when the wall clock steps back.
+/// Returns the time of the series: Unix seconds at the first call, and from then on the monotonic clock, so that points
+/// stay ordered when the wall clock steps back.
 fn now_s() -> u64 {
-    clock::now().since(Tick::ZERO).as_secs()
+    static START: LazyLock<(Tick, u64)> = LazyLock::new(|| (clock::now(), clock::wall().as_secs()));
+    let (started, started_s) = *START;
+    started_s + clock::now().since(started).as_secs()
 }
 
-/// Converts monotonic seconds to Unix time.
+/// Converts a time of the series to Unix time.
 fn wall_s(at_s: u64) -> u64 {
     clock::wall().as_secs().saturating_sub(now_s().saturating_sub(at_s))
 }
@@ -118,6 +127,10 @@ impl Live {
             series.add(now_s(), [value]);
             named.insert(name, series);
         }
+        // The node may still be catching up with the log, and so lack a pool whose history it has just read.
+        if now_s() < self.restored_at_s.load(Ordering::Relaxed) + CATCH_UP_S {
+            named.append(&mut before);
+        }
     }
 
     /// Returns the latest value of a series; 0 before the first sample.
@@ -141,10 +154,14 @@ impl Live {
     /// [`ApiError::NotFound`] for an unknown name.
     pub fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
         let limit = usize::try_from(query.limit.unwrap_or(u32::MAX)).unwrap_or(usize::MAX);
-        let range_s = u64::from(query.range_secs());
+        let age_s = query.until.map_or(0, |until| clock::wall().as_secs().saturating_sub(until));
+        let (now_s, range_s) = (now_s(), u64::from(query.range_secs()));
+        // A caller's "now" is a moment ago, which must not select a coarser tier.
+        let until_s = if age_s < 10 { now_s } else { now_s.saturating_sub(age_s) };
+        let range = until_s.saturating_sub(range_s)..=until_s;
         let found = match NAMES.iter().position(|name| *name == query.name) {
-            Some(at) => Some(self.recorder().find(at, now_s(), range_s, limit)),
-            None => self.named().get(&query.name).map(|one| one.find(0, now_s(), range_s, limit)),
+            Some(at) => Some(self.recorder().find(at, now_s, range, limit)),
+            None => self.named().get(&query.name).map(|one| one.find(0, now_s, range, limit)),
         };
         let found = found.ok_or_else(|| ApiError::not_found("a series of that name"))?;
         let point = |(at_s, span): &(u64, recorder::Span)| Point {

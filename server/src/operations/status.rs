@@ -131,10 +131,10 @@ pub async fn metric_names(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiR
 
 /// Show the history of a metric
 ///
-/// Each node records its own series in memory: 30 minutes at 1-second resolution, 6 hours at 10 seconds, 7 days at 1
-/// minute, and 30 days at 5 minutes. The finest resolution that covers `range_secs` is returned. The series
+/// Each node records its own series: 30 minutes at 1-second resolution, 6 hours at 10 seconds, 7 days at 1
+/// minute, and 30 days at 5 minutes. The finest resolution that reaches back to the start is returned. The series
 /// `subscribers.*`, `group.*` and `pool.*` cover the whole cluster, and have an hour at 5 seconds, a day at 2 minutes and
-/// 30 days at 30 minutes. The history is lost when the daemon restarts.
+/// 30 days at 30 minutes. The history is saved every 15 minutes and when the daemon stops.
 #[utoipa::path(
     get, path = "/api/v1/metrics/series", tag = "system", params(SeriesQuery),
     responses(

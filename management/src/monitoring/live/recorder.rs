@@ -1,6 +1,8 @@
 //! Downsampled time series in bounded memory. The caller supplies the time.
 
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 /// Number of series.
 pub(super) const SERIES: usize = super::NAMES.len();
@@ -46,13 +48,19 @@ struct Tier<const N: usize> {
 }
 
 impl<const N: usize> Tier<N> {
-    fn add(&mut self, at_s: u64, values: &[f64; N]) {
-        let begins = at_s - at_s % self.interval_s;
-        if let Some(open) = self.open.take_if(|open| open.row.at_s != begins) {
+    fn close(&mut self) {
+        if let Some(open) = self.open.take() {
             if self.rows.len() == self.capacity {
                 self.rows.pop_front();
             }
             self.rows.push_back(open.row);
+        }
+    }
+
+    fn add(&mut self, at_s: u64, values: &[f64; N]) {
+        let begins = at_s - at_s % self.interval_s;
+        if self.open.as_ref().is_some_and(|open| open.row.at_s != begins) {
+            self.close();
         }
         let Some(open) = &mut self.open else {
             let spans = values.map(|value| Span { mean: value, min: value, max: value });
@@ -66,6 +74,13 @@ impl<const N: usize> Tier<N> {
             span.max = span.max.max(*value);
         }
     }
+}
+
+/// A tier as it is saved: the start of each interval, with the mean, minimum and maximum of each series.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedTier {
+    interval_s: u64,
+    rows: Vec<(u64, Vec<[f32; 3]>)>,
 }
 
 /// Result of a query: points with their start times, oldest first.
@@ -115,27 +130,69 @@ impl<const N: usize> Recorder<N> {
         self.newest = Some((at_s, values));
     }
 
+    /// Returns all rows, including the unfinished ones, with their times converted by `to_wall`.
+    #[expect(clippy::cast_possible_truncation, reason = "values are only displayed")]
+    pub(super) fn save(&self, to_wall: impl Fn(u64) -> u64) -> Vec<SavedTier> {
+        let row = |row: &Row<N>| {
+            let spans = row.spans.map(|span| [span.mean, span.min, span.max].map(|v| v as f32));
+            (to_wall(row.at_s), spans.to_vec())
+        };
+        let tier = |tier: &Tier<N>| {
+            let rows = tier.rows.iter().chain(tier.open.as_ref().map(|open| &open.row));
+            SavedTier { interval_s: tier.interval_s, rows: rows.map(row).collect() }
+        };
+        self.tiers.iter().map(tier).collect()
+    }
+
+    /// Fills an empty recorder with saved rows. Those after `now_s` are left out, since the clock has stepped back.
+    pub(super) fn restore(&mut self, saved: &[SavedTier], now_s: u64) {
+        for tier in &mut self.tiers {
+            let same = saved.iter().filter(|saved| saved.interval_s == tier.interval_s);
+            for (at_s, values) in same.flat_map(|saved| &saved.rows) {
+                // Converting to Unix time may have moved a row by a second.
+                let begins =
+                    (at_s.saturating_add(tier.interval_s / 2)) / tier.interval_s * tier.interval_s;
+                if begins <= now_s && tier.open.as_ref().is_none_or(|open| open.row.at_s < begins) {
+                    let span = |series| {
+                        let [mean, min, max] = values
+                            .get(series)
+                            .map_or([0.0; 3], |span: &[f32; 3]| span.map(f64::from));
+                        Span { mean, min, max }
+                    };
+                    tier.close();
+                    let row = Row { at_s: begins, spans: std::array::from_fn(span) };
+                    tier.open = Some(OpenRow { row, samples: 1 });
+                }
+            }
+        }
+    }
+
     /// Returns the latest values and their time.
     pub(super) fn newest(&self) -> Option<(u64, [f64; N])> {
         self.newest
     }
 
-    /// Returns the newest `limit` points of a series in the last `range_s` seconds, from the finest tier that covers
-    /// the range.
+    /// Returns the newest `limit` points of a series in `range`, from the finest tier that reaches back to its start.
     pub(super) fn find(
         &self,
         series: usize,
         now_s: u64,
-        range_s: u64,
+        range: RangeInclusive<u64>,
         limit: usize,
     ) -> QueryResult {
+        let (from, until) = range.into_inner();
+        let range_s = now_s.saturating_sub(from);
         let reach = |tier: &&Tier<N>| {
             tier.interval_s * u64::try_from(tier.capacity).unwrap_or(u64::MAX) >= range_s
         };
         let tier = self.tiers.iter().find(reach).unwrap_or(&self.tiers[self.tiers.len() - 1]);
-        let from = now_s.saturating_sub(range_s);
         let point = |row: &Row<N>| Some((row.at_s, *row.spans.get(series)?));
-        let newest = tier.rows.iter().rev().take_while(|row| row.at_s >= from);
+        let newest = tier
+            .rows
+            .iter()
+            .rev()
+            .skip_while(|row| row.at_s > until)
+            .take_while(|row| row.at_s >= from);
         let mut points: Vec<_> = newest.take(limit).filter_map(point).collect();
         points.reverse();
         QueryResult { tier: tier.name, interval_s: tier.interval_s, points }
@@ -146,6 +203,8 @@ impl<const N: usize> Recorder<N> {
 mod tests {
     use super::*;
 
+    const START: u64 = 1_800_000_000;
+
     fn values(value: u32) -> [f64; SERIES] {
         [f64::from(value); SERIES]
     }
@@ -154,7 +213,7 @@ mod tests {
     fn queries_use_the_finest_covering_tier_and_report_min_and_max() {
         let mut recorder = Recorder::<SERIES>::default();
         for second in 0..7200_u32 {
-            recorder.add(u64::from(second), values(second));
+            recorder.add(START + u64::from(second), values(second));
         }
         let rows = [
             // range, limit, tier, points, first and last second
@@ -166,14 +225,39 @@ mod tests {
             (2_592_000, 9999, "long", 23, 0, 6600),
         ];
         for (range, limit, tier, count, first, last) in rows {
-            let found = recorder.find(0, 7199, range, limit);
-            let seconds: Vec<u64> = found.points.iter().map(|(at, _)| *at).collect();
+            let now = START + 7199;
+            let found = recorder.find(0, now, now - range..=now, limit);
+            let seconds: Vec<u64> = found.points.iter().map(|(at, _)| at - START).collect();
             let got = (found.tier, seconds.len(), seconds[0], seconds[count - 1]);
             assert_eq!(got, (tier, count, first, last), "{range} {limit}");
         }
-        let minute = recorder.find(0, 7199, 30_000, 1).points[0].1;
+        let minute = recorder.find(0, START + 7199, START - 30_000..=START + 7199, 1).points[0].1;
         assert_eq!((minute.min, minute.max), (7080.0, 7139.0));
         assert!((minute.mean - 7109.5).abs() < 1e-6, "{minute:?}");
+    }
+
+    #[test]
+    fn a_restored_recorder_answers_like_one_that_never_stopped() {
+        let (mut kept, mut restored) = (Recorder::<1>::default(), Recorder::<1>::default());
+        for second in 0..3600 {
+            kept.add(START + u64::from(second), [f64::from(second / 1800)]);
+        }
+        let saved = kept.save(|at_s| at_s + 1);
+        let now = START + 5400;
+        restored.restore(&saved, now);
+        for recorder in [&mut kept, &mut restored] {
+            recorder.add(now, [7.0]);
+        }
+        for (range, points) in [(now - 3000..=now, 240), (START..=START + 599, 5), (0..=now, 2)] {
+            let found = restored.find(0, now, range.clone(), 9999);
+            assert_eq!(found.points.len(), points, "{range:?}");
+            assert_eq!(found, kept.find(0, now, range, 9999));
+        }
+        // The clock is an hour behind after a restart.
+        let mut behind = Recorder::<1>::default();
+        behind.restore(&saved, START + 10);
+        behind.add(START + 15, [7.0]);
+        assert_eq!(behind.find(0, START + 15, START..=u64::MAX, 9999).points.len(), 3);
     }
 
     #[test]
@@ -186,7 +270,7 @@ mod tests {
         for (tier, (name, _, capacity)) in recorder.tiers.iter().zip(TIERS) {
             assert_eq!(tier.rows.len(), capacity, "{name}");
         }
-        assert_eq!(recorder.find(0, 5_255_990, 60, 100).points.len(), 6);
-        assert_eq!(recorder.find(SERIES, 5_255_990, 60, 100).points, []);
+        assert_eq!(recorder.find(0, 5_255_990, 5_255_930..=5_255_990, 100).points.len(), 6);
+        assert_eq!(recorder.find(SERIES, 5_255_990, 5_255_930..=5_255_990, 100).points, []);
     }
 }

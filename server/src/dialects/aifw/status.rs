@@ -137,6 +137,7 @@ async fn series(
     let query = SeriesQuery {
         name,
         range_secs: range_secs.map(|range| range.clamp(1, SeriesQuery::RANGE_MAX)),
+        until: None,
         limit: limit.map(|limit| limit.clamp(1, SeriesQuery::LIMIT_MAX)),
     };
     let Enveloped(found, _) = status::metric_series(api, read(query)).await?;

@@ -16,17 +16,24 @@ use management::service::Api;
 use model::GroupService;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 
 /// Interval between samples.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between samples of the subscribers' traffic. It is below the finest resolution, so that no point is missing.
 const SUBSCRIBERS_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval between saves of the series, and so the most that a crash loses of them.
+const SAVE_INTERVAL: Duration = Duration::from_secs(900);
 /// Maximum number of connections in one frame.
 const CONNECTIONS_MAX: u32 = 50;
 
 /// Samples the metrics every second and sends a frame to the live streams. Runs as long as the daemon.
 pub async fn record(api: Arc<Api>) {
     let daemon = Arc::clone(&api.process);
+    let restoring = Arc::clone(&daemon);
+    // If that fails, the series start anew.
+    let _ = spawn_blocking(move || restoring.live.restore(&restoring.config.data_dir)).await;
+    let mut save_at = clock::now() + SAVE_INTERVAL;
     let mut sampler = Sampler::default();
     let mut view: Option<View> = None;
     let (mut at, mut subscribers_at) = (clock::now(), clock::now());
@@ -41,6 +48,11 @@ pub async fn record(api: Arc<Api>) {
             daemon
                 .live
                 .record(values, configured.unwrap_or_else(|| DashboardConfig::default().history_s));
+        }
+        if at >= save_at {
+            save_at = at + SAVE_INTERVAL;
+            let saving = Arc::clone(&daemon);
+            spawn_blocking(move || saving.live.save(&saving.config.data_dir));
         }
         if let Some(member) = daemon.member.get() {
             if at >= subscribers_at {
