@@ -373,6 +373,13 @@ fn shaper(s: &SubscriberDetail) -> String {
     }
 }
 
+fn traffic(bytes: u64, packets: u64, dropped: u64) -> String {
+    match dropped {
+        0 => format!("{bytes} bytes, {packets} packets"),
+        _ => format!("{bytes} bytes, {packets} packets, {dropped} dropped (rate limit)"),
+    }
+}
+
 fn forwarding(s: &SubscriberDetail) -> String {
     let path = or_dash(s.forwarding.as_ref());
     match s.flow_limit_packets {
@@ -436,8 +443,8 @@ fn show(s: &SubscriberDetail) -> String {
         ("rate", format!("{} down, {} up", rate(s.rate_down_bps), rate(s.rate_up_bps))),
         ("shaper", shaper(s)),
         ("forwarding", forwarding(s)),
-        ("from subscriber", format!("{} bytes, {} packets", s.bytes_in, s.packets_in)),
-        ("to subscriber", format!("{} bytes, {} packets", s.bytes_out, s.packets_out)),
+        ("from subscriber", traffic(s.bytes_in, s.packets_in, s.dropped_in)),
+        ("to subscriber", traffic(s.bytes_out, s.packets_out, s.dropped_out)),
         ("since", time(s.started_at)),
         ("accounting id", s.acct_session_id.clone()),
     ];

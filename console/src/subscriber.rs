@@ -125,7 +125,7 @@ async fn page(
         days(user, snapshot.account()),
         user.get::<AuditList>("/api/v1/auth/audit?kind=subscriber&limit=1000"),
     );
-    let live = render_live(&snapshot, None, true, layout.clock.clone())?;
+    let live = render_live(&snapshot, true, layout.clock.clone())?;
     let ticket = ticket(&snapshot, &live.verdict, &layout.clock);
     layout.title.clone_from(&live.verdict.summary);
     layout.done = params.success_message().map(str::to_owned);

@@ -360,6 +360,12 @@ pub struct SubscriberDetail {
     pub packets_in: u64,
     /// Packets to the subscriber.
     pub packets_out: u64,
+    /// Packets from the subscriber that were dropped because they exceeded its rate.
+    #[serde(default)]
+    pub dropped_in: u64,
+    /// Packets to the subscriber that were dropped because they exceeded its rate.
+    #[serde(default)]
+    pub dropped_out: u64,
     /// Redundancy group.
     pub group: String,
     /// Active node of the group.

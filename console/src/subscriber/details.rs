@@ -94,6 +94,8 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("In the walled garden by", session.restricted.clone()),
         ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
         ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
+        ("Download above the limit", dropped(session.dropped_out)),
+        ("Upload above the limit", dropped(session.dropped_in)),
     ])
 }
 

@@ -13,6 +13,10 @@ use model::BanScope;
 
 /// Number of drops per day at which a line counts as unstable.
 const UNSTABLE_DROPS: usize = 3;
+/// Share of its rate limit at which a line counts as saturated, in percent.
+const SATURATED_PERCENT: u64 = 85;
+/// Seconds after which a session that only sends has a fault.
+const ONE_WAY_S: u64 = 60;
 const CHECK_ROUTER: &str =
     "Check the router's power and cable. If both are fine, suspect the access line.";
 
@@ -32,7 +36,42 @@ fn advice(reason: &str) -> &'static str {
         _ if reason.starts_with(api::refusal::RADIUS_REJECT) => {
             "The RADIUS server rejected the login. Its log has the reason."
         }
+        _ if reason.contains("address is taken") => {
+            "Another session has the customer's fixed address. Search for that address and disconnect its holder, or choose another."
+        }
         _ => "Authentication succeeded, but no session could be set up. Escalate to an engineer.",
+    }
+}
+
+/// Returns why a working session may seem slow or broken to its user, as a summary and a detail.
+fn limitation(
+    snapshot: &Snapshot,
+    session: &SubscriberDetail,
+    up_s: u64,
+) -> Option<(&'static str, String)> {
+    let (down, up) = snapshot.throughput.unwrap_or_default();
+    let directions =
+        [("download", down, session.rate_down_bps), ("upload", up, session.rate_up_bps)];
+    let is_saturated =
+        |(_, bps, limit): &(_, u64, u64)| *limit > 0 && *bps >= limit / 100 * SATURATED_PERCENT;
+    if let Some(by) = &session.restricted {
+        Some((
+            "but restricted",
+            format!("Only the walled garden is reachable. Restricted by: {by}."),
+        ))
+    } else if session.over_quota {
+        Some(("but its quota is used up", "The plan's terms for that case apply.".to_owned()))
+    } else if let Some((direction, bps, limit)) = directions.into_iter().find(is_saturated) {
+        let (bps, limit) = (text::rate(bps), text::rate(limit));
+        let detail = format!(
+            "The {direction} runs at {bps} of {limit}, so everything else feels slow. Find the busy device, or offer a faster plan."
+        );
+        Some(("and at its plan's rate", detail))
+    } else if session.bytes_out == 0 && session.bytes_in > 0 && up_s >= ONE_WAY_S {
+        let detail = "Its packets arrive, but none return. Check that the core router has a route to its pool or public address.";
+        Some(("but receives nothing", detail.to_owned()))
+    } else {
+        None
     }
 }
 
@@ -43,6 +82,7 @@ fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Ver
     let groups = snapshot.cluster.iter().flat_map(|cluster| &cluster.groups);
     let is_group_down = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
     let ban = snapshot.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
+    let up_s = clock.now.as_secs().saturating_sub(session.started_at);
     let (severity, summary, detail) = if is_group_down {
         let detail = "The fault is on our side. See the overview for the next step.".to_owned();
         (
@@ -62,8 +102,9 @@ fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Ver
             "Check the cable and the router, and that the router is configured with {address}."
         );
         (Severity::Warning, format!("No traffic from {name} yet."), detail)
+    } else if let Some((but, detail)) = limitation(snapshot, session, up_s) {
+        (Severity::Warning, format!("{name} is online, {but}."), detail)
     } else {
-        let up_s = clock.now.as_secs().saturating_sub(session.started_at);
         let since = if up_s < DAY_S {
             format!("since {}", clock.when(session.started_at))
         } else {
@@ -220,6 +261,24 @@ mod tests {
         let (severity, text) = describe(&Snapshot { past: drops, ..up(3600) });
         assert_eq!(severity, Severity::Warning);
         assert!(text.contains("3 times in the last 24 hours (most often: lost carrier)"), "{text}");
+    }
+
+    #[test]
+    fn a_line_that_feels_slow_or_dead_gets_no_green_tick() {
+        let good = || session("active", 3600);
+        let restricted = SubscriberDetail { restricted: Some("customer".to_owned()), ..good() };
+        for (session, throughput, want) in [
+            (good(), Some((96_000_000, 0)), "and at its plan's rate. The download runs at 96"),
+            (restricted, None, "but restricted"),
+            (SubscriberDetail { over_quota: true, ..good() }, None, "quota is used up"),
+            (SubscriberDetail { bytes_out: 0, ..good() }, None, "but receives nothing"),
+        ] {
+            let (severity, text) = describe(&Snapshot { throughput, ..snapshot(Some(session)) });
+            assert!(severity == Severity::Warning && text.contains(want), "{text}");
+        }
+        // The upload has no limit.
+        let busy = Snapshot { throughput: Some((50_000_000, u64::MAX)), ..snapshot(Some(good())) };
+        assert_eq!(describe(&busy).0, Severity::Ok);
     }
 
     #[test]

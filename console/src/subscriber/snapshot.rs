@@ -17,6 +17,8 @@ pub(crate) struct Snapshot {
     pub(super) name: String,
     /// `None` while the subscriber is offline.
     pub(super) session: Option<SubscriberDetail>,
+    /// The session's download and upload in bit/s, once it has been sampled twice.
+    pub(super) throughput: Option<(u64, u64)>,
     /// Other sessions with the same username.
     pub(super) others: Vec<SubscriberSummary>,
     /// `None` if there is no local customer record, as with RADIUS-only customers.
@@ -65,6 +67,7 @@ impl Snapshot {
         let mut snapshot = Self {
             name: name.to_owned(),
             session,
+            throughput: None,
             others,
             customer: None,
             past: Vec::new(),
@@ -163,6 +166,7 @@ pub(crate) mod example {
         Snapshot {
             name: "ann".to_owned(),
             session,
+            throughput: None,
             others: Vec::new(),
             customer: None,
             past: Vec::new(),

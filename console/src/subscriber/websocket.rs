@@ -58,7 +58,6 @@ struct Session<'a> {
 /// Diagnoses the subscriber and renders the live fragments.
 pub(super) fn render_live(
     snapshot: &Snapshot,
-    throughput: Option<(u64, u64)>,
     is_on_page: bool,
     clock: Clock,
 ) -> Result<LiveView, RequestError> {
@@ -69,7 +68,7 @@ pub(super) fn render_live(
                 name: &snapshot.name,
                 session,
                 since: clock.when(session.started_at),
-                throughput,
+                throughput: snapshot.throughput,
                 is_on_page,
                 line: line(session),
                 addresses: addresses(session, &clock),
@@ -88,12 +87,13 @@ async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<Sess
     let mut before: Option<Sample> = None;
     while viewer.is_due().await {
         let Ok(user) = user.revalidate().await else { return };
-        let Ok(snapshot) = Snapshot::of(&user, &name, on_page, false).await else { return };
+        let Ok(mut snapshot) = Snapshot::of(&user, &name, on_page, false).await else { return };
         let clock = opened.at(now());
         let sample = snapshot.session.as_ref().map(|session| Sample::of(session, clock.now));
-        let throughput = sample.zip(before).and_then(|(sample, before)| sample.throughput(&before));
+        snapshot.throughput =
+            sample.zip(before).and_then(|(sample, before)| sample.throughput(&before));
         let is_on_page = sample.map(|sample| sample.session) == on_page;
-        let Ok(live) = render_live(&snapshot, throughput, is_on_page, clock) else { return };
+        let Ok(live) = render_live(&snapshot, is_on_page, clock) else { return };
         if !viewer.show(Arc::new(live)).await {
             return;
         }

@@ -193,6 +193,8 @@ pub fn subscriber(
         bytes_out: counters.bytes_down,
         packets_in: counters.packets_up,
         packets_out: counters.packets_down,
+        dropped_in: counters.dropped_up,
+        dropped_out: counters.dropped_down,
         group: group_name(state, s),
         node: owner.map(|n| n.name.clone()),
         pool: s.pool.clone(),
