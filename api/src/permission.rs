@@ -342,10 +342,11 @@ pub fn support_role() -> BuiltinRole {
         P::SubscribersWrite,
         P::SubscribersTrace,
         P::PolicyRead,
+        P::NatRead,
     ];
     BuiltinRole {
         name: "support",
-        description: "Finds subscribers, traces their logins, disconnects them and changes their rates",
+        description: "Finds subscribers, also by public address, traces their logins, disconnects them and changes their rates",
         permissions: granted.into_iter().collect(),
         customers_locked: true,
     }

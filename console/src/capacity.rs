@@ -6,12 +6,13 @@ use crate::client::{Console, RequestError, User};
 use crate::clock::now;
 use crate::form::Paged;
 use crate::layout::{Layout, html};
+use crate::neighbours::{Neighbours, all_neighbours, period};
 use crate::text;
 use crate::verdict::{Severity, Verdict};
 use api::Permission;
 use api::types::address::{PoolInfo, PoolList};
 use api::types::interface::{InterfaceDetail, InterfaceDetailList};
-use api::types::routing::{RoutingNeighbor, RoutingStatus};
+use api::types::routing::RoutingStatus;
 use api::types::status::Series;
 use api::types::{ClusterStatus, NodeStatus};
 use askama::Template;
@@ -56,25 +57,7 @@ struct Page {
     ports: Option<Vec<Port>>,
     /// Nodes that did not report their ports.
     unresponsive: Vec<String>,
-    routing: Option<RoutingStatus>,
-}
-
-fn all_neighbours(status: &RoutingStatus) -> Vec<(&str, &RoutingNeighbor)> {
-    let nodes =
-        status.nodes.iter().filter_map(|node| Some((node.node.as_str(), node.routing.as_ref()?)));
-    nodes.flat_map(|(node, routing)| routing.neighbors.iter().map(move |one| (node, one))).collect()
-}
-
-fn number(count: &Option<u64>) -> String {
-    count.map(text::count).unwrap_or_default()
-}
-
-/// Formats the time that a neighbour has been in its current state.
-fn period(neighbour: &RoutingNeighbor) -> String {
-    match neighbour.uptime_s {
-        0 if !neighbour.is_up => "not up".to_owned(),
-        seconds => text::duration(seconds),
-    }
+    routing: Option<Neighbours>,
 }
 
 /// Sorts by usage, fullest first.
@@ -215,14 +198,13 @@ async fn show(user: User, Query(params): Query<Params>) -> Result<Response, Requ
         usages(&user),
         growth(&user),
         ports(&user),
-        user.get::<RoutingStatus>("/api/v1/routing/status"),
+        Neighbours::of(&user),
     );
-    let routing = routing.ok();
     let (ports, unresponsive) = ports.unzip();
     let findings = [
         usages.as_ref().and_then(|usages| fullest(usages, growth)),
         ports.as_ref().and_then(|ports| links(ports)),
-        routing.as_ref().and_then(neighbours),
+        routing.as_ref().and_then(|routing| neighbours(&routing.status)),
     ];
     let page = params.page.and_then(|page| page.parse().ok());
     Ok(html(&Page {

@@ -158,7 +158,7 @@ fn caveats(lookup: &Lookup, known_since: Option<u64>, clock: &Clock) -> Vec<Stri
     let since = known_since.map(|s| UnixMs(s * 1000));
     if let Some(since) = since.filter(|since| lookup.at.is_none_or(|at| at < *since)) {
         caveats.push(format!(
-            "Sessions that ended before {} are past the retention period.",
+            "The records begin at {}. Sessions that ended earlier are unknown.",
             clock.exact(since)
         ));
     }

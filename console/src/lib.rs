@@ -21,6 +21,7 @@ mod ip_lookup;
 mod layout;
 mod live;
 mod login;
+mod neighbours;
 mod outages;
 mod overview;
 mod settings;

@@ -8,10 +8,14 @@ mod radius;
 use crate::client::{Console, RequestError, User};
 use crate::form::{FormData, Pagination, invalid};
 use crate::layout::{Layout, html, menu_entry, redirect, with_error_status};
+use crate::neighbours::Neighbours;
 use crate::text::url_encode;
+use api::types::FieldError;
 use api::types::config::{
-    ApplyRequest, CommitResponse, ConfigView, SetRequest, SettingKind, keys, path, setting,
+    ApplyRequest, CommitResponse, CompareResponse, ConfigView, SetRequest, SettingKind, keys, path,
+    setting,
 };
+use api::types::radius::manage::RadiusStatus;
 use api::{ApiError, Permission};
 use askama::Template;
 use axum::extract::Query;
@@ -29,6 +33,8 @@ use serde_json::{Value, json};
 const NEW: &str = "new";
 /// The form field with that name. Configuration keys never start with an underscore.
 const NAME: &str = "_name";
+/// The form fields with the paths of the warnings that the user has seen.
+const WARNED: &str = "_warned";
 /// Longest commit comment, in bytes.
 const COMMENT_BYTES_MAX: usize = 255;
 
@@ -110,7 +116,18 @@ struct Page {
     form: SettingsForm,
     lists: Vec<List>,
     test: Option<TestLogin>,
+    radius: Option<RadiusStatus>,
+    neighbours: Option<Neighbours>,
+    /// What saving the submitted form would cause.
+    warnings: Vec<FieldError>,
     denied: Option<String>,
+}
+
+impl Page {
+    fn has_radius_servers(&self) -> bool {
+        let nodes = self.radius.iter().flat_map(|status| &status.nodes);
+        nodes.flat_map(|node| &node.servers).any(|servers| !servers.is_empty())
+    }
 }
 
 async fn running(user: &User) -> Result<Value, RequestError> {
@@ -133,7 +150,15 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
     // Nested lists first, such as RADIUS servers before attribute mappings.
     maps.sort_by_key(|map| std::cmp::Reverse(map.len()));
     let new = if params.new { "&new=true" } else { "" };
+    let (radius, neighbours) = match params.at.as_str() {
+        "radius" => (user.get("/api/v1/radius/status").await.ok(), None),
+        "bgp" | "ospf" | "bfd" => (None, Neighbours::of(user).await),
+        _ => (None, None),
+    };
     Ok(Page {
+        radius,
+        neighbours,
+        warnings: Vec::new(),
         about: label::plain(&own.description),
         link: format!("/settings?at={}{new}", url_encode(&params.at)),
         back: is_entry(&keys).then(|| link(listing_page(&keys))),
@@ -196,6 +221,26 @@ async fn rejected(
     Ok(with_error_status(refused, &page))
 }
 
+/// Commits changes, unless they have a warning that the user has not seen. Then it shows the form again.
+async fn apply_or_warn(
+    user: &User,
+    params: &Params,
+    keys: &[String],
+    sent: &FormData,
+    changes: Vec<SetRequest>,
+) -> Result<Response, RequestError> {
+    let request = ApplyRequest { changes, comment: String::new() };
+    let CompareResponse { warnings, errors, .. } =
+        user.send(Method::POST, "/api/v1/system/config/apply/preview", Some(&request)).await?;
+    if !errors.is_empty() || warnings.iter().all(|warning| sent.has(WARNED, &warning.path)) {
+        let verb = if params.new { "added" } else { "changed" };
+        return apply(user, keys, verb, request.changes).await;
+    }
+    let mut page = page(user, params, &Pagination::default()).await?;
+    page.form.show_sent(sent);
+    Ok(html(&Page { warnings, ..page }))
+}
+
 async fn save(
     user: User,
     Query(params): Query<Params>,
@@ -214,9 +259,9 @@ async fn save(
         (true, Some(_)) => Err(invalid(NAME, "is taken")),
         (true, None) => {
             changes.insert(0, SetRequest { path: path(&keys), value: json!({}) });
-            apply(&user, &keys, "added", changes).await
+            apply_or_warn(&user, &params, &keys, &sent, changes).await
         }
-        (false, _) => apply(&user, &keys, "changed", changes).await,
+        (false, _) => apply_or_warn(&user, &params, &keys, &sent, changes).await,
     };
     match done {
         Ok(next) => Ok(next),

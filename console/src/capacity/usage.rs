@@ -38,6 +38,11 @@ impl Usage {
         self.total.saturating_sub(self.used)
     }
 
+    /// Whether the total is too large to be worth printing, like the addresses of an IPv6 network.
+    pub(super) fn is_vast(&self) -> bool {
+        self.free() > u64::from(u32::MAX)
+    }
+
     pub(super) fn is_almost_full(&self) -> bool {
         self.percent() >= FULL_PERCENT
     }

@@ -43,12 +43,13 @@ pub(crate) fn gap(takeover: &Takeover) -> Option<String> {
     Some(if least < most { format!("{least} to {most} ms") } else { format!("{least} ms") })
 }
 
-/// Describes the age and outage of the last unplanned failover. The first assignment of a new group does not count.
+/// Describes the age and outage of the last failover. The first assignment of a new group does not count.
 pub(crate) fn last(takeovers: &[Takeover], now: UnixMs) -> Option<String> {
-    let last = takeovers.iter().find(|one| !one.planned && one.from.is_some())?;
+    let last = takeovers.iter().find(|one| one.from.is_some())?;
     let duration = text::duration(now.as_secs().saturating_sub(last.at));
     let gap = gap(last).map(|gap| format!(", {gap}")).unwrap_or_default();
-    Some(format!("Last failover {duration} ago{gap}."))
+    let planned = if last.planned { " (planned)" } else { "" };
+    Some(format!("Last failover {duration} ago{planned}{gap}."))
 }
 
 /// Describes a failover, such as `took over south from n1, 21 ms`.
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_failover_ignores_planned_ones() {
+    fn the_last_failover_is_not_a_first_assignment() {
         let all = [
             takeover(990, "operator", Some((4, 4))),
             takeover(980, "no_owner", None),
@@ -95,9 +96,10 @@ mod tests {
             takeover(300, "given_up", Some((3, 3))),
         ];
         let last = |all| last(all, UnixMs(1_000_000));
-        assert_eq!(last(&all).as_deref(), Some("Last failover 10 minutes ago, 14 to 204 ms."));
+        assert_eq!(last(&all).as_deref(), Some("Last failover 10 seconds ago (planned), 4 ms."));
+        assert_eq!(last(&all[1..]).as_deref(), Some("Last failover 10 minutes ago, 14 to 204 ms."));
         assert_eq!(last(&all[3..]).as_deref(), Some("Last failover 11 minutes ago, 3 ms."));
-        assert_eq!(last(&all[..2]), None);
+        assert_eq!(last(&all[1..2]), None);
         let fresh = takeover(999, "owner_lost", None);
         assert_eq!(
             last(&[fresh]).as_deref(),

@@ -23,7 +23,8 @@ struct Page {
     name: Option<String>,
     form: FormData,
     states: &'static [(&'static str, &'static str)],
-    plans: Vec<String>,
+    /// The options of the plan.
+    plans: Vec<(String, String)>,
     pools: Vec<String>,
     denied: Option<String>,
 }
@@ -41,6 +42,10 @@ async fn page(user: &User, name: Option<String>, form: FormData) -> Page {
         user.get::<PoolList>("/api/v1/pools?consistency=local")
     );
     let pools = pools.into_iter().flat_map(|list| list.pools).map(|pool| pool.name).collect();
+    // A plan that the role cannot list, or that no longer exists, must survive a save.
+    let own = form.given("plan").filter(|own| !plans.contains(own));
+    let plans = plans.into_iter().chain(own).map(|plan| (plan.clone(), plan));
+    let plans = [(String::new(), "None".to_owned())].into_iter().chain(plans).collect();
     Page {
         layout,
         name,

@@ -3,7 +3,7 @@
 //! The form carries the value that each field was shown with, and only edited fields are sent to the API. So two users can
 //! edit different fields of a section at the same time.
 
-use super::{NAME, child, label, value_at};
+use super::{NAME, child, is_entry, label, value_at};
 use crate::client::RequestError;
 use crate::form::FormData;
 use api::types::FieldError;
@@ -21,6 +21,19 @@ const REFERENCES: [(&str, &str); 5] = [
     ("plan", "plans"),
     ("reject_plan", "plans"),
     ("timeout_plan", "plans"),
+];
+
+/// Sections with many keys, and the optional keys that most users need. The other optional ones are advanced.
+#[rustfmt::skip]
+const COMMON_KEYS: &[(&str, &[&str])] = &[
+    ("bgp.neighbors.*", &["address", "bfd", "families", "node", "password"]),
+    ("dns", &["blocklists_enabled", "dnssec", "enabled", "forwarding_servers"]),
+    ("oauth.providers.*", &["client_secret", "enabled", "issuer", "provider_type"]),
+    ("ospf", &["area", "enabled", "families", "password"]),
+    ("plans.*", &["rate_down", "rate_up"]),
+    ("pools.*", &["dns", "plan", "rate_down", "rate_up"]),
+    ("radius", &["dhcp", "login", "nas_identifier"]),
+    ("uplinks.gateways.*", &["enabled", "monitor_kind", "monitor_target", "weight"]),
 ];
 
 /// How a field is edited.
@@ -44,6 +57,7 @@ pub(super) struct Field {
     pub(super) about: String,
     pub(super) control: Control,
     pub(super) is_required: bool,
+    is_default: bool,
     /// The default or an example.
     pub(super) placeholder: String,
     /// The stored value when the form was first shown.
@@ -59,8 +73,12 @@ pub(super) struct Fieldset {
     pub(super) name: String,
     pub(super) legend: String,
     pub(super) about: String,
+    /// Whether it has the rarely used fields of the form's own section.
+    pub(super) is_advanced: bool,
     pub(super) is_removable: bool,
     pub(super) is_open: bool,
+    /// Whether the submitted form asks to remove it.
+    pub(super) is_removed: bool,
     pub(super) fields: Vec<Field>,
 }
 
@@ -136,6 +154,7 @@ impl Field {
             label: label::of(keys.last().map_or("", String::as_str)),
             about: label::plain(&setting.description),
             is_required: setting.is_required && keys.len() == 1,
+            is_default: stored.is_none_or(|stored| text(stored) == text(&setting.default)),
             control,
             placeholder,
             shown: value.clone(),
@@ -192,8 +211,29 @@ impl SettingsForm {
     pub(super) fn of(keys: &[String], tree: &Value, is_new: bool) -> Self {
         let mut form = Self::default();
         form.add(keys, keys.len(), tree, is_new);
+        form.separate_advanced(keys);
         form.fieldsets.retain(|fieldset| !fieldset.fields.is_empty());
         form
+    }
+
+    /// Moves rarely used fields into a closed part at the end. Those that differ from their default stay in view.
+    fn separate_advanced(&mut self, keys: &[String]) {
+        let section = match keys.split_last().filter(|_| is_entry(keys)) {
+            Some((_, map)) => format!("{}.*", path(map)),
+            None => path(keys),
+        };
+        let common = COMMON_KEYS.iter().find(|(known, _)| *known == section);
+        let Some(((_, common), own)) = common.zip(self.fieldsets.first_mut()) else { return };
+        let is_advanced = |field: &mut Field| {
+            !field.is_required && field.is_default && !common.contains(&&*field.name)
+        };
+        let fields = own.fields.extract_if(.., is_advanced).collect();
+        self.fieldsets.push(Fieldset {
+            legend: "Advanced".to_owned(),
+            is_advanced: true,
+            fields,
+            ..Fieldset::default()
+        });
     }
 
     fn add(&mut self, keys: &[String], depth: usize, tree: &Value, is_new: bool) {
@@ -209,7 +249,7 @@ impl SettingsForm {
             about: label::plain(&section.description),
             is_removable: is_optional && is_set,
             is_open: is_set,
-            fields: Vec::new(),
+            ..Fieldset::default()
         });
         for key in members {
             let keys = child(keys, key);
@@ -242,6 +282,20 @@ impl SettingsForm {
         edited.chain(removed.map(|set| change(&set.name, Value::Null))).collect()
     }
 
+    /// Shows the submitted values.
+    pub(super) fn show_sent(&mut self, sent: &FormData) {
+        sent.text(NAME).clone_into(&mut self.name);
+        for fieldset in &mut self.fieldsets {
+            fieldset.is_removed = sent.has(REMOVE, &fieldset.name);
+            for field in &mut fieldset.fields {
+                if let Some(shown) = field.was(sent) {
+                    (field.value, field.shown) = (field.submitted(sent), shown);
+                }
+                fieldset.is_open |= field.value != field.shown;
+            }
+        }
+    }
+
     /// Shows the submitted values, and each error at its field. `keys` is the section that was to change.
     pub(super) fn show_rejected(
         &mut self,
@@ -260,21 +314,18 @@ impl SettingsForm {
             };
             errors.iter().position(is_about).map(|at| errors.remove(at).message)
         };
-        sent.text(NAME).clone_into(&mut self.name);
+        self.show_sent(sent);
         if !self.name.is_empty() || sent.has(NAME, "") {
             self.name_error = take(&[NAME.to_owned(), format!("{}.name", keys.join("."))]);
         }
         for fieldset in &mut self.fieldsets {
             for field in &mut fieldset.fields {
-                if let Some(shown) = field.was(sent) {
-                    (field.value, field.shown) = (field.submitted(sent), shown);
-                }
                 // Errors quote the keys that contain dots, or not.
                 field.error = take(
                     &[keys.join("."), path(keys)]
                         .map(|section| format!("{section}.{}", field.name)),
                 );
-                fieldset.is_open |= field.error.is_some() || field.value != field.shown;
+                fieldset.is_open |= field.error.is_some();
             }
         }
         self.errors
@@ -332,6 +383,21 @@ mod tests {
             { "path": "pools.home.nat", "value": null },
         ]);
         assert_eq!(json!(changes), want);
+    }
+
+    #[test]
+    fn rare_fields_are_advanced_until_they_are_set() {
+        let form = SettingsForm::of(&keys("pools.home").unwrap(), &tree(), false);
+        let has = |set: &Fieldset, name| set.fields.iter().any(|field| field.name == name);
+        let (own, advanced) = (&form.fieldsets[0], form.fieldsets.last().unwrap());
+        assert!(own.fields.len() <= 10 && has(own, "range") && has(own, "lease_s"), "{own:?}");
+        assert!(!advanced.is_open && has(advanced, "realms"));
+        for (section, common) in COMMON_KEYS {
+            for key in *common {
+                let at = format!("{}.{key}", section.replace('*', "a"));
+                assert!(setting(&keys(&at).unwrap()).is_some(), "{at}");
+            }
+        }
     }
 
     #[test]

@@ -31,12 +31,15 @@ pub enum TreeSource {
     Version(u64),
     /// The running configuration.
     Running,
+    /// The running configuration with these changes.
+    Edited(Vec<SetRequest>),
 }
 
 impl ConfigStore {
     fn resolve(&self, state: &State, source: &TreeSource) -> Result<Tree, ApiError> {
         match source {
             TreeSource::Running => running_tree(state),
+            TreeSource::Edited(changes) => edited(&running_tree(state)?, changes),
             TreeSource::Version(version) => tree_of(state, *version),
             TreeSource::Tree(tree) => {
                 let mut tree = Tree::from(tree.clone());

@@ -14,7 +14,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use management::auth::caller::{Caller, Meta};
-use management::config::{ConfigStore, Planner};
+use management::config::{ConfigStore, Planner, TreeSource};
 use management::service::Api;
 use serde_json::Value;
 use std::sync::Arc;
@@ -209,6 +209,23 @@ pub async fn apply_config(
     Ok(Enveloped(done, meta))
 }
 
+/// Preview a change of running values
+///
+/// Returns the changes, warnings and errors that the same request to `apply` would give. Nothing changes.
+#[utoipa::path(
+    post, path = "/api/v1/system/config/apply/preview", tag = "configuration",
+    request_body = ApplyRequest,
+    responses((status = 200, description = "What would happen", body = Envelope<CompareResponse>)),
+    security(("jwt" = ["backup:write"])),
+)]
+pub async fn preview_apply(
+    State(api): State<Arc<Api>>,
+    Body(request): Body<ApplyRequest>,
+) -> ApiResult<CompareResponse> {
+    let (preview, meta) = configuration(&api)?.preview(TreeSource::Edited(request.changes)).await?;
+    Ok(Enveloped(preview, meta))
+}
+
 /// Delete a key from the candidate
 ///
 /// Deletes the whole subtree. Nothing is applied.
@@ -352,7 +369,8 @@ pub(crate) fn routes() -> Routes {
         show_config_version,
         show_config_schema,
     ];
-    let tree = routes![load_config, apply_config].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
+    let tree = routes![load_config, apply_config, preview_apply]
+        .layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
     let file = routes![convert_config].layer(DefaultBodyLimit::max(FILE_BYTES_MAX));
     let mut all = reads
         .merge(routes![set_config, delete_config])

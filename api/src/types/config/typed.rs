@@ -123,7 +123,10 @@ fn text(schema: &Value, key: &str) -> String {
 
 /// Returns the schema's description, or that of the schema it refers to.
 fn description(schema: &'static Value) -> String {
-    let own = text(schema, "description");
+    // That of an optional section stands beside its reference.
+    let variants = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
+    let mut texts = [schema].into_iter().chain(variants).map(|one| text(one, "description"));
+    let own = texts.find(|text| !text.is_empty()).unwrap_or_default();
     if own.is_empty() { text(resolve(schema), "description") } else { own }
 }
 

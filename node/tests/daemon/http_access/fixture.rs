@@ -263,7 +263,7 @@ impl Fixture {
                 json!({ "name": "ann", "seconds": 1 })
             }
             ("POST", "radius/test") => json!({ "username": "ann", "password": "x" }),
-            ("POST", "system/config/apply") => {
+            ("POST", "system/config/apply" | "system/config/apply/preview") => {
                 json!({ "changes": [{ "path": "system.name", "value": "z" }] })
             }
             ("POST", "subscribers/disconnect-by-interface") => json!({ "interface": "port9" }),
