@@ -15,7 +15,7 @@ use api::types::config::{
     ApplyRequest, CommitResponse, CompareResponse, ConfigView, SetRequest, SettingKind, keys, path,
     setting,
 };
-use api::types::radius::manage::RadiusStatus;
+use api::types::radius::RadiusStatus;
 use api::{ApiError, Permission};
 use askama::Template;
 use axum::extract::Query;

@@ -5,8 +5,8 @@ mod record;
 pub(crate) use record::counts;
 pub use record::page;
 
-use super::version::Subject;
 use crate::auth::caller::{Caller, IfMatch, Origin};
+use crate::cluster::version::Subject;
 use crate::errors::{propose_error, refused};
 use api::types::CredentialKind;
 use api::{ApiError, PermissionSet};

@@ -41,7 +41,6 @@ mod takeovers;
 mod tests;
 mod usage;
 
-use crate::command::LEVEL_OPERATIONS;
 use accounting::Accounting;
 use clients::Clients;
 use documents::Documents;

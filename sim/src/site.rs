@@ -220,6 +220,7 @@ fn pool(group: u8, service: GroupService) -> Result<Pool> {
             public: format!("198.51.100.{n}-198.51.100.{n}").parse()?,
             ports_per_block: 1024,
             extra_blocks: 0,
+            last_port: None,
         }),
         rate: Rate { down_bps: 100_000_000, up_bps: 100_000_000 },
         reservations: Default::default(),

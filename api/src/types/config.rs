@@ -113,7 +113,7 @@ pub use walled_garden::WalledGardenConfig;
 
 use crate::types::FieldError;
 use crate::types::firewall::FirewallConfig;
-use model::{Placement, Secret};
+use model::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;

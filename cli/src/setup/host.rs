@@ -304,6 +304,7 @@ impl Host {
             if let Some(mac) = found.iter().find_map(|neighbour| neighbour["lladdr"].as_str()) {
                 return Err(format!("{address} is in use by {mac}"));
             }
+            #[expect(clippy::disallowed_methods, reason = "polls the neighbour table")]
             std::thread::sleep(ARP_POLLS.1);
         }
         Ok(())

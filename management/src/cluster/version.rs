@@ -64,7 +64,7 @@ impl Write {
     }
 
     /// Prepends the caller's precondition to the write.
-    pub(super) fn expect(&mut self, actor: &Actor, object: &str) -> Result<(), ApiError> {
+    pub(crate) fn expect(&mut self, actor: &Actor, object: &str) -> Result<(), ApiError> {
         let revision = match actor.if_match() {
             IfMatch::Any => return Ok(()),
             IfMatch::Present if self.subject == Subject::New => {
@@ -100,7 +100,7 @@ impl Write {
 
 impl Actor {
     /// Returns the precondition error if `If-Match` caused `refusal`.
-    pub(super) fn outdated(
+    pub(crate) fn outdated(
         &self,
         subject: &Subject,
         refusal: &Refusal,

@@ -15,7 +15,16 @@ struct Folder {
     uses: &'static [&'static str],
 }
 
+/// The folders of `management` without the add-ons.
+const MANAGEMENT: &[&str] = &["auth", "cluster", "subscribers", "monitoring", "system"];
+
 const FOLDERS: &[Folder] = &[
+    Folder { krate: "management", name: "auth", uses: MANAGEMENT },
+    Folder { krate: "management", name: "cluster", uses: MANAGEMENT },
+    Folder { krate: "management", name: "subscribers", uses: MANAGEMENT },
+    Folder { krate: "management", name: "monitoring", uses: MANAGEMENT },
+    Folder { krate: "management", name: "system", uses: MANAGEMENT },
+    Folder { krate: "management", name: "addons", uses: MANAGEMENT },
     Folder { krate: "gateway", name: "cluster", uses: &[] },
     Folder { krate: "gateway", name: "services", uses: &[] },
     Folder { krate: "gateway", name: "subscribers", uses: &[] },

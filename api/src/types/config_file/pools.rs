@@ -203,8 +203,11 @@ impl Pool {
         let network =
             self.gateway.filter(|_| self.service == ServiceName::Dhcp && all.len() < POOLS_MAX)?;
         let taken = all.iter().flat_map(|pool| pool.ranges.iter().copied());
-        let reserved =
-            gateways.iter().copied().chain([network.network(), network.broadcast()]).map(only);
+        let reserved = gateways
+            .iter()
+            .copied()
+            .chain([network.network(), network.broadcast()])
+            .map(Ipv4Range::from);
         let mut ranges =
             taken.chain(reserved).fold(vec![whole(network)], |rest, hole| without(&rest, hole));
         ranges.retain(|range| site.fixed.range(range.first..=range.last).next().is_some());

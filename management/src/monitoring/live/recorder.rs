@@ -147,7 +147,8 @@ impl<const N: usize> Recorder<N> {
     /// Fills an empty recorder with saved rows. Those after `now_s` are left out, since the clock has stepped back.
     pub(super) fn restore(&mut self, saved: &[SavedTier], now_s: u64) {
         for tier in &mut self.tiers {
-            let same = saved.iter().filter(|saved| saved.interval_s == tier.interval_s);
+            let interval_s = tier.interval_s;
+            let same = saved.iter().filter(|saved| saved.interval_s == interval_s);
             for (at_s, values) in same.flat_map(|saved| &saved.rows) {
                 // Converting to Unix time may have moved a row by a second.
                 let begins =
@@ -239,7 +240,7 @@ mod tests {
     #[test]
     fn a_restored_recorder_answers_like_one_that_never_stopped() {
         let (mut kept, mut restored) = (Recorder::<1>::default(), Recorder::<1>::default());
-        for second in 0..3600 {
+        for second in 0..3600_u32 {
             kept.add(START + u64::from(second), [f64::from(second / 1800)]);
         }
         let saved = kept.save(|at_s| at_s + 1);
