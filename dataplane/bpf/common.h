@@ -84,7 +84,7 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 #define ISOLATED 0x20  /* other subscribers see CGNAT subscribers only by their public addresses */
 #define ROUTED 0x40    /* the core is routed (routed_core.h) */
 #define NO_FIB6 0x80   /* bpf_fib_lookup() would ignore an IPv6 routing rule, so the stack routes IPv6 uploads */
-#define SHARES 0x100   /* CGNAT shares an address with the host (shared_address.h) */
+#define SHARES 0x100   /* CGNAT or a group shares an address with the host (shared_address.h) */
 
 /* Settings of the node. */
 struct core {

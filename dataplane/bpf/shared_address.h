@@ -11,7 +11,19 @@
 
 #define ICMP_ECHO_REQUEST 8
 
-/* The router sends the host's own address to the port's MAC address. Gives a frame that may be a subscriber's its group's. */
+/*
+ * Returns the group of a CGNAT address or a subscriber, or NULL. If a group's core address is the host's own, the router sends
+ * its networks to the port's MAC address.
+ */
+static __always_inline struct group *group_behind(__be32 address)
+{
+	__u32 *slot = public_slot(address);
+	struct down_value *session = slot ? NULL : session_at(&address);
+
+	return slot ? group_at(*slot) : session ? group_at(session->path.slot) : NULL;
+}
+
+/* Gives a frame for the port's MAC address that of its group, if it may be a subscriber's. */
 static __noinline int address_to_group(struct xdp_md *ctx)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
@@ -25,10 +37,27 @@ static __noinline int address_to_group(struct xdp_md *ctx)
 		return false;
 	at = (struct outside){ ip->daddr, u.ports[1], u.protocol, 0 };
 	shared = shared_at(&at.address);
-	group = shared && shared->is_local ? group_at(shared->slot) : NULL;
-	if (!group || !bpf_map_lookup_elem(&mappings, &at))
+	if (shared && !(shared->is_local && bpf_map_lookup_elem(&mappings, &at)))
+		return false;
+	group = group_behind(at.address);
+	if (!group)
 		return false;
 	copy_mac(eth->h_dest, group->vmac);
+	return true;
+}
+
+/* Like address_to_group, for an address that is not shared. Writes the group's MAC address to `key`. */
+static __noinline int destination_to_group(struct __sk_buff *skb, struct vmac_key *key)
+{
+	struct group *group;
+	__be32 to = 0;
+
+	if (bpf_skb_load_bytes(skb, AT_IP + IN(iphdr, daddr), &to, sizeof(to)))
+		return false;
+	group = group_behind(to);
+	if (!group)
+		return false;
+	copy_mac(key->mac, group->vmac);
 	return true;
 }
 

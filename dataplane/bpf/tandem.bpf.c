@@ -350,8 +350,10 @@ int core_ingress(struct __sk_buff *skb)
 	if (!(cluster & CLUSTER_INTERNAL) && banned_skb(skb, &eth))
 		return drop_tc(DROP_BANNED);
 	copy_mac(key.mac, eth.h_dest);
-	slot = bpf_map_lookup_elem(&vmacs, &key);
 	shared = eth.h_proto == bpf_htons(ETH_P_IP) ? shared_destination(skb) : NULL;
+	if (is_set(SHARES) && !shared && eth.h_proto == bpf_htons(ETH_P_IP) && skb->pkt_type == 0 /* PACKET_HOST */)
+		destination_to_group(skb, &key);
+	slot = bpf_map_lookup_elem(&vmacs, &key);
 	if (shared && (shared->is_local || (slot && fence_open(*slot))))
 		return shared_ingress(skb);
 	if (!slot)

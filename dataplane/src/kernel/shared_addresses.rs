@@ -77,6 +77,7 @@ impl Kernel {
         // One call at a time, so that the last one writes the current groups.
         let _syncing = lock(&self.shared_sync);
         let shared = self.shared_addresses(&own, host_first);
+        let is_tied = lock(&self.groups).values().any(|group| own.contains(&group.core_address));
         let endpoints = shared.keys().flat_map(|&address| {
             listeners.iter().map(move |&(protocol, port)| {
                 (EndpointKey { address, port: port.to_be_bytes(), protocol, pad: 0 }, 1)
@@ -86,7 +87,8 @@ impl Kernel {
         let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
         let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
         let mut core = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
-        core.flags = if shared.is_empty() { core.flags & !SHARES } else { core.flags | SHARES };
+        core.flags =
+            if shared.is_empty() && !is_tied { core.flags & !SHARES } else { core.flags | SHARES };
         maps.core_device.set(0, core, 0).map_err(map_error("core_device"))?;
         // A subscriber that has a port on which the host now listens gets another with its next packet.
         ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;

@@ -73,6 +73,25 @@ fn subscribers_and_the_host_share_its_own_address() {
 }
 
 #[test]
+fn a_public_range_is_routed_via_the_own_address() {
+    run_both_paths("tied", Setup::default(), async |lab: &mut Lab| {
+        let nat = crate::nat::private();
+        let block = NatBlock { public: nat.public.first, first_port: 2048, last_port: 2111 };
+        let mut tied = group(Some(nat));
+        tied.core_address = NODE_ADDRESS;
+        lab.dp().put_group(&tied).await.unwrap();
+        lab.open_fence();
+        lab.put(SessionEntry { nat: Some(block), ..session(ENCAP) }).await;
+        let (outside, [_, fast]) = (public_source_to(lab, (2050, REMOTE.1), 1).await, lab.fast());
+        let reply = udp(REMOTE, outside, 2, 40);
+        lab.core.send(&Encap::PLAIN.data(core_mac(lab), ROUTER_MAC, &reply)).unwrap();
+        let (got, _) = receive(&lab.client, "the reply", is_data).await;
+        assert_eq!(got[38..42], ADDRESS.octets());
+        assert_eq!(lab.fast()[1] - fast, u64::from(lab.cfg.fast));
+    });
+}
+
+#[test]
 fn a_subscriber_never_gets_the_ports_or_tunnels_of_the_host() {
     run_both_paths("hosts", Setup::default(), async |lab: &mut Lab| {
         open(lab, NODE_ADDRESS, 40_000).await;
