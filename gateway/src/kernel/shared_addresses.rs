@@ -4,9 +4,10 @@ use crate::clock;
 use crate::config::Config;
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::config::{RadiusConfig, RadiusSource, path};
+use api::types::config::{NatConfig, PoolConfig, RadiusConfig, RadiusSource, path};
+use api::types::firewall::NatType;
 use api::types::problem::{HealthCheck, Problem};
-use api::types::{FieldError, GroupPlan};
+use api::types::{Configuration, FieldError, GroupPlan};
 use dataplane::host::{self, sockets};
 use ipnet::IpNet;
 use model::{NodeRole, Pool};
@@ -78,6 +79,27 @@ impl<'a> Host<'a> {
         })
     }
 
+    /// Returns the masquerade rules that would take CGNAT's ports, so that replies reach the wrong subscriber.
+    #[must_use]
+    pub fn masquerade_errors(&self, config: &Configuration) -> Vec<FieldError> {
+        let is_shared = |pool: &PoolConfig| {
+            let public = pool.nat.as_ref().and_then(NatConfig::public_range);
+            self.ipv4().any(|(own, _)| public.is_some_and(|public| public.contains(own)))
+        };
+        let Some((pool, _)) = config.pools.iter().find(|(_, pool)| is_shared(pool)) else {
+            return Vec::new();
+        };
+        let on_core = |name: &str| name == "core" || Some(name) == self.config.core().shared();
+        let rules = config.firewall.nat.iter().filter(|(_, rule)| {
+            rule.enabled && rule.nat_type == NatType::Masquerade && on_core(&rule.interface)
+        });
+        let why = format!(
+            "would take the ports of pool {pool}, whose CGNAT has the address of {}; give the rule's pools the same `nat` instead",
+            self.config.name
+        );
+        rules.map(|(id, _)| FieldError::new(path(&["firewall", "nat", id]), &why)).collect()
+    }
+
     /// Returns the errors in the pools of planned groups.
     #[must_use]
     pub fn errors(&self, groups: &[GroupPlan], pools: &[Pool]) -> Vec<FieldError> {
@@ -93,7 +115,11 @@ impl<'a> Host<'a> {
         let pools = state
             .pools()
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
-        pools.chain(self.radius_error(&running(state).config.radius)).collect()
+        let config = &running(state).config;
+        pools
+            .chain(self.radius_error(&config.radius))
+            .chain(self.masquerade_errors(config))
+            .collect()
     }
 
     fn problems(&self, state: &State) -> Vec<Problem> {

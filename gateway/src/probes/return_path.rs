@@ -6,12 +6,15 @@
 use crate::announced::{Announced, AnnouncedGroup};
 use crate::context::NodeContext;
 use crate::settings::running;
+use api::types::Configuration;
+use api::types::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use api::types::problem::{CoreRoute, ReturnPath};
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
 use futures::future::{join_all, select_all};
 use ipnet::IpNet;
 use model::{MacAddr, Vlans};
+use raft_store::State;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,6 +24,20 @@ const ATTEMPTS: usize = 3;
 const TIMEOUT: Duration = Duration::from_millis(400);
 /// Enough for the routers of a site.
 const HOP_LIMIT: u8 = 8;
+
+/// Returns whether a pool's network leaves only through a source NAT rule, so that the router never sees it.
+fn is_hidden(network: &IpNet, state: &State, config: &Configuration) -> bool {
+    let covers = |rule: &NatRuleConfig| {
+        let source = rule.src_addr.parse::<IpNet>();
+        rule.enabled
+            && matches!(rule.nat_type, NatType::Snat | NatType::Masquerade)
+            && (&*rule.interface, &*rule.dst_addr, rule.protocol)
+                == ("core", "any", RuleProtocol::Any)
+            && (rule.src_addr == "any" || source.is_ok_and(|source| source.contains(network)))
+    };
+    config.firewall.nat.values().any(covers)
+        && state.pools().any(|pool| IpAddr::V4(pool.network) == network.network())
+}
 
 /// Returns the routes that the core router needs. Those of the groups that are active here are tested.
 pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
@@ -40,6 +57,7 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
         answered.map(|address| IpNet::from(IpAddr::V4(*address))).any(|host| host == *network)
     };
     networks.retain(|network, group| open.contains_key(&group.id) && !is_on_link(network, group));
+    networks.retain(|network, _| !is_hidden(network, &state, &settings.config));
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
     let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
     let can_send = is_enabled

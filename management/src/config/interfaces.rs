@@ -129,6 +129,7 @@ pub(super) fn address_errors(
     let known = host.state_errors(state);
     let mut errors = host.errors(&groups, &pools);
     errors.extend(host.radius_error(&config.radius));
+    errors.extend(host.masquerade_errors(config));
     errors.retain(|error| !known.contains(error));
     errors
 }

@@ -1,4 +1,5 @@
-//! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one.
+//! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one, unless the
+//! group has CGNAT on its core address.
 
 use super::pools::{Pool, merged, private_block, range, whole};
 use super::site::{Origin, Reason, Site, parse};
@@ -153,7 +154,13 @@ fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
 }
 
 /// Adds the file's source NAT for these pools. Returns the names of those that are masqueraded.
-pub(super) fn add<'a>(site: &mut Site, pools: &'a [Pool]) -> Vec<&'a str> {
+///
+/// `shared` is the group's CGNAT on its core address. Masquerading would take its ports, so such pools get it too.
+pub(super) fn add<'a>(
+    site: &mut Site,
+    pools: &'a [Pool],
+    shared: Option<&NatConfig>,
+) -> Vec<&'a str> {
     let mut rules = std::mem::take(&mut site.nat);
     for rule in &mut rules {
         rule.sources = merged(std::mem::take(&mut rule.sources));
@@ -165,7 +172,13 @@ pub(super) fn add<'a>(site: &mut Site, pools: &'a [Pool]) -> Vec<&'a str> {
         let Some(rule) = own.first().map(|first| &rules[*first]) else { continue };
         match rule.translation {
             Translation::Exempt => exempt.extend(&pool.ranges),
-            Translation::Masquerade => masqueraded.push((pool, rule)),
+            Translation::Masquerade => match shared {
+                Some(nat) => {
+                    site.set(&rule.origins[0], &["pools", &pool.name, "nat"], nat);
+                    site.note(format!("Masquerading becomes CGNAT on {}. `bngctl pool list` shows for how many subscribers that has room.", nat.public));
+                }
+                None => masqueraded.push((pool, rule)),
+            },
             Translation::To(first) => {
                 let ranges = merged(own.iter().filter_map(|at| rules[*at].public()).collect());
                 let public = ranges.into_iter().max_by_key(|range| range.count()).unwrap_or(first);

@@ -37,7 +37,7 @@ pub(super) fn add(
     };
     let checks: [Check<'_>; 9] = [
         (
-            &|_| true,
+            &|pool| lacks(site, pool, "nat") && !masqueraded.contains(&&*pool.name),
             "Route these pools to the group's core address, once the old gateway has stopped assigning them",
         ),
         (
@@ -46,7 +46,7 @@ pub(super) fn add(
         ),
         (
             &stays_before,
-            "The group's existing pools are used before these, unless you delete them or set their `on_request`",
+            "The group's existing pools are used before these, with their own rates, unless you delete them or set their `on_request`",
         ),
         (
             &|pool| !pool.is_default && !is_next(pool),
@@ -62,7 +62,11 @@ pub(super) fn add(
                     && pool.is_default
                     && !site.has(&["radius", "dhcp"])
             },
-            "These admit every DHCP client, on all access ports",
+            if candidate.dhcp.customers_only {
+                "These admit only known customers. For every DHCP client, delete `dhcp.customers_only`"
+            } else {
+                "These admit every DHCP client, on all access ports"
+            },
         ),
         (&|pool| lacks(site, pool, "dns"), "These have no DNS server: set their `dns`"),
         (

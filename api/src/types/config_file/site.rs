@@ -217,7 +217,10 @@ impl Site {
             self.set(&origin, &["groups", name, "ac_name"], ac_name);
         }
         let pools = super::pools::add(&mut self, name);
-        let masqueraded = super::nat::add(&mut self, &pools);
+        let core = group.core_address.parse::<ipnet::Ipv4Net>().ok().map(|core| core.addr().into());
+        let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
+        let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
+        let masqueraded = super::nat::add(&mut self, &pools, shared);
         let nas_address = super::radius::add(&mut self, group, candidate);
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),

@@ -402,6 +402,22 @@ fn the_nat_rule_for_the_internet_is_chosen_among_interfaces_and_exemptions() {
 }
 
 #[test]
+fn masquerading_joins_the_cgnat_on_the_core_address() {
+    let nat = json!({ "public": "10.254.0.1", "ports_per_block": 256 });
+    let first = json!({
+        "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24, "gateway": "100.64.0.1", "nat": nat
+    });
+    let tree = json!({ "groups": { "south": group(1) }, "pools": { "first": first } });
+    let file = format!("{TWO_POOLS}/ip firewall nat\nadd chain=srcnat action=masquerade\n");
+    let (tree, _) = import(tree, file.as_bytes(), &ConvertQuery::default()).unwrap();
+    assert_eq!(Configuration::check(&tree).err(), None);
+    assert_eq!(
+        (&tree["pools"]["a"]["nat"]["public"], &tree["firewall"]["nat"]),
+        (&nat["public"], &Value::Null)
+    );
+}
+
+#[test]
 fn only_a_rule_without_further_conditions_restricts_a_pool() {
     let rows = [
         ("filter\nadd action=drop chain=forward src-address=10.2.0.0/24", true),
