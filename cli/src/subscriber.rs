@@ -229,6 +229,9 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
         SubscriberCommand::Set(args) => set(json, &client, args).await,
         SubscriberCommand::Remove { name } => {
             let answer = client.remove_local_user(&name).await?;
+            output::notice(
+                "A session that is online continues, without the customer's rates and state. End it with `bngctl session disconnect`.",
+            );
             output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
         }
         SubscriberCommand::Disable { name } => {

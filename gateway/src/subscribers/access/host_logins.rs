@@ -76,7 +76,7 @@ impl Trigger {
     }
 }
 
-/// Returns whether a host has a session, a customer record or a reservation.
+/// Returns whether a host has a static session, a customer record or a reservation.
 fn is_known(
     state: &State,
     group: GroupId,
@@ -90,7 +90,7 @@ fn is_known(
     };
     state
         .sessions_by_attachment(group, &host)
-        .any(|session| !matches!(session.kind, SessionKind::Pppoe(_)))
+        .any(|session| matches!(session.kind, SessionKind::Static(_)))
         || state.subscriber_by_login(&host.mac.to_string()).is_some()
         || match trigger {
             Trigger::Dhcp { payload, .. } => Message::decode(payload).is_ok_and(|message| {
@@ -214,7 +214,8 @@ impl HostLogins {
                 && !session.policy.is_rejected
                 && !session.agent_ids().is_other_line(&agent)
         });
-        if !wants_lease || stays_authorised {
+        // Without RADIUS, each renewal checks that the host is still a customer.
+        if !wants_lease || (stays_authorised && self.mode != DhcpLogin::Open) {
             return Admission::Admit(None);
         }
         let trigger = Trigger::Dhcp { src: udp.src, dst: udp.dst, payload: udp.payload.to_vec() };
