@@ -35,6 +35,7 @@ const NEW: &str = "new";
 const NAME: &str = "_name";
 /// The form fields with the paths of the warnings that the user has seen.
 const WARNED: &str = "_warned";
+const REMOVED: &str = "removed";
 /// Longest commit comment, in bytes.
 const COMMENT_BYTES_MAX: usize = 255;
 
@@ -120,6 +121,8 @@ struct Page {
     neighbours: Option<Neighbours>,
     /// What saving the submitted form would cause.
     warnings: Vec<FieldError>,
+    /// Whether they are about deleting the entry.
+    is_deleting: bool,
     denied: Option<String>,
 }
 
@@ -159,6 +162,7 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
         radius,
         neighbours,
         warnings: Vec::new(),
+        is_deleting: false,
         about: label::plain(&own.description),
         link: format!("/settings?at={}{new}", url_encode(&params.at)),
         back: is_entry(&keys).then(|| link(listing_page(&keys))),
@@ -221,24 +225,34 @@ async fn rejected(
     Ok(with_error_status(refused, &page))
 }
 
+/// Returns the warnings about valid changes, unless the user has seen them all.
+async fn unseen_warnings(
+    user: &User,
+    sent: &FormData,
+    changes: &[SetRequest],
+) -> Result<Vec<FieldError>, RequestError> {
+    let request = ApplyRequest { changes: changes.to_vec(), comment: String::new() };
+    let CompareResponse { warnings, errors, .. } =
+        user.send(Method::POST, "/api/v1/system/config/apply/preview", Some(&request)).await?;
+    let is_new = |warning: &FieldError| !sent.has(WARNED, &warning.path);
+    Ok(if errors.is_empty() && warnings.iter().any(is_new) { warnings } else { Vec::new() })
+}
+
 /// Commits changes, unless they have a warning that the user has not seen. Then it shows the form again.
 async fn apply_or_warn(
     user: &User,
     params: &Params,
-    keys: &[String],
+    (keys, verb): (&[String], &str),
     sent: &FormData,
     changes: Vec<SetRequest>,
 ) -> Result<Response, RequestError> {
-    let request = ApplyRequest { changes, comment: String::new() };
-    let CompareResponse { warnings, errors, .. } =
-        user.send(Method::POST, "/api/v1/system/config/apply/preview", Some(&request)).await?;
-    if !errors.is_empty() || warnings.iter().all(|warning| sent.has(WARNED, &warning.path)) {
-        let verb = if params.new { "added" } else { "changed" };
-        return apply(user, keys, verb, request.changes).await;
+    let warnings = unseen_warnings(user, sent, &changes).await?;
+    if warnings.is_empty() {
+        return apply(user, keys, verb, changes).await;
     }
     let mut page = page(user, params, &Pagination::default()).await?;
     page.form.show_sent(sent);
-    Ok(html(&Page { warnings, ..page }))
+    Ok(html(&Page { warnings, is_deleting: verb == REMOVED, ..page }))
 }
 
 async fn save(
@@ -259,9 +273,9 @@ async fn save(
         (true, Some(_)) => Err(invalid(NAME, "is taken")),
         (true, None) => {
             changes.insert(0, SetRequest { path: path(&keys), value: json!({}) });
-            apply_or_warn(&user, &params, &keys, &sent, changes).await
+            apply_or_warn(&user, &params, (&keys, "added"), &sent, changes).await
         }
-        (false, _) => apply_or_warn(&user, &params, &keys, &sent, changes).await,
+        (false, _) => apply_or_warn(&user, &params, (&keys, "changed"), &sent, changes).await,
     };
     match done {
         Ok(next) => Ok(next),
@@ -269,10 +283,14 @@ async fn save(
     }
 }
 
-async fn delete(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+async fn delete(
+    user: User,
+    Query(params): Query<Params>,
+    Form(sent): Form<FormData>,
+) -> Result<Response, RequestError> {
     let keys = params.keys()?;
     let changes = vec![SetRequest { path: path(&keys), value: Value::Null }];
-    match apply(&user, &keys, "removed", changes).await {
+    match apply_or_warn(&user, &params, (&keys, REMOVED), &sent, changes).await {
         Ok(next) => Ok(next),
         Err(refused) => rejected(&user, &params, &keys, &FormData::default(), &refused).await,
     }

@@ -171,6 +171,12 @@ fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
         };
         names.entry((of_plan(&user.plan), what)).or_default().push(&user.username);
     }
+    let is_deleted =
+        |plan: &str| before.plans().get(plan).is_some() && after.plans().get(plan).is_none();
+    for user in after.subscribers().filter(|user| is_deleted(&user.plan)) {
+        let what = "customers who lose the rates and restrictions of this plan";
+        names.entry((of_plan(&user.plan), what)).or_default().push(&user.username);
+    }
     let warning = |((place, what), names): ((String, &str), Vec<&str>)| {
         let more = if names.len() > NAMES_SHOWN { ", …" } else { "" };
         FieldError::new(
