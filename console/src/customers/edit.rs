@@ -64,9 +64,28 @@ pub(super) async fn show_new(user: User) -> Response {
 pub(super) async fn show(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     let customer = user.get::<LocalUser>(&api_path(&name)).await?;
     let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
-    let form = values.fold(FormData::default(), |form, (name, value)| form.with(name, value));
-    let form = form.with("shown_state", customer.state.to_string());
+    let form = values.fold(FormData::default(), |form, (name, value)| {
+        form.with(&shown(name), &value).with(name, value)
+    });
     Ok(html(&page(&user, Some(customer.username), form).await))
+}
+
+/// Returns the name of the hidden field with the value that a field was shown with.
+fn shown(name: &str) -> String {
+    format!("shown_{name}")
+}
+
+/// Gives the fields that the user has not edited their present values. Somebody else may have changed them meanwhile.
+fn refreshed(form: &FormData, customer: &LocalUser) -> FormData {
+    let password = form.all("password").pop().unwrap_or_default();
+    let start =
+        FormData::from([("password", password), ("shown_state", customer.state.to_string())]);
+    let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
+    values.fold(start, |all, (name, present)| {
+        let is_unedited =
+            form.all(&shown(name)).iter().any(|shown| shown.trim() == form.text(name));
+        all.with(name, if is_unedited { &present } else { form.text(name) })
+    })
 }
 
 fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
@@ -101,12 +120,13 @@ fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
 /// Stores the customer `name`, or a new one, and opens its page.
 async fn submit(user: &User, name: Option<String>, form: FormData) -> Response {
     let put = async {
-        let request = request(&form)?;
         let username = name.clone().or_else(|| form.given("username"));
         let path = api_path(&username.ok_or_else(|| invalid("username", "is required"))?);
-        if name.is_none() && user.get::<LocalUser>(&path).await.is_ok() {
-            return Err(invalid("username", "belongs to another customer"));
-        }
+        let request = match (&name, user.get::<LocalUser>(&path).await) {
+            (None, Ok(_)) => return Err(invalid("username", "belongs to another customer")),
+            (None, Err(_)) => request(&form)?,
+            (Some(_), present) => request(&refreshed(&form, &present?))?,
+        };
         user.send::<LocalUser>(Method::PUT, &path, Some(&request)).await
     };
     match put.await {
@@ -132,4 +152,29 @@ pub(super) async fn save(
 pub(super) async fn delete(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     user.send::<Deleted>(Method::DELETE, &api_path(&name), None::<&()>).await?;
     Ok(redirect(&format!("{PATH}?changed=1")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_form_changes_only_what_was_edited() {
+        let fields = [
+            ("plan", "gold"),
+            ("shown_plan", "gold"),
+            ("address", ""),
+            ("shown_address", ""),
+            ("phone", "555"),
+            ("shown_phone", ""),
+        ];
+        let form = FormData::from(fields.map(|(name, value)| (name, value.to_owned())));
+        let address = Some([10, 30, 0, 9].into());
+        let present = LocalUser { plan: "home".to_owned(), address, ..LocalUser::default() };
+        let sent = request(&refreshed(&form, &present)).unwrap();
+        assert_eq!(
+            [sent.plan, sent.address, sent.phone].map(Option::unwrap),
+            ["home", "10.30.0.9", "555"]
+        );
+    }
 }
