@@ -88,7 +88,7 @@ fields! {
     Suspended "suspended" "Suspended (yes or no)"
         "suspended disabled blocked blockaccess inactive disable suspendido bloqueado cortado inactivo suspenso inativo \
          desativado blokir diblokir nonaktif isolir заблокирован блокировка отключен suspendu bloque desactive gesperrt \
-         deaktiviert"
+         deaktiviert bloqueo sperre"
     Expiry "expiry" "Expiry date"
         "expiration expirationdate expiry expirydate expires validuntil enddate expiresat expiredat expiretime \
          caducidad fechadecaducidad validade expiracao kadaluarsa kedaluwarsa berlakusampai действуетдо датаокончания \

@@ -38,6 +38,8 @@ const TITLE_WORDS: [(Doubt, &str); 5] = [
 ];
 /// A column with more distinct values than this, most of them used once, is neither a state nor a plan.
 const FEW_VALUES: usize = 20;
+/// The same limit for values that differ only in their numbers.
+const FEW_STEMS: usize = 8;
 
 /// The possible content of a column that must not be left out unnoticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,12 +110,19 @@ impl Doubt {
         };
         let distinct = BTreeSet::from_iter(values).len();
         let is_varied = distinct > FEW_VALUES && 2 * distinct > values.len();
+        // A state with a date, or a plan's name with its rate.
+        let stem = |cell: &&str| String::from_iter(cell.chars().filter(|c| c.is_alphabetic()));
+        let stems = BTreeSet::from_iter(values.iter().map(stem));
+        let is_numbered = stems.len() <= FEW_STEMS
+            && mostly(&|cell| cell.contains(' ') && !stem(&cell).is_empty());
+        let is_round =
+            |cell: &str| cell.parse::<u32>().is_ok_and(|n| n > 0 && (n % 128 == 0 || n % 500 == 0));
         let found = [
             (Self::Address, mostly(&is_ip)),
-            (Self::Rate, mostly(&is_rate)),
+            (Self::Rate, mostly(&is_rate) || (is_varied && mostly(&is_round))),
             (Self::State, mostly(&|cell| words::state(cell).is_some())),
             (Self::Date, mostly(&|cell| !dates(cell).is_empty())),
-            (Self::FewValues, !is_varied && !mostly(&|cell| cell.contains('@'))),
+            (Self::FewValues, (!is_varied || is_numbered) && !mostly(&|cell| cell.contains('@'))),
         ];
         found.into_iter().find_map(|(doubt, is_found)| is_found.then_some(doubt))
     }
@@ -140,5 +149,26 @@ impl Doubt {
             }
         };
         format!("may hold {what}: {skip}, or use --column {number}=FIELD with {fields}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_values_that_differ_only_in_a_number_are_doubted() {
+        let doubt = |cell: fn(u32) -> String| {
+            let cells = Vec::from_iter((1..=28).map(cell));
+            Doubt::of("zzz", &Vec::from_iter(cells.iter().map(String::as_str)))
+        };
+        assert_eq!(doubt(|n| format!("Fiber {n}0 Mbps")), Some(Doubt::FewValues));
+        assert!(
+            doubt(|n| format!("{} {n:02}.02.2026", if n % 2 == 0 { "Acik" } else { "Kesildi" }))
+                .is_some()
+        );
+        assert_eq!(doubt(|n| (n * 1024).to_string()), Some(Doubt::Rate));
+        assert_eq!(doubt(|n| (70_000 + n).to_string()), None);
+        assert_eq!(doubt(|n| format!("CZ{n}")), None);
     }
 }

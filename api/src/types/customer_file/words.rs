@@ -12,17 +12,17 @@ const NO: &str = "no n false off 0 falso nao tidak salah нет ложь non fau
 /// Also the values of FreeRADIUS's `Auth-Type` that let a user log in.
 const ACTIVE: &str = "active enabled online accept local pap chap \
     activo activa activado habilitado habilitada ativo ativa ativado liberado aktif \
-    активен активна активный активно включен включена подключен работает \
+    активен активна активный активно включен включена подключен работает незаблокирован \
     actif activee aktiv aktiviert freigeschaltet";
 const SUSPENDED: &str = "suspended disabled inactive blocked stopped pending paused hidden archived terminated \
     cancelled canceled expired reject suspend daloradiusdisabledusers \
     suspendido suspendida suspendidos inactivo inactiva desactivado deshabilitado bloqueado bloqueada bloqueados \
-    cortado cortada cortados corte cancelado cancelada retirado baja vencido pendiente \
+    cortado cortada cortados corte cancelado cancelada retirado baja vencido pendiente moroso morosa noactivo \
     suspenso suspensa inativo inativa desativado desabilitado bloqueio pendente inadimplente \
     nonaktif tidakaktif blokir diblokir terblokir ditangguhkan berhenti putus kadaluarsa kedaluwarsa \
     заблокирован заблокирована заблокировано блокировка отключен отключена выключен неактивен неактивна \
     неактивный приостановлен приостановлена расторгнут удален \
-    suspendu suspendue inactif desactive desactivee bloque bloquee resilie resiliee expire \
+    suspendu suspendue inactif desactive desactivee bloque bloquee resilie resiliee expire impaye \
     gesperrt inaktiv deaktiviert pausiert abgelaufen";
 /// An Indonesian provider's "isolated" customer reaches only the payment page.
 const RESTRICTED: &str = "restricted isolated restringido restringida restrito restrita isolir terisolir diisolir \
