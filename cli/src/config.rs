@@ -7,8 +7,8 @@ use crate::paths::PathParser;
 use crate::profile::Profile;
 use api::types::FieldError;
 use api::types::config::{
-    self, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange, ConfigView,
-    DeleteRequest, EditResponse, RollbackRequest, SetRequest,
+    self, ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
+    ConfigView, DeleteRequest, EditResponse, RollbackRequest, SetRequest,
 };
 use api::{Answer, Client};
 use clap::Subcommand;
@@ -221,6 +221,14 @@ pub(crate) async fn commit_values(
         let why = "there are uncommitted or unconfirmed changes; see `bngctl config compare`, then commit or discard them";
         return Err(CliError::Refused(why.to_owned()));
     }
+    let is_set = |(path, value): &(String, Value)| {
+        let keys = config::keys(path).unwrap_or_default();
+        keys.iter().fold(&now.config, |section, key| &section[key]) == value
+    };
+    if values.iter().all(is_set) {
+        let unchanged = ApplyRequest { changes: Vec::new(), comment };
+        return Ok(client.config_apply(&unchanged).await?);
+    }
     let commit = async {
         for (path, value) in values {
             client.config_set(&SetRequest { path, value }).await?;
@@ -424,6 +432,9 @@ fn compare_text(answer: &CompareResponse) -> String {
 pub(crate) fn committed(done: &CommitResponse) -> String {
     if done.confirmed {
         return format!("confirmed: version {} is permanent", done.version);
+    }
+    if done.count == 0 {
+        return format!("nothing changed; the running version is {}", done.version);
     }
     let mut text = format!("version {} committed, {} values changed", done.version, done.count);
     if !done.unchecked.is_empty() {

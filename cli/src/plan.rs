@@ -38,6 +38,11 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<(), Cli
     match command {
         PlanCommand::List => output::answer(global.json, &client.plans().await?, plans),
         PlanCommand::Set { name, down, up } => {
+            if name.contains('"') {
+                return Err(CliError::Usage(
+                    "a plan's name must not contain double quotes".to_owned(),
+                ));
+            }
             let rates = [("rate_down", down), ("rate_up", up)].into_iter();
             let values = rates.filter_map(|(key, bps)| {
                 Some((path(&["plans", &name, key]), rate_text(bps?).into()))

@@ -95,6 +95,14 @@ impl Client {
         self.enveloped(call).await
     }
 
+    /// `POST /api/v1/system/config/apply`.
+    pub async fn config_apply(
+        &self,
+        request: &crate::types::config::ApplyRequest,
+    ) -> Result<Answer<CommitResponse>, ClientError> {
+        self.write_config("apply", request).await
+    }
+
     /// `POST /api/v1/system/config/commit`.
     pub async fn config_commit(
         &self,
