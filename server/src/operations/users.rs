@@ -114,10 +114,14 @@ async fn try_set_state(
         ..existing.unwrap_or_else(|| bare.clone())
     };
     let mut also = Vec::new();
-    // An otherwise empty record existed only to suspend an externally authenticated customer.
-    if new == bare && state.subscriber(username).is_some() {
+    let is_stored = state.subscriber(username).is_some();
+    let admits = gateway::settings::running(&state).config.dhcp.customers_only
+        && api::types::local_user::host_mac(username).is_some();
+    // An otherwise empty record existed only to suspend an externally authenticated customer, or it admits a DHCP client.
+    let is_needed = new != bare || (is_stored && admits);
+    if !is_needed && is_stored {
         also.push(Command::RemoveSubscriber(username.to_owned()));
-    } else if state.subscriber(username) != Some(&new) && new != bare {
+    } else if is_needed && state.subscriber(username) != Some(&new) {
         also.push(Command::PutSubscriber(new));
     }
     let ops = customers::changed_login(&state, username, |login| login.is_active = !is_suspended);
