@@ -152,14 +152,21 @@ impl NodeContext {
         self.eligibility.findings().borrow().core_addresses.contains(&address)
     }
 
-    /// Returns the reason if a group's core address is another member's own, which this node must not take from it.
-    fn foreign_core_address(&self, group: &Group, state: &State) -> Option<String> {
-        let (address, known) = (group.core_address, self.lease.paths().addresses.borrow());
+    /// Returns the name of the other member whose own address this is.
+    #[must_use]
+    pub fn other_holder<'a>(&self, address: Ipv4Addr, state: &'a State) -> Option<&'a str> {
+        let known = self.lease.paths().addresses.borrow();
         let has_it = |node: &&Node| {
             let others = known.peers.get(&node.id).into_iter().flatten();
             node.id != self.me && others.chain([&node.raft_addr.ip()]).any(|own| *own == address)
         };
-        let holder = &state.nodes().find(has_it).filter(|_| !self.has_core_address(address))?.name;
+        Some(&state.nodes().find(has_it).filter(|_| !self.has_core_address(address))?.name)
+    }
+
+    /// Returns the reason if a group's core address is another member's own, which this node must not take from it.
+    fn foreign_core_address(&self, group: &Group, state: &State) -> Option<String> {
+        let address = group.core_address;
+        let holder = self.other_holder(address, state)?;
         Some(format!(
             "the core address {address} is the own address of {holder}; give the group a spare one with `bngctl group set-address {} ADDRESS`",
             group.name

@@ -13,9 +13,9 @@ use std::net::Ipv4Addr;
 async fn running(client: &Client) -> Result<Configuration, CliError> {
     let mut tree = client.config().await?.data.config;
     // A newer node may have sections that this build does not know.
-    tree.as_object_mut()
-        .into_iter()
-        .for_each(|all| all.retain(|key, _| ["groups", "pools", "radius"].contains(&&**key)));
+    tree.as_object_mut().into_iter().for_each(|all| {
+        all.retain(|key, _| ["firewall", "groups", "pools", "radius"].contains(&&**key))
+    });
     serde_json::from_value(tree).map_err(|error| {
         CliError::Refused(format!(
             "this bngctl cannot read the configuration ({error}); upgrade it"
@@ -91,6 +91,15 @@ pub(crate) async fn set(
         "The core address of {group} is now {new}. Routes via {} must follow; `bngctl doctor` lists them.",
         old.addr()
     ));
+    let former = old.addr().to_string();
+    let rules = now.firewall.nat.iter().filter(|(_, rule)| {
+        rule.dst_addr == former || rule.redirect_addr.as_ref() == Some(&former)
+    });
+    for (id, _) in rules {
+        output::notice(format!(
+            "The NAT rule {id} still uses {former}, so it does not follow the group. Change it."
+        ));
+    }
     if has_nas {
         output::notice(
             "The NAS address has changed too. Send CoA to it, and check the clients on your RADIUS servers.",

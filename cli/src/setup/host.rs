@@ -295,6 +295,8 @@ impl Host {
         if !is_on_link || self.has(address.into()) {
             return Ok(());
         }
+        // An entry may be left from a former holder, such as the group itself. Only root can remove it.
+        let _ = super::service::tool("ip", &["neighbour", "flush", "to", &address.to_string()]);
         // The datagram makes the kernel ask.
         let _ = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
             .and_then(|socket| socket.send_to(&[], (address, DISCARD_PORT)));

@@ -10,7 +10,7 @@ use api::types::problem::{HealthCheck, Problem};
 use api::types::{Configuration, FieldError, GroupPlan};
 use dataplane::host::{self, sockets};
 use ipnet::IpNet;
-use model::{NodeRole, Pool};
+use model::{Group, NodeRole, Pool};
 use raft_store::State;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -143,6 +143,24 @@ impl<'a> Host<'a> {
     }
 }
 
+/// Names the groups that this node cannot serve, because their core address is another member's own.
+fn tied_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
+    let problem = |group: &Group| {
+        let (name, address) = (&group.name, group.core_address);
+        let holder = context.other_holder(address, state)?;
+        let cause =
+            format!("Group {name} works only on {holder}, whose own address {address} it uses");
+        let next_step =
+            format!("Give it a spare one with `bngctl group set-address {name} ADDRESS`.");
+        Some(
+            HealthCheck::Redundancy
+                .warning(cause, next_step)
+                .critical_if(group.owner == Some(context.me)),
+        )
+    };
+    state.groups().filter_map(problem).collect()
+}
+
 fn publish(context: &NodeContext) {
     let own = context.config.core().shared().map(host::ipv4_addresses).unwrap_or_default();
     context.eligibility.update_findings(|findings| findings.core_addresses = own);
@@ -164,8 +182,9 @@ async fn run(context: NodeContext) {
             if let Some(Err(error)) = context.dataplane.as_ref().map(|plane| plane.follow_host()) {
                 warn!(%error, "cannot reserve the host's ports; retrying");
             }
-            let problems =
-                Host::read(&context.config).map(|host| host.problems(&context.store.state()));
+            let state = context.store.state();
+            let problems = Host::read(&context.config)
+                .map(|host| [host.problems(&state), tied_groups(&context, &state)].concat());
             context.health.report("shared addresses", problems.unwrap_or_default());
         };
         let _ = platform::spawn_blocking(follow).await;

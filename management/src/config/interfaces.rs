@@ -131,6 +131,16 @@ pub(super) fn address_errors(
     errors.extend(host.radius_error(&config.radius));
     errors.extend(host.masquerade_errors(config));
     errors.retain(|error| !known.contains(error));
+    errors.extend(groups.iter().filter_map(|new| {
+        let old = state
+            .group(new.id)
+            .filter(|old| old.owner == Some(context.me) && old.core_address != new.core_address)?;
+        let holder = context.other_holder(new.core_address, state)?;
+        let why = format!(
+            "is the own address of {holder}; choose a spare one, or move the group there first"
+        );
+        Some(FieldError::new(format!("groups.{}.core_address", old.name), why))
+    }));
     errors
 }
 
