@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use tempfile::NamedTempFile;
+use tokio::net::TcpSocket;
 
 const DIRECTORY: &str = "/etc/tandem";
 const FILE: &str = "/etc/tandem/bngd.toml";
@@ -166,11 +167,38 @@ impl NodeFile {
 
     /// Returns whether the file and the Raft membership both have this address.
     pub(super) fn is_known_at(&self, address: IpAddr) -> bool {
-        let members = self.read_data("members.json").ok();
-        let members = members
-            .and_then(|text| serde_json::from_str::<BTreeMap<String, SocketAddr>>(&text).ok());
         self.address() == address
-            && members.is_none_or(|all| all.values().any(|member| member.ip() == address))
+            && self.members().is_none_or(|all| all.values().any(|member| member.ip() == address))
+    }
+
+    fn members(&self) -> Option<BTreeMap<String, SocketAddr>> {
+        serde_json::from_str(&self.read_data("members.json").ok()?).ok()
+    }
+
+    /// Refuses an address to which another member's packets do not return. The node would be cut off, and could not undo that.
+    async fn check_reached_at(&self, address: IpAddr) -> Result<(), CliError> {
+        let members = self.members().unwrap_or_default().into_values().map(|member| member.ip());
+        let is_own = |member: &IpAddr| {
+            *member == self.address() || std::net::UdpSocket::bind((*member, 0)).is_ok()
+        };
+        for member in members.filter(|member| !is_own(member)) {
+            let connect = async {
+                let socket =
+                    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+                socket.bind((address, 0).into())?;
+                socket.connect((member, self.api_port()).into()).await
+            };
+            match tokio::time::timeout(REACH_TIMEOUT, connect).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
+                Ok(Err(_)) | Err(_) => {
+                    return Err(CliError::Refused(format!(
+                        "the member at {member} does not answer {address}; check that it runs and has a route there. Nothing was changed."
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Refuses flags that contradict the file of a member.
@@ -222,6 +250,7 @@ impl NodeFile {
             CliError::file(FILE, "set cluster.address by hand, then run this again")
         })?;
         let checked = check(&text)?;
+        self.check_reached_at(address).await?;
         let confirmation = self.data("new-address");
         fs::write(&confirmation, address.to_string())
             .and_then(|()| fs::set_permissions(&confirmation, Permissions::from_mode(0o644)))
