@@ -170,7 +170,14 @@ pub(super) fn search_files(
 /// Adds a holder, or corrects the times of one that is known.
 fn add(holders: &mut Vec<NatHolder>, new: NatHolder, is_certain: bool) {
     let has_room = holders.len() < 4 * NatHolders::MAX;
-    match holders.iter_mut().find(|known| (known.id, &known.assigned) == (new.id, &new.assigned)) {
+    // A session can get the same ports again after it had others.
+    let end = |one: &NatHolder| one.until.filter(|_| !one.lasted_longer).unwrap_or(u64::MAX);
+    let is_same = |known: &&mut NatHolder| {
+        (known.id, &known.assigned) == (new.id, &new.assigned)
+            && new.from <= end(known)
+            && known.from <= end(&new)
+    };
+    match holders.iter_mut().find(is_same) {
         Some(known) => {
             // The state, and a log that began later, date an assignment from the start of its session.
             if new.from <= known.until.unwrap_or(u64::MAX)
