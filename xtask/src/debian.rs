@@ -30,8 +30,8 @@ pub(crate) const TESTS: PackageSet =
 
 /// `dpkg-deb`, `dpkg-shlibdeps`, `strip`.
 pub(crate) const PACKAGE: PackageSet = PackageSet {
-    reason: "to build the Debian package",
-    packages: &["dpkg-dev", "binutils", "man-db"],
+    reason: "to build the Debian package, and to install it with what it recommends",
+    packages: &["dpkg-dev", "binutils", "man-db", "conntrack"],
 };
 
 /// Per-node file systems and fake clocks, for disk and clock fault injection.

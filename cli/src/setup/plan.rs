@@ -468,6 +468,10 @@ impl GatewayPlan {
         notes.extend((node.address == own.addr()).then(|| {
             format!("The console listens on the uplink. If {} is public, restrict TCP {API_PORT} with a firewall rule.", node.address)
         }));
+        let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
+        notes.extend((has_dhcp_client && !args.gateway.radius.is_empty()).then(|| {
+            "RADIUS decides about DHCP clients, so add their MAC addresses there too.".to_owned()
+        }));
         Ok(Self { request, is_password_generated, customers, notes })
     }
 }

@@ -22,7 +22,11 @@ const FOLDERS: &[Folder] = &[
     Folder { krate: "management", name: "auth", uses: MANAGEMENT },
     Folder { krate: "management", name: "cluster", uses: MANAGEMENT },
     Folder { krate: "management", name: "subscribers", uses: MANAGEMENT },
-    Folder { krate: "management", name: "monitoring", uses: MANAGEMENT },
+    Folder {
+        krate: "management",
+        name: "monitoring",
+        uses: &["auth", "cluster", "subscribers", "system", "addons"],
+    },
     Folder { krate: "management", name: "system", uses: MANAGEMENT },
     Folder { krate: "management", name: "addons", uses: MANAGEMENT },
     Folder { krate: "gateway", name: "cluster", uses: &[] },
