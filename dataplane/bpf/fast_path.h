@@ -260,12 +260,18 @@ static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cach
 	return bpf_redirect(core->devices[cached->hop.port % CORE_PORTS_MAX], 0);
 }
 
+/* Not inlined, to limit stack use. */
+static __noinline int is_shared(__be32 address)
+{
+	return shared_at(&address) != NULL;
+}
+
 /* Drops an unsolicited packet for a public address early, which keeps port scans cheap. */
 static __always_inline int drop_unsolicited(struct flow_packet *p)
 {
 	__u32 *slot = public_slot(unmapped(&p->tuple.destination));
 
-	if (!slot || shared_at(&p->tuple.destination.in6_u.u6_addr32[3]) || (has_rules() && may_match(p)))
+	if (!slot || is_shared(unmapped(&p->tuple.destination)) || (has_rules() && may_match(p)))
 		return XDP_PASS;
 	return drop_xdp(fence_open(*slot) ? DROP_NO_MAPPING : DROP_FENCE_SHUT);
 }

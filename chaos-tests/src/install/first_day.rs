@@ -72,7 +72,9 @@ impl Operator<'_> {
         self.run(2, INSTALL)?;
         self.grow(2, "--role witness", "").await?;
         self.site.wait("the standby is ready", |_| true).await?;
-        self.run(0, "bngctl group failover main --to n2 --wait").map(drop)
+        self.run(0, "bngctl group failover main --to n2 --wait")?;
+        self.site.print(&shell(&self.site.machines[0], "bngctl cluster status")?);
+        Ok(())
     }
 }
 
@@ -175,6 +177,14 @@ impl Site {
 
         let (mark, daemon) = (subscribers.mark(), first.property("bngd", "MainPID")?);
         check_host(first)?;
+        // A record without settings admits a DHCP client, so it outlasts a suspension.
+        shell(
+            first,
+            "for verb in add suspend enable show; do bngctl customer $verb 02:00:00:00:00:09; done",
+        )?;
+        let masquerade = r#"bngctl config set firewall.nat.all '{"nat_type": "masquerade"}'; ! bngctl config commit"#;
+        ensure!(shell(first, masquerade)?.contains("would take the ports of pool"));
+        ctl(first, &["config", "discard"])?;
         self.print(&shell(first, &setup)?);
         ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
         first.run("systemctl", &["stop", "bngd"])?;

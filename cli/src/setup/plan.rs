@@ -468,12 +468,16 @@ impl GatewayPlan {
         notes.extend((node.address == own.addr()).then(|| {
             format!("The console listens on the uplink. If {} is public, restrict TCP {API_PORT} with a firewall rule.", node.address)
         }));
-        let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
-        notes.extend((has_dhcp_client && !args.gateway.radius.is_empty()).then(|| {
-            "RADIUS decides about DHCP clients, so add their MAC addresses there too.".to_owned()
-        }));
+        notes.extend(radius_note(args, &customers));
         Ok(Self { request, is_password_generated, customers, notes })
     }
+}
+
+fn radius_note(args: &SetupArgs, customers: &[Customer]) -> Option<String> {
+    let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
+    (has_dhcp_client && !args.gateway.radius.is_empty()).then(|| {
+        "RADIUS decides about DHCP clients, so add their MAC addresses there too.".to_owned()
+    })
 }
 
 /// Validates the request, and describes its pools.

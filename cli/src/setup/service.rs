@@ -27,6 +27,7 @@ const DATA_DIR: &str = "/var/lib/bngd";
 const SAMPLE: &str = "/usr/share/tandem/bngd.toml";
 /// Time for the cluster to take over a new address.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(45);
+const REACH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a program, and returns its output.
 pub(super) fn tool(program: &str, args: &[&str]) -> Result<String, CliError> {

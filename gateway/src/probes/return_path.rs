@@ -36,7 +36,7 @@ fn is_hidden(network: &IpNet, state: &State, config: &Configuration) -> bool {
             && (rule.src_addr == "any" || source.is_ok_and(|source| source.contains(network)))
     };
     config.firewall.nat.values().any(covers)
-        && state.pools().any(|pool| IpAddr::V4(pool.network) == network.network())
+        && state.pools().any(|pool| network.contains(&IpAddr::V4(pool.range.first)))
 }
 
 /// Returns the routes that the core router needs. Those of the groups that are active here are tested.
