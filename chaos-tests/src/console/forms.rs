@@ -159,6 +159,7 @@ impl Site {
         // A page never contains a secret, so it is entered again.
         let secrets = job.fields.iter().copied().filter(|(label, _)| *label == "Secret");
         browser.submit(&secrets.chain([(label, right)]).collect::<Vec<_>>()).await?;
+        self.accept_warnings("Save").await?;
         let (pointer, want) = job.result;
         browser
             .until("the change is committed", async |_| {
@@ -168,6 +169,20 @@ impl Site {
             })
             .await?;
         Ok(error)
+    }
+
+    /// Waits until a form is saved, and presses its button again if it shows warnings first.
+    async fn accept_warnings(&self, button: &str) -> Result<()> {
+        let has_warnings = self.browser.until("the form is saved, or warns", async |browser| {
+            let text = browser.page_text().await?;
+            let has_warnings = text.contains("Nothing has changed yet.");
+            ensure!(has_warnings || text.contains("Saved."), "{text}");
+            Ok(has_warnings)
+        });
+        if has_warnings.await? {
+            self.browser.press(button).await?;
+        }
+        self.browser.wait_for_text("Saved.").await
     }
 
     async fn deletes_group(&self) -> Result<String> {
@@ -195,7 +210,7 @@ impl Site {
         self.browser.wait_for_text("The server accepted the login").await?;
         self.browser.wait_for_text("User-Password = ***").await?;
         self.browser.submit(&[("Login", "local-then-radius")]).await?;
-        self.browser.wait_for_text("Saved.").await?;
+        self.accept_warnings("Save").await?;
         Ok(String::new())
     }
 }

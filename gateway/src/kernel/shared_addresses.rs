@@ -4,13 +4,13 @@ use crate::clock;
 use crate::config::Config;
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::config::{NatConfig, PoolConfig, RadiusConfig, RadiusSource, path};
+use api::types::config::{RadiusConfig, RadiusSource, path};
 use api::types::firewall::NatType;
 use api::types::problem::{HealthCheck, Problem};
 use api::types::{Configuration, FieldError, GroupPlan};
 use dataplane::host::{self, sockets};
 use ipnet::IpNet;
-use model::{Group, NodeRole, Pool};
+use model::{Group, NatPool, NodeRole, Pool};
 use raft_store::State;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -69,8 +69,7 @@ impl<'a> Host<'a> {
     }
 
     /// Returns why RADIUS requests cannot be sent from the NAS address.
-    #[must_use]
-    pub fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
+    fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
         let nas = radius.nas_address().filter(|_| radius.source == RadiusSource::NasAddress)?;
         self.ipv4().any(|own| own == (nas, true)).then(|| {
             let why =
@@ -80,13 +79,11 @@ impl<'a> Host<'a> {
     }
 
     /// Returns the masquerade rules that would take CGNAT's ports, so that replies reach the wrong subscriber.
-    #[must_use]
-    pub fn masquerade_errors(&self, config: &Configuration) -> Vec<FieldError> {
-        let is_shared = |pool: &PoolConfig| {
-            let public = pool.nat.as_ref().and_then(NatConfig::public_range);
-            self.ipv4().any(|(own, _)| public.is_some_and(|public| public.contains(own)))
-        };
-        let Some((pool, _)) = config.pools.iter().find(|(_, pool)| is_shared(pool)) else {
+    fn masquerade_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
+        let is_shared = |nat: &NatPool| self.ipv4().any(|(own, _)| nat.public.contains(own));
+        let Some(Pool { name: pool, .. }) =
+            state.pools().find(|pool| pool.nat.as_ref().is_some_and(is_shared))
+        else {
             return Vec::new();
         };
         let on_core = |name: &str| name == "core" || Some(name) == self.config.core().shared();
@@ -109,22 +106,21 @@ impl<'a> Host<'a> {
         pools.iter().filter_map(error).collect()
     }
 
-    /// Returns the errors in the running configuration.
+    /// Returns the errors in the pools of a state, and in the other settings.
     #[must_use]
-    pub fn state_errors(&self, state: &State) -> Vec<FieldError> {
+    pub fn state_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
         let pools = state
             .pools()
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
-        let config = &running(state).config;
         pools
             .chain(self.radius_error(&config.radius))
-            .chain(self.masquerade_errors(config))
+            .chain(self.masquerade_errors(state, config))
             .collect()
     }
 
     fn problems(&self, state: &State) -> Vec<Problem> {
         let name = &self.config.name;
-        let errors = self.state_errors(state).into_iter().map(|error| {
+        let errors = self.state_errors(state, &running(state).config).into_iter().map(|error| {
             let cause = format!("{} does not fit the addresses of {name}", error.path);
             HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message))
         });

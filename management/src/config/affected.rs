@@ -4,11 +4,11 @@ use super::commit::compiled;
 use super::simulation::{pool_of, simulate};
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{GroupConfig, RadiusSource, path};
+use api::types::config::{RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
-use model::{GroupService, Ipv4Net, Ipv4Range, Pool, Session};
+use model::{Group, GroupService, Ipv4Net, Ipv4Range, Pool, Session};
 use raft_store::{Command, LEVEL_SOURCES, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
             let after = simulate(state, &compiled.commands);
             warnings.extend(plan_warnings(state, &after));
             warnings.extend(default_pool_warnings(state, &after));
-            warnings.extend(new_warnings(state, &compiled.config));
+            warnings.extend(new_warnings(state, &after, &compiled.config));
             (warnings, Vec::new())
         }
         Err(errors) => (Vec::new(), errors),
@@ -32,49 +32,56 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
 }
 
 /// Returns the warnings about RADIUS, bursts, source NAT and retention that the running configuration does not have.
-pub(super) fn new_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
-    let all = |config: &Configuration| {
+///
+/// Groups and pools come from the states: a compiled or running configuration has none.
+pub(super) fn new_warnings(
+    state: &State,
+    after: &State,
+    config: &Configuration,
+) -> Vec<FieldError> {
+    let all = |state: &State, config: &Configuration| {
         [
             config.radius.warnings(),
             burst_warnings(config),
-            source_nat_warnings(config),
-            nas_warnings(config),
+            source_nat_warnings(state, config),
+            nas_warnings(state, config),
         ]
         .concat()
     };
     let running = &gateway::settings::running(state).config;
-    let known = all(running);
-    let new = all(config).into_iter().filter(|warning| !known.contains(warning));
+    let known = all(state, running);
+    let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
-    new.chain(deletion).chain(core_warnings(running, config)).collect()
+    new.chain(deletion).chain(core_warnings(state, after)).collect()
+}
+
+fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {
+    ipnet::Ipv4Net::new(group.core_address, group.core_prefix_len).ok()
 }
 
 /// Names the groups whose new core address is in none of the core networks in use. On a routed core each has its own /31.
-fn core_warnings(running: &Configuration, config: &Configuration) -> Vec<FieldError> {
-    let core = |group: &GroupConfig| group.core_address.parse::<ipnet::Ipv4Net>().ok();
-    let known = Vec::from_iter(running.groups.values().filter_map(core));
-    let warning = |(name, group): (&String, &GroupConfig)| {
-        let new = core(group).filter(|new| new.prefix_len() < 31)?;
+fn core_warnings(before: &State, after: &State) -> Vec<FieldError> {
+    let known = Vec::from_iter(before.groups().filter_map(core_of));
+    let warning = |group: &Group| {
+        let new = core_of(group).filter(|new| new.prefix_len() < 31)?;
         let old = known.first()?.trunc();
         known.iter().all(|known| !known.contains(&new.addr())).then(|| {
             let why = format!(
                 "is outside the core network {old}: downloads stop unless the core router has an address in {} and routes to it",
                 new.trunc()
             );
-            FieldError::new(path(&["groups", name, "core_address"]), why)
+            FieldError::new(path(&["groups", &group.name, "core_address"]), why)
         })
     };
-    config.groups.iter().filter_map(warning).collect()
+    after.groups().filter_map(warning).collect()
 }
 
 /// Says when nobody answers ARP for the NAS address. It may be that of another device, which must keep its traffic.
-fn nas_warnings(config: &Configuration) -> Vec<FieldError> {
+fn nas_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
     let radius = &config.radius;
     let is_passive = radius.source == RadiusSource::Node && !radius.coa.senders.is_empty();
     let Some(nas) = radius.nas_address().filter(|_| is_passive) else { return Vec::new() };
-    let cores = || {
-        config.groups.values().filter_map(|group| group.core_address.parse::<ipnet::Ipv4Net>().ok())
-    };
+    let cores = || state.groups().filter_map(core_of);
     let core =
         cores().find(|core| core.contains(&nas)).filter(|_| cores().all(|core| core.addr() != nas));
     Vec::from_iter(core.map(|core| {
@@ -87,7 +94,7 @@ fn nas_warnings(config: &Configuration) -> Vec<FieldError> {
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.
-pub(crate) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
+pub(crate) fn source_nat_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
     let warning = |(id, rule): (&String, &NatRuleConfig)| {
         let is_source = rule.enabled && matches!(rule.nat_type, NatType::Snat | NatType::Binat);
         let outside = rule.redirect_addr.as_deref().filter(|_| is_source)?;
@@ -95,9 +102,10 @@ pub(crate) fn source_nat_warnings(config: &Configuration) -> Vec<FieldError> {
             outside.parse().map(Ipv4Net::host).or_else(|_| outside.parse::<Ipv4Net>()).ok()?;
         let overlaps =
             |range: Ipv4Range| range.contains(outside.address()) || outside.contains(range.first);
-        let (pool, _) = config.pools.iter().find(|(_, pool)| {
-            pool.nat.as_ref().is_some_and(|nat| nat.public_range().is_some_and(overlaps))
-        })?;
+        let pool = &state
+            .pools()
+            .find(|pool| pool.nat.as_ref().is_some_and(|nat| overlaps(nat.public)))?
+            .name;
         let why = format!(
             "is a CGNAT address of pool {pool}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"
         );

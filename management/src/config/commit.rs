@@ -99,7 +99,7 @@ pub async fn dry_run_changes(
 async fn host_errors(context: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let mut errors = firewall_errors(context, state, compiled).await;
     errors.extend(interface_errors(context, state, &compiled.config).await);
-    errors.extend(address_errors(context, state, &compiled.config));
+    errors.extend(address_errors(context, state, compiled));
     errors.extend(service_errors(context, state, &compiled.config).await);
     errors.extend(vpn_errors(context, state, &compiled.config.vpn).await);
     errors.extend(uplink_errors(context, state, &compiled.config.uplinks));
@@ -298,7 +298,8 @@ impl ConfigStore {
         let unchecked = unchecked?;
         // A missing daemon must not block a rollback.
         let mut warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
-        warnings.extend(super::affected::new_warnings(state, &compiled.config));
+        let after = super::simulation::simulate(state, &compiled.commands);
+        warnings.extend(super::affected::new_warnings(state, &after, &compiled.config));
         let Compiled { config, commands, .. } = compiled;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);

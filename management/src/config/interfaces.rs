@@ -122,16 +122,14 @@ pub(super) async fn interface_errors(
 pub(super) fn address_errors(
     context: &NodeContext,
     state: &State,
-    config: &Configuration,
+    compiled: &super::commit::Compiled,
 ) -> Vec<FieldError> {
     let Some(host) = Host::read(&context.config) else { return Vec::new() };
-    let Ok((groups, pools)) = config.plan() else { return Vec::new() };
-    let known = host.state_errors(state);
-    let mut errors = host.errors(&groups, &pools);
-    errors.extend(host.radius_error(&config.radius));
-    errors.extend(host.masquerade_errors(config));
+    let after = super::simulation::simulate(state, &compiled.commands);
+    let known = host.state_errors(state, &settings::running(state).config);
+    let mut errors = host.state_errors(&after, &compiled.config);
     errors.retain(|error| !known.contains(error));
-    errors.extend(groups.iter().filter_map(|new| {
+    errors.extend(after.groups().filter_map(|new| {
         let old = state
             .group(new.id)
             .filter(|old| old.owner == Some(context.me) && old.core_address != new.core_address)?;

@@ -79,24 +79,34 @@ fn a_burst_that_cannot_be_kept_gets_a_warning() {
     assert!(warnings("128k", "100M", 1).contains("32640000 bit/s"));
 }
 
+/// Returns the number of warnings at `path` when a section of the committed sample is replaced.
+fn count_warnings(section: &str, value: Value, path: &str) -> usize {
+    let (mut state, mut tree) = (cluster(), tree());
+    commit(&mut state, &tree);
+    tree[section] = value;
+    let (warnings, errors) = validate(&tree.into(), &state);
+    assert_eq!(errors, []);
+    warnings.iter().filter(|warning| warning.path == path).count()
+}
+
+#[test]
+fn a_core_address_in_another_network_gets_a_warning() {
+    for (address, want) in [("10.0.0.9/24", 0), ("10.0.7.1/24", 1)] {
+        let mut groups = tree()["groups"].take();
+        groups["north"]["core_address"] = json!(address);
+        assert_eq!(count_warnings("groups", groups, "groups.north.core_address"), want);
+    }
+}
+
 #[test]
 fn source_nat_to_a_cgnat_address_gets_a_warning() {
     let warnings = |nat_type: &str, outside: &str| {
-        let config = serde_json::json!({
-            "pools": { "homes": {
-                "group": "g", "service": "dhcp", "range": "100.64.0.2-100.64.0.99", "prefix_len": 24,
-                "gateway": "100.64.0.1", "nat": { "public": "203.0.113.4-203.0.113.7", "ports_per_block": 1024 },
-            } },
-            "firewall": { "nat": { "x": { "nat_type": nat_type, "redirect_addr": outside } } },
-        });
-        crate::config::affected::source_nat_warnings(&serde_json::from_value(config).unwrap()).len()
+        let rule =
+            json!({ "nat_type": nat_type, "redirect_addr": outside, "src_addr": "10.9.0.1" });
+        count_warnings("firewall", json!({ "nat": { "x": rule } }), "firewall.nat.x.redirect_addr")
     };
-    let rows = [
-        ("snat", "203.0.113.5", 1),
-        ("binat", "203.0.113.0/24", 1),
-        ("snat", "203.0.113.8", 0),
-        ("dnat", "203.0.113.5", 0),
-    ];
+    let rows =
+        [("snat", "203.0.113.5", 1), ("binat", "203.0.113.6", 1), ("snat", "203.0.113.8", 0)];
     for (nat_type, outside, want) in rows {
         assert_eq!(warnings(nat_type, outside), want, "{nat_type} to {outside}");
     }

@@ -29,7 +29,7 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
             format!("Cause: {error}. See `bngctl s3 status`."),
         ));
     }
-    all.extend(source_nat_warnings(&running(state).config).into_iter().map(|warning| {
+    all.extend(source_nat_warnings(state, &running(state).config).into_iter().map(|warning| {
         let cause = "A source NAT rule shares its address with CGNAT";
         HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
     }));
