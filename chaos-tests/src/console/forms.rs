@@ -159,7 +159,10 @@ impl Site {
         // A page never contains a secret, so it is entered again.
         let secrets = job.fields.iter().copied().filter(|(label, _)| *label == "Secret");
         browser.submit(&secrets.chain([(label, right)]).collect::<Vec<_>>()).await?;
-        self.accept_warnings("Save").await?;
+        // The firewall has forms of its own.
+        if job.links[0] != "Firewall" {
+            self.accept_warnings().await?;
+        }
         let (pointer, want) = job.result;
         browser
             .until("the change is committed", async |_| {
@@ -172,7 +175,7 @@ impl Site {
     }
 
     /// Waits until a form is saved, and presses its button again if it shows warnings first.
-    async fn accept_warnings(&self, button: &str) -> Result<()> {
+    async fn accept_warnings(&self) -> Result<()> {
         let has_warnings = self.browser.until("the form is saved, or warns", async |browser| {
             let text = browser.page_text().await?;
             let has_warnings = text.contains("Nothing has changed yet.");
@@ -180,7 +183,7 @@ impl Site {
             Ok(has_warnings)
         });
         if has_warnings.await? {
-            self.browser.press(button).await?;
+            self.browser.press("Save").await?;
         }
         self.browser.wait_for_text("Saved.").await
     }
@@ -210,7 +213,7 @@ impl Site {
         self.browser.wait_for_text("The server accepted the login").await?;
         self.browser.wait_for_text("User-Password = ***").await?;
         self.browser.submit(&[("Login", "local-then-radius")]).await?;
-        self.accept_warnings("Save").await?;
+        self.accept_warnings().await?;
         Ok(String::new())
     }
 }
