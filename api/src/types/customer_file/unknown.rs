@@ -113,7 +113,10 @@ impl Doubt {
         // A state with a date, or a plan's name with its rate.
         let stem = |cell: &&str| String::from_iter(cell.chars().filter(|c| c.is_alphabetic()));
         let stems = BTreeSet::from_iter(values.iter().map(stem));
+        let has_unit =
+            |cell: &str| ["bps", "bit"].iter().any(|unit| cell.to_lowercase().contains(unit));
         let is_numbered = stems.len() <= FEW_STEMS
+            && (stems.len() > 1 || mostly(&has_unit))
             && mostly(&|cell| cell.contains(' ') && !stem(&cell).is_empty());
         let is_round =
             |cell: &str| cell.parse::<u32>().is_ok_and(|n| n > 0 && (n % 128 == 0 || n % 500 == 0));
