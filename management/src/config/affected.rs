@@ -1,14 +1,14 @@
 //! Commit warnings about whom a change affects, and when.
 
-use super::commit::compiled;
-use super::simulation::{pool_of, simulate};
+use super::commit::{Compiled, compiled};
+use super::simulation::pool_of;
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
 use api::types::config::{RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
-use model::{Group, GroupService, Ipv4Net, Ipv4Range, Pool, Session};
+use model::{Group, GroupService, Pool, Session};
 use raft_store::{Command, LEVEL_SOURCES, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +21,9 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     match compiled(tree, state) {
         Ok(compiled) => {
             let mut warnings = affected(state, &compiled.commands);
-            let after = simulate(state, &compiled.commands);
-            warnings.extend(plan_warnings(state, &after));
-            warnings.extend(default_pool_warnings(state, &after));
-            warnings.extend(new_warnings(state, &after, &compiled.config));
+            warnings.extend(plan_warnings(state, &compiled.after));
+            warnings.extend(default_pool_warnings(state, &compiled.after));
+            warnings.extend(new_warnings(state, &compiled));
             (warnings, Vec::new())
         }
         Err(errors) => (Vec::new(), errors),
@@ -32,13 +31,8 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
 }
 
 /// Returns the warnings about RADIUS, bursts, source NAT and retention that the running configuration does not have.
-///
-/// Groups and pools come from the states: a compiled or running configuration has none.
-pub(super) fn new_warnings(
-    state: &State,
-    after: &State,
-    config: &Configuration,
-) -> Vec<FieldError> {
+pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError> {
+    let Compiled { config, after, .. } = compiled;
     let all = |state: &State, config: &Configuration| {
         [
             config.radius.warnings(),
@@ -98,13 +92,10 @@ pub(crate) fn source_nat_warnings(state: &State, config: &Configuration) -> Vec<
     let warning = |(id, rule): (&String, &NatRuleConfig)| {
         let is_source = rule.enabled && matches!(rule.nat_type, NatType::Snat | NatType::Binat);
         let outside = rule.redirect_addr.as_deref().filter(|_| is_source)?;
-        let outside =
-            outside.parse().map(Ipv4Net::host).or_else(|_| outside.parse::<Ipv4Net>()).ok()?;
-        let overlaps =
-            |range: Ipv4Range| range.contains(outside.address()) || outside.contains(range.first);
+        let outside = outside.parse().ok()?;
         let pool = &state
             .pools()
-            .find(|pool| pool.nat.as_ref().is_some_and(|nat| overlaps(nat.public)))?
+            .find(|pool| pool.nat.as_ref().is_some_and(|nat| nat.public.contains(outside)))?
             .name;
         let why = format!(
             "is a CGNAT address of pool {pool}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"

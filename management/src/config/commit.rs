@@ -9,7 +9,7 @@ use super::interfaces::{address_conflicts, address_errors, interface_errors, unk
 use super::levels::{ipv6_errors, level_errors};
 use super::permissions;
 use super::services::{missing_daemons, service_errors};
-use super::simulation::{check_commands, check_member_reachability};
+use super::simulation::{check_commands, check_member_reachability, simulate};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
@@ -115,6 +115,8 @@ pub(super) struct Compiled {
     pub(super) new_firewall: FirewallConfig,
     /// Commands that update the groups and pools.
     pub(super) commands: Vec<Command>,
+    /// The state after those commands. Checks read the new groups and pools here.
+    pub(super) after: State,
 }
 
 /// Validates a tree against the running configuration and compiles it.
@@ -142,7 +144,8 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let new_firewall = config.firewall.clone();
     let rules = std::mem::take(&mut config.firewall.rules);
     config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
-    Ok(Compiled { config, new_firewall, commands })
+    let after = simulate(state, &commands);
+    Ok(Compiled { config, new_firewall, commands, after })
 }
 
 /// A tree to commit, with the details of its Raft log entry.
@@ -298,8 +301,7 @@ impl ConfigStore {
         let unchecked = unchecked?;
         // A missing daemon must not block a rollback.
         let mut warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
-        let after = super::simulation::simulate(state, &compiled.commands);
-        warnings.extend(super::affected::new_warnings(state, &after, &compiled.config));
+        warnings.extend(super::affected::new_warnings(state, &compiled));
         let Compiled { config, commands, .. } = compiled;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);

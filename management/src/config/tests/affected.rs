@@ -100,14 +100,28 @@ fn a_core_address_in_another_network_gets_a_warning() {
 
 #[test]
 fn source_nat_to_a_cgnat_address_gets_a_warning() {
-    let warnings = |nat_type: &str, outside: &str| {
-        let rule =
-            json!({ "nat_type": nat_type, "redirect_addr": outside, "src_addr": "10.9.0.1" });
-        count_warnings("firewall", json!({ "nat": { "x": rule } }), "firewall.nat.x.redirect_addr")
-    };
+    let rows = [
+        ("snat", "src_addr", "10.9.0.1", "203.0.113.5", 1),
+        ("binat", "src_addr", "10.9.0.1", "203.0.113.6", 1),
+        ("snat", "src_addr", "10.9.0.1", "203.0.113.8", 0),
+        ("dnat", "dst_addr", "198.51.100.1", "203.0.113.5", 0),
+    ];
+    for (nat_type, side, matched, outside, want) in rows {
+        let rule = json!({ "nat_type": nat_type, side: matched, "redirect_addr": outside });
+        let nat = json!({ "nat": { "x": rule } });
+        let got = count_warnings("firewall", nat, "firewall.nat.x.redirect_addr");
+        assert_eq!(got, want, "{nat_type} to {outside}");
+    }
+}
+
+#[test]
+fn a_nas_address_that_nobody_answers_for_gets_a_warning() {
     let rows =
-        [("snat", "203.0.113.5", 1), ("binat", "203.0.113.6", 1), ("snat", "203.0.113.8", 0)];
-    for (nat_type, outside, want) in rows {
-        assert_eq!(warnings(nat_type, outside), want, "{nat_type} to {outside}");
+        [("10.0.0.77", "node", 1), ("10.0.0.77", "nas-address", 0), ("192.0.2.1", "node", 0)];
+    for (nas_address, source, want) in rows {
+        let sender = json!({ "address": "192.0.2.10", "secret": "shared with the server" });
+        let coa = json!({ "senders": { "aaa": sender } });
+        let radius = json!({ "nas_address": nas_address, "source": source, "coa": coa });
+        assert_eq!(count_warnings("radius", radius, "radius.nas_address"), want, "{nas_address}");
     }
 }

@@ -67,7 +67,7 @@ fn only_the_changes_of_a_large_tree_are_validated_and_logged() {
     let delta = Delta::new(&tree, &running, &state);
     let values = differences(&Tree::default(), &delta.tree).len();
     assert!(values < 50, "{values} values are checked");
-    let Compiled { config, new_firewall, commands } = compiled(&tree, &state).unwrap();
+    let Compiled { config, new_firewall, commands, .. } = compiled(&tree, &state).unwrap();
     assert_eq!(new_firewall.rules.len(), 1);
     let [Command::EditPool { pool, removed: gone }] = &*commands else {
         panic!("{} commands", commands.len())
