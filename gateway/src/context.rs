@@ -152,25 +152,25 @@ impl NodeContext {
         self.eligibility.findings().borrow().core_addresses.contains(&address)
     }
 
-    /// Returns the name of the other member whose own address this is.
+    /// Returns the member whose own address this is.
     #[must_use]
-    pub fn other_holder<'a>(&self, address: Ipv4Addr, state: &'a State) -> Option<&'a str> {
+    pub fn holder<'a>(&self, address: Ipv4Addr, state: &'a State) -> Option<&'a Node> {
+        if self.has_core_address(address) {
+            return state.node(self.me);
+        }
         let known = self.lease.paths().addresses.borrow();
-        let has_it = |node: &&Node| {
+        state.nodes().find(|node| {
             let others = known.peers.get(&node.id).into_iter().flatten();
             node.id != self.me && others.chain([&node.raft_addr.ip()]).any(|own| *own == address)
-        };
-        Some(&state.nodes().find(has_it).filter(|_| !self.has_core_address(address))?.name)
+        })
     }
 
-    /// Returns the reason if a group's core address is another member's own, which this node must not take from it.
-    fn foreign_core_address(&self, group: &Group, state: &State) -> Option<String> {
+    /// Returns why `node` cannot serve a group, if its core address is another member's own.
+    #[must_use]
+    pub fn tie(&self, group: &Group, node: NodeId, state: &State) -> Option<String> {
         let address = group.core_address;
-        let holder = self.other_holder(address, state)?;
-        Some(format!(
-            "the core address {address} is the own address of {holder}; give the group a spare one with `bngctl group set-address {} ADDRESS`",
-            group.name
-        ))
+        let holder = self.holder(address, state).filter(|holder| holder.id != node)?;
+        Some(format!("the core address {address} is the own address of {}", holder.name))
     }
 
     /// Returns this node's eligibility for a group, provided that its kernel catches up.
@@ -183,7 +183,7 @@ impl NodeContext {
         let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
         let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
         let missing_votes = self.missing_votes();
-        let foreign = state.group(group).and_then(|group| self.foreign_core_address(group, &state));
+        let foreign = state.group(group).and_then(|group| self.tie(group, self.me, &state));
         if let Some(why) = foreign.filter(|_| self.has_kernel()) {
             let (refusal, reach) = (Some(why), Some(reach));
             return Candidate {

@@ -7,7 +7,7 @@ use crate::settings::running;
 use api::types::config::{RadiusConfig, RadiusSource, path};
 use api::types::firewall::NatType;
 use api::types::problem::{HealthCheck, Problem};
-use api::types::{Configuration, FieldError, GroupPlan};
+use api::types::{Configuration, FieldError};
 use dataplane::host::{self, sockets};
 use ipnet::IpNet;
 use model::{Group, NatPool, NodeRole, Pool};
@@ -97,18 +97,9 @@ impl<'a> Host<'a> {
         rules.map(|(id, _)| FieldError::new(path(&["firewall", "nat", id]), &why)).collect()
     }
 
-    /// Returns the errors in the pools of planned groups.
-    #[must_use]
-    pub fn errors(&self, groups: &[GroupPlan], pools: &[Pool]) -> Vec<FieldError> {
-        let error = |pool: &Pool| {
-            self.nat_error(pool, groups.iter().find(|group| group.id == pool.group)?.core_address)
-        };
-        pools.iter().filter_map(error).collect()
-    }
-
     /// Returns the errors in the pools of a state, and in the other settings.
     #[must_use]
-    pub fn state_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
+    pub fn errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
         let pools = state
             .pools()
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
@@ -120,9 +111,13 @@ impl<'a> Host<'a> {
 
     fn problems(&self, state: &State) -> Vec<Problem> {
         let name = &self.config.name;
-        let errors = self.state_errors(state, &running(state).config).into_iter().map(|error| {
+        let errors = self.errors(state, &running(state).config).into_iter().map(|error| {
             let cause = format!("{} does not fit the addresses of {name}", error.path);
-            HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message))
+            // CGNAT leaves the host its ports, so subscribers whose blocks are among them have no Internet.
+            let loses_ports = error.path.ends_with("last_port");
+            HealthCheck::Forwarding
+                .warning(cause, format!("It {}.", error.message))
+                .critical_if(loses_ports)
         });
         let has_standby = state.nodes().filter(|node| node.role == NodeRole::Data).count() > 1;
         let tied = state.pools().filter(|_| has_standby).filter_map(|pool| {
@@ -142,10 +137,9 @@ impl<'a> Host<'a> {
 /// Names the groups that this node cannot serve, because their core address is another member's own.
 fn tied_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
     let problem = |group: &Group| {
-        let (name, address) = (&group.name, group.core_address);
-        let holder = context.other_holder(address, state)?;
+        let name = &group.name;
         let cause =
-            format!("Group {name} works only on {holder}, whose own address {address} it uses");
+            format!("Group {name} cannot fail over: {}", context.tie(group, context.me, state)?);
         let next_step =
             format!("Give it a spare one with `bngctl group set-address {name} ADDRESS`.");
         Some(
@@ -157,15 +151,20 @@ fn tied_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
     state.groups().filter_map(problem).collect()
 }
 
-fn publish(context: &NodeContext) {
-    let own = context.config.core().shared().map(host::ipv4_addresses).unwrap_or_default();
-    context.eligibility.update_findings(|findings| findings.core_addresses = own);
+/// Publishes the host's core addresses, and reports what does not fit them.
+fn check(context: &NodeContext) {
+    let Some(host) = Host::read(&context.config) else { return };
+    let on_core = host.ipv4().filter_map(|(address, is_on_core)| is_on_core.then_some(address));
+    context.eligibility.update_findings(|findings| findings.core_addresses = on_core.collect());
+    let state = context.store.state();
+    let problems = [host.problems(&state), tied_groups(context, &state)].concat();
+    context.health.report("shared addresses", problems);
 }
 
-/// Publishes the host's core addresses before any group is announced, and keeps following the host.
+/// Checks the host before any group is announced, and keeps following it.
 pub(crate) fn start(context: &NodeContext) {
     if context.has_kernel() {
-        publish(context);
+        check(context);
         context.supervise("shared addresses", run);
     }
 }
@@ -174,14 +173,10 @@ async fn run(context: NodeContext) {
     while context.store.status().has_changed().is_ok() {
         let context = context.clone();
         let follow = move || {
-            publish(&context);
+            check(&context);
             if let Some(Err(error)) = context.dataplane.as_ref().map(|plane| plane.follow_host()) {
                 warn!(%error, "cannot reserve the host's ports; retrying");
             }
-            let state = context.store.state();
-            let problems = Host::read(&context.config)
-                .map(|host| [host.problems(&state), tied_groups(&context, &state)].concat());
-            context.health.report("shared addresses", problems.unwrap_or_default());
         };
         let _ = platform::spawn_blocking(follow).await;
         clock::until(Some(clock::now() + INTERVAL)).await;

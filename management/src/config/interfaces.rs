@@ -125,17 +125,18 @@ pub(super) fn address_errors(
     compiled: &super::commit::Compiled,
 ) -> Vec<FieldError> {
     let Some(host) = Host::read(&context.config) else { return Vec::new() };
-    let after = super::simulation::simulate(state, &compiled.commands);
-    let known = host.state_errors(state, &settings::running(state).config);
-    let mut errors = host.state_errors(&after, &compiled.config);
+    let known = host.errors(state, &settings::running(state).config);
+    let mut errors = host.errors(&compiled.after, &compiled.config);
     errors.retain(|error| !known.contains(error));
-    errors.extend(after.groups().filter_map(|new| {
+    errors.extend(compiled.after.groups().filter_map(|new| {
         let old = state
             .group(new.id)
             .filter(|old| old.owner == Some(context.me) && old.core_address != new.core_address)?;
-        let holder = context.other_holder(new.core_address, state)?;
+        let holder =
+            context.holder(new.core_address, state).filter(|node| node.id != context.me)?;
         let why = format!(
-            "is the own address of {holder}; choose a spare one, or move the group there first"
+            "is the own address of {}; choose a spare one, or move the group there first",
+            holder.name
         );
         Some(FieldError::new(format!("groups.{}.core_address", old.name), why))
     }));

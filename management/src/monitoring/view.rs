@@ -352,10 +352,12 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
                 deficit.filter(|_| Some(n.id) != g.owner).map(|(own, active)| own.deficit(active));
             let no_port = reach.and_then(Reach::refusal).or(deficit);
             let shortfall = reach.and_then(|reach| reach.shortfall(state, g));
+            let tie = member.context.tie(g, n.id, state);
             let reason = match status {
                 None => Some("it does not respond".to_owned()),
                 Some(status) if status.ineligible.is_some() => status.ineligible.clone(),
                 Some(_) if no_port.is_some() => no_port,
+                Some(_) if tie.is_some() => tie,
                 Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
                 Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
             };

@@ -33,10 +33,6 @@ impl Daemon {
             );
             return Err(api::ApiError::invalid("pools", why));
         }
-        let errors = Host::read(&self.config).map(|host| host.errors(&plan.groups, &plan.pools));
-        if let Some(errors) = errors.filter(|errors| !errors.is_empty()) {
-            return Err(api::ApiError::Invalid { errors });
-        }
         let cluster_id = ClusterId(format!("{}-{:08x}", plan.cluster_name, rand::random::<u32>()));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
         let node = self.node_record(NodeId(1));
@@ -56,7 +52,8 @@ impl Daemon {
         let bootstrap =
             bootstrap_command(plan, cluster_id.clone(), node.clone(), self.api_secret.clone())?;
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
-        if let Err(error) = write_first_entries(&store, &node, bootstrap, config).await {
+        let written = write_first_entries(&store, &node, bootstrap, config).await;
+        if let Err(error) = written.and_then(|()| self.check_host(&store.state())) {
             // Free the Raft port for the next attempt.
             store.shutdown().await;
             return Err(error);
@@ -77,6 +74,14 @@ impl Daemon {
             ca_fingerprint: raft_store::fingerprint(&ca.cert_pem),
             ca_pem: ca.cert_pem,
         })
+    }
+
+    /// Refuses a first configuration that does not fit this host's addresses, as a commit would.
+    fn check_host(&self, state: &raft_store::State) -> Result<(), api::ApiError> {
+        let config = &gateway::settings::running(state).config;
+        let errors = Host::read(&self.config).map(|host| host.errors(state, config));
+        let errors = errors.filter(|errors| !errors.is_empty());
+        errors.map_or(Ok(()), |errors| Err(api::ApiError::Invalid { errors }))
     }
 
     /// Saves the CA and identity of a cluster's first node. The identity is written last: it makes the node a member,
