@@ -119,8 +119,7 @@ struct {
 /* A public address that the host uses too (src/kernel/shared_addresses.rs). */
 struct shared_address {
 	__u16 host_first; /* the host's connections use the ports from this one on */
-	__u8 slot;
-	__u8 is_local; /* the core port has it; otherwise it is the group's core address */
+	__u16 is_local; /* the core port has it; otherwise it is the group's core address */
 };
 
 struct {

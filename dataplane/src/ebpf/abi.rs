@@ -200,7 +200,7 @@ layout!(
 );
 layout!(
     /// `struct shared_address`.
-    SharedAddressValue, 4, { host_first: u16, slot: u8, is_local: u8 }
+    SharedAddressValue, 4, { host_first: u16, is_local: u16 }
 );
 layout!(
     /// `struct mapping`.

@@ -54,14 +54,13 @@ impl Kernel {
     ) -> BTreeMap<[u8; 4], SharedAddressValue> {
         let mut shared = BTreeMap::new();
         for group in lock(&self.groups).values() {
-            let Ok(slot) = self.slot(group.id) else { continue };
             let ranges = || group.pools.iter().filter_map(|pool| Some(pool.nat.as_ref()?.public));
             let candidates = own.iter().chain([&group.core_address]);
             for address in
                 candidates.filter(|address| ranges().any(|range| range.contains(**address)))
             {
                 let is_local = own.contains(address).into();
-                shared.insert(address.octets(), SharedAddressValue { host_first, slot, is_local });
+                shared.insert(address.octets(), SharedAddressValue { host_first, is_local });
             }
         }
         shared
