@@ -15,6 +15,15 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
+/// A management interface. Subscribers cannot reach its network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Management {
+    /// Its name.
+    pub interface: String,
+    /// Whether the core cannot either, except with replies and through port forwards.
+    pub is_isolated: bool,
+}
+
 /// Data plane configuration of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -22,8 +31,8 @@ pub struct Config {
     pub access: Vec<AccessPort>,
     /// The interfaces towards the core.
     pub core: Core,
-    /// The dedicated management interface, if any. Subscribers cannot reach it.
-    pub management: Option<String>,
+    /// The dedicated management interface, if any.
+    pub management: Option<Management>,
     /// XDP attach mode.
     pub xdp: XdpMode,
     /// Rate enforcement method.

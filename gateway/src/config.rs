@@ -123,6 +123,8 @@ pub struct DataplaneConfig {
     pub fast: bool,
     /// Whether to send test packets through the core router.
     pub test_routes: bool,
+    /// Whether to keep the core from the management network.
+    pub isolate_management: bool,
     /// Shaping backend.
     pub shaper: Shaper,
     /// Directory of FRR's sockets, if it differs from Debian's default.
@@ -260,6 +262,8 @@ struct RawDataplane {
     xdp: RawXdp,
     fast_path: Option<bool>,
     test_routes: Option<bool>,
+    #[serde(default)]
+    isolate_management: bool,
     #[serde(default)]
     shaper: RawShaper,
     overhead: Option<Spanned<String>>,
@@ -429,6 +433,7 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
         core,
         fast: raw.fast_path.unwrap_or(true),
         test_routes: raw.test_routes.unwrap_or(true),
+        isolate_management: raw.isolate_management,
         xdp: match raw.xdp {
             RawXdp::Auto => dataplane::XdpMode::Auto,
             RawXdp::Native => dataplane::XdpMode::Native,

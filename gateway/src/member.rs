@@ -464,14 +464,16 @@ async fn open_dataplane(
 async fn management(
     node_config: &Config,
     cfg: &DataplaneConfig,
-) -> Result<Option<String>, DataplaneError> {
+) -> Result<Option<dataplane::Management>, DataplaneError> {
     let address = node_config.raft_addr.ip();
     let links = Interfaces::open()?.list().await?;
     let has_address = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
     let name = links.into_iter().find(has_address).map(|link| link.name);
     let is_forwarding =
         |name: &String| cfg.core.has(name) || cfg.access.iter().any(|a| a.interface == *name);
-    Ok(name.filter(|name| name != "lo" && !is_forwarding(name)))
+    let name = name.filter(|name| name != "lo" && !is_forwarding(name));
+    Ok(name
+        .map(|interface| dataplane::Management { interface, is_isolated: cfg.isolate_management }))
 }
 
 /// Starts the tasks that track interface changes and the access network's VLAN TPIDs.

@@ -123,6 +123,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         dataplane: Some(DataplaneConfig {
             simulated: true,
             test_routes: false,
+            isolate_management: false,
             access: vec![gateway::config::AccessConfig {
                 interface: "sim0".into(),
                 group: GROUP.into(),

@@ -141,7 +141,10 @@ impl NodePlan {
             SocketAddr::new(self.address, API_PORT),
         );
         if let Some(ports) = &self.ports {
-            text += &format!("\n[dataplane]\ncore = {}\n", quoted(&ports.uplink));
+            text += &format!(
+                "\n[dataplane]\ncore = {}\nisolate_management = true\n",
+                quoted(&ports.uplink)
+            );
             for (port, name) in (1..).zip(&ports.access) {
                 let (name, group) = (quoted(name), quoted(&self.group));
                 text += &format!(

@@ -74,7 +74,7 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
         node = { name = "bng-1", role = "data" }
         cluster = { address = "10.255.0.1", profile = "default" }
         api = { listen = "10.255.0.1:8443" }
-        dataplane = { core = "eth1", access = [{ interface = "eth5", group = "main", port = 1 }] }
+        dataplane = { core = "eth1", isolate_management = true, access = [{ interface = "eth5", group = "main", port = 1 }] }
     };
     assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
     let config = gateway.request.config.unwrap();

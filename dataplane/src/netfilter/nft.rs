@@ -1,7 +1,8 @@
 //! The node's built-in nftables table, and access to nftables through `nft`.
 
 use crate::config::{
-    Config, GroupConfig, Ipv6Route, ProxyEndpoint, RemoteSubscribers, Services, VpnEndpoint,
+    Config, GroupConfig, Ipv6Route, Management, ProxyEndpoint, RemoteSubscribers, Services,
+    VpnEndpoint,
 };
 use crate::ebpf::abi::{
     MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_HAIRPIN, MARK_REJECT, MARK_SIGN,
@@ -18,6 +19,10 @@ use std::net::Ipv4Addr;
 
 /// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
 const IPSEC_MSS_BYTES: u16 = 1360;
+
+/// Matches for packets that are neither replies nor for a DNAT rule. Untracked packets have no direction or status.
+const UNSOLICITED: [&str; 2] =
+    ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"];
 
 /// The chain that decides whether conntrack sees the replies of the node's services.
 pub(super) const REPLIES_CHAIN: &str =
@@ -195,6 +200,11 @@ impl Nft {
             from_tunnels(&mut s, t, endpoint, &services.ports);
         }
         protect_node(&mut s, t, core, groups, remote);
+        if let Some((core, Management { interface, is_isolated: true })) =
+            core.zip(cfg.management.as_ref())
+        {
+            drop_unsolicited(&mut s, t, core, &format!("oifname \"{interface}\""));
+        }
         let pools = || groups.values().flat_map(|g| &g.pools);
         for pool in pools() {
             let net = format!("{}/{}", pool.network, pool.prefix_len);
@@ -445,9 +455,9 @@ fn from_access(s: &mut String, t: &str, cfg: &Config, services: &[String]) {
         let _ = writeln!(s, "add rule inet {t} input {from} {service} accept");
     }
     let _ = writeln!(s, "add rule inet {t} input {from} counter drop");
-    if let Some(management) = &cfg.management {
+    if let Some(Management { interface, .. }) = &cfg.management {
         let _ =
-            writeln!(s, "add rule inet {t} forward {from} oifname \"{management}\" counter drop");
+            writeln!(s, "add rule inet {t} forward {from} oifname \"{interface}\" counter drop");
     }
 }
 
@@ -546,20 +556,24 @@ fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool, 
         s,
         "add rule inet {t} forward iifname {core} ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
     );
-    // A private address is reachable only through a NAT mapping or an operator's DNAT rule.
-    let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
-    for state in ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"] {
+    drop_unsolicited(s, t, core, &format!("ip daddr {net}"));
+    let mask = MARK_SIGN_MASK | MARK_ACCEPTED;
+    for state in UNSOLICITED.iter().filter(|_| is_isolated) {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname {core} ip daddr {net} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
+            "add rule inet {t} forward ip daddr {net} meta mark and {mask:#x} == {MARK_SIGN:#x} {state} counter drop"
         );
-        if is_isolated {
-            let mask = mask | MARK_ACCEPTED;
-            let _ = writeln!(
-                s,
-                "add rule inet {t} forward ip daddr {net} meta mark and {mask:#x} == {MARK_SIGN:#x} {state} counter drop"
-            );
-        }
+    }
+}
+
+/// Drops the packets from the core that match `to`, except replies and those of a NAT mapping or an operator's DNAT rule.
+fn drop_unsolicited(s: &mut String, t: &str, core: &str, to: &str) {
+    let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
+    for state in UNSOLICITED {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} forward iifname {core} {to} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
+        );
     }
 }
 

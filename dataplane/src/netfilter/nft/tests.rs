@@ -15,7 +15,7 @@ fn config() -> Config {
     Config {
         access: vec![],
         core: crate::Core::Shared("core0".into()),
-        management: Some("mgmt0".into()),
+        management: Some(Management { interface: "mgmt0".into(), is_isolated: false }),
         xdp: XdpMode::Auto,
         shaper: Shaper::Policer,
         fast: true,

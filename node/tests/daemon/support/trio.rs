@@ -37,6 +37,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
     let dataplane = DataplaneConfig {
         simulated: true,
         test_routes: false,
+        isolate_management: false,
         access: vec![AccessConfig {
             interface: "sim0".into(),
             group: GROUP.into(),
