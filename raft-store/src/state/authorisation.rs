@@ -26,7 +26,7 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
             Some(now.plus_secs(left_s.into())).filter(|at| *at < lease.expires_at);
     }
     if let Some(given) = &mut session.authorisation {
-        // It is the lease time too, and the next Access-Accept sets it anew.
+        // It is the lease time too, and the next Access-Accept sets it again.
         let (old, new) = (given.terms.session_timeout_s, terms.session_timeout_s.take());
         // In the walled garden it is the time of the next login, which only an Access-Accept may postpone.
         let is_retry = matches!(given.terms.result, LoginResult::Rejected | LoginResult::Unusable);

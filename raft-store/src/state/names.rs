@@ -153,6 +153,11 @@ impl<'a> FromIterator<&'a String> for CustomerNames {
 }
 
 impl CustomerNames {
+    /// Returns those that are MAC addresses.
+    pub fn macs(&self) -> impl Iterator<Item = model::MacAddr> + '_ {
+        self.macs.iter().copied()
+    }
+
     /// Returns whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -460,7 +460,7 @@ impl Engine {
             let names = batch.changes.iter().filter_map(|change| {
                 if let Change::SubscriberChanged(name) = change { Some(name) } else { None }
             });
-            dhcp.on_customers_changed(&self.wire, &names.collect(), state, now);
+            dhcp.on_customers_changed(&mut self.wire, &names.collect(), state, now);
         }
         for change in &batch.changes {
             self.on_ipv6_change(change, state, now);

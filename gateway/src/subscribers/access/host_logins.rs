@@ -77,7 +77,7 @@ impl Trigger {
 }
 
 /// Returns whether a host has a static session, a customer record or a reservation.
-fn is_known(
+pub(super) fn is_known(
     state: &State,
     group: GroupId,
     host: Attachment,
@@ -138,6 +138,11 @@ impl HostLogins {
     pub(super) fn new(mode: DhcpLogin, is_for_customers: bool, checker: LoginChecker) -> Self {
         let (cache, by_expiry, requests) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         Self { mode, is_for_customers, checker, cache, by_expiry, requests }
+    }
+
+    /// Returns whether only known hosts are admitted, and RADIUS is not asked.
+    pub(super) fn needs_record(&self) -> bool {
+        self.mode == DhcpLogin::Open && self.is_for_customers
     }
 
     /// Returns the cached RADIUS grant of a host.

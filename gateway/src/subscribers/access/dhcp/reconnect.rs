@@ -9,7 +9,7 @@ use super::{Admission, DhcpAccess, Grant};
 use crate::settings::running;
 use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
-use crate::subscribers::access::host_logins::{PendingLogin, Trigger};
+use crate::subscribers::access::host_logins::{PendingLogin, Trigger, is_known};
 use api::types::config::DhcpLogin;
 use dhcp::wire::{Message, MessageType};
 use model::{
@@ -98,6 +98,21 @@ pub(super) fn release(
         .then_some(SessionOp::Down { session: session.id, reason: DownReason::UserRequest })
 }
 
+/// Ends the sessions of removed customers, which would otherwise go on without their rates and restrictions.
+fn end_unknown(wire: &mut Wire, names: &CustomerNames, state: &State) {
+    let group = wire.group;
+    let is_unknown = |session: &&Arc<Session>| {
+        let trigger = || Trigger::Ended(Arc::clone(session));
+        matches!(session.kind, SessionKind::Dhcp(_))
+            && names.may_own(session)
+            && !is_known(state, group, session.attachment, &session.agent_ids(), &trigger())
+    };
+    for session in state.sessions_of(group).filter(is_unknown) {
+        let down = SessionOp::Down { session: session.id, reason: DownReason::AdminReset };
+        wire.propose(Pending::Nothing, down);
+    }
+}
+
 impl DhcpAccess {
     /// Reconnects the sessions that are due.
     pub(super) fn reconnect_due(&mut self, wire: &mut Wire, state: &State, now: Tick) {
@@ -150,7 +165,7 @@ impl DhcpAccess {
     /// Reconnects the disconnected clients of customers whose records have changed.
     pub(in crate::subscribers::access) fn on_customers_changed(
         &mut self,
-        wire: &Wire,
+        wire: &mut Wire,
         names: &CustomerNames,
         state: &State,
         now: Tick,
@@ -162,6 +177,11 @@ impl DhcpAccess {
             if lease.session.group == wire.group && names.may_own(&lease.session) {
                 self.reconnects.add(&lease.session, now);
             }
+        }
+        if self.host_logins.needs_record()
+            && names.macs().any(|mac| state.subscriber_by_login(&mac.to_string()).is_none())
+        {
+            end_unknown(wire, names, state);
         }
     }
 

@@ -169,3 +169,27 @@ fn a_disconnected_client_gets_the_new_address_or_pool_of_its_customer() {
         assert_eq!((&*next.pool, next.address), (want_pool, user.address.unwrap_or(next.address)));
     }
 }
+
+#[test]
+fn only_customers_get_a_session_and_removal_ends_it() {
+    let mut fixture = Fixture::new(200);
+    fixture.configure(&serde_json::json!({ "dhcp": { "customers_only": true } }));
+    assert_eq!(ipoe(&mut fixture), None);
+    assert_eq!(fixture.refused().len(), 1);
+    let other = MacAddr([2, 0, 0, 0, 7, 7]).to_string();
+    for name in [&other, &MAC.to_string()] {
+        fixture.suspend(name, false);
+    }
+    let before = ipoe(&mut fixture).expect("a customer");
+    for (name, left) in [(other, 1), (MAC.to_string(), 0)] {
+        fixture.run(Command::RemoveSubscriber(name));
+        fixture.settle();
+        assert_eq!(fixture.state.sessions().len(), left);
+    }
+    fixture.until(10_000);
+    assert_eq!(fixture.state.sessions().len(), 0, "not reconnected");
+    // The client still has its lease, so a removal by mistake can be undone.
+    fixture.suspend(&MAC.to_string(), false);
+    fixture.until(20_000);
+    assert_eq!(fixture.state.sessions().next().map(|s| s.address), Some(before.address));
+}
