@@ -167,7 +167,15 @@ async fn create(global: &Global, node: &NodePlan, plan: &GatewayPlan) -> Result<
         // Before the cluster exists, so that an interruption cannot lose it.
         output::notice(format!("The password of {ADMIN} is {}", password.expose()));
     }
-    client.cluster_init(&plan.request, &file.bootstrap_token()?).await?;
+    if let Err(error) = client.cluster_init(&plan.request, &file.bootstrap_token()?).await {
+        return Err(if error.code() == Some("already_initialised") {
+            CliError::Refused(format!(
+                "an interrupted run has just set up this node, so its answers and its password of {ADMIN} apply. Run this again with that password."
+            ))
+        } else {
+            error.into()
+        });
+    }
     plan.notes.iter().for_each(output::notice);
     log_in(global, &file, password.clone()).await?;
     finish(global, &file, &plan.customers).await
@@ -215,6 +223,10 @@ async fn resume(
             None => return output::text(format!("Console: {}", console(file))),
         };
         log_in(global, file, Secret::new(password)).await?;
+    } else if args.admin_password.is_some() {
+        output::notice(format!(
+            "The password of {ADMIN} stays as it is. Change it with `bngctl user passwd {ADMIN}`."
+        ));
     }
     finish(global, file, &customers).await
 }
