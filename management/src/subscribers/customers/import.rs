@@ -27,6 +27,17 @@ pub struct ImportPlan {
     /// The line of each customer, to find one that is listed twice.
     lines: BTreeMap<String, u64>,
     unknown_plans: BTreeSet<String>,
+    plans: BTreeMap<String, Option<String>>,
+}
+
+/// Returns the configured plans by their names in lower case, without those that differ only in case.
+fn plan_spellings(state: &State) -> BTreeMap<String, Option<String>> {
+    let mut spellings = BTreeMap::new();
+    for plan in state.plans().plans.iter() {
+        let spelling = spellings.entry(plan.name.to_lowercase());
+        spelling.and_modify(|other| *other = None).or_insert(Some(plan.name.to_string()));
+    }
+    spellings
 }
 
 /// Returns the names of the fields that differ.
@@ -64,7 +75,8 @@ impl ImportPlan {
             .collect();
         let report =
             ImportReport { encoding, unused, skipped, columns, errors, ..Default::default() };
-        let (mut plan, total) = (Self { report, ..Self::default() }, rows.len());
+        let (mut plan, total) =
+            (Self { report, plans: plan_spellings(state), ..Self::default() }, rows.len());
         for (done, row) in rows.into_iter().enumerate() {
             if plan.report.errors.len() >= ERRORS_MAX {
                 break;
@@ -103,6 +115,9 @@ impl ImportPlan {
                 );
             }
         }
+        request.plan = request
+            .plan
+            .map(|plan| self.plans.get(&plan.to_lowercase()).cloned().flatten().unwrap_or(plan));
         let unknown_plan = request
             .plan
             .clone()
