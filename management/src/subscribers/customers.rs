@@ -10,6 +10,7 @@ mod needle;
 pub use import::ImportPlan;
 pub(crate) use needle::Needle;
 
+use crate::audit::Write;
 use crate::subscribers::radius;
 use api::ApiError;
 use api::types::local_user::{
@@ -18,13 +19,14 @@ use api::types::local_user::{
 use gateway::settings::users;
 use gateway::settings::users::UserDoc;
 use gateway::settings::{document, scan};
-use model::{Collection, Session, SessionId, Subscriber};
-use raft_store::State;
+use model::{Collection, Secret, Session, SessionId, Subscriber};
+use raft_store::{Command, DocumentOp, Expect, State};
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::sync::Arc;
 
-fn exists(state: &State, name: &str) -> bool {
+/// Returns whether a customer has a record or a login.
+pub fn exists(state: &State, name: &str) -> bool {
     state.subscriber(name).is_some() || users::find(state, name).is_some()
 }
 
@@ -159,15 +161,42 @@ pub async fn session_ids(
 }
 
 /// Returns the operation that applies `change` to a batch user's login; `None` for other customers.
-pub fn changed_login(
+fn changed_login(
     state: &State,
     name: &str,
     change: impl FnOnce(&mut UserDoc),
-) -> Option<raft_store::DocumentOp> {
+) -> Option<DocumentOp> {
     let (mut login, revision) = users::find(state, name)?;
     change(&mut login);
-    let expect = raft_store::Expect::Revision(revision);
-    Some(document::put(Collection::RadiusUser, name, &login, expect))
+    Some(document::put(Collection::RadiusUser, name, &login, Expect::Revision(revision)))
+}
+
+/// Prepares a record for storing, with a new password and state if they are given. A batch user has these in its login
+/// instead, which the returned operation changes.
+pub fn set_login(
+    state: &State,
+    record: &mut Subscriber,
+    password: Option<&Secret>,
+    wanted: Option<UserState>,
+) -> Option<DocumentOp> {
+    let op = changed_login(state, &record.username, |login| {
+        password.into_iter().for_each(|password| login.password = password.clone());
+        login.is_active = wanted.map_or(login.is_active, |wanted| wanted != UserState::Suspended);
+    });
+    // An empty password keeps the stored one, which another caller may be changing.
+    record.password = password.filter(|_| op.is_none()).cloned().unwrap_or_default();
+    op.filter(|_| password.is_some() || wanted.is_some())
+}
+
+/// Adds the removal of a customer's record and login to a write.
+pub fn remove(state: &State, name: &str, write: &mut Write) {
+    let login = users::find(state, name).map(|(_, revision)| revision);
+    // For an unknown name, the state machine refuses the command or repeats its earlier result.
+    if login.is_none() || state.subscriber(name).is_some() {
+        write.also.push(Command::RemoveSubscriber(name.to_owned()));
+    }
+    let delete = |at| document::delete(Collection::RadiusUser, name, Expect::Revision(at));
+    write.ops.extend(login.map(delete));
 }
 
 #[cfg(test)]

@@ -20,13 +20,13 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use gateway::clock;
-use gateway::settings::{document, scan, users};
+use gateway::settings::scan;
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use management::subscribers::customers;
-use model::{Collection, DownReason, Revision, SessionId, Subscriber};
-use raft_store::{Command, DocumentBatch, Expect, LEVEL_CUSTOMERS, Refusal};
+use model::{DownReason, Revision, SessionId, Subscriber};
+use raft_store::{Command, DocumentBatch, LEVEL_CUSTOMERS, Refusal};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -108,7 +108,7 @@ async fn try_set_state(
     let bare = Subscriber { username: username.to_owned(), ..Subscriber::default() };
     let existing = customers::record(&state, username);
     let is_suspended = wanted == UserState::Suspended;
-    let new = Subscriber {
+    let mut new = Subscriber {
         is_suspended,
         is_restricted: wanted == UserState::Restricted,
         ..existing.unwrap_or_else(|| bare.clone())
@@ -119,12 +119,13 @@ async fn try_set_state(
         && api::types::local_user::host_mac(username).is_some();
     // An otherwise empty record existed only to suspend an externally authenticated customer, or it admits a DHCP client.
     let is_needed = new != bare || (is_stored && admits);
+    let is_changed = state.subscriber(username) != Some(&new);
+    let ops = customers::set_login(&state, &mut new, None, Some(wanted));
     if !is_needed && is_stored {
         also.push(Command::RemoveSubscriber(username.to_owned()));
-    } else if is_needed && state.subscriber(username) != Some(&new) {
+    } else if is_needed && is_changed {
         also.push(Command::PutSubscriber(new));
     }
-    let ops = customers::changed_login(&state, username, |login| login.is_active = !is_suspended);
     let mut sessions = Vec::new();
     if is_suspended {
         sessions = customers::session_ids(&state, [username.to_owned()].into()).await?;
@@ -220,8 +221,9 @@ pub async fn put_local_user(
     // A lagging node would restore an old password.
     let state = api.read(ReadLevel::Linearizable).await?;
     let username = customers::name_to_store(&state, &username, request.password.is_some());
-    let is_batch_user = users::find(&state, &username).is_some();
-    if is_batch_user && state.level() < LEVEL_CUSTOMERS {
+    let previous = customers::find(&state, &username);
+    if previous.as_ref().is_some_and(|user| user.batch.is_some()) && state.level() < LEVEL_CUSTOMERS
+    {
         let message =
             format!("{username} is a RADIUS batch user, whose password would take precedence");
         return Err(ApiError::conflict(message));
@@ -233,21 +235,14 @@ pub async fn put_local_user(
         check_customer_change(&api, &caller)?;
     }
     let has_password = request.password.is_some();
-    let mut ops = Vec::new();
-    if is_batch_user {
-        // A batch user's password and state are stored in its login document.
-        let (password, state_now) = (request.password.clone(), request.state);
-        ops.extend(customers::changed_login(&state, &username, |login| {
-            login.password = password.unwrap_or_else(|| login.password.clone());
-            login.is_active = state_now.map_or(login.is_active, |s| s != UserState::Suspended);
-        }));
-        user.password = Default::default();
-    } else if !has_password {
-        // An empty password keeps the stored one, which another caller may be changing.
-        user.password = Default::default();
-    }
+    let ops = Vec::from_iter(customers::set_login(
+        &state,
+        &mut user,
+        request.password.as_ref(),
+        request.state,
+    ));
     let mut info = LocalUser::from(&user);
-    if let Some(previous) = customers::find(&state, &username) {
+    if let Some(previous) = previous {
         (info.batch, info.last_day) = (previous.batch, previous.last_day);
     }
     let is_newly_suspended =
@@ -285,22 +280,14 @@ pub async fn remove_local_user(
     check_customer_change(&api, &caller)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let username = customers::stored_name(&state, &username);
-    let has_record = state.subscriber(&username).is_some();
-    let login = users::find(&state, &username);
     // A retry finds no user, but the state machine has the original result.
-    if !has_record && login.is_none() && caller.idempotency_key.is_none() {
+    if !customers::exists(&state, &username) && caller.idempotency_key.is_none() {
         return Err(unknown(&username));
     }
     let audit = AuditEvent::new("local_user.remove", format!("local_user/{username}"))
         .before(record(&state, &username));
-    let delete = |(_, revision)| {
-        document::delete(Collection::RadiusUser, &username, Expect::Revision(revision))
-    };
-    let is_only_login = login.is_some() && !has_record;
-    let ops = login.map(delete).into_iter().collect();
-    let also =
-        if is_only_login { vec![] } else { vec![Command::RemoveSubscriber(username.clone())] };
-    let write = Write { ops, also, ..Write::default() };
+    let mut write = Write::default();
+    customers::remove(&state, &username, &mut write);
     let committed = api.commit(&(&caller).into(), write, audit).await?;
     Ok(Enveloped(Deleted { id: username }, Meta::at(committed.revision)))
 }

@@ -9,13 +9,13 @@ use api::types::local_user::{BulkChanged, BulkRequest, UserState};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::settings::{document, scan, users};
+use gateway::settings::scan;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use management::subscribers::customers;
-use model::{Collection, Subscriber};
-use raft_store::{Command, DocumentBatch, Expect};
+use model::Subscriber;
+use raft_store::{Command, DocumentBatch};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,27 +54,15 @@ fn plan(
             continue;
         }
         if request.remove {
-            write.ops.extend(users::find(state, &name).map(|(_, revision)| {
-                document::delete(Collection::RadiusUser, &name, Expect::Revision(revision))
-            }));
-            write.also.extend(state.subscriber(&name).map(|_| Command::RemoveSubscriber(name)));
+            customers::remove(state, &name, &mut write);
             continue;
         }
         let (is_suspended, is_restricted) =
             (wanted == UserState::Suspended, wanted == UserState::Restricted);
-        if wanted != shown.state {
-            write.ops.extend(customers::changed_login(state, &name, |login| {
-                login.is_active = !is_suspended
-            }));
-        }
-        // An empty password keeps the stored one.
-        records.push(Subscriber {
-            password: Default::default(),
-            plan,
-            is_suspended,
-            is_restricted,
-            ..old
-        });
+        let mut record = Subscriber { plan, is_suspended, is_restricted, ..old };
+        let new_state = Some(wanted).filter(|wanted| *wanted != shown.state);
+        write.ops.extend(customers::set_login(state, &mut record, None, new_state));
+        records.push(record);
     }
     // The audit record takes one operation.
     let logins_max = DocumentBatch::OPS_MAX - 1;
