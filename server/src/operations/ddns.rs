@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const SECTION: &str = "ddns";
 const RECORDS: Items<DdnsRecordConfig> =
-    Items { at: &[SECTION, "records"], of: |all| &all.ddns.records };
+    Items { noun: "dynamic DNS record", at: &[SECTION, "records"], of: |all| &all.ddns.records };
 /// Maximum time that a caller waits for the active node to send an update.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(8);
 

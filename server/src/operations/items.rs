@@ -1,8 +1,9 @@
-//! CRUD helpers for maps of items in the configuration.
+//! Reads and writes one item of a map in the configuration.
 
 use crate::http::extract::{ApiResult, Enveloped};
 use crate::operations::config::amend;
 use api::ApiError;
+use api::types::config::path;
 use api::types::{Configuration, Deleted};
 use gateway::settings::running;
 use management::auth::caller::{Caller, Meta};
@@ -10,10 +11,13 @@ use management::config::Amendment;
 use management::service::Api;
 use raft_store::State;
 use serde::Serialize;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Number of random bytes in a new item's ID.
 const ID_BYTES: usize = 8;
+/// How much of an ID goes into a commit's comment.
+const COMMENTED_BYTES_MAX: usize = 96;
 
 /// Returns a new item ID, which is stable across retries with the same `Idempotency-Key`.
 pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
@@ -33,19 +37,103 @@ pub(super) fn deleted(id: String, outcome: Result<Meta, ApiError>) -> ApiResult<
 }
 
 /// A map of items in the configuration, keyed by ID.
-pub(super) struct Items<T> {
+pub(crate) struct Items<T> {
+    /// The name of one item in messages.
+    pub(crate) noun: &'static str,
     /// Path of the map in the configuration tree.
-    pub(super) at: &'static [&'static str],
-    pub(super) of: fn(&Configuration) -> &BTreeMap<String, T>,
+    pub(crate) at: &'static [&'static str],
+    pub(crate) of: fn(&Configuration) -> &BTreeMap<String, T>,
 }
 
-impl<T: Clone + Serialize + Send + Sync> Items<T> {
-    fn name(&self, id: &str) -> String {
-        format!("{}.{id}", self.at.join("."))
+/// [`Items`] of any type, as JSON. The writes are compiled once, for this.
+pub(crate) trait AnyItems: Sync {
+    fn noun(&self) -> &'static str;
+    fn at(&self) -> &'static [&'static str];
+    fn ids(&self, state: &State) -> Vec<String>;
+    fn get(&self, state: &State, id: &str) -> Option<Value>;
+}
+
+impl<T: Serialize> AnyItems for Items<T> {
+    fn noun(&self) -> &'static str {
+        self.noun
+    }
+
+    fn at(&self) -> &'static [&'static str] {
+        self.at
+    }
+
+    fn ids(&self, state: &State) -> Vec<String> {
+        (self.of)(&running(state).config).keys().cloned().collect()
+    }
+
+    fn get(&self, state: &State, id: &str) -> Option<Value> {
+        (self.of)(&running(state).config).get(id).map(|item| json!(item))
+    }
+}
+
+/// Returns an item's new value, given the state that it will be written to.
+type NewValue<'a> = dyn Fn(&State) -> Result<Value, ApiError> + Sync + 'a;
+
+impl dyn AnyItems {
+    /// Returns the path of an item in the configuration tree.
+    pub(super) fn keys<'a>(&self, id: &'a str) -> Vec<&'a str> {
+        [self.at(), &[id]].concat()
+    }
+
+    fn not_found(&self, id: &str) -> ApiError {
+        ApiError::not_found(format!("{} {id}", self.noun()))
+    }
+
+    pub(super) fn find(&self, state: &State, id: &str) -> Result<Value, ApiError> {
+        self.get(state, id).ok_or_else(|| self.not_found(id))
+    }
+
+    /// Creates the item `id`, or replaces the item `old` with it.
+    pub(super) async fn write(
+        &self,
+        api: &Api,
+        caller: &Caller,
+        (old, id): (Option<&str>, &str),
+        new: &NewValue<'_>,
+    ) -> Result<Meta, ApiError> {
+        let plan = |state: &State| {
+            old.map(|old| self.find(state, old)).transpose()?;
+            if old != Some(id) && self.get(state, id).is_some() {
+                return Err(ApiError::conflict(format!("{} {id} already exists", self.noun())));
+            }
+            let renamed =
+                old.filter(|old| *old != id).map(|old| Amendment::remove(&self.keys(old)));
+            Ok(renamed.into_iter().chain([Amendment::put(&self.keys(id), &new(state)?)?]).collect())
+        };
+        let comment = self.comment(id, if old.is_some() { "changed" } else { "created" });
+        amend(api, &comment, caller, &plan).await
+    }
+
+    pub(super) async fn remove(
+        &self,
+        api: &Api,
+        id: &str,
+        caller: &Caller,
+    ) -> Result<Meta, ApiError> {
+        let plan =
+            |state: &State| self.find(state, id).map(|_| vec![Amendment::remove(&self.keys(id))]);
+        amend(api, &self.comment(id, "removed"), caller, &plan).await
+    }
+
+    /// Returns the comment of a commit, whose length is limited.
+    fn comment(&self, id: &str, verb: &str) -> String {
+        let id = &id[..id.floor_char_boundary(COMMENTED_BYTES_MAX)];
+        format!("{} {verb}", path(&self.keys(id)))
+    }
+}
+
+impl<T: Clone + Serialize + Send + Sync + 'static> Items<T> {
+    pub(super) fn any(&self) -> &(dyn AnyItems + 'static) {
+        self
     }
 
     pub(super) fn put(&self, id: &str, item: &T) -> Result<Vec<Amendment>, ApiError> {
-        Ok(vec![Amendment::put(&[self.at, &[id]].concat(), item)?])
+        Ok(vec![Amendment::put(&self.any().keys(id), item)?])
     }
 
     pub(super) fn all(&self, state: &State) -> BTreeMap<String, T> {
@@ -54,7 +142,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
 
     pub(super) fn one(&self, state: &State, id: &str) -> Result<T, ApiError> {
         let item = (self.of)(&running(state).config).get(id).cloned();
-        item.ok_or_else(|| ApiError::not_found(self.name(id)))
+        item.ok_or_else(|| self.any().not_found(id))
     }
 
     /// Adds an item; returns its ID.
@@ -65,9 +153,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         caller: &Caller,
     ) -> Result<(String, Meta), ApiError> {
         let id = new_id(api, caller, self.at.last().unwrap_or(&""))?;
-        let meta =
-            amend(api, &format!("{} created", self.name(&id)), caller, &|_| self.put(&id, item))
-                .await?;
+        let meta = self.any().write(api, caller, (None, &id), &|_| Ok(json!(item))).await?;
         Ok((id, meta))
     }
 
@@ -79,12 +165,11 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         caller: &Caller,
         edit: &(dyn Fn(&mut T) -> Result<(), ApiError> + Sync),
     ) -> Result<Meta, ApiError> {
-        let plan = |state: &State| {
+        let edited = |state: &State| {
             let mut item = self.one(state, id)?;
-            edit(&mut item)?;
-            self.put(id, &item)
+            edit(&mut item).map(|()| json!(item))
         };
-        amend(api, &format!("{} changed", self.name(id)), caller, &plan).await
+        self.any().write(api, caller, (Some(id), id), &edited).await
     }
 
     /// Replaces an existing item.
@@ -95,11 +180,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         new: &T,
         caller: &Caller,
     ) -> Result<Meta, ApiError> {
-        let edit = |item: &mut T| {
-            item.clone_from(new);
-            Ok(())
-        };
-        self.edit(api, id, caller, &edit).await
+        self.any().write(api, caller, (Some(id), id), &|_| Ok(json!(new))).await
     }
 
     pub(super) async fn remove(
@@ -108,9 +189,6 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         id: &str,
         caller: &Caller,
     ) -> Result<Meta, ApiError> {
-        let plan = |state: &State| {
-            self.one(state, id).map(|_| vec![Amendment::remove(&[self.at, &[id]].concat())])
-        };
-        amend(api, &format!("{} removed", self.name(id)), caller, &plan).await
+        self.any().remove(api, id, caller).await
     }
 }

@@ -9,9 +9,9 @@ pub(crate) use document::{Schemas, schema};
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, delete, get, post, put};
-use crate::operations::config::{amend, configuration};
+use crate::operations::config::configuration;
 use crate::operations::dhcp::caught_up;
-use crate::operations::items::{deleted, new_id};
+use crate::operations::items::{AnyItems, deleted, new_id};
 use api::types::config::{ApplyRequest, SetRequest, path};
 use api::types::object::ObjectList;
 use api::types::{Configuration, Deleted};
@@ -21,7 +21,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::settings::running;
 use management::auth::caller::{Caller, Meta};
-use management::config::{Amendment, masked, meta_of_running, unmasked};
+use management::config::{masked, meta_of_running, unmasked};
 use management::service::Api;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -41,12 +41,7 @@ pub(crate) struct Kind {
     pub(crate) subject: &'static Subject,
     /// The path of the list below `/api/v1`.
     pub(crate) path: &'static str,
-    /// The name of one object in messages.
-    pub(crate) noun: &'static str,
-    /// The path of the map in the configuration.
-    pub(crate) at: [&'static str; 2],
-    /// Returns the map as JSON.
-    pub(crate) of: fn(&Configuration) -> Value,
+    pub(crate) items: &'static dyn AnyItems,
     pub(crate) schema: Schemas,
     pub(crate) status: Option<fn(&Api, &raft_store::State, &str) -> Value>,
 }
@@ -57,9 +52,11 @@ macro_rules! kind {
         $crate::operations::objects::Kind {
             subject: &$subject,
             path: $path,
-            noun: $noun,
-            at: [stringify!($section), stringify!($map)],
-            of: |config| serde_json::json!(config.$section.$map),
+            items: &$crate::operations::items::Items::<$config> {
+                noun: $noun,
+                at: &[stringify!($section), stringify!($map)],
+                of: |config| &config.$section.$map,
+            },
             schema: $crate::operations::objects::schema::<$config>,
             status: None,
         }
@@ -68,17 +65,8 @@ macro_rules! kind {
 pub(crate) use kind;
 
 impl Kind {
-    fn keys<'a>(&self, id: &'a str) -> [&'a str; 3] {
-        [self.at[0], self.at[1], id]
-    }
-
-    fn stored(&self, state: &raft_store::State, id: &str) -> Result<Value, ApiError> {
-        let object = (self.of)(&running(state).config).get_mut(id).map(Value::take);
-        object.ok_or_else(|| ApiError::not_found(format!("{} {id}", self.noun)))
-    }
-
     fn view(&self, api: &Api, state: &raft_store::State, id: &str, stored: Value) -> Value {
-        let mut view = masked(&self.keys(id), stored);
+        let mut view = masked(&self.items.keys(id), stored);
         view["id"] = json!(id);
         if let Some(status) = self.status {
             view["status"] = status(api, state, id);
@@ -88,8 +76,7 @@ impl Kind {
 
     /// Returns all objects, with their secrets masked.
     pub(crate) fn all(&self, api: &Api, state: &raft_store::State) -> Vec<Value> {
-        let Value::Object(all) = (self.of)(&running(state).config) else { return Vec::new() };
-        all.into_iter().map(|(id, stored)| self.view(api, state, &id, stored)).collect()
+        self.items.ids(state).iter().filter_map(|id| self.one(api, state, id).ok()).collect()
     }
 
     /// Returns one object, with its secrets masked.
@@ -99,7 +86,7 @@ impl Kind {
         state: &raft_store::State,
         id: &str,
     ) -> Result<Value, ApiError> {
-        Ok(self.view(api, state, id, self.stored(state, id)?))
+        Ok(self.view(api, state, id, self.items.find(state, id)?))
     }
 
     /// Replaces the object `old`, or creates one. The field `id` names the result, and so can rename it.
@@ -115,33 +102,16 @@ impl Kind {
             (Some(Value::String(id)), _) => id,
             (Some(_), _) => return Err(ApiError::invalid("id", "must be a string")),
             (None, Some(old)) => old.to_owned(),
-            (None, None) => new_id(api, caller, self.at[1])?,
+            (None, None) => new_id(api, caller, self.items.at()[1])?,
         };
         if !api::types::config::is_plain_name(&id) {
             return Err(ApiError::invalid("id", api::types::config::NOT_A_NAME));
         }
-        let plan = |state: &raft_store::State| {
-            let before = old.map(|old| self.stored(state, old)).transpose()?.unwrap_or_default();
-            if old != Some(&id) && self.stored(state, &id).is_ok() {
-                return Err(ApiError::conflict(format!("{} {id} exists already", self.noun)));
-            }
-            let new = Amendment::put(
-                &self.keys(&id),
-                &unmasked(&caller.into(), &self.keys(&id), &fields.clone().into(), &before)?,
-            )?;
-            Ok(old
-                .filter(|old| *old != id)
-                .map(|old| Amendment::remove(&self.keys(old)))
-                .into_iter()
-                .chain([new])
-                .collect())
+        let new = |state: &raft_store::State| {
+            let before = old.and_then(|old| self.items.get(state, old)).unwrap_or_default();
+            unmasked(&caller.into(), &self.items.keys(&id), &fields.clone().into(), &before)
         };
-        let comment = format!(
-            "{} {}",
-            path(&self.keys(&id)),
-            if old.is_some() { "changed" } else { "created" }
-        );
-        let meta = amend(api, &comment, caller, &plan).await?;
+        let meta = self.items.write(api, caller, (old, &id), &new).await?;
         Ok(Enveloped(self.one(api, &*caught_up(api, meta).await?, &id)?, meta))
     }
 
@@ -152,11 +122,7 @@ impl Kind {
         caller: &Caller,
         id: String,
     ) -> ApiResult<Deleted> {
-        let plan = |state: &raft_store::State| {
-            self.stored(state, &id).map(|_| vec![Amendment::remove(&self.keys(&id))])
-        };
-        let name: String = id.chars().take(63).collect();
-        let outcome = amend(api, &format!("{} {name} removed", self.noun), caller, &plan).await;
+        let outcome = self.items.remove(api, &id, caller).await;
         deleted(id, outcome)
     }
 

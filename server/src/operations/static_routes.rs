@@ -2,7 +2,7 @@
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::amend;
+use crate::operations::items::Items;
 use crate::operations::network::list_routes;
 use api::ApiError;
 use api::types::config::{RouteConfig, route_key};
@@ -12,16 +12,16 @@ use api::types::{Deleted, Envelope, ErrorBody};
 use axum::extract::State;
 use axum::http::StatusCode;
 use dataplane::StaticRoutes;
-use gateway::settings::settings;
 use ipnet::IpNet;
 use management::auth::caller::Caller;
-use management::config::{Amendment, meta_of_running};
+use management::config::meta_of_running;
 use management::service::Api;
 use model::{Ipv4Net, Ipv6Net, StaticRoute};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const SECTION: &str = "routes";
+const ROUTES: Items<RouteConfig> =
+    Items { noun: "route to", at: &["routes"], of: |all| &all.routes };
 const DEFAULT: &str = "0.0.0.0/0";
 
 /// Converts a route ID, which has `-` for `/` to fit in a URL path, to its configuration key.
@@ -89,24 +89,10 @@ async fn put(
         description: request.description,
     };
     let old = id.as_deref().map(key_from_id);
-    let plan = |state: &raft_store::State| {
-        let existing = settings(state).routes;
-        let mut amendments = Vec::new();
-        if let Some(old) = &old {
-            if !existing.contains_key(old) {
-                return Err(ApiError::not_found(format!("route to {old}")));
-            }
-            if *old != key {
-                amendments.push(Amendment::remove(&[SECTION, old]));
-            }
-        }
-        if old.as_ref() != Some(&key) && existing.contains_key(&key) {
-            return Err(ApiError::conflict(format!("a route to {key} already exists")));
-        }
-        amendments.push(Amendment::put(&[SECTION, &key], &route)?);
-        Ok(amendments)
-    };
-    let meta = amend(api, &format!("route to {key}"), caller, &plan).await?;
+    let meta = ROUTES
+        .any()
+        .write(api, caller, (old.as_deref(), &key), &|_| Ok(serde_json::json!(route)))
+        .await?;
     Ok(Enveloped(to_info(&key, &route, None), meta))
 }
 
@@ -122,7 +108,7 @@ pub async fn list_static_routes(
 ) -> ApiResult<StaticRouteList> {
     let state = api.read(level).await?;
     let existing = installed(&api).await;
-    let routes = settings(&state).routes;
+    let routes = ROUTES.all(&state);
     let routes: Vec<_> = routes.iter().map(|(k, r)| to_info(k, r, existing.as_ref())).collect();
     let node = api.process.config.name.clone();
     let list = StaticRouteList { node, count: routes.len(), routes };
@@ -191,14 +177,7 @@ pub async fn delete_static_route(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> ApiResult<Deleted> {
-    let key = key_from_id(&id);
-    let plan = |state: &raft_store::State| {
-        if !settings(state).routes.contains_key(&key) {
-            return Err(ApiError::not_found(format!("route to {key}")));
-        }
-        Ok(vec![Amendment::remove(&[SECTION, &key])])
-    };
-    let meta = amend(&api, &format!("no route to {key}"), &caller, &plan).await?;
+    let meta = ROUTES.remove(&api, &key_from_id(&id), &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

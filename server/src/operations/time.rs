@@ -22,7 +22,7 @@ use management::service::Api;
 use std::sync::Arc;
 
 const SOURCES: Items<TimeSourceConfig> =
-    Items { at: &["time", "sources"], of: |all| &all.time.sources };
+    Items { noun: "NTP server", at: &["time", "sources"], of: |all| &all.time.sources };
 
 fn config(state: &raft_store::State) -> TimeConfig {
     running(state).config.time.clone()

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use utoipa::IntoResponses;
 
 const TUNNELS: Items<TunnelConfig> =
-    Items { at: &["vpn", "wireguard"], of: |all| &all.vpn.wireguard };
+    Items { noun: "WireGuard tunnel", at: &["vpn", "wireguard"], of: |all| &all.vpn.wireguard };
 
 /// No such tunnel or peer
 #[derive(IntoResponses)]

@@ -55,12 +55,10 @@ pub(super) fn name_of(
     state: &raft_store::State,
     id: &str,
 ) -> Result<String, ApiError> {
-    let names = fields((kind.of)(&gateway::settings::running(state).config))
-        .into_iter()
-        .map(|(name, _)| name);
+    let names = kind.items.ids(state);
     let found =
         names.into_iter().find(|name| name == id || number(&json!(name)) == id.parse().ok());
-    found.ok_or_else(|| ApiError::not_found(format!("that {}", kind.noun)))
+    found.ok_or_else(|| ApiError::not_found(format!("that {}", kind.items.noun())))
 }
 
 /// Turns free text into an object's name.

@@ -25,10 +25,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const LISTS: Items<BlocklistConfig> =
-    Items { at: &[SECTION, "blocklists"], of: |all| &all.dns.blocklists };
+    Items { noun: "block list", at: &[SECTION, "blocklists"], of: |all| &all.dns.blocklists };
 const BLOCKED: Items<String> =
-    Items { at: &[SECTION, "customblocks"], of: |all| &all.dns.customblocks };
-const ALLOWED: Items<String> = Items { at: &[SECTION, "whitelist"], of: |all| &all.dns.whitelist };
+    Items { noun: "blocked name", at: &[SECTION, "customblocks"], of: |all| &all.dns.customblocks };
+const ALLOWED: Items<String> =
+    Items { noun: "allowed name", at: &[SECTION, "whitelist"], of: |all| &all.dns.whitelist };
 
 fn to_info(id: &str, config: BlocklistConfig, status: ListState) -> Blocklist {
     let is_downloaded = status.updated_at > 0;

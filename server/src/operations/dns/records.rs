@@ -17,10 +17,12 @@ use management::config::meta_of_running;
 use management::service::Api;
 use std::sync::Arc;
 
-const HOSTS: Items<DnsHostConfig> = Items { at: &[SECTION, "hosts"], of: |all| &all.dns.hosts };
+const HOSTS: Items<DnsHostConfig> =
+    Items { noun: "DNS host", at: &[SECTION, "hosts"], of: |all| &all.dns.hosts };
 const DOMAINS: Items<DnsDomainConfig> =
-    Items { at: &[SECTION, "domains"], of: |all| &all.dns.domains };
-const ACLS: Items<DnsAclConfig> = Items { at: &[SECTION, "acls"], of: |all| &all.dns.acls };
+    Items { noun: "DNS domain", at: &[SECTION, "domains"], of: |all| &all.dns.domains };
+const ACLS: Items<DnsAclConfig> =
+    Items { noun: "DNS access list", at: &[SECTION, "acls"], of: |all| &all.dns.acls };
 
 /// List host overrides
 #[utoipa::path(

@@ -31,7 +31,7 @@ const CONNECTIONS_MAX: u32 = 50;
 pub async fn record(api: Arc<Api>) {
     let daemon = Arc::clone(&api.process);
     let restoring = Arc::clone(&daemon);
-    // If that fails, the series start anew.
+    // If that fails, the series start empty.
     let _ = spawn_blocking(move || restoring.live.restore(&restoring.config.data_dir)).await;
     let mut save_at = clock::now() + SAVE_INTERVAL;
     let mut sampler = Sampler::default();

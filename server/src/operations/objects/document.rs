@@ -114,7 +114,8 @@ impl Builder {
 }
 
 pub(super) fn of_kind(kind: &Kind) -> OpenApi {
-    let (mut builder, Kind { path, noun, .. }) = (Builder::new(kind.subject, kind.path), kind);
+    let (path, noun) = (kind.path, kind.items.noun());
+    let mut builder = Builder::new(kind.subject, path);
     let mut object = builder.object(kind.schema);
     object.properties.insert(
         "id".to_owned(),
@@ -133,7 +134,7 @@ pub(super) fn of_kind(kind: &Kind) -> OpenApi {
     let list = list.property("items", ArrayBuilder::new().items(one.clone())).required("items");
     let (item, stored) = (
         format!("{path}/{{id}}"),
-        format!("They are stored in `{}`. Secrets are masked.", kind.at.join(".")),
+        format!("They are stored in `{}`. Secrets are masked.", kind.items.at().join(".")),
     );
     builder.add(HttpMethod::Get, path, [&format!("List each {noun}"), &stored], list.into());
     builder.add(HttpMethod::Post, path, [&format!("Create one {noun}"), ""], one.clone());

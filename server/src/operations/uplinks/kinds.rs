@@ -33,7 +33,7 @@ pub(super) struct Kind<T, V> {
     rank: fn(&T) -> u32,
 }
 
-impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
+impl<T: Clone + Serialize + Send + Sync + 'static, V> Kind<T, V> {
     async fn probed(&self, api: &Api) -> NodeUplinks {
         if !self.is_probed {
             return NodeUplinks::default();
@@ -61,7 +61,7 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
 }
 
 pub(super) const GATEWAYS: Kind<UplinkGatewayConfig, UplinkGateway> = Kind {
-    items: Items { at: &["uplinks", "gateways"], of: |all| &all.uplinks.gateways },
+    items: Items { noun: "gateway", at: &["uplinks", "gateways"], of: |all| &all.uplinks.gateways },
     show: |id, config, node| UplinkGateway {
         health: node.gateways.get(&id).cloned().unwrap_or_default(),
         id,
@@ -71,25 +71,37 @@ pub(super) const GATEWAYS: Kind<UplinkGatewayConfig, UplinkGateway> = Kind {
     rank: |_| 0,
 };
 pub(super) const GROUPS: Kind<UplinkGroupConfig, UplinkGroup> = Kind {
-    items: Items { at: &["uplinks", "groups"], of: |all| &all.uplinks.groups },
+    items: Items {
+        noun: "gateway group",
+        at: &["uplinks", "groups"],
+        of: |all| &all.uplinks.groups,
+    },
     show: |id, config, _| UplinkGroup { id, config },
     is_probed: false,
     rank: |_| 0,
 };
 pub(super) const POLICIES: Kind<UplinkPolicyConfig, UplinkPolicy> = Kind {
-    items: Items { at: &["uplinks", "policies"], of: |all| &all.uplinks.policies },
+    items: Items {
+        noun: "multi-WAN policy",
+        at: &["uplinks", "policies"],
+        of: |all| &all.uplinks.policies,
+    },
     show: |id, config, _| UplinkPolicy { id, config },
     is_probed: false,
     rank: |policy| policy.priority,
 };
 pub(super) const INSTANCES: Kind<InstanceConfig, Instance> = Kind {
-    items: Items { at: &["uplinks", "instances"], of: |all| &all.uplinks.instances },
+    items: Items {
+        noun: "routing instance",
+        at: &["uplinks", "instances"],
+        of: |all| &all.uplinks.instances,
+    },
     show: |id, config, _| Instance { id, config },
     is_probed: false,
     rank: |instance| instance.fib_number,
 };
 pub(super) const LEAKS: Kind<LeakConfig, Leak> = Kind {
-    items: Items { at: &["uplinks", "leaks"], of: |all| &all.uplinks.leaks },
+    items: Items { noun: "route leak", at: &["uplinks", "leaks"], of: |all| &all.uplinks.leaks },
     show: |id, config, _| Leak { id, config },
     is_probed: false,
     rank: |_| 0,

@@ -22,8 +22,11 @@ use model::Secret;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const TUNNELS: Items<IpsecTunnelConfig> =
-    Items { at: &["vpn", "ipsec", "tunnels"], of: |all| &all.vpn.ipsec.tunnels };
+const TUNNELS: Items<IpsecTunnelConfig> = Items {
+    noun: "IPsec tunnel",
+    at: &["vpn", "ipsec", "tunnels"],
+    of: |all| &all.vpn.ipsec.tunnels,
+};
 
 async fn list_with_status(
     api: &Api,
