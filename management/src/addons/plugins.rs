@@ -1,20 +1,18 @@
 //! The built-in plugins `logging` and `webhook`, which follow the cluster's changes. See `bans` for `ip_reputation`.
 
+mod webhook;
+
 use crate::addons::ids::alert_of;
-use crate::cluster::job::{leads, next_turn};
-use crate::outbound::{call, trusting_client};
-use api::types::config::{PluginsConfig, WebhookPluginConfig};
+use crate::cluster::job::next_turn;
 use api::types::plugin::PluginLogEntry;
 use futures::FutureExt as _;
 use gateway::context::NodeContext;
 use gateway::settings::running;
-use model::{Collection, Session};
-use raft_store::{Change, State};
+use model::{Collection, Revision, Session};
+use raft_store::{Change, ChangeBatch, State};
 use serde::Serialize;
-use serde_json::json;
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 /// The plugins' names, with what each does.
 pub const PLUGINS: [(&str, &str); 3] = [
@@ -22,10 +20,6 @@ pub const PLUGINS: [(&str, &str); 3] = [
     ("ip_reputation", "Keeps a list of networks banned"),
     ("webhook", "Posts bans, intrusion alerts and sessions to a URL"),
 ];
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of events in the request of one second. Further ones are only counted.
-const POSTED_MAX: usize = 1000;
-const WEBHOOK_LOG_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -47,7 +41,12 @@ struct Event {
 }
 
 impl Event {
-    fn of(change: &Change, state: &State) -> Option<Self> {
+    fn all_of<'a>(batch: &'a ChangeBatch, state: &'a State) -> impl Iterator<Item = Self> + 'a {
+        batch.changes.iter().filter_map(|change| Self::of(change, batch.revision, state))
+    }
+
+    /// `state` may be newer than the change. A ban's event then tells how the network stands now.
+    fn of(change: &Change, revision: Revision, state: &State) -> Option<Self> {
         let of_session = |kind, session: &Session, verb| {
             let (address, name) = (session.address.to_string(), session.account());
             Self {
@@ -78,7 +77,7 @@ impl Event {
                 key,
                 state
                     .document(Collection::IdsAlert, key)
-                    .filter(|stored| stored.created == stored.modified)?,
+                    .filter(|stored| stored.created == revision)?,
             )?;
             let message =
                 format!("alert from {} to {}: {}", alert.src_ip, alert.dst_ip, alert.signature_msg);
@@ -90,14 +89,6 @@ impl Event {
             })
         } else {
             None
-        }
-    }
-
-    fn is_posted(&self, config: &WebhookPluginConfig) -> bool {
-        if matches!(self.kind, Kind::SessionUp | Kind::SessionDown) {
-            config.notify_on_connection
-        } else {
-            config.notify_on_block
         }
     }
 }
@@ -129,37 +120,20 @@ pub struct Plugins {
     pub webhook: Log,
 }
 
-fn is_active(config: &PluginsConfig) -> bool {
-    config.logging.enabled || config.webhook.enabled
-}
-
-async fn post(config: &WebhookPluginConfig, at: u64, events: &[&Event]) -> String {
-    let (sent, left) = events.split_at(events.len().min(POSTED_MAX));
-    let request = async {
-        let url = config.url.as_ref().map_or("", model::Secret::expose);
-        call(
-            trusting_client(REQUEST_TIMEOUT, "")?
-                .post(url)
-                .json(&json!({ "at": at, "events": sent, "skipped": left.len() })),
-        )
-        .await
-    };
-    match request.await {
-        Ok(_) => format!("posted {} events", sent.len()),
-        Err(why) => format!("lost {} events: {why}", events.len()),
-    }
-}
-
 impl Plugins {
-    /// Follows the changes while a plugin is enabled, until the store stops.
+    /// Runs the enabled plugins until the store stops.
     pub async fn run(&self, context: &NodeContext) {
+        tokio::join!(self.log_events(context), webhook::run(context, &self.webhook));
+    }
+
+    async fn log_events(&self, context: &NodeContext) {
         let mut feed = None;
         loop {
             let was_active = feed.is_some();
-            let has_work = |state: &State| was_active || is_active(&running(state).config.plugins);
+            let has_work =
+                |state: &State| was_active || running(state).config.plugins.logging.enabled;
             let Some(state) = next_turn(context, &has_work).await else { return };
-            let (config, now) =
-                (running(&state).config.plugins.clone(), context.store.now().as_secs());
+            let config = running(&state).config.plugins.logging.clone();
             let mut events = Vec::new();
             while let Some(batch) = feed
                 .as_mut()
@@ -169,24 +143,14 @@ impl Plugins {
                     feed = None;
                     break;
                 };
-                let state = context.store.state();
-                events.extend(batch.changes.iter().filter_map(|change| Event::of(change, &state)));
+                events.extend(Event::all_of(&batch, &context.store.state()));
             }
             feed = feed
                 .or_else(|| context.store.changes(state.applied()).ok())
-                .filter(|_| is_active(&config));
-            drop(state);
-            let kept = if config.logging.enabled { config.logging.max_entries as usize } else { 0 };
-            self.logging.add(now, events.iter().map(|event| event.message.clone()), kept);
-            let posted: Vec<_> =
-                events.iter().filter(|event| event.is_posted(&config.webhook)).collect();
-            if config.webhook.enabled && !posted.is_empty() && leads(context) {
-                self.webhook.add(
-                    now,
-                    [post(&config.webhook, now, &posted).await].into_iter(),
-                    WEBHOOK_LOG_MAX,
-                );
-            }
+                .filter(|_| config.enabled);
+            let kept = if config.enabled { config.max_entries as usize } else { 0 };
+            let messages = events.into_iter().map(|event| event.message);
+            self.logging.add(context.store.now().as_secs(), messages, kept);
         }
     }
 }

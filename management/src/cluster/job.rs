@@ -39,7 +39,8 @@ struct Stored<T> {
     wait_version: Option<u64>,
 }
 
-fn config_version(state: &State) -> u64 {
+/// Returns the revision of the latest commit.
+pub(crate) fn config_version(state: &State) -> u64 {
     state.document(Collection::Config, RUNNING).map_or(0, |document| document.modified.0)
 }
 

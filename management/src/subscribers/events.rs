@@ -176,7 +176,7 @@ async fn wait_for_final_counters(store: &Store, batch: &ChangeBatch) {
 }
 
 /// Returns the change feed after `at`, or after the oldest retained revision if that is later.
-fn follow(store: &Store, mut at: Revision) -> (ChangeFeed, Revision) {
+pub(crate) fn follow(store: &Store, mut at: Revision) -> (ChangeFeed, Revision) {
     loop {
         match store.changes(at) {
             Ok(feed) => return (feed, at),
@@ -185,7 +185,8 @@ fn follow(store: &Store, mut at: Revision) -> (ChangeFeed, Revision) {
     }
 }
 
-fn resync(from: EventId) -> Resync {
+/// Returns the notice that the events up to `from` are gone.
+pub(crate) fn resync(from: EventId) -> Resync {
     let message = format!("events up to {from} are no longer kept; list the sessions again");
     Resync { from, message }
 }

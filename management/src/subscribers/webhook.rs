@@ -8,4 +8,6 @@ mod post;
 mod store;
 
 pub use deliver::run;
+pub(crate) use deliver::{Delivery, Source, Worker};
 pub use store::Webhooks;
+pub(crate) use store::{Cursor, PLUGIN_ID, cursor};

@@ -1,11 +1,10 @@
 //! Webhook delivery: one task per webhook, on the leader only.
 
-use super::post::Poster;
-use super::store::{Cursor, Hook, StoredDeadLetter, Webhooks, hooks};
+use super::post::{Poster, SubscriberEvents};
+use super::store::{Cursor, StoredDeadLetter, Webhooks, hooks, truncate};
 use crate::audit::new_client;
-use crate::subscribers::events::Reader;
 use api::ApiError;
-use api::types::event::{EventId, SubscriberEvent};
+use api::types::event::{EventId, Resync, SubscriberEvent};
 use api::types::webhook::WebhookFailing;
 use gateway::clock;
 use gateway::context::NodeContext;
@@ -73,9 +72,13 @@ async fn lead(context: &NodeContext, poster: &Poster) {
         });
         for (id, (hook, cursor)) in wanted {
             workers.entry(id.clone()).or_insert_with(|| {
-                let webhooks = Webhooks::new(context.clone());
-                let worker = Worker::new(webhooks, poster.clone(), id, hook, cursor);
-                tasks.spawn(worker.run())
+                let source = SubscriberEvents::new(
+                    &context.store,
+                    poster.clone(),
+                    (id.clone(), hook),
+                    cursor.at,
+                );
+                tasks.spawn(Worker::new(context, source, id, cursor).run())
             });
         }
         while tasks.try_join_next().is_some() {}
@@ -83,12 +86,33 @@ async fn lead(context: &NodeContext, poster: &Poster) {
     }
 }
 
+/// One request to a receiver.
+pub(crate) struct Delivery {
+    /// The position after it.
+    pub(crate) id: EventId,
+    /// JSON.
+    pub(crate) body: Vec<u8>,
+    /// The event that a dead letter keeps.
+    pub(crate) event: Option<SubscriberEvent>,
+}
+
+/// What one webhook posts, and how.
+pub(crate) trait Source: Send + Sync {
+    /// Waits for the next deliveries, or for a gap in the events. Cancel safe.
+    fn next(&mut self) -> impl Future<Output = Result<Vec<Delivery>, Resync>> + Send;
+
+    /// Returns the position up to which [`Source::next`] has returned everything.
+    fn position(&self) -> EventId;
+
+    /// Makes one attempt. The error is a message for the operator.
+    fn post(&self, delivery: &Delivery) -> impl Future<Output = Result<(), String>> + Send;
+}
+
 /// Delivers the events of one webhook.
-struct Worker {
+pub(crate) struct Worker<S> {
     webhooks: Webhooks,
-    poster: Poster,
+    source: S,
     id: String,
-    hook: Hook,
     /// The cursor as stored in the Raft log.
     saved: Cursor,
     /// All events up to here are delivered or dead-lettered.
@@ -99,29 +123,24 @@ struct Worker {
 /// The webhook was deleted, or another leader took over.
 struct Stopped;
 
-impl Worker {
-    fn new(webhooks: Webhooks, poster: Poster, id: String, hook: Hook, saved: Cursor) -> Self {
-        let at = saved.at;
-        Self { webhooks, poster, id, hook, saved, at, last_save: clock::now() }
+impl<S: Source> Worker<S> {
+    /// `source` must start at the cursor.
+    pub(crate) fn new(context: &NodeContext, source: S, id: String, saved: Cursor) -> Self {
+        let (webhooks, at) = (Webhooks::new(context.clone()), saved.at);
+        Self { webhooks, source, id, saved, at, last_save: clock::now() }
     }
 
-    async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let Err(Stopped) = self.serve().await;
     }
 
     async fn serve(&mut self) -> Result<std::convert::Infallible, Stopped> {
         let store = self.webhooks.context.store.clone();
-        let (mut reader, missing) = Reader::new(&store, self.at);
-        if let Some(resync) = missing {
-            self.record_gap(resync.from).await?;
-        }
         loop {
-            match tokio::time::timeout(SAVE_INTERVAL, reader.next()).await {
-                Ok(Ok(events)) => {
-                    for event in &events {
-                        if self.hook.events.contains(&event.event) {
-                            self.deliver(event).await?;
-                        }
+            match tokio::time::timeout(SAVE_INTERVAL, self.source.next()).await {
+                Ok(Ok(deliveries)) => {
+                    for delivery in deliveries {
+                        self.deliver(delivery).await?;
                     }
                 }
                 Ok(Err(resync)) => self.record_gap(resync.from).await?,
@@ -130,7 +149,7 @@ impl Worker {
             // Keep the cursor ahead of the snapshot: a restarted node has no older events and may become the leader.
             let snapshot = store.status().borrow().snapshot;
             if snapshot.is_some_and(|snapshot| self.at.revision.0 < snapshot) {
-                self.at = reader.position();
+                self.at = self.source.position();
             }
             if clock::now() >= self.last_save + SAVE_INTERVAL {
                 self.save(self.saved.failing.clone(), None).await?;
@@ -142,24 +161,25 @@ impl Worker {
         settings(&self.webhooks.context.store.state()).webhooks.attempts
     }
 
-    /// Posts one event until it is accepted or dead-lettered.
-    async fn deliver(&mut self, event: &SubscriberEvent) -> Result<(), Stopped> {
+    /// Posts one delivery until it is accepted or dead-lettered.
+    async fn deliver(&mut self, delivery: Delivery) -> Result<(), Stopped> {
         let mut failed = 0;
         loop {
-            let Err(why) = self.poster.post(&self.id, &self.hook, event).await else { break };
+            let Err(why) = self.source.post(&delivery).await else { break };
+            let why = truncate(&why);
             failed += 1;
             if failed >= self.attempts_max() {
                 warn!(
-                    event = "TANDEM-WEBHOOK-DEAD-LETTER", webhook = self.id, delivery = %event.id, attempts = failed, why,
+                    event = "TANDEM-WEBHOOK-DEAD-LETTER", webhook = self.id, delivery = %delivery.id, attempts = failed, why,
                     "webhook delivery abandoned"
                 );
                 let letter = StoredDeadLetter {
                     webhook: self.id.clone(),
                     attempts: failed,
                     error: why.clone(),
-                    event: Some(event.clone()),
+                    event: delivery.event,
                 };
-                self.at = event.id;
+                self.at = delivery.id;
                 let failing = self.saved.failing.clone();
                 return self.save(failing, Some(letter)).await;
             }
@@ -175,7 +195,7 @@ impl Worker {
             }
             clock::until(Some(clock::now() + backoff(failed))).await;
         }
-        self.at = event.id;
+        self.at = delivery.id;
         if self.saved.failing.is_some() {
             info!(
                 event = "TANDEM-WEBHOOK-RECOVERED",

@@ -1,8 +1,10 @@
-//! Delivers one event as a signed HTTP POST.
+//! Posts each subscriber event as a signed request.
 
-use super::store::{Hook, truncate};
+use super::deliver::{Delivery, Source};
+use super::store::Hook;
 use crate::outbound::web_client;
-use api::types::event::SubscriberEvent;
+use crate::subscribers::events::Reader;
+use api::types::event::{EventId, Resync, SubscriberEvent};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 use std::time::Duration;
@@ -23,28 +25,61 @@ impl Poster {
     pub(super) fn new() -> Result<Self, reqwest::Error> {
         web_client(POST_TIMEOUT, CONNECT_TIMEOUT).map(Self)
     }
+}
 
-    /// Posts one event.
-    ///
-    /// # Errors
-    /// A message for the operator if the receiver did not accept it.
-    pub(super) async fn post(
-        &self,
-        id: &str,
-        hook: &Hook,
-        event: &SubscriberEvent,
-    ) -> Result<(), String> {
-        let body = serde_json::to_vec(event).map_err(|e| e.to_string())?;
-        let signature = format!("sha256={}", hex::encode(sign(hook.secret.expose(), &body)));
+/// The events that a stored webhook subscribes to.
+pub(super) struct SubscriberEvents {
+    poster: Poster,
+    id: String,
+    hook: Hook,
+    reader: Reader,
+    /// The gap before the first event.
+    missing: Option<Resync>,
+}
+
+impl SubscriberEvents {
+    pub(super) fn new(
+        store: &raft_store::Store,
+        poster: Poster,
+        (id, hook): (String, Hook),
+        seen: EventId,
+    ) -> Self {
+        let (reader, missing) = Reader::new(store, seen);
+        Self { poster, id, hook, reader, missing }
+    }
+}
+
+impl Source for SubscriberEvents {
+    async fn next(&mut self) -> Result<Vec<Delivery>, Resync> {
+        self.missing.take().map_or(Ok(()), Err)?;
+        let events = self.reader.next().await?.into_iter();
+        let delivery = |event: SubscriberEvent| Delivery {
+            id: event.id,
+            body: serde_json::to_vec(&event).unwrap_or_default(),
+            event: Some(event),
+        };
+        Ok(events.filter(|event| self.hook.events.contains(&event.event)).map(delivery).collect())
+    }
+
+    fn position(&self) -> EventId {
+        self.reader.position()
+    }
+
+    async fn post(&self, delivery: &Delivery) -> Result<(), String> {
+        let signature = hex::encode(sign(self.hook.secret.expose(), &delivery.body));
         let request = self
+            .poster
             .0
-            .post(&hook.url)
+            .post(&self.hook.url)
             .header("Content-Type", "application/json")
-            .header("X-Tandem-Event", event.event.label())
-            .header("X-Tandem-Delivery", format!("{id}:{}", event.id))
-            .header("X-Tandem-Signature", signature)
-            .body(body);
-        let response = request.send().await.map_err(|e| truncate(&causes(&e.without_url())))?;
+            .header(
+                "X-Tandem-Event",
+                delivery.event.as_ref().map_or("", |event| event.event.label()),
+            )
+            .header("X-Tandem-Delivery", format!("{}:{}", self.id, delivery.id))
+            .header("X-Tandem-Signature", format!("sha256={signature}"))
+            .body(delivery.body.clone());
+        let response = request.send().await.map_err(|e| causes(&e.without_url()))?;
         let status = response.status();
         if status.is_success() { Ok(()) } else { Err(format!("returned {status}")) }
     }

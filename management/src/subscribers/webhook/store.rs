@@ -22,6 +22,9 @@ const ERROR_CHARS_MAX: usize = 200;
 /// Maximum number of random IDs to try.
 const TRIES: u64 = 4;
 
+/// The ID under which the plugin `webhook` has its cursor and dead letters. Its settings are in the configuration.
+pub(crate) const PLUGIN_ID: &str = "plugin";
+
 /// A stored webhook. Immutable after creation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hook {
@@ -34,10 +37,10 @@ pub(super) struct Hook {
 
 /// Delivery position of a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Cursor {
-    pub(super) at: EventId,
+pub(crate) struct Cursor {
+    pub(crate) at: EventId,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) failing: Option<WebhookFailing>,
+    pub(crate) failing: Option<WebhookFailing>,
 }
 
 /// A stored dead letter: an abandoned delivery.
@@ -63,13 +66,16 @@ pub(super) fn truncate(error: &str) -> String {
     error.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()
 }
 
+/// Returns a webhook's stored cursor.
+pub(crate) fn cursor(state: &State, id: &str) -> Option<Cursor> {
+    decoded(&state.document(Collection::WebhookCursor, id)?.value).ok()
+}
+
 /// Returns all webhooks with their cursors.
 pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
     let read = |(id, document): (&str, &raft_store::Document)| {
         let hook: Hook = decoded(&document.value).ok()?;
-        let cursor = state
-            .document(Collection::WebhookCursor, id)
-            .and_then(|cursor| decoded(&cursor.value).ok())
+        let cursor = cursor(state, id)
             .unwrap_or(Cursor { at: EventId::all_of(document.modified), failing: None });
         Some((id.to_owned(), (hook, cursor)))
     };
@@ -231,8 +237,8 @@ impl Webhooks {
             key: id.to_owned(),
             expect: Expect::Present,
         };
-        let mut ops =
-            vec![check, document::put(Collection::WebhookCursor, id, cursor, Expect::Any)];
+        let mut ops = Vec::from_iter((id != PLUGIN_ID).then_some(check));
+        ops.push(document::put(Collection::WebhookCursor, id, cursor, Expect::Any));
         if let Some(letter) = letter {
             let collection = Collection::WebhookDeadLetter;
             ops.push(document::put_at(collection, DocKey::FromRevision, letter, Expect::Absent));

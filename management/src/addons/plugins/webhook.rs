@@ -1,0 +1,143 @@
+//! The plugin `webhook`: batches of events, delivered like those of the other webhooks.
+
+use super::{Event, Kind, Log};
+use crate::audit::Journal;
+use crate::cluster::job::{config_version, leader_turn, leads, next_turn};
+use crate::outbound::{call, trusting_client};
+use crate::subscribers::events::{follow, resync};
+use crate::subscribers::webhook::{Cursor, Delivery, PLUGIN_ID, Source, Worker, cursor};
+use api::types::config::WebhookPluginConfig;
+use api::types::event::{EventId, Resync};
+use futures::FutureExt as _;
+use gateway::clock;
+use gateway::context::NodeContext;
+use gateway::settings::{document, running};
+use model::{Collection, Revision, Secret, Tick};
+use raft_store::{ChangeFeed, Expect, State, Store};
+use serde_json::json;
+use std::time::Duration;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Events are collected for this time, unless a request is full.
+const INTERVAL: Duration = Duration::from_secs(1);
+const EVENTS_MAX: usize = 1000;
+const LOG_MAX: usize = 100;
+
+fn config(state: &State) -> WebhookPluginConfig {
+    running(state).config.plugins.webhook.clone()
+}
+
+fn is_posted(event: &Event, config: &WebhookPluginConfig) -> bool {
+    match event.kind {
+        Kind::SessionUp | Kind::SessionDown => config.notify_on_connection,
+        Kind::Ban | Kind::Unban | Kind::Alert => config.notify_on_block,
+    }
+}
+
+struct Batches<'a> {
+    store: &'a Store,
+    log: &'a Log,
+    feed: ChangeFeed,
+    /// The gap before the first event.
+    missing: Option<Resync>,
+    not_before: Tick,
+}
+
+impl Source for Batches<'_> {
+    async fn next(&mut self) -> Result<Vec<Delivery>, Resync> {
+        self.missing.take().map_or(Ok(()), Err)?;
+        clock::until(Some(self.not_before)).await;
+        let (before, mut events) = (self.position(), Vec::new());
+        while events.len() < EVENTS_MAX {
+            // Waits only while nothing is collected, which a cancellation would lose.
+            let next = if events.is_empty() {
+                Some(self.feed.next().await)
+            } else {
+                self.feed.next().now_or_never()
+            };
+            let state = self.store.state();
+            match next {
+                Some(Ok(batch)) => {
+                    let config = config(&state);
+                    events.extend(
+                        Event::all_of(&batch, &state).filter(|event| is_posted(event, &config)),
+                    );
+                }
+                Some(Err(_)) if events.is_empty() => {
+                    self.feed = follow(self.store, state.applied()).0;
+                    return Err(resync(self.position()));
+                }
+                Some(Err(_)) | None => break,
+            }
+        }
+        if events.len() < EVENTS_MAX {
+            self.not_before = clock::now() + INTERVAL;
+        }
+        let (at, count) = (self.store.now().as_secs(), events.len().div_ceil(EVENTS_MAX));
+        let delivery = |(n, events): (usize, &[Event])| Delivery {
+            id: if n == count { self.position() } else { before },
+            body: json!({ "at": at, "events": events, "skipped": 0 }).to_string().into_bytes(),
+            event: None,
+        };
+        Ok((1..).zip(events.chunks(EVENTS_MAX)).map(delivery).collect())
+    }
+
+    fn position(&self) -> EventId {
+        EventId::all_of(self.feed.position())
+    }
+
+    async fn post(&self, delivery: &Delivery) -> Result<(), String> {
+        let url = config(&self.store.state()).url;
+        let attempt = async {
+            let request =
+                trusting_client(REQUEST_TIMEOUT, "")?.post(url.as_ref().map_or("", Secret::expose));
+            call(request.header("Content-Type", "application/json").body(delivery.body.clone()))
+                .await
+        };
+        let outcome = attempt.await.map(drop);
+        let line = match &outcome {
+            Ok(()) => format!("posted the events up to {}", delivery.id),
+            Err(why) => format!("cannot post the events up to {}: {why}", delivery.id),
+        };
+        self.log.add(self.store.now().as_secs(), std::iter::once(line), LOG_MAX);
+        outcome
+    }
+}
+
+/// Returns the worker that continues at the stored cursor, or else at the latest commit, which has enabled the plugin.
+fn worker<'a>(context: &'a NodeContext, log: &'a Log, state: &State) -> Worker<Batches<'a>> {
+    let stored = cursor(state, PLUGIN_ID).filter(|cursor| cursor.at.revision <= state.applied());
+    let wanted =
+        stored.as_ref().map_or(Revision(config_version(state)), |cursor| cursor.at.revision);
+    let (feed, at) = follow(&context.store, wanted);
+    let missing = (stored.is_some() && at > wanted).then(|| resync(EventId::all_of(at)));
+    let source = Batches { store: &context.store, log, feed, missing, not_before: clock::now() };
+    let cursor = stored.unwrap_or(Cursor { at: EventId::all_of(at), failing: None });
+    Worker::new(context, source, PLUGIN_ID.to_owned(), cursor)
+}
+
+/// Posts while this node is the leader and the plugin is enabled, until the store stops.
+pub(super) async fn run(context: &NodeContext, log: &Log) {
+    let has_work = |state: &State| config(state).enabled || cursor(state, PLUGIN_ID).is_some();
+    while leader_turn(context, &has_work).await.is_some() {
+        // Catch up with the cursor that the previous leader wrote.
+        if context.store.read_index().await.is_err() {
+            continue;
+        }
+        if !config(&context.store.state()).enabled {
+            // Enabling it again must not post what happened meanwhile. A failure is retried at the next turn.
+            let forget = document::delete(Collection::WebhookCursor, PLUGIN_ID, Expect::Any);
+            let _ = Journal::new(context).write(vec![forget]).await;
+            continue;
+        }
+        let ends = |state: &State| !leads(context) || !config(state).enabled;
+        let until_it_ends = async {
+            while next_turn(context, &|_| true).await.is_some_and(|state| !ends(&state)) {}
+        };
+        let worker = worker(context, log, &context.store.state());
+        tokio::select! {
+            () = worker.run() => {}
+            () = until_it_ends => {}
+        }
+    }
+}
