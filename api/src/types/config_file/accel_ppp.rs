@@ -68,11 +68,6 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn set_number(&mut self, keys: &[&str], value: &str) -> Result<(), Reason> {
-        self.site.set(&self.origin, keys, parse::<u32>(value)?);
-        Ok(())
-    }
-
     fn server(&mut self, service: ServiceName) -> Result<&mut Server, Reason> {
         self.daemon
             .servers
@@ -97,8 +92,12 @@ impl Reader<'_> {
         self.server(ServiceName::Pppoe)?;
         match key {
             "mtu" | "mru" | "max-mtu" => self.daemon.ppp.mtu(&self.origin, value)?,
-            "lcp-echo-interval" => self.set_number(&["pppoe", "lcp_echo_interval"], value)?,
-            "lcp-echo-failure" => self.set_number(&["pppoe", "lcp_echo_failure"], value)?,
+            "lcp-echo-interval" => {
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_interval"], value)?
+            }
+            "lcp-echo-failure" => {
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_failure"], value)?
+            }
             "lcp-echo-timeout" => {
                 return Err("the timeout is `pppoe.lcp_echo_interval` times `lcp_echo_failure`");
             }
@@ -108,7 +107,7 @@ impl Reader<'_> {
                 super::ppp::one_session(self.site, &self.origin, &parse::<String>(value)?)?
             }
             "max-sessions" if is_on(value) => {
-                self.set_number(&["pppoe", "sessions", "per_group"], value)?
+                self.site.set_number(&self.origin, &["pppoe", "sessions", "per_group"], value)?
             }
             _ => return Err(UNSUPPORTED),
         }
@@ -226,7 +225,7 @@ impl Reader<'_> {
                 self.coa().secret =
                     secret.split(",bind-device=").next().unwrap_or_default().to_owned();
                 if let Some((_, port)) = listen.rsplit_once(':') {
-                    self.set_number(&["radius", "coa", "port"], port)?;
+                    self.site.set_number(&self.origin, &["radius", "coa", "port"], port)?;
                 }
             }
             "dm_coa_secret" => self.coa().secret = value.to_owned(),
@@ -241,10 +240,16 @@ impl Reader<'_> {
             "nas-ip-address" | "bind" => return Err(OLD_ADDRESS),
             "gw-ip-address" => self.daemon.gateway = self.daemon.gateway.or(Some(parse(value)?)),
             "acct-interim-interval" => {
-                self.set_number(&["radius", "accounting", "interim_s"], value)?
+                self.site.set_number(&self.origin, &["radius", "accounting", "interim_s"], value)?
             }
-            "timeout" => self.set_number(&["radius", "authentication", "timeout_s"], value)?,
-            "max-try" => self.set_number(&["radius", "authentication", "tries"], value)?,
+            "timeout" => self.site.set_number(
+                &self.origin,
+                &["radius", "authentication", "timeout_s"],
+                value,
+            )?,
+            "max-try" => {
+                self.site.set_number(&self.origin, &["radius", "authentication", "tries"], value)?
+            }
             "sid-in-auth" => self.site.set(
                 &self.origin,
                 &["radius", "formats", "session_id_in_request"],

@@ -135,6 +135,16 @@ impl Site {
         }
     }
 
+    /// Like [`Self::set`], for a number in the file's text.
+    pub(super) fn set_number(
+        &mut self,
+        origin: &Origin,
+        keys: &[&str],
+        text: &str,
+    ) -> Result<(), Reason> {
+        parse::<u32>(text).map(|number| self.set(origin, keys, number))
+    }
+
     /// Sets a value without which the wrong subscribers would be admitted.
     pub(super) fn require(&mut self, keys: &[&str], value: impl Serialize) {
         self.values.insert(owned(keys), (None, json!(value)));

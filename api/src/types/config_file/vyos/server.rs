@@ -38,11 +38,6 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn set_number(&mut self, keys: &[&str], value: &str) -> Result<(), Reason> {
-        self.site.set(&self.origin, keys, parse::<u32>(value)?);
-        Ok(())
-    }
-
     fn radius_server(&mut self, address: &str, path: &[&str]) -> Result<(), Reason> {
         let new = RadiusServer {
             origin: self.origin.clone(),
@@ -85,19 +80,25 @@ impl Reader<'_> {
                     Some(Coa { origin, secret: secret.to_owned(), senders: Vec::new() });
             }
             ["dynamic-author" | "dae-server", "port", port] => {
-                self.set_number(&["radius", "coa", "port"], port)?
+                self.site.set_number(&self.origin, &["radius", "coa", "port"], port)?
             }
             ["dynamic-author" | "dae-server", ..] | ["nas-ip-address" | "source-address", _] => {
                 return Err(OLD_ADDRESS);
             }
             ["nas-identifier", name] => self.site.set(&origin, &["radius", "nas_identifier"], name),
-            ["accounting-interim-interval", seconds] => {
-                self.set_number(&["radius", "accounting", "interim_s"], seconds)?
+            ["accounting-interim-interval", seconds] => self.site.set_number(
+                &self.origin,
+                &["radius", "accounting", "interim_s"],
+                seconds,
+            )?,
+            ["timeout", seconds] => self.site.set_number(
+                &self.origin,
+                &["radius", "authentication", "timeout_s"],
+                seconds,
+            )?,
+            ["max-try", count] => {
+                self.site.set_number(&self.origin, &["radius", "authentication", "tries"], count)?
             }
-            ["timeout", seconds] => {
-                self.set_number(&["radius", "authentication", "timeout_s"], seconds)?
-            }
-            ["max-try", count] => self.set_number(&["radius", "authentication", "tries"], count)?,
             ["rate-limit", ..] if !self.has_rate_limit => return Err(DISABLED),
             ["rate-limit", "enable"] => {}
             ["rate-limit", "attribute", name] => {
@@ -178,10 +179,10 @@ impl Reader<'_> {
             }
             ["ppp-options", "ipv6", mode] => self.server.has_ipv6 = mode != "deny",
             ["ppp-options", "lcp-echo-interval", seconds] => {
-                self.set_number(&["pppoe", "lcp_echo_interval"], seconds)?
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_interval"], seconds)?
             }
             ["ppp-options", "lcp-echo-failure", count] => {
-                self.set_number(&["pppoe", "lcp_echo_failure"], count)?
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_failure"], count)?
             }
             ["session-control", action] => {
                 self.has_session_control = true;
