@@ -197,6 +197,8 @@ pub(crate) enum Command {
     SupportBundle(BundleArgs),
     /// Print a shell completion script.
     ///
+    /// After a login it also completes the names of nodes, groups, pools, plans and customers.
+    ///
     /// Example: bngctl completions bash > /etc/bash_completion.d/bngctl
     Completions {
         /// Target shell.

@@ -7,6 +7,7 @@ mod auth;
 mod bundle;
 mod ca;
 mod cluster;
+mod completion;
 mod config;
 mod config_import;
 mod error;
@@ -56,8 +57,13 @@ use output::Style;
 use std::io::Write;
 use std::process::ExitCode;
 
+fn main() -> ExitCode {
+    completion::answer_shell();
+    run_command()
+}
+
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> ExitCode {
+async fn run_command() -> ExitCode {
     let cli = Cli::parse();
     match run(cli).await {
         // A closed pipe, as with `| head`, is not a failure.
@@ -121,7 +127,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,
         Command::Version => system::version(&cli.global).await,
-        Command::Completions { shell } => system::completions(shell),
+        Command::Completions { shell } => completion::print_script(shell),
         Command::Man { dir } => system::man(&dir),
     };
     let done = done.and_then(|()| {

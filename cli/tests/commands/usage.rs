@@ -7,14 +7,39 @@ use std::process::Command;
 fn a_closed_pipe_is_no_failure_and_help_has_examples() {
     let site = Site::new("");
     let bin = env!("CARGO_BIN_EXE_bngctl");
-    // `true` reads nothing; the completion script is longer than a pipe holds.
-    let script = format!("set -o pipefail; {bin} completions bash | true");
-    let out = Command::new("bash").args(["-c", &script]).output().unwrap();
+    let (reader, closed) = std::io::pipe().unwrap();
+    drop(reader);
+    let out = Command::new(bin).args(["completions", "bash"]).stdout(closed).output().unwrap();
     assert_eq!((out.status.code(), out.stderr.as_slice()), (Some(0), &b""[..]));
     let help = site.ok(&["--help"]);
     assert!(help.contains("Examples:") && help.contains("Exit codes:"), "{help}");
     for shell in ["bash", "zsh", "fish"] {
-        assert!(site.ok(&["completions", shell]).contains("failover"), "{shell}");
+        assert!(site.ok(&["completions", shell]).contains("BNGCTL_COMPLETE"), "{shell}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bash_completes_commands_keys_and_names() {
+    let site = Site::start().await;
+    for name in ["zoe", "zoe2@example.net", "zoe;reboot"] {
+        site.with_stdin(&["subscriber", "set", name, "--password"], "a password\n");
+    }
+    site.ok(&["plan", "set", "gold", "--down", "10M", "--up", "1M"]);
+    let rows = [
+        ("group fail", "failover"),
+        ("config set pppoe.lcp_echo_i", "pppoe.lcp_echo_interval"),
+        ("group failover s", "south"),
+        ("group failover south --to b", "bng1"),
+        ("node drain b", "bng1"),
+        ("customer show zoe", "zoe zoe2@example.net"),
+        ("subscriber set zoe --plan g", "gold"),
+        ("subscriber show nobody", ""),
+    ];
+    let script = r#"source <(bngctl completions bash)
+        COMP_WORDS=(bngctl $1) && COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+        _clap_complete_bngctl bngctl "${COMP_WORDS[-1]}"; echo "${COMPREPLY[*]}""#;
+    for (line, want) in rows {
+        assert_eq!(site.bash(script, &[line]).trim(), want, "{line}");
     }
 }
 

@@ -48,17 +48,22 @@ impl Site {
 
     /// Bootstraps a one-node cluster with four simulated sessions and logs in as its administrator.
     pub(crate) async fn start() -> Self {
+        Self::start_with(plan(), 4).await
+    }
+
+    /// Like [`Self::start`], with another first configuration and number of sessions.
+    pub(crate) async fn start_with(request: InitRequest, sessions: u32) -> Self {
         let mut site = Self::new("");
-        let args = args(4);
+        let args = args(sessions);
         let first = site.machine_at("bng1", &args).await;
         site.url = first.url;
-        let plan = site.file("cluster.toml", &toml::to_string(&plan()).unwrap());
+        let plan = site.file("cluster.toml", &toml::to_string(&request).unwrap());
         let init = ["cluster", "init", "--config", &plan, "--data-dir", &first.data];
         let created = site.ok(&[&["--url", &site.url], &init[..]].concat());
         let (_, login) = created.split_once("next: bngctl ").unwrap();
         dev::begin(&first.daemon, &args).await.unwrap();
         let login: Vec<_> = login.split_whitespace().collect();
-        let password = ["--url", &site.url, "--password", "correct horse"];
+        let password = ["--url", &site.url, "--password", request.admin.password.expose()];
         site.ok(&[&login[..], &password].concat());
         site
     }
@@ -120,6 +125,21 @@ impl Site {
         let out = child.wait_with_output().unwrap();
         assert!(out.status.success(), "{args:?}");
         String::from_utf8(out.stdout).unwrap()
+    }
+
+    /// Runs a script that must succeed, with `bngctl` on its path, and returns its standard output.
+    pub(crate) fn bash(&self, script: &str, args: &[&str]) -> String {
+        let programs = std::path::Path::new(env!("CARGO_BIN_EXE_bngctl")).parent().unwrap();
+        let mut bash = Command::new("bash");
+        bash.env_clear()
+            .env("HOME", self.home.path())
+            .env("PATH", format!("{}:/usr/bin:/bin", programs.display()));
+        let out =
+            bash.args(["-c", script, "bash"]).args(args).stdin(Stdio::null()).output().unwrap();
+        let [stdout, stderr] =
+            [out.stdout, out.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert!(out.status.success(), "{script}\n{stdout}{stderr}");
+        stdout
     }
 
     /// Runs a command that must exit with `code` and returns its standard error.
