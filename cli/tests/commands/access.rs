@@ -91,7 +91,7 @@ async fn a_login_lasts_until_logout_and_its_token_file_is_private() {
     assert!(output.starts_with("logged in as oli (operator) until "), "{output}");
     oli.ok(&["group", "list"]);
     let refused = oli.fails(4, &["session", "disconnect", "1"]);
-    assert_eq!(refused, "bngctl: Admin role required\n");
+    assert!(refused.starts_with("bngctl: Admin role required\nhint: your role"), "{refused}");
 
     let mode = |path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let dir = oli.profile().parent().unwrap().to_owned();
