@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod customers;
 mod json;
+mod manual;
 #[path = "../support/mock.rs"]
 mod mock;
 #[path = "../../../node/tests/daemon/support/ports.rs"]

@@ -1,0 +1,83 @@
+//! Runs the configuration examples of the manual on the sample cluster, and validates the result as a commit does.
+//!
+//! Nothing is committed, since the node would then contact the servers that the examples name.
+
+use crate::cluster::add;
+use crate::site::Site;
+use std::path::{Path, PathBuf};
+
+const SAMPLE: &str = include_str!("../../../deploy/config/cluster.toml");
+/// Pages, each with the one whose examples it continues.
+const CONTINUES: [(&str, &str); 3] = [
+    ("network/reverse-proxy.md", "operate/certificates.md"),
+    ("subscribers/ipv6.md", "subscribers/dhcp.md"),
+    ("subscribers/static-ipoe.md", "subscribers/radius.md"),
+];
+/// Runs a script with only the commands that edit the candidate.
+const PRELUDE: &str = r#"set -e
+bngctl() {
+    case "$1 $2" in
+        "config set" | "config delete") command bngctl "$@" ;;
+        "s3 key") command bngctl s3 key "$HOME/backup.key" ;;
+    esac
+}
+openssl() { echo 0123456789abcdef0123456789abcdef01234567; }
+"#;
+
+/// Returns the commands of a `console` block: the lines with a prompt, and their continuations.
+fn typed(block: &str) -> String {
+    let (mut script, mut is_open) = (String::new(), false);
+    for line in block.lines().map(str::trim_start) {
+        let command = line.strip_prefix("# ").or_else(|| line.strip_prefix("$ "));
+        let Some(text) = (if is_open { Some(line) } else { command }) else { continue };
+        if is_open || ["bngctl config ", "bngctl s3 key"].iter().any(|start| text.starts_with(start)) {
+            let uncommented = text.split(" # ").next().unwrap_or_default();
+            is_open ^= uncommented.matches('\'').count() % 2 == 1;
+            script += &format!("{text}\n");
+        }
+    }
+    script
+}
+
+/// Returns a script for each example of a page that changes the configuration.
+fn examples(page: &Path) -> Vec<String> {
+    let text =
+        std::fs::read_to_string(page).unwrap().replace("\"…\"", "\"c2VjcmV0IG9mIHRoZSB0ZXN0\"");
+    let blocks = text.split("```").skip(1).step_by(2);
+    let script =
+        |block: &str| block.strip_prefix("sh\n").map_or_else(|| typed(block), str::to_owned);
+    blocks.filter(|block| block.contains("bngctl config set")).map(script).collect()
+}
+
+/// Returns the pages, without the generated reference.
+fn pages(docs: &Path) -> Vec<PathBuf> {
+    let entries =
+        |dir: &Path| dir.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+    let dirs = entries(docs).filter(|dir| !dir.ends_with("reference"));
+    let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
+    dirs.flat_map(|dir| Vec::from_iter(entries(&dir))).filter(is_page).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_configuration_example_is_valid() {
+    let site = Site::start_with(toml::from_str(SAMPLE).unwrap(), 0).await;
+    add(&site, "bng2", &[]).await;
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let (mut count, mut invalid) = (0, Vec::new());
+    for page in pages(&docs).into_iter().filter(|page| !examples(page).is_empty()) {
+        let earlier = CONTINUES.iter().filter(|(later, _)| page.ends_with(later));
+        let earlier = earlier.flat_map(|(_, earlier)| examples(&docs.join(earlier)));
+        for example in earlier.chain(examples(&page)) {
+            assert!(example.contains("bngctl config set"), "{}: {example}", page.display());
+            site.bash(&format!("{PRELUDE}{example}"), &[]);
+            let (_, compared, _) = site.run(&["--json", "config", "compare"]);
+            let compared: serde_json::Value = serde_json::from_str(&compared).unwrap();
+            let errors = compared["data"]["errors"].as_array().unwrap();
+            invalid.extend(errors.iter().map(|error| format!("{}: {error}", page.display())));
+            count += 1;
+        }
+        site.ok(&["config", "discard"]);
+    }
+    assert!(invalid.is_empty(), "{}", invalid.join("\n"));
+    assert!(count >= 50, "only {count} examples were found");
+}
