@@ -30,6 +30,10 @@ const NEW_SETTINGS: &[(u32, &str, &str)] = &[
     (9, "policing.per_host", "25"),
     (9, "proxy.log_level", "WARN"),
     (9, "s3_backup.keep", "7"),
+    (11, "assignment_log.syslog_framing", "lines"),
+    (11, "dhcp.routed_ipv6_only", "true"),
+    (11, "pppoe.mtu", "1480"),
+    (11, "radius.on_unusable", "restrict"),
 ];
 
 /// The users whose creation a node has acknowledged, as they must read back.
@@ -204,6 +208,10 @@ impl Writers {
                 refused += 1;
             }
         }
+        ensure!(
+            upgraded.is_empty() || refused + committed > 0,
+            "no setting of a level above {level} is known"
+        );
         Ok(format!("{refused} refused, {committed} committed"))
     }
 }
