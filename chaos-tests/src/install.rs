@@ -48,6 +48,9 @@ pub struct InstallArgs {
     /// The package.
     #[arg(long)]
     pub deb: PathBuf,
+    /// With `--guide one-server`: a former release's package, which the witness has at first. Default: a stand-in.
+    #[arg(long)]
+    pub former_deb: Option<PathBuf>,
     /// The way through the manual.
     #[arg(long, value_enum, default_value_t = Guide::ByHand)]
     pub guide: Guide,
@@ -105,7 +108,7 @@ impl Site {
     async fn all(&mut self, args: &InstallArgs) -> Result<usize> {
         self.boot().await?;
         match args.guide {
-            Guide::OneServer => self.one_server(&args.deb).await,
+            Guide::OneServer => self.one_server(&args.deb, args.former_deb.as_deref()).await,
             Guide::ThreeNodes => self.three_nodes(&args.deb).await,
             Guide::ByHand => self.by_hand(args).await,
         }

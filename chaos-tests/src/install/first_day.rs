@@ -21,7 +21,8 @@ const SECRET: &str = "first-day-secret";
 const FORMER_PACKAGE: &str = "mkdir -p /root/old/DEBIAN /root/old/etc/tandem && cd /root/old
     printf 'Package: tandem\\nVersion: 0.1.0-1\\nArchitecture: all\\nMaintainer: none\\nDescription: former\\n' > DEBIAN/control
     echo /etc/tandem/bngd.toml > DEBIAN/conffiles && echo '# sample' > etc/tandem/bngd.toml
-    dpkg-deb --build . ../old.deb && dpkg --install ../old.deb
+    dpkg-deb --build . ../old.deb";
+const INSTALL_FORMER: &str = "dpkg --install /root/old.deb
     printf '[node]\\nname = \"edited\"\\n[cluster]\\naddress = \"10.255.0.3\"\\n' > /etc/tandem/bngd.toml";
 
 /// The operator, who types each command.
@@ -122,6 +123,25 @@ fn check_host(first: &Machine) -> Result<()> {
     first.run("bash", &["-c", &format!("exec 3<> /dev/tcp/{TARGET}/{port}")]).map(drop)
 }
 
+/// Checks that the first node drops what the router sends to the management network.
+fn check_management_isolated(first: &Machine) -> Result<()> {
+    ip_batch(Some("tdm-core"), &format!("route add 10.255.0.99/32 via {OWN}\n"))?;
+    let ping = ["netns", "exec", "tdm-core", "fping", "-q", "-r", "1", "-t", "200", "10.255.0.99"];
+    ensure!(netns::run("ip", &ping).is_err(), "the management network answers");
+    let rules = shell(first, "nft list ruleset | grep 'iifname \"core\" oifname \"mgmt\"'")?;
+    ensure!(rules.lines().any(|rule| !rule.contains("packets 0 ")), "nothing was dropped: {rules}");
+    Ok(())
+}
+
+/// Installs the former package, and edits its `bngd.toml`.
+fn install_former(machine: &Machine, deb: Option<&Path>) -> Result<()> {
+    match deb {
+        Some(deb) => drop(fs::copy(deb, machine.path("root/old.deb"))?),
+        None => drop(shell(machine, FORMER_PACKAGE)?),
+    }
+    shell(machine, INSTALL_FORMER).map(drop)
+}
+
 /// Gives a node a further address, and makes that its cluster address.
 fn change_address(site: &Site, node: usize, address: &str) -> Result<()> {
     ip_batch(Some(&node_ns(node)), &format!("addr replace {address}/24 dev mgmt\n"))?;
@@ -141,7 +161,7 @@ impl Site {
     }
 
     /// One server with CGNAT on its own address, which then grows to three. Returns the number of sessions kept.
-    pub(super) async fn one_server(&self, deb: &Path) -> Result<usize> {
+    pub(super) async fn one_server(&self, deb: &Path, former: Option<&Path>) -> Result<usize> {
         let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
         operator.run(0, INSTALL)?;
         let refused = shell(first, "! bngctl setup --access mgmt; ! systemctl is-enabled bngd")?;
@@ -177,6 +197,7 @@ impl Site {
 
         let (mark, daemon) = (subscribers.mark(), first.property("bngd", "MainPID")?);
         check_host(first)?;
+        check_management_isolated(first)?;
         // A record without settings admits a DHCP client, so it outlasts a suspension.
         shell(
             first,
@@ -192,7 +213,7 @@ impl Site {
         change_address(self, 0, "10.255.0.21")?;
         flowing(&subscribers).await?;
 
-        shell(&self.machines[2], FORMER_PACKAGE)?;
+        install_former(&self.machines[2], former)?;
         operator.grow_to_three(&format!("--core-address {CORE_VIP}")).await?;
         let former =
             fs::read_to_string(self.machines[2].path("etc/tandem/bngd.toml.before-setup"))?;
