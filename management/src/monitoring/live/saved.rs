@@ -55,7 +55,7 @@ impl Live {
             Ok(saved) => saved,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                return warn!(%error, file = FILE, "cannot read the saved graphs; they start anew");
+                return warn!(%error, file = FILE, "cannot read the saved graphs; they start empty");
             }
         };
         self.recorder().restore(&saved.node, now_s());

@@ -105,7 +105,7 @@ impl Ledger {
         }
     }
 
-    /// Records how a session's resources differ from those on record. If its host or line has changed, all are assigned anew.
+    /// Records how a session's resources differ from those on record. If its host or line has changed, all are assigned again.
     fn update(&mut self, session: &Session, at: UnixMs) {
         let mut record = Record::assign(session, Resource::all_of(session), at, self.revision);
         let last = self.open.get(&session.id).and_then(|open| open.last());
