@@ -255,7 +255,7 @@ impl Daemon {
         reload.abort();
         recording.abort();
         aifw.abort();
-        supervisor::stopping();
+        report_end(&ended);
         // Refuse writes before the handover, so that clients send them to another node.
         self.phase.stopping();
         match &ended {
@@ -527,6 +527,13 @@ async fn final_failure(store: &Store) -> Failure {
         if changes.changed().await.is_err() {
             return Failure { reason: "the store has stopped".into(), remedy: Remedy::Exit };
         }
+    }
+}
+
+/// Tells systemd that the daemon stops. A restart keeps the process, which systemd would kill once its time to stop is over.
+fn report_end(ended: &Result<(), DaemonError>) {
+    if !matches!(ended, Err(DaemonError::Restart(_))) {
+        supervisor::stopping();
     }
 }
 

@@ -284,7 +284,25 @@ impl Site {
         ));
         let kept = subscribers.kept(&mark);
         ensure!(kept.kept == kept.sessions, "{kept:?}");
+        self.recover_alone(&subscribers).await?;
         Ok(kept.kept)
+    }
+
+    /// Makes the first node the only member. It restarts in place, which systemd must not take for a stop.
+    async fn recover_alone(&self, subscribers: &Subscribers) -> Result<()> {
+        let first = &self.machines[0];
+        for lost in &self.machines[1..] {
+            lost.run("systemctl", &["kill", "--signal=KILL", "bngd"])?;
+            lost.run("systemctl", &["stop", "bngd"])?;
+        }
+        eventually("the survivor recovers", TIMEOUT, || async {
+            ctl(first, &["cluster", "recover", "--yes-i-know"]).map(drop)
+        })
+        .await?;
+        flowing(subscribers).await?;
+        let state = first.property("bngd", "ActiveState")?;
+        ensure!(state == "active", "after the recovery, the service is {state}");
+        Ok(())
     }
 }
 
