@@ -66,8 +66,8 @@ pub(crate) struct Host {
     pub(super) resolvers: Vec<Ipv4Addr>,
     /// This machine's end of the operator's SSH connection.
     pub(super) ssh_address: Option<IpAddr>,
-    /// The lowest port that the kernel chooses for a connection.
-    pub(super) first_ephemeral_port: Option<u16>,
+    /// The other end, which must stay outside the pools.
+    pub(super) ssh_client: Option<Ipv4Addr>,
 }
 
 impl Link {
@@ -122,7 +122,6 @@ impl Host {
     pub(crate) fn read() -> Result<Self, CliError> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
-        let ports = read("/proc/sys/net/ipv4/ip_local_port_range");
         Ok(Self {
             name: read("/proc/sys/kernel/hostname").trim().to_owned(),
             links: ip(&["-json", "-details", "address"])?,
@@ -133,10 +132,7 @@ impl Host {
                 .find(|all| !all.is_empty())
                 .unwrap_or_default(),
             ssh_address: ssh.split(' ').nth(2).and_then(|own| own.split('%').next()?.parse().ok()),
-            first_ephemeral_port: ports
-                .split_whitespace()
-                .next()
-                .and_then(|port| port.parse().ok()),
+            ssh_client: ssh.split(' ').next().and_then(|client| client.parse().ok()),
         })
     }
 
@@ -278,6 +274,7 @@ impl Host {
         let mut routed =
             self.routes.iter().filter_map(Route::network).filter(|net| net.prefix_len() >= 8);
         routed.any(|net| net.contains(&network) || network.contains(&net))
+            || self.ssh_client.is_some_and(|client| network.contains(&client))
             || self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some()
     }
 

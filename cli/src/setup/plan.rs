@@ -25,6 +25,8 @@ pub(super) const API_PORT: u16 = 8443;
 const PUBLIC_DNS: &str = "9.9.9.9,149.112.112.112";
 /// Characters that nobody mistakes for each other.
 const PASSWORD_ALPHABET: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
+/// On an address that the host uses too, it keeps the ports above this one.
+const LAST_SHARED_PORT: u16 = 32_767;
 const POOL_PREFIX_LEN: u8 = 16;
 const IPV6_PREFIX_LEN_MAX: u8 = 48;
 const DELEGATED_LEN: u8 = 56;
@@ -236,8 +238,13 @@ fn ask_nat(
     };
     prompt.ask(question, |answer| {
         let mut nat = NatConfig::new(answer.to_owned(), 1024);
-        let public = nat.public_range().ok_or_else(|| format!("{answer} is not an address, a network or a range first-last"))?;
-        if !(1..224).contains(&public.first.octets()[0]) || public.last.octets()[0] >= 224 || public.first.is_loopback() {
+        let public = nat.public_range().ok_or_else(|| {
+            format!("{answer} is not an address, a network or a range first-last")
+        })?;
+        if !(1..224).contains(&public.first.octets()[0])
+            || public.last.octets()[0] >= 224
+            || public.first.is_loopback()
+        {
             return Err(format!("{answer} is not a range of unicast addresses"));
         }
         if let Some(used) = host.address_in(public).filter(|used| *used != own.addr()) {
@@ -248,17 +255,18 @@ fn ask_nat(
             check_core_address(host, own, public.first)?;
         }
         let core = if is_spare { public.first } else { given.unwrap_or(own.addr()) };
-        if public != core.into() && public.overlaps(Ipv4Range::around(own.addr(), own.prefix_len())) {
-            return Err(format!("of the uplink's network {}, CGNAT can use only one address, the group's", own.trunc()));
+        if public != core.into() && public.overlaps(Ipv4Range::around(own.addr(), own.prefix_len()))
+        {
+            return Err(format!(
+                "of the uplink's network {}, CGNAT can use only one address, the group's",
+                own.trunc()
+            ));
         }
         nat.extra_blocks = 1;
         if public.contains(core) {
             // One address is all there is, so a subscriber starts small.
             (nat.ports_per_block, nat.extra_blocks) = (256, 3);
-            nat.last_port = host.first_ephemeral_port.map(|first| first.saturating_sub(1));
-            if nat.last_port.is_some_and(|last| last < 2048) {
-                return Err("net.ipv4.ip_local_port_range leaves CGNAT no ports on this address; set it to \"32768 60999\"".to_owned());
-            }
+            nat.last_port = Some(LAST_SHARED_PORT);
         }
         Ok((core, nat))
     })

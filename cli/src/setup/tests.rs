@@ -44,7 +44,7 @@ fn host() -> Host {
             "# local\nnameserver 127.0.0.53\nnameserver 10.255.0.53\nnameserver\t198.51.100.53 # ours\n",
         ),
         ssh_address: Some([10, 255, 0, 1].into()),
-        first_ephemeral_port: Some(32_768),
+        ssh_client: Some([10, 255, 0, 9].into()),
     }
 }
 
@@ -176,4 +176,11 @@ fn a_new_address_changes_only_its_two_keys() {
     let want =
         file.replace("'10.0.0.1'", "'2001:db8::1'").replace("10.0.0.1:443", "[2001:db8::1]:443");
     assert_eq!(with_address(file, [10, 0, 0, 1].into(), "2001:db8::1".parse().unwrap()), want);
+}
+
+#[test]
+fn no_pool_has_the_address_of_the_operator() {
+    let network = "100.65.0.0/16".parse().unwrap();
+    assert!(!host().uses(network));
+    assert!(Host { ssh_client: Some([100, 65, 3, 5].into()), ..host() }.uses(network));
 }

@@ -8,14 +8,60 @@ const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// `TCP_LISTEN`, as `/proc/net/tcp` prints it.
 const LISTEN: &str = "0A";
-/// The start of Linux's default `ip_local_port_range`.
-const EPHEMERAL_FIRST: u16 = 32_768;
+/// Linux's default `ip_local_port_range`.
+const EPHEMERAL: EphemeralPorts = EphemeralPorts { first: 32_768, last: 60_999 };
+const RESERVED: &str = "net/ipv4/ip_local_reserved_ports";
 
-/// Returns the lowest port that the kernel chooses for a connection.
-#[must_use]
-pub fn first_ephemeral_port() -> u16 {
-    let range = read_sysctl("net/ipv4/ip_local_port_range").unwrap_or_default();
-    range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(EPHEMERAL_FIRST)
+/// The ports that the kernel chooses from for a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EphemeralPorts {
+    /// The lowest.
+    pub first: u16,
+    /// The highest.
+    pub last: u16,
+}
+
+impl EphemeralPorts {
+    /// The host keeps at least this many.
+    pub const KEPT: u16 = 4096;
+
+    /// Reads `ip_local_port_range`.
+    #[must_use]
+    pub fn read() -> Self {
+        let range = read_sysctl("net/ipv4/ip_local_port_range").unwrap_or_default();
+        let mut ports = range.split_whitespace().filter_map(|port| port.parse().ok());
+        ports.next().zip(ports.next()).map_or(EPHEMERAL, |(first, last)| Self { first, last })
+    }
+
+    /// Returns whether CGNAT can have all ports up to `last_port`.
+    #[must_use]
+    pub fn can_spare(self, last_port: u16) -> bool {
+        last_port < self.first || self.last.saturating_sub(last_port) >= Self::KEPT
+    }
+
+    /// Keeps the kernel from choosing ports up to `last_port`, if it can spare them. Returns the lowest that it still chooses.
+    pub(crate) fn reserve(self, last_port: u16) -> u16 {
+        if last_port < self.first || !self.can_spare(last_port) {
+            return self.first;
+        }
+        let reserved = read_sysctl(RESERVED).unwrap_or_default();
+        let covers = |range: &str| {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            first.parse().is_ok_and(|first: u16| first <= self.first)
+                && last.parse().is_ok_and(|last: u16| last >= last_port)
+        };
+        if !reserved.split(',').any(covers) {
+            // The kernel joins this with the operator's ranges.
+            let all = format!("{}-{last_port},{reserved}", self.first);
+            if let Err(error) =
+                std::fs::write(format!("/proc/sys/{RESERVED}"), all.trim_end_matches(','))
+            {
+                tracing::warn!(%error, "cannot reserve CGNAT's ports, so the host keeps them");
+                return self.first;
+            }
+        }
+        last_port + 1
+    }
 }
 
 /// Returns the protocol and port of each listening TCP socket and each UDP socket. An IPv6 socket may accept IPv4 too.

@@ -46,21 +46,18 @@ fn replace<K: Pod + Ord, V: Pod + PartialEq>(
 }
 
 impl Kernel {
-    /// Returns the public addresses that are among `own`, or are their group's core address.
-    fn shared_addresses(
-        &self,
-        own: &[Ipv4Addr],
-        host_first: u16,
-    ) -> BTreeMap<[u8; 4], SharedAddressValue> {
+    /// Returns the public addresses that are among `own` or are their group's core address, each with CGNAT's last port.
+    fn shared_addresses(&self, own: &[Ipv4Addr]) -> BTreeMap<Ipv4Addr, u16> {
         let mut shared = BTreeMap::new();
         for group in lock(&self.groups).values() {
-            let ranges = || group.pools.iter().filter_map(|pool| Some(pool.nat.as_ref()?.public));
-            let candidates = own.iter().chain([&group.core_address]);
-            for address in
-                candidates.filter(|address| ranges().any(|range| range.contains(**address)))
-            {
-                let is_local = own.contains(address).into();
-                shared.insert(address.octets(), SharedAddressValue { host_first, is_local });
+            for nat in group.pools.iter().filter_map(|pool| pool.nat.as_ref()) {
+                let candidates = own.iter().chain([&group.core_address]);
+                let last_port = nat.last_port.unwrap_or(u16::MAX);
+                shared.extend(
+                    candidates
+                        .filter(|own| nat.public.contains(**own))
+                        .map(|own| (*own, last_port)),
+                );
             }
         }
         shared
@@ -68,14 +65,22 @@ impl Kernel {
 
     pub(super) fn sync_shared_addresses(&self) -> Result<(), DataplaneError> {
         let own = self.cfg.core.shared().map(host::ipv4_addresses).unwrap_or_default();
-        let host_first = sockets::first_ephemeral_port();
-        let is_used = !self.shared_addresses(&own, host_first).is_empty();
-        let mut listeners = if is_used { sockets::listeners() } else { Vec::new() };
+        let (ephemeral, last_port) =
+            (sockets::EphemeralPorts::read(), self.shared_addresses(&own).into_values().max());
+        let host_first =
+            last_port.map_or(ephemeral.first, |last_port| ephemeral.reserve(last_port));
+        let mut listeners = if last_port.is_some() { sockets::listeners() } else { Vec::new() };
         listeners.retain(|(_, port)| (NatPool::FIRST_PORT..host_first).contains(port));
 
         // One call at a time, so that the last one writes the current groups.
         let _syncing = lock(&self.shared_sync);
-        let shared = self.shared_addresses(&own, host_first);
+        let entry = |address: Ipv4Addr| {
+            (
+                address.octets(),
+                SharedAddressValue { host_first, is_local: own.contains(&address).into() },
+            )
+        };
+        let shared = BTreeMap::from_iter(self.shared_addresses(&own).into_keys().map(entry));
         let is_tied = lock(&self.groups).values().any(|group| own.contains(&group.core_address));
         let endpoints = shared.keys().flat_map(|&address| {
             listeners.iter().map(move |&(protocol, port)| {

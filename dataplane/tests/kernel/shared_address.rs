@@ -147,3 +147,24 @@ fn cgnat_on_the_core_address_is_fenced() {
         lab.wait_dropped("fence_shut", 0, 1).await;
     });
 }
+
+#[test]
+fn a_wide_range_of_ephemeral_ports_leaves_subscribers_theirs() {
+    run_both_paths("wide", Setup::default(), async |lab: &mut Lab| {
+        let sysctl = |name| format!("/proc/sys/net/ipv4/{name}");
+        std::fs::write(sysctl("ip_local_port_range"), "1024 65535").unwrap();
+        std::fs::write(sysctl("ip_local_reserved_ports"), "40000").unwrap();
+        let (public, last_port) = (NODE_ADDRESS, Some(32_767));
+        let nat =
+            NatPool { public: public.into(), ports_per_block: 64, extra_blocks: 0, last_port };
+        lab.dp().put_group(&group(Some(nat))).await.unwrap();
+        lab.open_fence();
+        let nat = Some(NatBlock { public, first_port: 2048, last_port: 2111 });
+        lab.put(SessionEntry { nat, ..session(ENCAP) }).await;
+        assert_eq!(public_source_to(lab, (2050, REMOTE.1), 1).await, (NODE_ADDRESS, 2050));
+        let reserved = std::fs::read_to_string(sysctl("ip_local_reserved_ports")).unwrap();
+        assert_eq!(reserved.trim(), "1024-32767,40000");
+        let connection = UdpSocket::bind("0.0.0.0:0").await.unwrap();
+        reaches_host(lab, &connection, core_mac(lab), 2).await;
+    });
+}

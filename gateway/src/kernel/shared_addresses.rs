@@ -8,7 +8,7 @@ use api::types::config::{RadiusConfig, RadiusSource, path};
 use api::types::firewall::NatType;
 use api::types::problem::{HealthCheck, Problem};
 use api::types::{Configuration, FieldError};
-use dataplane::host::{self, sockets};
+use dataplane::host::{self, sockets::EphemeralPorts};
 use ipnet::IpNet;
 use model::{Group, NatPool, NodeRole, Pool};
 use raft_store::State;
@@ -23,7 +23,7 @@ pub struct Host<'a> {
     config: &'a Config,
     /// Each address with its interface.
     addresses: Vec<(String, IpNet)>,
-    first_ephemeral_port: u16,
+    ephemeral: EphemeralPorts,
 }
 
 impl<'a> Host<'a> {
@@ -34,8 +34,7 @@ impl<'a> Host<'a> {
             .dataplane
             .as_ref()
             .filter(|plane| !plane.simulated && platform::simulated().is_none())?;
-        let first_ephemeral_port = sockets::first_ephemeral_port();
-        Some(Self { config, addresses: host::addresses(), first_ephemeral_port })
+        Some(Self { config, addresses: host::addresses(), ephemeral: EphemeralPorts::read() })
     }
 
     /// Returns the IPv4 addresses, each with whether it is on a shared core.
@@ -59,10 +58,11 @@ impl<'a> Host<'a> {
         }
         let core = Some(core_address).filter(|address| nat.public.contains(*address));
         let shared = core.or_else(|| own().next().map(|(address, _)| address))?;
-        let first = self.first_ephemeral_port;
-        (nat.last_port.unwrap_or(u16::MAX) >= first).then(|| {
+        let EphemeralPorts { first, last } = self.ephemeral;
+        (!self.ephemeral.can_spare(nat.last_port.unwrap_or(u16::MAX))).then(|| {
             let why = format!(
-                "must be below {first}, where the ports of {name}'s own connections from {shared} begin (net.ipv4.ip_local_port_range)"
+                "must leave {name} {} of the ports {first}-{last} for its own connections from {shared}, or subscribers with higher ports are cut off; lower it, or change net.ipv4.ip_local_port_range",
+                EphemeralPorts::KEPT
             );
             FieldError::new(at("last_port"), why)
         })
