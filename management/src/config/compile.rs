@@ -2,7 +2,7 @@
 
 use api::types::config::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
 use api::types::{Configuration, FieldError};
-use model::{Group, GroupId, GroupService, Pool};
+use model::{Group, GroupId, GroupService, NatPool, Pool};
 use raft_store::{Command, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -133,6 +133,7 @@ pub(super) fn commands(
             groups.push(Command::PutGroup(group));
         }
     }
+    errors.extend(pools.iter().filter_map(|pool| sharing_error(pool, &pools)));
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -158,6 +159,18 @@ pub(super) fn commands(
     );
     all.extend(dropped);
     Ok(all)
+}
+
+/// Refuses a pool whose public addresses overlap another's with other blocks. The state machine would change both alike.
+fn sharing_error(pool: &Pool, all: &[Pool]) -> Option<FieldError> {
+    let nat = pool.nat.as_ref()?;
+    let differs = |other: &NatPool| other.public.overlaps(nat.public) && !other.has_blocks_of(nat);
+    let mut earlier = all.iter().take_while(|other| other.name != pool.name);
+    let other = &earlier.find(|other| other.nat.as_ref().is_some_and(differs))?.name;
+    let why = format!(
+        "overlaps that of pool {other}: give both the same public, ports_per_block and last_port"
+    );
+    Some(FieldError::new(api::types::config::path(&["pools", &pool.name, "nat"]), why))
 }
 
 /// Addresses of deleted reservations, by pool name.

@@ -228,13 +228,14 @@ impl State {
             return Err(Refusal::UnknownGroup);
         }
         limit(self.pools.len(), self.pools.contains_key(&pool.name), POOLS_MAX, "pools")?;
-        for other in self.pools().filter(|other| other.name != pool.name) {
+        let mut trial = self.clone();
+        let resized = trial.resize_shared_nat(pool)?;
+        for other in trial.pools().filter(|other| other.name != pool.name) {
             check_no_conflict(pool, other)?;
         }
         if let Some(group) = self.groups().find(|group| pool.contains(group.core_address)) {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
-        let mut trial = self.clone();
         let renumbered = trial.release_blocks(pool);
         let old = trial.detach_pool(&pool.name);
         trial.attach_pool(pool, old.as_ref())?;
@@ -250,6 +251,9 @@ impl State {
             effects.touch(old.pool.group);
         }
         effects.touch(pool.group);
+        for other in resized.into_iter().filter(|name| *name != pool.name) {
+            effects.push(Change::PoolChanged(other));
+        }
         effects.push(Change::PoolChanged(pool.name.clone()));
         Ok(())
     }

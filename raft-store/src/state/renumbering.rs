@@ -1,8 +1,9 @@
 //! Moves a pool's sessions to other public addresses.
 
+use super::nat::NatSpace;
 use super::{NatRecord, State};
 use crate::command::{LEVEL_RENUMBERING, Refusal};
-use model::{Pool, Session};
+use model::{NatPool, Pool, Session};
 use std::sync::Arc;
 
 impl State {
@@ -11,6 +12,40 @@ impl State {
         let both = old.nat.as_ref().zip(new.nat.as_ref());
         self.level >= LEVEL_RENUMBERING
             && both.is_some_and(|(old, new)| !old.public.overlaps(new.public))
+    }
+
+    /// If a pool shares its public addresses and changes their range or blocks in place, gives all the sharing pools that
+    /// change, and returns their names. Every session keeps its ports. A refusal leaves the state half changed.
+    pub(super) fn resize_shared_nat(&mut self, pool: &Pool) -> Result<Vec<String>, Refusal> {
+        let old = self.pool(&pool.name).and_then(|old| old.nat.clone());
+        let Some((old, new)) = old.zip(pool.nat.as_ref()).filter(|(old, new)| {
+            self.level >= LEVEL_RENUMBERING
+                && old.public.overlaps(new.public)
+                && !old.has_blocks_of(new)
+        }) else {
+            return Ok(Vec::new());
+        };
+        let shares = |pool: &&Pool| pool.nat.as_ref().is_some_and(|nat| nat.has_blocks_of(&old));
+        let names = Vec::from_iter(self.pools().filter(shares).map(|pool| pool.name.clone()));
+        if names.len() < 2 {
+            return Ok(Vec::new());
+        }
+        let mut space = NatSpace::new(new.clone());
+        for session in self.sessions.values().filter(|session| names.contains(&session.pool)) {
+            if !session.port_blocks().all(|(block, _)| space.take(block)) {
+                return Err(Refusal::InUse(format!("session {} would lose its ports", session.id)));
+            }
+        }
+        for name in &names {
+            let pool = self.pools.get_mut(name).map(|state| Arc::make_mut(&mut state.pool));
+            if let Some(nat) = pool.and_then(|pool| pool.nat.as_mut()) {
+                *nat = NatPool { extra_blocks: nat.extra_blocks, ..new.clone() };
+                space.pools += 1;
+            }
+        }
+        self.nat.remove(&old.public.first);
+        self.nat.insert(new.public.first, space);
+        Ok(names)
     }
 
     /// Releases the port blocks of a pool that is about to be renumbered, and returns their sessions.

@@ -225,3 +225,31 @@ fn sessions_follow_their_pool_to_other_public_addresses() {
         assert_eq!([holders(old.nat.unwrap()), holders(new)], [[1, 0], [0, 1]]);
     }
 }
+
+#[test]
+fn pools_that_share_public_addresses_are_enlarged_together() {
+    let mut cluster = Cluster::new();
+    cluster.state.level = crate::command::LEVEL_RENUMBERING;
+    let on = |name: &str, public: &str, state: &crate::State| {
+        let mut pool = state.pool(name).unwrap().clone();
+        pool.nat.as_mut().unwrap().public = public.parse().unwrap();
+        Command::PutPool(pool)
+    };
+    cluster.done(on("ppp", "203.0.113.2-203.0.113.3", &cluster.state));
+    let (range, gateway) = ("100.99.0.2-100.99.0.9".parse().unwrap(), [100, 99, 0, 1].into());
+    let first = cluster.state.pool("ppp").unwrap().clone();
+    cluster.done(Command::PutPool(model::Pool { name: "sharing".into(), range, gateway, ..first }));
+    let sessions = [1, 2, 3, 4].map(|n| cluster.up(pppoe(n, n.into(), &format!("u{n}"))));
+    let smaller = on("sharing", "203.0.113.2-203.0.113.2", &cluster.state);
+    assert!(matches!(cluster.refused(smaller), crate::Refusal::InUse(_)));
+    cluster.done(on("sharing", "203.0.113.1-203.0.113.4", &cluster.state));
+    for state in [
+        cluster.state.clone(),
+        crate::State::from_sections(cluster.state.write_sections()).unwrap(),
+    ] {
+        let usage = ["ppp", "sharing"]
+            .map(|name| state.nat_usage(name).map(|usage| (usage.used, usage.blocks)));
+        assert_eq!(usage, [Some((4, 12)); 2]);
+        assert!(sessions.iter().all(|old| state.session(old.id).unwrap().nat == old.nat));
+    }
+}
