@@ -1,10 +1,12 @@
-//! Edits and commits single objects of the running configuration in one step. An open candidate is kept and receives
-//! the same edit.
+//! Edits and commits single objects of the running configuration in one step. An open candidate, and the version
+//! that an unconfirmed commit would roll back to, receive the same edit.
 
-use super::commit::{Plan, commit_event, empty_response};
+use super::commit::{Plan, commit_event, dry_run, empty_response};
 use super::direct::without_candidate;
 use super::store::{self, ConfigStore, TRIES};
-use super::stored::{self, CANDIDATE, Candidate, candidate, running_tree, unchanged_since};
+use super::stored::{
+    self, CANDIDATE, CONFIRM, Candidate, Confirm, candidate, running_tree, unchanged_since,
+};
 use super::tree::{self, Tree};
 use crate::audit::Actor;
 use crate::auth::caller::{Meta, Reply};
@@ -15,7 +17,7 @@ use gateway::settings;
 use gateway::settings::RUNNING;
 use imbl::ordmap::DiffItem;
 use model::Collection;
-use raft_store::{DocKey, State};
+use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::sync::Arc;
 
@@ -110,6 +112,34 @@ fn compare(before: &Tree, after: &Tree, keys: &mut Vec<String>, all: &mut Vec<Am
     }
 }
 
+/// Returns the operation that keeps a rollback of an unconfirmed commit from undoing these changes too, which may revoke
+/// somebody's access. A confirmation window is meant to undo them.
+fn keep_through_rollback(
+    state: &State,
+    running: &Tree,
+    amendments: &[Amendment],
+) -> Result<Option<DocumentOp>, ApiError> {
+    let pending = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?;
+    let Some((pending, revision)) = pending.filter(|(pending, _)| !pending.window) else {
+        return Ok(None);
+    };
+    let mut kept = Confirm::clone(&pending);
+    let is_applied = amendments
+        .iter()
+        .all(|amendment| amendment.apply_to_candidate(running, &mut kept.previous).is_ok());
+    let errors = |tree: &Tree| dry_run(tree, state).err().unwrap_or_default();
+    let known = errors(&pending.previous);
+    if !is_applied || errors(&kept.previous).iter().any(|error| !known.contains(error)) {
+        return Err(ApiError::conflict(format!(
+            "this depends on the unconfirmed commit by {}; confirm that first",
+            pending.author
+        )));
+    }
+    let (key, text) = (DocKey::Named(CONFIRM.to_owned()), kept.text());
+    stored::put(state, Collection::Config, key, &Arc::new(kept), text, Expect::Revision(revision))
+        .map(Some)
+}
+
 impl ConfigStore {
     /// Commits the changes that `plan` computes from the current state. Retries after a concurrent commit.
     ///
@@ -173,7 +203,12 @@ impl ConfigStore {
                 }
                 None => without_candidate(expect),
             };
-            let plan = Plan { tree, actor, comment, ops: vec![candidate], attempt, subject };
+            let ops = Vec::from_iter(
+                keep_through_rollback(&state, &running, &amendments)?
+                    .into_iter()
+                    .chain([candidate]),
+            );
+            let plan = Plan { tree, actor, comment, ops, attempt, subject };
             match self.execute(&state, plan).await {
                 Err(ApiError::Conflict { .. }) => {}
                 done => return done,

@@ -152,12 +152,16 @@ async fn an_unconfirmed_commit_rolls_back_and_a_confirmed_one_stays() {
     node.set("system.name", json!("dropped")).await;
     node.commit(Some(10)).await.unwrap();
     assert_eq!(node.running().await["system"]["name"], "dropped");
+    let changes = vec![SetRequest { path: "system.contact".into(), value: json!("meanwhile") }];
+    let direct = api::types::config::ApplyRequest { changes, comment: String::new() };
+    node.site.client().await.config_apply(&direct).await.unwrap();
     let back = async {
         while node.running().await["system"]["name"] != "kept" {
             tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), back).await.expect("automatic rollback");
+    assert_eq!(node.running().await["system"]["contact"], "meanwhile");
     let history = node.history().await;
     assert_eq!(history.versions[0].author, "system");
     assert_eq!(node.view().await.confirm, None);
