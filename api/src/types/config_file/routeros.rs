@@ -14,7 +14,7 @@ use super::site::{
 use crate::error::ApiError;
 use crate::types::config::ServiceName;
 use crate::types::syntax::routeros::{
-    FILTER, Item, LEASES, PPPOE_SERVERS, PROFILES, Properties, RAW, SECRETS, commands,
+    FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, RAW, SECRETS, commands,
 };
 use encoding_rs::Encoding;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,8 @@ const TUNNELS: [&str; 4] = [
     "interface sstp-server server",
     "interface ovpn-server server",
 ];
-const MENUS: [&str; 17] = [
+const MENUS: [&str; 18] = [
+    LISTS,
     HOTSPOTS,
     RAW,
     POOLS,
@@ -161,6 +162,7 @@ struct Router {
     tunnel_profiles: BTreeSet<String>,
     /// The address lists whose members the firewall may block, each with whether it does so outright.
     blocked_lists: BTreeMap<String, bool>,
+    blocks: firewall::Blocks,
 }
 
 impl Router {
@@ -199,8 +201,12 @@ impl Router {
             return Ok(());
         }
         match item.menu {
+            LISTS => {
+                firewall::read_member(self, &entry);
+                site.skip(&entry.origin, FIREWALL);
+            }
             FILTER | RAW => {
-                let is_kept = firewall::read(self, site, &entry).is_some();
+                let is_kept = firewall::read(self, &entry).is_some();
                 site.count(usize::from(is_kept))?;
                 site.skip(&entry.origin, FIREWALL);
             }
@@ -329,13 +335,16 @@ pub(super) fn read(
         let names = command.menu.split(' ').take(3).take_while(|word| keyword(word) == *word);
         let origin =
             Origin { line: command.line, setting: format!("/{}", Vec::from_iter(names).join(" ")) };
-        match command.item(&menus, encoding) {
+        // The comments in an address list are not taken, so any code page will do.
+        let guessed = (*command.menu == *LISTS).then_some(encoding_rs::WINDOWS_1252);
+        match command.item(&menus, encoding.or(guessed)) {
             Some(item) => router.add(site, origin, item?)?,
             None if menus.contains(&&*command.menu) => site.skip(&origin, "sets nothing"),
             None => site.skip(&origin, reason(&command.menu)),
         }
     }
     router.index(site);
+    firewall::finish(&mut router, site);
     pppoe::read(&mut router, site);
     let dhcp_uses_radius = dhcp::read(&mut router, site);
     radius::read(&mut router, site, dhcp_uses_radius);

@@ -529,3 +529,25 @@ fn other_and_oversized_files_are_refused_with_the_cause() {
         "4, 6, 8, 10, 12, 14, 16, 18 and 2992 more"
     );
 }
+
+#[test]
+fn a_pool_is_restricted_however_routeros_drops_its_addresses() {
+    let server = "/ip pool\nadd name=a ranges=10.51.0.2-10.51.0.254\n/ppp profile\nadd name=a remote-address=a\n\
+                  /interface pppoe-server server\nadd disabled=no interface=ether2 default-profile=a\n\
+                  /ip firewall address-list\nadd address=10.51.0.0/24 list=late\n/ip firewall filter\nadd chain=forward ";
+    let rows = [
+        ("action=drop src-address=10.51.0.0/24", true),
+        ("action=drop src-address-list=late", true),
+        ("action=jump jump-target=cut src-address-list=late\nadd action=drop chain=cut", true),
+        (
+            "action=jump jump-target=cut src-address=10.51.0.0/24\nadd action=drop chain=cut protocol=udp",
+            false,
+        ),
+        ("action=drop src-address-list=late protocol=tcp", false),
+        ("action=drop src-address-list=others", false),
+    ];
+    for (rule, want) in rows {
+        let (tree, _) = valid(&format!("{server}{rule}"));
+        assert_eq!(tree["pools"]["a"]["restricted"] == true, want, "{rule}");
+    }
+}

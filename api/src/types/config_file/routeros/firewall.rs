@@ -3,25 +3,78 @@
 use super::super::nat::addresses;
 use super::super::site::Site;
 use super::{Entry, Router};
+use model::Ipv4Range;
+use std::collections::BTreeSet;
 
 /// Properties that do not narrow a rule down. A rule may also spare some destinations, such as a payment page.
 fn is_unconditional(property: &str, value: &str) -> bool {
     let is_exception =
         ["dst-address", "dst-address-list"].contains(&property) && value.starts_with('!');
-    is_exception || ["action", "chain", "log", "log-prefix", "reject-with"].contains(&property)
+    is_exception
+        || ["action", "chain", "jump-target", "log", "log-prefix", "reject-with"]
+            .contains(&property)
 }
 
-/// Remembers the address list or the network that a rule may block. Returns `None` if there is none.
-pub(super) fn read(router: &mut Router, site: &mut Site, rule: &Entry) -> Option<()> {
+/// The rules that may block customers, and the members of the address lists.
+#[derive(Default)]
+pub(super) struct Blocks {
+    /// Each source that a rule without further conditions drops or, with a chain's name, sends there.
+    sources: Vec<(Source, Option<String>)>,
+    /// The chains that end by dropping everything.
+    dropping: BTreeSet<String>,
+    members: Vec<(String, Ipv4Range)>,
+}
+
+enum Source {
+    List(String),
+    Addresses(Ipv4Range),
+}
+
+/// Remembers what a rule may block. Returns `None` if there is nothing.
+pub(super) fn read(router: &mut Router, rule: &Entry) -> Option<()> {
     let action = rule.get("action").filter(|action| ["drop", "reject", "jump"].contains(action))?;
-    rule.get("chain").filter(|chain| ["forward", "prerouting"].contains(chain))?;
+    let chain = rule.get("chain")?;
     let conditions =
-        rule.values.iter().filter(|(property, value)| !is_unconditional(property, value));
-    let is_outright = action != "jump" && conditions.count() == 1;
-    if let Some(list) = rule.get("src-address-list").filter(|list| !list.starts_with('!')) {
-        *router.blocked_lists.entry(list.to_owned()).or_default() |= is_outright;
-    } else {
-        site.blocked.push(addresses(rule.get("src-address").filter(|_| is_outright)?).ok()?);
+        rule.values.iter().filter(|(property, value)| !is_unconditional(property, value)).count();
+    if !["forward", "prerouting"].contains(&chain) {
+        let drops_all = action != "jump" && conditions == 0;
+        router.blocks.dropping.extend(drops_all.then(|| chain.to_owned()));
+        return drops_all.then_some(());
     }
+    let source = match rule.get("src-address-list").filter(|list| !list.starts_with('!')) {
+        Some(list) => {
+            router.blocked_lists.entry(list.to_owned()).or_default();
+            Source::List(list.to_owned())
+        }
+        None => Source::Addresses(addresses(rule.get("src-address")?).ok()?),
+    };
+    let target = (action == "jump").then(|| rule.get("jump-target").unwrap_or_default().to_owned());
+    router.blocks.sources.extend((conditions == 1).then_some((source, target)));
     Some(())
+}
+
+/// Remembers a network in an address list. Single addresses are left to the import of customers.
+pub(super) fn read_member(router: &mut Router, member: &Entry) {
+    let range = member
+        .get("address")
+        .and_then(|text| addresses(text).ok())
+        .filter(|range| range.count() > 1);
+    router.blocks.members.extend(member.get("list").map(str::to_owned).zip(range));
+}
+
+/// Marks the lists and networks that are blocked outright, once all rules are known.
+pub(super) fn finish(router: &mut Router, site: &mut Site) {
+    let Blocks { sources, dropping, members } = std::mem::take(&mut router.blocks);
+    for (source, _) in sources
+        .into_iter()
+        .filter(|(_, target)| target.as_ref().is_none_or(|chain| dropping.contains(chain)))
+    {
+        match source {
+            Source::List(list) => drop(router.blocked_lists.insert(list, true)),
+            Source::Addresses(range) => site.blocked.push(range),
+        }
+    }
+    let blocked =
+        members.into_iter().filter(|(list, _)| router.blocked_lists.get(list) == Some(&true));
+    site.blocked.extend(blocked.map(|(_, range)| range));
 }
