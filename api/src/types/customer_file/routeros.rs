@@ -9,6 +9,7 @@ use crate::types::syntax::routeros::{
 };
 use encoding_rs::Encoding;
 use ipnet::{Ipv4Net, Ipv4Subnets};
+use model::MacAddr;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -32,6 +33,12 @@ const INHERITED: [&str; 6] = [
     "outgoing-filter",
     "interface-list",
 ];
+const NAT: &str = "ip firewall nat";
+const BRIDGE_FILTER: &str = "interface bridge filter";
+const ARP: &str = "ip arp";
+const ROUTES: &str = "ip route";
+/// The menus whose items may block a customer.
+const BLOCKING: [&str; 6] = [FILTER, RAW, NAT, BRIDGE_FILTER, ARP, ROUTES];
 const PROFILES_MAX: usize = 10_000;
 const LISTED_NETWORKS_MAX: usize = 1_000_000;
 
@@ -64,6 +71,26 @@ fn networks(text: &str) -> Vec<Ipv4Net> {
     }
 }
 
+/// Returns the state under which the addresses of an item are listed, and those addresses, if it may block them.
+fn blocking<'a>(menu: &str, values: &'a Properties) -> Option<(&'static str, Option<&'a String>)> {
+    let is = |key, texts: &[&str]| values.get(key).is_some_and(|text| texts.contains(&&**text));
+    let (source, destination) = (values.get("src-address"), values.get("dst-address"));
+    let is_host = |address: &&String| !address.contains(['/', '-']) || address.ends_with("/32");
+    let is_forwarded = menu == BRIDGE_FILTER || !is("chain", &["input", "output"]);
+    match menu {
+        ARP => is("disabled", &["yes"]).then(|| ("disabled ARP entry", values.get("address"))),
+        _ if is("disabled", &["yes"]) => None,
+        ROUTES => (values.contains_key("blackhole")
+            || is("type", &["blackhole", "unreachable", "prohibit"]))
+        .then(|| ("blackhole route", destination.filter(is_host))),
+        NAT => (is("action", &["dst-nat", "redirect"]) && !is("dst-port", &["53", "123"]))
+            .then_some(("NAT redirect", source)),
+        _ if !is_forwarded || values.contains_key("protocol") => None,
+        _ if is("action", &["jump"]) => Some(("jump rule", source.filter(is_host))),
+        _ => is("action", &["drop", "reject"]).then(|| ("firewall rule", source.or(destination))),
+    }
+}
+
 /// The parts of an export that apply to its customers.
 #[derive(Default)]
 struct Router {
@@ -72,6 +99,8 @@ struct Router {
     server_profiles: BTreeSet<String>,
     /// The names of the address lists that have a network. A firewall rule that blocks it counts as a list.
     lists: BTreeMap<Ipv4Net, Vec<Rc<str>>>,
+    /// The same for MAC addresses.
+    macs: BTreeMap<MacAddr, &'static str>,
     listed_networks: usize,
     /// The first line of each part that is not imported, by its title.
     not_imported: BTreeMap<&'static str, u64>,
@@ -89,7 +118,7 @@ impl Router {
     fn add(&mut self, item: Item) -> Result<(), ApiError> {
         let built_in = item.built_in_profile().map(str::to_owned);
         let Item { line, menu, target, mut values } = item;
-        if values.get("disabled").is_some_and(|disabled| disabled == "yes") {
+        if menu != ARP && values.get("disabled").is_some_and(|disabled| disabled == "yes") {
             return Ok(());
         }
         match menu {
@@ -110,18 +139,13 @@ impl Router {
             LISTS => {
                 self.list(values.get("address"), values.get("list").map_or("", String::as_str))
             }
-            FILTER | RAW => {
-                let is = |key, texts: &[&str]| {
-                    values.get(key).is_some_and(|text| texts.contains(&&**text))
-                };
-                if is("action", &["drop", "reject"])
-                    && !is("chain", &["input", "output"])
-                    && !values.contains_key("protocol")
-                {
-                    self.list(
-                        values.get("src-address").or(values.get("dst-address")),
-                        "firewall rule",
-                    );
+            menu if BLOCKING.contains(&menu) => {
+                if let Some((state, addresses)) = blocking(menu, &values) {
+                    self.list(addresses, state);
+                    let mac = values
+                        .get("src-mac-address")
+                        .and_then(|mac| mac.split('/').next()?.parse().ok());
+                    self.macs.extend(mac.map(|mac| (mac, state)));
                 }
             }
             _ => {
@@ -161,12 +185,18 @@ impl Router {
         }
     }
 
-    /// Returns the address lists that a customer's fixed address is in.
+    /// Returns the address lists that a customer's fixed address or MAC address is in.
     fn lists_of(&self, customer: &Properties) -> impl Iterator<Item = &str> {
         let address = customer.get("remote-address").or(customer.get("address"));
         let host = address.and_then(|address| address.parse::<Ipv4Addr>().ok()).map(Ipv4Net::from);
         let around = std::iter::successors(host, Ipv4Net::supernet);
-        around.filter_map(|network| self.lists.get(&network)).flatten().map(|name| &**name)
+        let of_mac =
+            customer.get("mac-address").and_then(|mac| self.macs.get(&mac.parse().ok()?).copied());
+        around
+            .filter_map(|network| self.lists.get(&network))
+            .flatten()
+            .map(|name| &**name)
+            .chain(of_mac)
     }
 }
 
@@ -177,9 +207,11 @@ fn columns(values: &Properties) -> impl Iterator<Item = (&str, &str)> {
 pub(super) fn sheet(text: &str, encoding: Option<&'static Encoding>) -> Result<Sheet, ApiError> {
     let mut router = Router::default();
     let menus =
-        [&[PROFILES, PPPOE_SERVERS, LISTS, FILTER, RAW][..], &NOT_IMPORTED.map(|(menu, _)| menu)]
-            .concat();
+        [&[PROFILES, PPPOE_SERVERS, LISTS][..], &NOT_IMPORTED.map(|(menu, _)| menu)].concat();
     items(text, &menus, encoding).try_for_each(|item| router.add(item?))?;
+    // Only addresses are taken from these, so any code page will do.
+    let any_encoding = encoding.or(Some(encoding_rs::WINDOWS_1252));
+    items(text, &BLOCKING, any_encoding).try_for_each(|item| router.add(item?))?;
     let pools = router.profiles.values().map(|profile| profile.get("remote-address"));
     let has_pools = BTreeSet::from_iter(pools).len() > 1;
     let mut sheet = Sheet::default();

@@ -60,6 +60,21 @@ pub(super) fn is_ip(cell: &str) -> bool {
     cell.split(['/', ',', ' ']).next().is_some_and(|first| first.parse::<IpAddr>().is_ok())
 }
 
+/// Whether a text begins or ends with a number that is not round, as a plan's would be.
+fn may_be_street(cell: &str) -> bool {
+    let ends = [cell.split(' ').next(), cell.rsplit(' ').next()].into_iter().flatten();
+    ends.filter_map(|word| word.parse::<u32>().ok()).any(|number| !number.is_multiple_of(5))
+}
+
+/// Whether a cell is a negative amount of money. A coordinate has more decimals.
+fn is_debt(cell: &str) -> bool {
+    let Some(amount) = cell.strip_prefix('-') else { return false };
+    let decimals = amount.rsplit_once(['.', ',']).map_or(0, |(_, decimals)| decimals.len());
+    amount.starts_with(|c: char| c.is_ascii_digit())
+        && amount.chars().all(|c| c.is_ascii_digit() || "., ".contains(c))
+        && decimals <= 3
+}
+
 impl Doubt {
     /// Judges a column by its title and the first of its values that are not blank.
     pub(super) fn of(title: &str, values: &[&str]) -> Option<Self> {
@@ -116,14 +131,18 @@ impl Doubt {
         let has_unit =
             |cell: &str| ["bps", "bit"].iter().any(|unit| cell.to_lowercase().contains(unit));
         let is_numbered = stems.len() <= FEW_STEMS
-            && (stems.len() > 1 || mostly(&has_unit))
+            && (stems.len() > 1 || mostly(&has_unit) || !mostly(&may_be_street))
             && mostly(&|cell| cell.contains(' ') && !stem(&cell).is_empty());
         let is_round =
             |cell: &str| cell.parse::<u32>().is_ok_and(|n| n > 0 && (n % 128 == 0 || n % 500 == 0));
         let found = [
             (Self::Address, mostly(&is_ip)),
             (Self::Rate, mostly(&is_rate) || (is_varied && mostly(&is_round))),
-            (Self::State, mostly(&|cell| words::state(cell).is_some())),
+            (
+                Self::State,
+                mostly(&|cell| words::state(cell).is_some())
+                    || values.iter().any(|cell| is_debt(cell)),
+            ),
             (Self::Date, mostly(&|cell| !dates(cell).is_empty())),
             (Self::FewValues, (!is_varied || is_numbered) && !mostly(&|cell| cell.contains('@'))),
         ];
@@ -171,6 +190,11 @@ mod tests {
                 .is_some()
         );
         assert_eq!(doubt(|n| (n * 1024).to_string()), Some(Doubt::Rate));
+        assert_eq!(doubt(|n| format!("Net {n}0")), Some(Doubt::FewValues));
+        assert_eq!(doubt(|n| format!("faktura FV/{n} niezapłacona")), Some(Doubt::FewValues));
+        assert_eq!(doubt(|n| format!("-{n}7,50")), Some(Doubt::State));
+        assert_eq!(doubt(|n| format!("-58.38{n:02}")), None);
+        assert_eq!(doubt(|n| format!("Polna {n}")), None);
         assert_eq!(doubt(|n| (70_000 + n).to_string()), None);
         assert_eq!(doubt(|n| format!("CZ{n}")), None);
     }

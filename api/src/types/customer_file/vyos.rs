@@ -22,6 +22,12 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
     for statement in statements(text) {
         let Statement { line, path } = statement?;
         let path = Vec::from_iter(path.iter().map(String::as_str));
+        // Further words would become a column's title, and may be a password.
+        if user(&path).is_some_and(|(_, rest)| {
+            rest.len() > if rest.first() == Some(&"rate-limit") { 3 } else { 2 }
+        }) {
+            return Err(super::invalid_line(line, "has more than one setting of a user"));
+        }
         if let Some((name, title, value)) = setting(&path) {
             all.add(name, (line, name.to_owned(), title, value.to_owned()))?;
         } else if let ["ipoe-server", "default-pool", name] = *path {

@@ -23,7 +23,7 @@ const SUSPENDED: &str = "suspended disabled inactive blocked stopped pending pau
     заблокирован заблокирована заблокировано блокировка отключен отключена выключен неактивен неактивна \
     неактивный приостановлен приостановлена расторгнут удален \
     suspendu suspendue inactif desactive desactivee bloque bloquee resilie resiliee expire impaye \
-    gesperrt inaktiv deaktiviert pausiert abgelaufen";
+    gesperrt inaktiv deaktiviert pausiert abgelaufen gekundigt";
 /// An Indonesian provider's "isolated" customer reaches only the payment page.
 const RESTRICTED: &str = "restricted isolated restringido restringida restrito restrita isolir terisolir diisolir \
     ограничен ограничена restreint restreinte eingeschrankt";

@@ -129,7 +129,9 @@ impl Command {
         let (line, menu) = (self.line, *menus.iter().find(|menu| **menu == &*self.menu)?);
         let verb = *VERBS.iter().find(|verb| self.text.starts_with(**verb))?;
         let item = |words: Vec<String>| {
-            let pairs = words.iter().filter_map(|word| word.split_once('='));
+            let pairs = words.iter().filter_map(|word| {
+                word.split_once('=').or((word == "blackhole").then_some((word, "yes")))
+            });
             let values = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
             Item { line, menu, target: words.first().filter(|_| verb != "add ").cloned(), values }
         };

@@ -64,6 +64,12 @@ impl Reader {
         if text.is_empty() || text.starts_with(['#', '/']) {
             return Ok(None);
         }
+        if text.starts_with("delete ") && text.contains("-server authentication ") {
+            return Err(invalid_line(
+                line,
+                "changes an earlier line: import the output of `show configuration commands`",
+            ));
+        }
         let empty_since = self.empty_since.take();
         if text == "}" {
             let empty = empty_since.map(|line| self.statement(line, Vec::new()));

@@ -148,3 +148,51 @@ fn a_limit_ends_the_reading() {
         assert!(matches!(&lines[..], [one] if one.contains(want)), "{lines:?}");
     }
 }
+
+#[test]
+fn every_way_in_which_routeros_blocks_a_host_needs_a_decision() {
+    let lease = "/ip dhcp-server lease\nadd address=10.32.0.21 mac-address=02:11:00:00:00:2A";
+    let rows = [
+        (
+            "/ip firewall filter\nadd action=drop chain=forward src-mac-address=02:11:00:00:00:2A",
+            true,
+        ),
+        (
+            "/interface bridge filter\nadd action=drop chain=input src-mac-address=02:11:00:00:00:2A/FF:FF:FF:FF:FF:FF",
+            true,
+        ),
+        (
+            "/ip firewall filter\nadd action=jump chain=forward jump-target=cut src-address=10.32.0.21",
+            true,
+        ),
+        (
+            "/ip firewall nat\nadd action=dst-nat chain=dstnat src-address=10.32.0.21 to-addresses=192.0.2.80",
+            true,
+        ),
+        ("/ip arp\nadd address=10.32.0.21 disabled=yes", true),
+        ("/ip route\nadd blackhole dst-address=10.32.0.21/32", true),
+        ("/ip route\nadd dst-address=10.32.0.21/32 type=blackhole", true),
+        ("/ip route\nadd blackhole dst-address=10.32.0.0/16", false),
+        ("/ip arp\nadd address=10.32.0.21", false),
+        (
+            "/ip firewall nat\nadd action=redirect chain=dstnat src-address=10.32.0.0/16 protocol=udp dst-port=53",
+            false,
+        ),
+    ];
+    for (block, want) in rows {
+        let got = read(&format!("{lease}\n{block}"));
+        assert_eq!(got[0].starts_with('!') && got[0].contains("--state"), want, "{block}: {got:?}");
+    }
+}
+
+#[test]
+fn vyos_commands_that_cannot_be_followed_are_refused_without_their_values() {
+    let user = "service pppoe-server authentication local-users username a";
+    for more in [format!("\ndelete {user}"), format!("set {user} disable")] {
+        let got = read(&format!("set {user} password 'secret'{more}"));
+        assert!(
+            matches!(&got[..], [one] if one.starts_with("! line") && !one.contains("secret")),
+            "{got:?}"
+        );
+    }
+}
