@@ -1,6 +1,6 @@
 //! Compares a customer file with the existing customers.
 
-use super::{find, name_to_store, record};
+use super::{exists, find, name_to_store, record};
 use api::types::FieldError;
 use api::types::customer_file::{
     CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
@@ -45,7 +45,10 @@ fn differences(old: &Subscriber, new: &Subscriber) -> String {
     let fields = [
         ("password", old.password != new.password),
         ("state", (old.is_suspended, old.is_restricted) != (new.is_suspended, new.is_restricted)),
-        ("plan", old.plan != new.plan),
+        (
+            if new.rate.is_some() { "plan, which its own rates override" } else { "plan" },
+            old.plan != new.plan,
+        ),
         ("rates", old.rate != new.rate),
         ("address", old.address != new.address),
         ("pool", old.pool != new.pool),
@@ -104,6 +107,13 @@ impl ImportPlan {
             |why: String| Err(vec![FieldError::new("username", format!("{username} {why}"))]);
         if let Some(first) = self.lines.insert(username.clone(), line) {
             return refuse(format!("is already on line {first}"));
+        }
+        // A second record would take the first one's state and plan from its sessions.
+        if let Some(other) = state.customer(&username).filter(|_| !exists(state, &username)) {
+            return refuse(format!(
+                "is another spelling of the customer {}: write it the same way",
+                other.username
+            ));
         }
         if users::find(state, &username).is_some() {
             // An exported file has a state for every customer; ignore it if it is unchanged.

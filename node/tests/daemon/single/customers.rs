@@ -148,6 +148,10 @@ async fn an_import_names_who_is_let_in_and_suspended() {
     );
     assert_eq!(client.local_user("ann").await.unwrap().data.state, UserState::Suspended);
 
+    assert_eq!(
+        import_errors(&client, b"user,password,state\nBob,x,suspended\n").await,
+        ["line 2, username"]
+    );
     let twice = b"user,note\n02:00:00:00:ab:04,\n0200.0000.ab04,\n";
     assert_eq!(import_errors(&client, twice).await, ["line 3, username"]);
     let preview = ImportQuery { preview: true, ..ImportQuery::default() };
