@@ -3,7 +3,7 @@
 use super::document;
 use api::types::parse_timestamp;
 use api::types::radius::AccessAccept;
-use model::{Collection, Revision, Secret, UnixMs};
+use model::{Collection, MacAddr, Revision, Secret, UnixMs};
 use raft_store::{Document, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -11,10 +11,15 @@ use serde_json::{Value, json};
 /// Seconds per day.
 const DAY_S: u64 = 86_400;
 
-/// Returns whether the customer with this username or MAC address is suspended.
+/// Returns whether the customer with this username or MAC address is suspended. So is a host that is a batch user
+/// and may not log in, since no password check would refuse it.
 #[must_use]
 pub fn is_suspended(state: &State, name: &str) -> bool {
+    let is_locked_out = |(user, _)| remaining_s(state, &user, state.time()) == Some(0);
     state.customer(name).is_some_and(|user| user.is_suspended)
+        || (name.contains(':')
+            && name.parse::<MacAddr>().is_ok()
+            && find(state, name).is_some_and(is_locked_out))
 }
 
 /// A batch-created user, stored under its username.
@@ -95,6 +100,16 @@ pub fn find(state: &State, username: &str) -> Option<(UserDoc, Revision)> {
     Some((user, document.modified))
 }
 
+/// Returns the seconds for which a batch user may still log in; `None` without a limit.
+fn remaining_s(state: &State, user: &UserDoc, now: UnixMs) -> Option<u64> {
+    match batch_of(state, user).and_then(document::read::<BatchDoc>) {
+        Some(batch) if user.is_active && batch.is_complete => {
+            batch.ends_at().map(|end| end.as_secs().saturating_sub(now.as_secs()))
+        }
+        Some(_) | None => Some(0),
+    }
+}
+
 /// Returns whether a local user with this name exists, even a disabled one.
 #[must_use]
 pub fn is_known(state: &State, username: &str) -> bool {
@@ -125,9 +140,8 @@ pub fn account(state: &State, username: &str, now: UnixMs) -> Option<Account> {
         let accept = AccessAccept { address: subscriber.address, session_timeout_s: None };
         return Some(Account { password: subscriber.password.clone(), accept });
     };
-    let batch: BatchDoc = document::read(batch_of(state, &user)?)?;
-    let remaining_s = batch.ends_at().map(|end| end.as_secs().saturating_sub(now.as_secs()));
-    if !user.is_active || !batch.is_complete || remaining_s == Some(0) {
+    let remaining_s = remaining_s(state, &user, now);
+    if remaining_s == Some(0) {
         return None;
     }
     let session_timeout_s = remaining_s.map(|s| u32::try_from(s).unwrap_or(u32::MAX));

@@ -43,6 +43,12 @@ fn batch_user_logs_in_until_disabled_or_expired() {
         ppp_client.cfg.username = "wifi1".into();
         ppp_client.connect(&mut fixture);
         assert_eq!(ppp_client.address.is_some(), is_accepted, "{is_active} {last_day:?}");
+
+        put(&mut fixture, Collection::RadiusUser, &MAC.to_string(), &user);
+        let mut client = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
+        let actions = client.step(dhcp::client::Event::Start, fixture.now);
+        dhcp_exchange(&mut fixture, &mut client, actions);
+        assert_eq!(client.address().is_some(), is_accepted, "DHCP: {is_active} {last_day:?}");
     }
 }
 
