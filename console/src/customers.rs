@@ -45,6 +45,8 @@ struct Filter {
     plan: String,
     /// The number of customers that the last action changed.
     changed: Option<u64>,
+    /// Of those, the number whose own rates override their new plan.
+    own_rates: Option<u64>,
 }
 
 impl Filter {
@@ -127,7 +129,12 @@ async fn page(
         plans(user)
     );
     let LocalUserList { users: customers, total, .. } = list?;
-    layout.done = filter.changed.map(|count| format!("Done for {}.", plural(count, "customer")));
+    let own_rates = filter.own_rates.filter(|count| *count > 0);
+    let own_rates = own_rates
+        .map(|count| format!(" For {count} of them, their own rates override the plan."))
+        .unwrap_or_default();
+    layout.done =
+        filter.changed.map(|count| format!("Done for {}.{own_rates}", plural(count, "customer")));
     let (total, denied) = (total.unwrap_or(0), user.missing_customer_permission());
     Ok(Page { layout, filter, sorting, customers, total, plans, bulk, denied })
 }
@@ -193,8 +200,13 @@ async fn change(
     Form(form): Form<FormData>,
 ) -> Result<Response, RequestError> {
     match try_change(&user, &filter, &form).await {
-        Ok(BulkChanged { changed }) => {
-            Ok(redirect(&format!("{PATH}?changed={changed}{}", filter.query())))
+        Ok(BulkChanged { changed, with_own_rates }) => {
+            let own_rates = if with_own_rates > 0 {
+                format!("&own_rates={with_own_rates}")
+            } else {
+                String::new()
+            };
+            Ok(redirect(&format!("{PATH}?changed={changed}{own_rates}{}", filter.query())))
         }
         Err(refused) => {
             let page = page(&user, filter, Sorting::default(), form.refused(&refused)).await?;

@@ -480,6 +480,9 @@ impl BulkRequest {
 pub struct BulkChanged {
     /// Number of customers that were changed or removed. The others already matched.
     pub changed: usize,
+    /// Of those that got a plan, the number whose own rates override it.
+    #[serde(default)]
+    pub with_own_rates: usize,
 }
 
 /// Refused login query.

@@ -3,6 +3,7 @@
 use crate::support::site::Site;
 use api::ClientError;
 use api::types::AuditQuery;
+use api::types::local_user::{BulkRequest, UserState};
 use api::types::radius::{
     AccountingAttributes, RadiusSessionQuery, RadiusUserQuery, RadiusUserUpdate,
 };
@@ -76,6 +77,17 @@ async fn batch_users_can_log_in_until_disabled_expired_or_removed() {
     assert_eq!(authorize(&site, &over[0]).await, Value::Null);
     let later = batch(&site, "later", 1, Some("2099-12-31")).await;
     assert!(authorize(&site, &later[0]).await["reply:Session-Timeout"].as_u64().unwrap() > 86_400);
+    client.update_radius_user(&later[0].0, &disable).await.unwrap();
+    let to = |state| BulkRequest {
+        usernames: vec![later[0].0.clone()],
+        state: Some(state),
+        ..Default::default()
+    };
+    for (state, changed) in
+        [(UserState::Suspended, 1), (UserState::Suspended, 0), (UserState::Active, 1)]
+    {
+        assert_eq!(client.change_users(&to(state)).await.unwrap().data.changed, changed, "{state}");
+    }
 
     let again =
         json!({ "name": "first", "strategy": "prefix", "prefix": "x", "number_of_users": 1 });

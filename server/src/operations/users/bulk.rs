@@ -5,7 +5,7 @@ use crate::http::extract::{ApiResult, Body, Enveloped};
 use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
 use api::types::import::FILE_BYTES_MAX;
-use api::types::local_user::{BulkChanged, BulkRequest, UserState};
+use api::types::local_user::{BulkChanged, BulkRequest, LocalUser, UserState};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::{DefaultBodyLimit, State};
@@ -49,7 +49,10 @@ fn plan(
         };
         let wanted = request.state.unwrap_or(shown.state);
         let plan = request.plan.clone().unwrap_or(shown.plan);
-        let is_same = !request.remove && wanted == shown.state && plan == old.plan;
+        // A disabled batch user is shown as suspended, but its sessions run until its record is.
+        let has_state = wanted == shown.state
+            && request.state.is_none_or(|_| wanted == LocalUser::from(&old).state);
+        let is_same = !request.remove && has_state && plan == old.plan;
         if is_same || !changed.insert(name.clone()) {
             continue;
         }
@@ -99,8 +102,15 @@ pub async fn change_users(
     let (planner, suspends) = (Arc::clone(&state), request.state == Some(UserState::Suspended));
     let mut after =
         json!({ "state": request.state, "plan": request.plan, "remove": request.remove });
+    let sets_plan = request.plan.is_some();
     let (write, changed) = scan(move || plan(&planner, &request)).await??;
-    let done = BulkChanged { changed: changed.len() };
+    let has_rates = |name: &&String| {
+        sets_plan && state.subscriber(name).is_some_and(|user| user.rate.is_some())
+    };
+    let done = BulkChanged {
+        changed: changed.len(),
+        with_own_rates: changed.iter().filter(has_rates).count(),
+    };
     if changed.is_empty() {
         return Ok(Enveloped(done, Meta::at(state.applied())));
     }
