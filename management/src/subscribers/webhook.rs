@@ -10,4 +10,4 @@ mod store;
 pub use deliver::run;
 pub(crate) use deliver::{Delivery, Source, Worker};
 pub use store::Webhooks;
-pub(crate) use store::{Cursor, PLUGIN_ID, cursor};
+pub(crate) use store::{Cursor, PLUGIN_ID, cursor, failing};

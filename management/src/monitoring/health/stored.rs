@@ -33,6 +33,10 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
         let cause = "A source NAT rule shares its address with CGNAT";
         HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
     }));
+    all.extend(crate::subscribers::webhook::failing(state).map(|(id, error)| {
+        let next_step = format!("Cause: {error}. Its events wait, and then become dead letters.");
+        HealthCheck::Services.warning(format!("The webhook {id} fails"), next_step)
+    }));
     all.extend(crate::monitoring::mail::problem(state));
     all.extend(crate::addons::acme::problems(state, now.as_secs()));
     all

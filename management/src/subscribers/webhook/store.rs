@@ -71,6 +71,13 @@ pub(crate) fn cursor(state: &State, id: &str) -> Option<Cursor> {
     decoded(&state.document(Collection::WebhookCursor, id)?.value).ok()
 }
 
+/// Returns the ID and the error of each webhook whose deliveries fail.
+pub(crate) fn failing(state: &State) -> impl Iterator<Item = (&str, String)> {
+    state
+        .documents(Collection::WebhookCursor)
+        .filter_map(|(id, _)| Some((id, cursor(state, id)?.failing?.error)))
+}
+
 /// Returns all webhooks with their cursors.
 pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
     let read = |(id, document): (&str, &raft_store::Document)| {
