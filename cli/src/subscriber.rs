@@ -65,7 +65,7 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber set alice@example.net --without address
     #[command(verbatim_doc_comment, visible_alias = "add")]
     Set(SetArgs),
-    /// Remove a customer. An active session continues until `bngctl session disconnect`.
+    /// Remove a customer. An active session continues until `bngctl session disconnect`, unless `dhcp.customers_only` ends it.
     ///
     /// Example: bngctl subscriber remove alice@example.net
     #[command(visible_alias = "delete")]
@@ -230,7 +230,7 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
         SubscriberCommand::Remove { name } => {
             let answer = client.remove_local_user(&name).await?;
             output::notice(
-                "A session that is online continues, without the customer's rates and state. End it with `bngctl session disconnect`.",
+                "Unless `dhcp.customers_only` ends it, a session that is online continues without the customer's rates and state. End it with `bngctl session disconnect`.",
             );
             output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
         }
@@ -322,6 +322,16 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         phone: args.phone,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
+    if let Some(plan) = request.plan.as_ref().filter(|plan| !plan.is_empty())
+        && client
+            .plans()
+            .await
+            .is_ok_and(|list| list.data.plans.iter().all(|known| known.name != *plan))
+    {
+        output::notice(format!(
+            "warning: there is no plan {plan}, so it sets no rate. See `bngctl plan list`."
+        ));
+    }
     output::answer(json, &answer, |user| {
         let warning = if user.rate_down.is_some() && !user.plan.is_empty() {
             "\nThe customer's own rates override the plan's. Remove them with `--without rate`."

@@ -91,6 +91,12 @@ pub(crate) async fn set(
         "The core address of {group} is now {new}. Routes via {} must follow; `bngctl doctor` lists them.",
         old.addr()
     ));
+    if tied_groups(client).await.is_ok_and(|tied| tied.iter().any(|(name, _)| name == group)) {
+        output::notice(format!(
+            "warning: {} is a node's own address, so {group} cannot fail over.",
+            new.addr()
+        ));
+    }
     let former = old.addr().to_string();
     let rules = now.firewall.nat.iter().filter(|(_, rule)| {
         rule.dst_addr == former || rule.redirect_addr.as_ref() == Some(&former)

@@ -30,7 +30,9 @@ fn typed(block: &str) -> String {
     for line in block.lines().map(str::trim_start) {
         let command = line.strip_prefix("# ").or_else(|| line.strip_prefix("$ "));
         let Some(text) = (if is_open { Some(line) } else { command }) else { continue };
-        if is_open || ["bngctl config ", "bngctl s3 key"].iter().any(|start| text.starts_with(start)) {
+        if is_open
+            || ["bngctl config ", "bngctl s3 key"].iter().any(|start| text.starts_with(start))
+        {
             let uncommented = text.split(" # ").next().unwrap_or_default();
             is_open ^= uncommented.matches('\'').count() % 2 == 1;
             script += &format!("{text}\n");
