@@ -35,6 +35,7 @@ mod vpn;
 
 pub use amend::{Amendment, Planner};
 pub use commit::{dry_run_changes, dry_run_here, first};
+pub(crate) use confirm::problem as rollback_problem;
 pub use confirm::watch;
 pub use direct::TreeSource;
 pub use recipients::unmasked;

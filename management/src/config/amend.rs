@@ -124,9 +124,15 @@ fn keep_through_rollback(
         return Ok(None);
     };
     let mut kept = Confirm::clone(&pending);
-    let is_applied = amendments
-        .iter()
-        .all(|amendment| amendment.apply_to_candidate(running, &mut kept.previous).is_ok());
+    let mut apply = |amendment: &Amendment| match amendment.value {
+        None => amendment.apply_to_candidate(running, &mut kept.previous).is_ok(),
+        // A value that the commit has changed, such as a list, would carry the unconfirmed part along.
+        Some(_) => {
+            pending.previous.at(&amendment.keys) == running.at(&amendment.keys)
+                && amendment.apply(&mut kept.previous).is_ok()
+        }
+    };
+    let is_applied = amendments.iter().all(&mut apply);
     let errors = |tree: &Tree| dry_run(tree, state).err().unwrap_or_default();
     let known = errors(&pending.previous);
     if !is_applied || errors(&kept.previous).iter().any(|error| !known.contains(error)) {

@@ -1,27 +1,36 @@
 //! Automatic rollback of unconfirmed commits, done by the node that is the leader at the deadline.
 
-use super::commit::{Plan, delete_confirm};
+use super::Amendment;
+use super::commit::{Plan, delete_confirm, dry_run};
 use super::interfaces::owner;
 use super::permissions::rollback_tree;
 use super::store::ConfigStore;
-use super::stored::{self, CANDIDATE, CONFIRM, Confirm, running_tree};
-use super::tree::Tree;
+use super::stored::{self, CANDIDATE, CONFIRM, Candidate, Confirm, running_tree};
+use super::tree::{self, Tree};
 use crate::audit::{Actor, AuditEvent};
 use crate::cluster::version::Subject;
 use api::ApiError;
 use api::types::Configuration;
+use api::types::config::path;
+use api::types::problem::{HealthCheck, Problem};
 use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::settings;
 use gateway::settings::document;
 use ipnet::IpNet;
-use model::Collection;
-use raft_store::{Expect, Role, State};
+use model::{Collection, UnixMs};
+use raft_store::{DocKey, DocumentOp, Expect, State};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tracing::{error, warn};
 
 /// Interval at which the leader checks the deadline.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A rollback that has not happened this long after its deadline is reported.
+const OVERDUE_MS: u64 = 30_000;
+const KEEP_ROUNDS_MAX: usize = 4;
 
 /// Checks that this build understands the running configuration and, on the leader, rolls back unconfirmed commits.
 /// Runs on every node.
@@ -30,7 +39,7 @@ pub async fn watch(context: NodeContext) {
     loop {
         settings::watch(&store.context);
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-        if store.context.store.status().borrow().role != Role::Leader {
+        if !crate::cluster::job::leads(&store.context) {
             continue;
         }
         match store.roll_back_if_due().await {
@@ -74,6 +83,93 @@ pub(super) fn for_current_members(tree: &Tree, state: &State) -> Result<Tree, Ap
     Tree::of(&config).map_err(settings::unreadable)
 }
 
+/// Returns the settings that a pool keeps if sessions or customers prevent its rollback: its CGNAT if that has changed, and
+/// otherwise all. A new pool takes no further subscribers.
+fn kept_pool(name: &str, previous: &Tree, running: &Tree) -> Option<Value> {
+    let mut kept = Value::from(running.at(&["pools", name])?);
+    match previous.at(&["pools", name]).map(Value::from) {
+        Some(mut old) if old["nat"] != kept["nat"] => {
+            old["nat"] = kept["nat"].take();
+            kept = old;
+        }
+        Some(_) => {}
+        None => kept["on_request"] = true.into(),
+    }
+    let exists = |section: &str, name: &Value| {
+        previous.at(&[section, name.as_str().unwrap_or_default()]).is_some()
+    };
+    kept.as_object_mut()?.retain(|key, value| match key.as_str() {
+        "plan" => exists("plans", value),
+        "next" => exists("pools", value),
+        _ => !value.is_null(),
+    });
+    Some(kept)
+}
+
+/// Adapts `previous` so that pools in use do not prevent the rollback of the rest. Returns the names of those pools.
+pub(super) fn keep_pools_in_use(
+    previous: &mut Tree,
+    running: &Tree,
+    state: &State,
+) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    // Keeping one pool's CGNAT may require the same of those that share it.
+    for _ in 0..KEEP_ROUNDS_MAX {
+        let Err(errors) = dry_run(previous, state) else { break };
+        let is_refused = |name: &&String| {
+            let places = [format!("pools.{name}"), path(&["pools", name, "nat"])];
+            errors.iter().any(|error| places.contains(&error.path))
+        };
+        for name in state.pools().map(|pool| &pool.name).filter(is_refused) {
+            let Some(kept) = kept_pool(name, previous, running) else { continue };
+            let group = ["groups", kept["group"].as_str().unwrap_or_default()];
+            // The commit reports what cannot be set.
+            if let Some(new) = running.at(&group).filter(|_| previous.at(&group).is_none()) {
+                let _ = tree::set(previous, &group, new.clone());
+            }
+            let _ = tree::set(previous, &["pools", name.as_str()], kept.into());
+            names.insert(name.clone());
+        }
+    }
+    names
+}
+
+/// Returns the operation that moves the candidate's edits from `running` to `restored`. Otherwise its commit would bring
+/// back what is rolled back.
+fn rebased_candidate(
+    state: &State,
+    running: &Tree,
+    restored: &Tree,
+) -> Result<Option<DocumentOp>, ApiError> {
+    let Some(old) = stored::candidate(state) else {
+        let is_unreadable = state.document(Collection::Config, CANDIDATE).is_some();
+        return Ok(
+            is_unreadable.then(|| document::delete(Collection::Config, CANDIDATE, Expect::Any))
+        );
+    };
+    let mut new = Candidate { tree: restored.clone(), ..Candidate::clone(&old) };
+    for edit in Amendment::between(running, &old.tree) {
+        // It fails only if what it deletes is gone already.
+        let _ = edit.apply(&mut new.tree);
+    }
+    let (key, text) = (DocKey::Named(CANDIDATE.to_owned()), new.text());
+    let expect = stored::unchanged_since(state, CANDIDATE);
+    if new.tree == *restored {
+        return Ok(Some(document::delete(Collection::Config, CANDIDATE, expect)));
+    }
+    stored::put(state, Collection::Config, key, &Arc::new(new), text, expect).map(Some)
+}
+
+/// Returns the problem if a rollback is overdue.
+pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
+    let (pending, _) = stored::load::<Confirm>(state, Collection::Config, CONFIRM).ok()??;
+    (now.0 > pending.deadline_ms + OVERDUE_MS).then(|| {
+        let cause = format!("The unconfirmed commit by {} cannot be rolled back", pending.author);
+        let next_step = "The leader's log has the reason (TANDEM-CONFIG-REVERT-FAILED). Remove it, or correct the configuration and commit.";
+        HealthCheck::Services.warning(cause, next_step).critical_if(true)
+    })
+}
+
 impl ConfigStore {
     /// Rolls back the pending commit if its deadline has passed; returns the version that the rollback created.
     ///
@@ -97,14 +193,18 @@ impl ConfigStore {
             self.commit_as(&actor, ops, audit).await?;
             return Ok(None);
         }
-        // A candidate based on the rolled-back commit would reapply it.
-        if state.document(Collection::Config, CANDIDATE).is_some() {
-            ops.push(document::delete(Collection::Config, CANDIDATE, Expect::Any));
-        }
-        let comment = format!("rollback: changes by {} not confirmed in time", pending.author);
         let back_to = Some(pending.previous_version);
-        let previous = rollback_tree(&pending, &running_tree(&state)?);
-        let (tree, subject) = (for_current_members(&previous, &state)?, Subject::New);
+        let running = running_tree(&state)?;
+        let mut tree = for_current_members(&rollback_tree(&pending, &running), &state)?;
+        let kept = Vec::from_iter(keep_pools_in_use(&mut tree, &running, &state)).join(", ");
+        let but = if kept.is_empty() {
+            String::new()
+        } else {
+            format!("; not wholly the pools in use: {kept}")
+        };
+        let comment = format!("rollback: changes by {} not confirmed in time{but}", pending.author);
+        let subject = Subject::New;
+        ops.extend(rebased_candidate(&state, &running, &tree)?);
         let plan = Plan { tree, actor: &actor, comment: &comment, ops, attempt: 0, subject };
         let (response, _) = self.execute_with_rollback(&state, plan, back_to).await?;
         Ok(Some(response.version))

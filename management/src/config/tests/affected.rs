@@ -125,3 +125,26 @@ fn a_nas_address_that_nobody_answers_for_gets_a_warning() {
         assert_eq!(count_warnings("radius", radius, "radius.nas_address"), want, "{nas_address}");
     }
 }
+
+#[test]
+fn a_rollback_keeps_the_public_addresses_that_a_session_has() {
+    let (mut state, mut tree) = (cluster(), tree());
+    tree["pools"]["home"]["service"] = json!("dhcp");
+    tree["pools"]["home"]["nat"] =
+        json!({ "public": "203.0.113.0-203.0.113.63", "ports_per_block": 1024 });
+    commit(&mut state, &tree);
+    lease(&mut state);
+    let used = state.sessions().next().unwrap().nat.unwrap().public.octets()[3];
+    let mut previous = tree.clone();
+    previous["pools"]["home"]["nat"]["public"] = json!(format!("203.0.113.{}", used ^ 1));
+    previous["pools"]["home"]["lease_s"] = json!(777);
+    let mut previous = previous.into();
+    let kept =
+        crate::config::confirm::keep_pools_in_use(&mut previous, &tree.clone().into(), &state);
+    assert_eq!(
+        (Vec::from_iter(kept), validate(&previous, &state).1),
+        (vec!["home".to_owned()], vec![])
+    );
+    let home = &Value::from(&previous)["pools"]["home"];
+    assert_eq!((&home["nat"], &home["lease_s"]), (&tree["pools"]["home"]["nat"], &json!(777)));
+}

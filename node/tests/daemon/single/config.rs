@@ -150,11 +150,23 @@ async fn an_unconfirmed_commit_rolls_back_and_a_confirmed_one_stays() {
     assert!(node.view().await.confirm.is_none(), "confirmed");
 
     node.set("system.name", json!("dropped")).await;
+    let pool = json!({
+        "group": "dev", "service": "pppoe", "range": "100.70.0.2-100.70.0.9", "prefix_len": 28, "gateway": "100.70.0.1"
+    });
+    node.set("pools.extra", pool).await;
     node.commit(Some(10)).await.unwrap();
     assert_eq!(node.running().await["system"]["name"], "dropped");
     let changes = vec![SetRequest { path: "system.contact".into(), value: json!("meanwhile") }];
     let direct = api::types::config::ApplyRequest { changes, comment: String::new() };
-    node.site.client().await.config_apply(&direct).await.unwrap();
+    let client = node.site.client().await;
+    client.config_apply(&direct).await.unwrap();
+    let changes = vec![SetRequest { path: "system.name".into(), value: json!("dropped too") }];
+    let refused =
+        client.config_apply(&api::types::config::ApplyRequest { changes, ..direct }).await;
+    assert_eq!(refused.unwrap_err().code(), Some("conflict"));
+    let customer = json!({ "password": "a password", "pool": "extra" });
+    client.put_local_user("early", &serde_json::from_value(customer).unwrap()).await.unwrap();
+    node.set("pppoe.lcp_echo_interval", json!(7)).await;
     let back = async {
         while node.running().await["system"]["name"] != "kept" {
             tokio::task::yield_now().await;
@@ -162,6 +174,8 @@ async fn an_unconfirmed_commit_rolls_back_and_a_confirmed_one_stays() {
     };
     tokio::time::timeout(Duration::from_secs(30), back).await.expect("automatic rollback");
     assert_eq!(node.running().await["system"]["contact"], "meanwhile");
+    assert_eq!(node.running().await["pools"]["extra"]["on_request"], true, "a customer names it");
+    assert_eq!(node.compare().await.text.trim(), "+ pppoe.lcp_echo_interval 7");
     let history = node.history().await;
     assert_eq!(history.versions[0].author, "system");
     assert_eq!(node.view().await.confirm, None);
