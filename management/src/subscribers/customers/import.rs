@@ -30,11 +30,25 @@ pub struct ImportPlan {
     plans: BTreeMap<String, Option<String>>,
 }
 
-/// Returns the configured plans by their names in lower case, without those that differ only in case.
+/// Whether a plan, or each of its pools, puts its customers in the walled garden.
+fn restricts(state: &State, plan: &str) -> bool {
+    let is_restricted =
+        |pool: &String| state.pool(pool).is_some_and(|pool| pool.options.is_restricted);
+    state.plans().get(plan).is_some_and(|plan| {
+        plan.is_restricted || (!plan.pools.is_empty() && plan.pools.iter().all(is_restricted))
+    })
+}
+
+/// Returns a plan's name without its case, accents and kind of spaces.
+fn plan_key(name: &str) -> String {
+    Vec::from_iter(api::table::fold_letters(name).split_whitespace()).join(" ")
+}
+
+/// Returns the configured plans by [`plan_key`]; `None` for a key that several have.
 fn plan_spellings(state: &State) -> BTreeMap<String, Option<String>> {
     let mut spellings = BTreeMap::new();
     for plan in state.plans().plans.iter() {
-        let spelling = spellings.entry(plan.name.to_lowercase());
+        let spelling = spellings.entry(plan_key(&plan.name));
         spelling.and_modify(|other| *other = None).or_insert(Some(plan.name.to_string()));
     }
     spellings
@@ -127,7 +141,7 @@ impl ImportPlan {
         }
         request.plan = request
             .plan
-            .map(|plan| self.plans.get(&plan.to_lowercase()).cloned().flatten().unwrap_or(plan));
+            .map(|plan| self.plans.get(&plan_key(&plan)).cloned().flatten().unwrap_or(plan));
         let unknown_plan = request
             .plan
             .clone()
@@ -139,10 +153,11 @@ impl ImportPlan {
         });
         let is_let_in =
             request.state.is_none_or(|state| state == UserState::Active) && !has_that_already;
-        if let Some(plan) = unknown_plan.as_ref().filter(|_| has_debtors_plan && is_let_in) {
+        let lets_in = |plan: &&String| has_debtors_plan && is_let_in && !restricts(state, plan);
+        if let Some(plan) = request.plan.as_ref().filter(lets_in) {
             let why = format!(
-                "{plan:?} may be for blocked customers, and is not configured: configure it, or use --state VALUE=STATE \
-                 with restricted, suspended or active"
+                "{plan:?} may be for blocked customers, and is not configured to restrict them: set its `restricted`, or use \
+                 --state VALUE=STATE with restricted, suspended or active"
             );
             return Err(vec![FieldError::new("plan", why)]);
         }

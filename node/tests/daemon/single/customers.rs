@@ -196,3 +196,17 @@ async fn customers_are_sorted_searched_and_changed_in_bulk() {
     client.change_users(&BulkRequest { remove: true, ..of(&["x-ann", "x-cid"]) }).await.unwrap();
     assert_eq!(list(search("x-")).await.0, "x-bob");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_imported_plan_matches_in_any_spelling_and_one_for_debtors_must_restrict() {
+    let plans = serde_json::json!({ "Básico 10": { "rate_down": "10M" }, "isolir": {}, "morosos": { "restricted": true } });
+    let site = Site::start(&[]).await;
+    let client = site.client().await;
+    let changes = vec![api::types::config::SetRequest { path: "plans".into(), value: plans }];
+    let request = api::types::config::ApplyRequest { changes, comment: String::new() };
+    client.config_apply(&request).await.unwrap();
+    assert_eq!(import_errors(&client, b"user,password,plan\na,x,ISOLIR\n").await, ["line 2, plan"]);
+    let file = "user,password,plan\na,x,Morosos\nb,x,BA\u{301}SICO\u{a0}10\n";
+    assert_eq!(import(&client, file.as_bytes(), false).await.unwrap().unknown_plans.count, 0);
+    assert_eq!(client.local_user("b").await.unwrap().data.plan, "Básico 10");
+}
