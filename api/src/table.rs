@@ -181,6 +181,19 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
     Ok(rows)
 }
 
+/// Whether two stray quotes have joined rows. The cell between them then has the separators that make up whole rows: after its
+/// first line break as many as precede the cell, and before that break as many as follow it.
+fn has_swallowed_rows(row: &Row, separator: u8) -> bool {
+    let count = |text: &str| text.bytes().filter(|byte| *byte == separator).count();
+    let last = row.cells().len().saturating_sub(1);
+    row.cells().enumerate().any(|(at, cell)| {
+        let ends = cell.split_once('\n').zip(cell.rsplit_once('\n'));
+        ends.is_some_and(|((first, _), (_, end))| {
+            last > 1 && count(first) == last - at && count(end) == at
+        })
+    })
+}
+
 /// Picks the separator that splits the most rows into the same number of cells (at least two).
 fn separator(text: &str) -> u8 {
     let score = |separator: &u8| {
@@ -214,6 +227,10 @@ impl Table {
         }
         if rows.iter().any(|row| row.cells().len() > COLUMNS_MAX) {
             return Err(TableError::TooWide);
+        }
+        if let Some(row) = rows.iter().find(|row| has_swallowed_rows(row, separator)) {
+            let why = "has a quoted cell with the next rows in it: check its quotes".to_owned();
+            return Err(TableError::Row { line: row.line, why });
         }
         if declared.is_some() {
             rows.remove(0);

@@ -38,7 +38,8 @@ const BRIDGE_FILTER: &str = "interface bridge filter";
 const ARP: &str = "ip arp";
 const ROUTES: &str = "ip route";
 /// The menus whose items may block a customer.
-const BLOCKING: [&str; 6] = [FILTER, RAW, NAT, BRIDGE_FILTER, ARP, ROUTES];
+const BLOCKING: [&str; 8] =
+    [FILTER, RAW, NAT, BRIDGE_FILTER, ARP, ROUTES, "routing rule", "ip route rule"];
 const PROFILES_MAX: usize = 10_000;
 const LISTED_NETWORKS_MAX: usize = 1_000_000;
 
@@ -87,7 +88,8 @@ fn blocking<'a>(menu: &str, values: &'a Properties) -> Option<(&'static str, Opt
             .then_some(("NAT redirect", source)),
         _ if !is_forwarded || values.contains_key("protocol") => None,
         _ if is("action", &["jump"]) => Some(("jump rule", source.filter(is_host))),
-        _ => is("action", &["drop", "reject"]).then(|| ("firewall rule", source.or(destination))),
+        _ => is("action", &["drop", "reject", "unreachable"])
+            .then(|| ("firewall rule", source.or(destination))),
     }
 }
 
@@ -101,6 +103,8 @@ struct Router {
     lists: BTreeMap<Ipv4Net, Vec<Rc<str>>>,
     /// The same for MAC addresses.
     macs: BTreeMap<MacAddr, &'static str>,
+    /// The same for the interfaces of PPPoE users, by username.
+    users: BTreeMap<String, &'static str>,
     listed_networks: usize,
     /// The first line of each part that is not imported, by its title.
     not_imported: BTreeMap<&'static str, u64>,
@@ -146,6 +150,19 @@ impl Router {
                         .get("src-mac-address")
                         .and_then(|mac| mac.split('/').next()?.parse().ok());
                     self.macs.extend(mac.map(|mac| (mac, state)));
+                    let interface = values.get("in-interface").map_or("", String::as_str);
+                    let user =
+                        interface.strip_prefix("<pppoe-").and_then(|name| name.strip_suffix('>'));
+                    self.users.extend(user.map(|user| (user.to_owned(), state)));
+                    if interface == "all-ppp"
+                        && values.keys().all(|key| {
+                            ["action", "chain", "comment", "in-interface"].contains(&&**key)
+                        })
+                    {
+                        self.not_imported
+                            .entry("/ip firewall filter, which admits only some users")
+                            .or_insert(line);
+                    }
                 }
             }
             _ => {
@@ -192,11 +209,13 @@ impl Router {
         let around = std::iter::successors(host, Ipv4Net::supernet);
         let of_mac =
             customer.get("mac-address").and_then(|mac| self.macs.get(&mac.parse().ok()?).copied());
+        let of_user = customer.get("name").and_then(|name| self.users.get(name).copied());
         around
             .filter_map(|network| self.lists.get(&network))
             .flatten()
             .map(|name| &**name)
             .chain(of_mac)
+            .chain(of_user)
     }
 }
 

@@ -4,6 +4,7 @@ use super::file_error;
 use super::sheet::{ByUser, Sheet};
 use crate::error::ApiError;
 use crate::types::syntax::vyos::{Statement, statements, user};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the username, a column's title and its value, if the path is that of a customer.
 fn setting<'a>(path: &[&'a str]) -> Option<(&'a str, String, &'a str)> {
@@ -19,6 +20,8 @@ fn setting<'a>(path: &[&'a str]) -> Option<(&'a str, String, &'a str)> {
 
 pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
     let (mut all, mut host_pool) = (ByUser::new(), None);
+    // The address groups and rules that name an address. They may block it.
+    let mut listed = BTreeMap::<String, BTreeSet<String>>::new();
     for statement in statements(text) {
         let Statement { line, path } = statement?;
         let path = Vec::from_iter(path.iter().map(String::as_str));
@@ -32,6 +35,12 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
             all.add(name, (line, name.to_owned(), title, value.to_owned()))?;
         } else if let ["ipoe-server", "default-pool", name] = *path {
             host_pool = Some(name.to_owned());
+        } else if let ["firewall", .., owner, "address" | "network", address] = *path {
+            let list = if path[1] == "group" { owner } else { "firewall rule" };
+            listed
+                .entry(address.trim_end_matches("/32").to_owned())
+                .or_default()
+                .insert(list.to_owned());
         }
     }
     let mut sheet = Sheet::default();
@@ -45,9 +54,19 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
             && name.contains(':')
             && values.clone().all(|(title, _)| title != "static-ip");
         let pool = host_pool.as_deref().filter(|_| is_dynamic_host).map(|pool| ("pool", pool));
+        let fixed = values.clone().filter(|(title, _)| *title == "static-ip");
+        let lists = fixed
+            .filter_map(|(_, address)| listed.get(address))
+            .flatten()
+            .map(|list| ("address-list", &**list));
         sheet.push(
             *line,
-            [("username", &**name)].into_iter().chain(values).chain(enabled).chain(pool),
+            [("username", &**name)]
+                .into_iter()
+                .chain(values)
+                .chain(enabled)
+                .chain(pool)
+                .chain(lists),
         )?;
     }
     if sheet.rows.is_empty() {

@@ -11,7 +11,7 @@ const YES: &str =
 const NO: &str = "no n false off 0 falso nao tidak salah нет ложь non faux nein falsch";
 /// Also the values of FreeRADIUS's `Auth-Type` that let a user log in.
 const ACTIVE: &str = "active enabled online accept local pap chap \
-    activo activa activado habilitado habilitada ativo ativa ativado liberado aktif \
+    alta activo activa activado habilitado habilitada ativo ativa ativado liberado aktif \
     активен активна активный активно включен включена подключен работает незаблокирован \
     actif activee aktiv aktiviert freigeschaltet";
 const SUSPENDED: &str = "suspended disabled inactive blocked stopped pending paused hidden archived terminated \
@@ -23,7 +23,7 @@ const SUSPENDED: &str = "suspended disabled inactive blocked stopped pending pau
     заблокирован заблокирована заблокировано блокировка отключен отключена выключен неактивен неактивна \
     неактивный приостановлен приостановлена расторгнут удален \
     suspendu suspendue inactif desactive desactivee bloque bloquee resilie resiliee expire impaye \
-    gesperrt inaktiv deaktiviert pausiert abgelaufen gekundigt";
+    gesperrt inaktiv deaktiviert pausiert abgelaufen gekundigt nichtaktiv";
 /// An Indonesian provider's "isolated" customer reaches only the payment page.
 const RESTRICTED: &str = "restricted isolated restringido restringida restrito restrita isolir terisolir diisolir \
     ограничен ограничена restreint restreinte eingeschrankt";

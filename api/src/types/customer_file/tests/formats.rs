@@ -196,3 +196,33 @@ fn vyos_commands_that_cannot_be_followed_are_refused_without_their_values() {
         );
     }
 }
+
+#[test]
+fn stray_quotes_that_join_rows_are_refused_and_a_note_of_several_lines_is_not() {
+    let got = read(
+        "username,password,note,state\na,x,\"5 inch,active\nb,x,,suspended\nc,x,dish 24\",active",
+    );
+    assert!(got[0].contains("check its quotes"), "{got:?}");
+    let got = read("username,password,note,state\na,x,\"one, two\nthree\",active");
+    assert!(!got[0].starts_with('!'), "{got:?}");
+}
+
+#[test]
+fn a_firewall_that_names_a_customer_needs_a_decision() {
+    let user =
+        "set service pppoe-server authentication local-users username a static-ip '10.50.0.9'";
+    let secret = "/ppp secret\nadd name=a\n/ip firewall filter\nadd action=drop chain=forward";
+    let rows = [
+        (format!("{user}\nset firewall group address-group DEBT address '10.50.0.9'"), true),
+        (format!("{user}\nset firewall ipv4 forward filter rule 1 source address '10.50.0.9/32'"), true),
+        (format!("{user}\nset firewall group address-group DEBT address '10.50.0.8'"), false),
+        (format!("{secret} in-interface=<pppoe-a>"), true),
+        (format!("{secret} in-interface=<pppoe-b>"), false),
+        (format!("{secret} in-interface=all-ppp"), true),
+        ("/ppp secret\nadd name=a remote-address=10.0.0.9\n/routing rule\nadd action=unreachable src-address=10.0.0.9/32".into(), true),
+    ];
+    for (text, want) in rows {
+        let got = read(&text);
+        assert_eq!(got[0].starts_with('!') && got[0].contains("--"), want, "{text}: {got:?}");
+    }
+}
