@@ -175,7 +175,7 @@ pub(super) fn add<'a>(
             Translation::Masquerade => match shared {
                 Some(nat) => {
                     site.set(&rule.origins[0], &["pools", &pool.name, "nat"], nat);
-                    site.note(format!("Masquerading becomes CGNAT on {}. `bngctl pool list` shows for how many subscribers that has room.", nat.public));
+                    site.note(capacity_note(nat));
                 }
                 None => masqueraded.push((pool, rule)),
             },
@@ -210,4 +210,19 @@ pub(super) fn block_size(ports: &str) -> Option<u16> {
 /// Parses an address, a range or a whole network.
 pub(super) fn addresses(text: &str) -> Result<Ipv4Range, Reason> {
     parse(text).map(whole).or_else(|_| range(text))
+}
+
+/// Says how many sessions CGNAT on one address can serve.
+fn capacity_note(nat: &NatConfig) -> String {
+    let NatConfig { public, ports_per_block, extra_blocks, last_port } = nat.clone();
+    let blocks = model::NatPool {
+        public: std::net::Ipv4Addr::UNSPECIFIED.into(),
+        ports_per_block,
+        extra_blocks,
+        last_port,
+    };
+    format!(
+        "Masquerading becomes CGNAT on {public}, which has room for only {} sessions. For more, give `nat.public` of all its pools a larger range.",
+        blocks.blocks_per_address()
+    )
 }

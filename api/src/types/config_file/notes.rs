@@ -3,7 +3,7 @@
 use super::pools::{Pool, is_within, merged, name};
 use super::site::Site;
 use crate::types::Configuration;
-use crate::types::config::{PoolConfig, ServiceName};
+use crate::types::config::{LoginOrder, PoolConfig, ServiceName};
 
 /// Whether an existing pool serves subscribers for whom nothing names a pool.
 fn is_default(pool: &PoolConfig) -> bool {
@@ -89,11 +89,16 @@ pub(super) fn add(
     };
     let notes = Vec::from_iter(checks.iter().filter_map(note));
     notes.into_iter().for_each(|note| site.note(note));
-    add_general(site, &pools);
+    add_general(site, &pools, candidate);
 }
 
 /// Adds the notes that are about no single pool.
-fn add_general(site: &mut Site, pools: &[&Pool]) {
+fn add_general(site: &mut Site, pools: &[&Pool], candidate: &Configuration) {
+    if candidate.radius.login != LoginOrder::Radius
+        && site.get(&["radius", "login"]).is_some_and(|login| login == "radius")
+    {
+        site.note("Only RADIUS will admit PPPoE logins. To keep local customers, set `radius.login` to `local-then-radius`.");
+    }
     if pools.len() > 1 {
         site.note(
             "If the old gateway blocked a pool in another way, set that pool's `restricted`.",

@@ -150,6 +150,10 @@ impl Site {
         self.values.insert(owned(keys), (None, json!(value)));
     }
 
+    pub(super) fn get(&self, keys: &[&str]) -> Option<&Value> {
+        self.values.get(&owned(keys)).map(|(_, value)| value)
+    }
+
     pub(super) fn has(&self, keys: &[&str]) -> bool {
         self.values.contains_key(&owned(keys))
     }

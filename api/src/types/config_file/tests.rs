@@ -545,6 +545,15 @@ fn a_pool_is_restricted_however_routeros_drops_its_addresses() {
         ),
         ("action=drop src-address-list=late protocol=tcp", false),
         ("action=drop src-address-list=others", false),
+        ("action=drop src-address=10.0.0.0/8", false),
+        (
+            "action=accept src-address=10.51.0.0/24 out-interface=wan\nadd chain=forward action=drop src-address=10.51.0.0/24",
+            false,
+        ),
+        (
+            "action=accept src-address=10.51.0.0/24 dst-address=192.0.2.8\nadd chain=forward action=drop src-address=10.51.0.0/24",
+            true,
+        ),
     ];
     for (rule, want) in rows {
         let (tree, _) = valid(&format!("{server}{rule}"));

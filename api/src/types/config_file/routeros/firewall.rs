@@ -1,6 +1,7 @@
 //! The customers that RouterOS's firewall rules block.
 
 use super::super::nat::addresses;
+use super::super::pools::{private_block, whole};
 use super::super::site::Site;
 use super::{Entry, Router};
 use model::Ipv4Range;
@@ -15,6 +16,14 @@ fn is_unconditional(property: &str, value: &str) -> bool {
             .contains(&property)
 }
 
+/// Accept rules beyond this number are not considered.
+const ACCEPTED_MAX: usize = 1000;
+
+/// Whether a range has a whole block of private addresses. Such a rule is against spoofing, not against debtors.
+fn is_bogon(range: Ipv4Range) -> bool {
+    private_block(range.first).is_some_and(|block| range.count() >= whole(block).count())
+}
+
 /// The rules that may block customers, and the members of the address lists.
 #[derive(Default)]
 pub(super) struct Blocks {
@@ -23,6 +32,8 @@ pub(super) struct Blocks {
     /// The chains that end by dropping everything.
     dropping: BTreeSet<String>,
     members: Vec<(String, Ipv4Range)>,
+    /// The sources that the rules so far let out, so that a later rule does not block them.
+    accepted: Vec<Ipv4Range>,
 }
 
 enum Source {
@@ -30,8 +41,23 @@ enum Source {
     Addresses(Ipv4Range),
 }
 
+/// Returns the sources that an accept rule lets out to any destination.
+fn accepted_sources(rule: &Entry) -> Option<Ipv4Range> {
+    let leads_out = ["action", "chain", "src-address", "out-interface", "out-interface-list"];
+    let is_general = rule.values.keys().all(|property| leads_out.contains(&&**property));
+    rule.get("chain").filter(|chain| is_general && *chain == "forward")?;
+    addresses(rule.get("src-address")?).ok()
+}
+
 /// Remembers what a rule may block. Returns `None` if there is nothing.
 pub(super) fn read(router: &mut Router, rule: &Entry) -> Option<()> {
+    if rule.get("action").is_none_or(|action| action == "accept") {
+        router
+            .blocks
+            .accepted
+            .push(accepted_sources(rule).filter(|_| router.blocks.accepted.len() < ACCEPTED_MAX)?);
+        return Some(());
+    }
     let action = rule.get("action").filter(|action| ["drop", "reject", "jump"].contains(action))?;
     let chain = rule.get("chain")?;
     let conditions =
@@ -46,7 +72,14 @@ pub(super) fn read(router: &mut Router, rule: &Entry) -> Option<()> {
             router.blocked_lists.entry(list.to_owned()).or_default();
             Source::List(list.to_owned())
         }
-        None => Source::Addresses(addresses(rule.get("src-address")?).ok()?),
+        None => {
+            let range = addresses(rule.get("src-address")?).ok()?;
+            let is_accepted =
+                router.blocks.accepted.iter().any(|accepted| {
+                    accepted.contains(range.first) && accepted.contains(range.last)
+                });
+            Source::Addresses(Some(range).filter(|range| !is_accepted && !is_bogon(*range))?)
+        }
     };
     let target = (action == "jump").then(|| rule.get("jump-target").unwrap_or_default().to_owned());
     router.blocks.sources.extend((conditions == 1).then_some((source, target)));
@@ -58,13 +91,13 @@ pub(super) fn read_member(router: &mut Router, member: &Entry) {
     let range = member
         .get("address")
         .and_then(|text| addresses(text).ok())
-        .filter(|range| range.count() > 1);
+        .filter(|range| range.count() > 1 && !is_bogon(*range));
     router.blocks.members.extend(member.get("list").map(str::to_owned).zip(range));
 }
 
 /// Marks the lists and networks that are blocked outright, once all rules are known.
 pub(super) fn finish(router: &mut Router, site: &mut Site) {
-    let Blocks { sources, dropping, members } = std::mem::take(&mut router.blocks);
+    let Blocks { sources, dropping, members, .. } = std::mem::take(&mut router.blocks);
     for (source, _) in sources
         .into_iter()
         .filter(|(_, target)| target.as_ref().is_none_or(|chain| dropping.contains(chain)))
