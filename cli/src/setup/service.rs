@@ -335,5 +335,13 @@ pub(super) async fn start(client: &Client, restarts: bool) -> Result<(), CliErro
                 .unwrap_or_default();
             CliError::Host(format!("bngd did not start. The end of its log:\n{}", log.trim_end()))
         },
-    )
+    )?;
+    // The listener on loopback opens a moment after the service is ready. The next request reports it if not.
+    let wait = async {
+        while matches!(client.health().await, Err(api::ClientError::Unreachable { .. })) {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let _ = tokio::time::timeout(REACH_TIMEOUT, wait).await;
+    Ok(())
 }
