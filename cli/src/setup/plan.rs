@@ -477,7 +477,7 @@ impl GatewayPlan {
             )
         }));
         notes.extend((node.address == own.addr()).then(|| {
-            format!("The console listens on the uplink. If {} is public, restrict TCP {API_PORT} with a firewall rule.", node.address)
+            format!("The console listens on the uplink. If {} is public, restrict TCP {API_PORT} as /usr/share/doc/tandem/operate/security.md shows.", node.address)
         }));
         notes.extend(radius_note(args, &customers));
         Ok(Self { request, is_password_generated, customers, notes })
