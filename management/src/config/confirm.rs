@@ -200,7 +200,7 @@ impl ConfigStore {
         let but = if kept.is_empty() {
             String::new()
         } else {
-            format!("; not wholly the pools in use: {kept}")
+            format!("; pools in use keep changes: {kept}")
         };
         let comment = format!("rollback: changes by {} not confirmed in time{but}", pending.author);
         let subject = Subject::New;
