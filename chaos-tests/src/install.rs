@@ -16,7 +16,7 @@ use api::types::ClusterStatus;
 use dataplane::boottime_now;
 use serde_json::{Value, json};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout for booting and for each later step.
@@ -40,6 +40,8 @@ pub enum Guide {
     ThreeNodes,
     /// The sample files, and then the operation of the hosts.
     ByHand,
+    /// None: the machines get the package's file, and run until Ctrl-C.
+    None,
 }
 
 /// Command-line options of the install test.
@@ -111,6 +113,23 @@ impl Site {
             Guide::OneServer => self.one_server(&args.deb, args.former_deb.as_deref()).await,
             Guide::ThreeNodes => self.three_nodes(&args.deb).await,
             Guide::ByHand => self.by_hand(args).await,
+            Guide::None => self.keep(&args.deb).await,
+        }
+    }
+
+    /// Leaves the machines to the user, and boots again those that shut down.
+    async fn keep(&mut self, deb: &Path) -> Result<usize> {
+        self.provide_package(deb)?;
+        println!("The package is /root/tandem.deb. Enter the machines with:");
+        self.machines.iter().for_each(Machine::print_shell_command);
+        let mut polls = tokio::time::interval(Duration::from_secs(1));
+        loop {
+            polls.tick().await;
+            if let Some(node) = self.machines.iter_mut().position(Machine::has_ended) {
+                drop(self.machines.remove(node));
+                self.machines.insert(node, Machine::start(node)?);
+                self.machines[node].print_shell_command();
+            }
         }
     }
 

@@ -26,7 +26,7 @@ const INSTALL_FORMER: &str = "dpkg --install /root/old.deb
     printf '[node]\\nname = \"edited\"\\n[cluster]\\naddress = \"10.255.0.3\"\\n' > /etc/tandem/bngd.toml";
 
 /// The operator, who types each command.
-struct Operator<'a> {
+pub(super) struct Operator<'a> {
     site: &'a Site,
     commands: usize,
 }
@@ -150,7 +150,7 @@ fn change_address(site: &Site, node: usize, address: &str) -> Result<()> {
 }
 
 impl Site {
-    fn provide_package(&self, deb: &Path) -> Result<Operator<'_>> {
+    pub(super) fn provide_package(&self, deb: &Path) -> Result<Operator<'_>> {
         for machine in &self.machines {
             fs::copy(deb, machine.path("root/tandem.deb"))
                 .with_context(|| deb.display().to_string())?;

@@ -104,6 +104,11 @@ impl Machine {
         matches!(self.outer.try_wait(), Ok(Some(_)))
     }
 
+    /// Prints the command that opens a shell inside.
+    pub fn print_shell_command(&self) {
+        println!("n{}: nsenter -t {} -a", self.node + 1, self.init);
+    }
+
     /// Returns the host path of a file inside the container.
     #[must_use]
     pub fn path(&self, inside: &str) -> PathBuf {
