@@ -7,6 +7,11 @@ use super::FieldError;
 use crate::error::ApiError;
 use encoding_rs::Encoding;
 
+/// Whether an export has hidden a secret, with asterisks or as VyOS's `strip-private` does.
+pub(crate) fn is_masked(secret: &str) -> bool {
+    secret == "xxxxxx" || secret.bytes().all(|byte| byte == b'*')
+}
+
 /// Maximum length of an error message in bytes; messages may quote a cell.
 const MESSAGE_BYTES_MAX: usize = 300;
 /// More words than a valid line has. The rest is not read.

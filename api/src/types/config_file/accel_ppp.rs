@@ -43,6 +43,7 @@ fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
             section = name.split(']').next().unwrap_or_default();
             return None;
         }
+        let text = if section == "modules" { text.split('#').next()?.trim_end() } else { text };
         (!text.is_empty() && !text.starts_with('#')).then_some(Line { number, section, text })
     })
 }
@@ -121,6 +122,11 @@ impl Reader<'_> {
             "ip-pool" => server.pool = value.to_owned(),
             "ipv6-pool" => server.ipv6_pool = value.to_owned(),
             "ipv6-pool-delegate" => server.delegated_pool = value.to_owned(),
+            "interface" if value.contains('=') => {
+                return Err(
+                    "access ports are set in bngd.toml; for this one's options, see a pool's `vlans`, `first_packet` and `relays`",
+                );
+            }
             "interface" | "vlan-mon" | "vlan-name" | "vlan-timeout" => return Err(PORT),
             "called-sid" | "calling-sid" => return Err("use a template in `radius.formats`"),
             _ => return Err(UNSUPPORTED),

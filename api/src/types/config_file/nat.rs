@@ -3,7 +3,7 @@
 
 use super::pools::{Pool, merged, private_block, range, whole};
 use super::site::{Origin, Reason, Site, parse};
-use crate::types::config::NatConfig;
+use crate::types::config::{NatConfig, PoolConfig};
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
 use serde_json::json;
@@ -139,7 +139,17 @@ fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
         };
         let fitting = BLOCK_SIZES.into_iter().find(|size| blocks(*size) >= addresses);
         let given = sharing().find_map(|other| other.rule.ports);
-        let ports_per_block = given.or(fitting).unwrap_or(BLOCK_SIZES[BLOCK_SIZES.len() - 1]);
+        let smallest = BLOCK_SIZES[BLOCK_SIZES.len() - 1];
+        let wanted = given.or(fitting).unwrap_or(smallest);
+        // The old gateway's blocks need not start at a multiple of their size, and subscribers may have shared one.
+        let smaller = (smallest..wanted).step_by(16).rev();
+        let mut sizes = std::iter::once(wanted).chain(smaller);
+        let ports_per_block = sizes.find(|size| blocks(*size) >= addresses).unwrap_or(wanted);
+        if ports_per_block != wanted {
+            site.note(format!(
+                "The blocks on {public} have {ports_per_block} ports instead of {wanted}, so that each subscriber gets one."
+            ));
+        }
         let ours = NatConfig::new(public.to_string(), ports_per_block);
         site.set(&rule.origins[0], &["pools", &pool.name, "nat"], ours);
         let blocks = blocks(ports_per_block);
@@ -155,18 +165,23 @@ fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
 
 /// Adds the file's source NAT for these pools. Returns the names of those that are masqueraded.
 ///
-/// `shared` is the group's CGNAT on its core address. Masquerading would take its ports, so such pools get it too.
+/// `shared` is the group's CGNAT on its core address. Masquerading would take its ports, so such pools get it too. The
+/// `existing` pools that the file does not replace stay untranslated.
 pub(super) fn add<'a>(
     site: &mut Site,
     pools: &'a [Pool],
     shared: Option<&NatConfig>,
+    existing: &BTreeMap<String, PoolConfig>,
 ) -> Vec<&'a str> {
     let mut rules = std::mem::take(&mut site.nat);
     for rule in &mut rules {
         rule.sources = merged(std::mem::take(&mut rule.sources));
     }
     let (mut used, mut cgnat) = (BTreeSet::<usize>::new(), Vec::new());
-    let (mut masqueraded, mut exempt) = (Vec::new(), Vec::new());
+    let kept = existing.iter().filter(|(name, _)| !site.has(&["pools", name]));
+    let ranges = kept.flat_map(|(_, pool)| pool.extra_ranges.iter().chain([&pool.range]));
+    let mut exempt = Vec::from_iter(ranges.filter_map(|text| range(text).ok()));
+    let mut masqueraded = Vec::new();
     for pool in pools {
         let mut own = rules_for(site, pool, &rules);
         let Some(rule) = own.first().map(|first| &rules[*first]) else { continue };

@@ -329,7 +329,7 @@ impl Pool {
 /// Adds the file's pools to a group, and returns them as they are taken.
 pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
     let (mut theirs, mut pools) = (std::mem::take(&mut site.pools), Vec::<Pool>::new());
-    // Where ranges the default pools keep theirs.
+    // Where ranges overlap, the default pools keep theirs.
     theirs.sort_by_key(|pool| !pool.is_default);
     for pool in theirs.split_off(theirs.len().min(POOLS_MAX)) {
         site.skip(&pool.origin, TOO_MANY);

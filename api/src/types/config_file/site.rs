@@ -35,8 +35,8 @@ pub(super) const ROUTING: Reason = "set up routing again, under `routes`, `bgp` 
 pub(super) const FIREWALL: Reason =
     "rules are not converted, and may no longer block anybody: see `firewall` and `walled_garden`";
 pub(super) const TUNNEL: Reason = "there is no server for this protocol";
-pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside PPPoE or a hotspot, would give free access on all \
-    ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
+pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside a server that checks its clients, would give free access on \
+    all ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
 pub(super) const SCRIPT: Reason = "scripts are not run: use webhooks";
 
 /// The place of a setting in the file.
@@ -234,7 +234,7 @@ impl Site {
         let core = group.core_address.parse::<ipnet::Ipv4Net>().ok().map(|core| core.addr().into());
         let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
         let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
-        let masqueraded = super::nat::add(&mut self, &pools, shared);
+        let masqueraded = super::nat::add(&mut self, &pools, shared, &candidate.pools);
         let nas_address = super::radius::add(&mut self, group, candidate);
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),

@@ -1,3 +1,5 @@
+mod rules;
+
 use super::*;
 use crate::types::customer_file::tests::variants;
 use serde_json::json;
@@ -116,7 +118,7 @@ fn vyos_gives_both_servers_and_their_nat() {
             "group": "south", "service": "pppoe", "range": "100.64.0.10-100.64.3.250", "prefix_len": 32,
             "gateway": "100.64.0.1", "dns": ["192.0.2.53"],
             "ipv6": { "delegated": "2001:db8:7000::/36", "delegated_len": 60 },
-            "nat": { "public": "203.0.113.16-203.0.113.31", "ports_per_block": 1024 },
+            "nat": { "public": "203.0.113.16-203.0.113.31", "ports_per_block": 800 },
         },
         // Its server admits only the listed hosts.
         "ipoe-10.20.0.0": {
@@ -142,12 +144,19 @@ fn vyos_gives_both_servers_and_their_nat() {
         &report,
         &[("nat source rule", "condition"), ("pppoe-server ppp-options mppe", "no equivalent")],
     );
-    assert!(
-        report.notes.iter().any(|note| note.contains("only 1008 of 1009")),
-        "{:?}",
-        report.notes
-    );
     assert_eq!(report.customers, 2);
+}
+
+#[test]
+fn smaller_or_too_few_port_blocks_get_a_note() {
+    let rows = [
+        (VYOS.replace("'800'", "'1024'"), "992 ports instead of 1024"),
+        (VYOS.replace("203.0.113.16/28", "203.0.113.16/31"), "only 158 of 1009"),
+    ];
+    for (text, want) in rows {
+        let notes = valid(&text).1.notes;
+        assert!(notes.iter().any(|note| note.contains(want)), "{notes:?}");
+    }
 }
 
 #[test]
@@ -325,6 +334,7 @@ fn without_a_usable_radius_server_the_candidate_cannot_be_committed() {
     let rows = [
         (ROUTEROS.replace("secret=s3cret-one ", ""), "show-sensitive"),
         (VYOS.replace("s3cret, one", "****************"), "show configuration commands"),
+        (VYOS.replace("s3cret, one", "xxxxxx"), "show configuration commands"),
         (ACCEL_PPP.replace("server=192.0.2.1", "server=aaa"), "host name"),
     ];
     for (text, advice) in rows {
@@ -363,82 +373,6 @@ const TWO_POOLS: &str = "/ip pool\nadd name=a ranges=10.1.0.2-10.1.0.254\nadd na
     /interface pppoe-server server\nadd disabled=no interface=ether2\n";
 
 #[test]
-fn the_nat_rule_for_the_internet_is_chosen_among_interfaces_and_exemptions() {
-    let nat = |rules: &[&str]| {
-        let rules =
-            String::from_iter(rules.iter().map(|rule| format!("add chain=srcnat {rule}\n")));
-        let (tree, _) = valid(&format!("{TWO_POOLS}/ip firewall nat\n{rules}"));
-        let sources = tree["firewall"]["nat"].as_object().into_iter().flat_map(|all| all.values());
-        let networks = Vec::from_iter(
-            sources
-                .map(|rule| rule["src_addr"].as_str().unwrap().parse::<ipnet::Ipv4Net>().unwrap()),
-        );
-        [("a", 1), ("b", 2)].map(|(name, octet)| {
-            match tree["pools"][name]["nat"]["public"].as_str() {
-                Some(public) => public.to_owned(),
-                None => networks
-                    .iter()
-                    .any(|net| net.contains(&std::net::Ipv4Addr::new(10, octet, 0, 9)))
-                    .to_string(),
-            }
-        })
-    };
-    let (cgnat, public) =
-        ("action=netmap out-interface=wan to-addresses=203.0.113.0/28", "203.0.113.0-203.0.113.15");
-    let rows = [
-        (["action=masquerade out-interface=vpn", cgnat], [public, public]),
-        (
-            ["action=src-nat out-interface=vpn to-addresses=172.16.0.1", "action=masquerade"],
-            ["true", "true"],
-        ),
-        (["action=masquerade out-interface=wan", cgnat], ["true", "true"]),
-        (["action=accept src-address=10.2.0.0/24", cgnat], [public, "false"]),
-        (["action=accept src-address=10.2.0.0/24", "action=masquerade"], ["true", "false"]),
-        (["action=accept ipsec-policy=out,ipsec", "action=masquerade"], ["true", "true"]),
-    ];
-    for (rules, want) in rows {
-        assert_eq!(nat(&rules), want, "{rules:?}");
-    }
-}
-
-#[test]
-fn masquerading_joins_the_cgnat_on_the_core_address() {
-    let nat = json!({ "public": "10.254.0.1", "ports_per_block": 256 });
-    let first = json!({
-        "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24, "gateway": "100.64.0.1", "nat": nat
-    });
-    let tree = json!({ "groups": { "south": group(1) }, "pools": { "first": first } });
-    let file = format!("{TWO_POOLS}/ip firewall nat\nadd chain=srcnat action=masquerade\n");
-    let (tree, _) = import(tree, file.as_bytes(), &ConvertQuery::default()).unwrap();
-    assert_eq!(Configuration::check(&tree).err(), None);
-    assert_eq!(
-        (&tree["pools"]["a"]["nat"]["public"], &tree["firewall"]["nat"]),
-        (&nat["public"], &Value::Null)
-    );
-}
-
-#[test]
-fn only_a_rule_without_further_conditions_restricts_a_pool() {
-    let rows = [
-        ("filter\nadd action=drop chain=forward src-address=10.2.0.0/24", true),
-        (
-            "raw\nadd action=drop chain=prerouting dst-address-list=!bank src-address=10.2.0.0/16",
-            true,
-        ),
-        ("raw\nadd action=drop chain=prerouting in-interface=wan src-address=10.0.0.0/8", false),
-        ("filter\nadd action=drop chain=forward src-address=10.2.0.0/25", false),
-    ];
-    for (rule, want) in rows {
-        let (tree, _) = valid(&format!("{TWO_POOLS}/ip firewall {rule}"));
-        assert_eq!(
-            ["a", "b"].map(|name| tree["pools"][name]["restricted"] == true),
-            [false, want],
-            "{rule}"
-        );
-    }
-}
-
-#[test]
 fn dhcp_without_a_login_is_open_only_where_there_is_no_other_login() {
     let routeros = "/ip pool\nadd name=d ranges=10.5.0.9-10.5.0.99\n/ip dhcp-server\nadd address-pool=d interface=lan\n\
         /ip dhcp-server network\nadd address=10.5.0.0/24 gateway=10.5.0.1\n";
@@ -453,7 +387,8 @@ fn dhcp_without_a_login_is_open_only_where_there_is_no_other_login() {
     let rows = [
         (routeros, TWO_POOLS),
         (routeros, "/ip hotspot\nadd interface=lan"),
-        (accel_ppp, "pppoe"),
+        (routeros, "/ip dhcp-server\nadd address-pool=static-only interface=ether3"),
+        (accel_ppp, "pppoe # for the south"),
         (&vyos, "set service pppoe-server interface eth1"),
     ];
     for (open, login) in rows {
@@ -528,35 +463,4 @@ fn other_and_oversized_files_are_refused_with_the_cause() {
         report.skipped.last().unwrap().lines_text(),
         "4, 6, 8, 10, 12, 14, 16, 18 and 2992 more"
     );
-}
-
-#[test]
-fn a_pool_is_restricted_however_routeros_drops_its_addresses() {
-    let server = "/ip pool\nadd name=a ranges=10.51.0.2-10.51.0.254\n/ppp profile\nadd name=a remote-address=a\n\
-                  /interface pppoe-server server\nadd disabled=no interface=ether2 default-profile=a\n\
-                  /ip firewall address-list\nadd address=10.51.0.0/24 list=late\n/ip firewall filter\nadd chain=forward ";
-    let rows = [
-        ("action=drop src-address=10.51.0.0/24", true),
-        ("action=drop src-address-list=late", true),
-        ("action=jump jump-target=cut src-address-list=late\nadd action=drop chain=cut", true),
-        (
-            "action=jump jump-target=cut src-address=10.51.0.0/24\nadd action=drop chain=cut protocol=udp",
-            false,
-        ),
-        ("action=drop src-address-list=late protocol=tcp", false),
-        ("action=drop src-address-list=others", false),
-        ("action=drop src-address=10.0.0.0/8", false),
-        (
-            "action=accept src-address=10.51.0.0/24 out-interface=wan\nadd chain=forward action=drop src-address=10.51.0.0/24",
-            false,
-        ),
-        (
-            "action=accept src-address=10.51.0.0/24 dst-address=192.0.2.8\nadd chain=forward action=drop src-address=10.51.0.0/24",
-            true,
-        ),
-    ];
-    for (rule, want) in rows {
-        let (tree, _) = valid(&format!("{server}{rule}"));
-        assert_eq!(tree["pools"]["a"]["restricted"] == true, want, "{rule}");
-    }
 }

@@ -18,6 +18,8 @@ pub(crate) const FILTER: &str = "ip firewall filter";
 pub(crate) const RAW: &str = "ip firewall raw";
 pub(crate) const DEFAULT_PROFILE: &str = "default";
 
+/// More than any menu's path. It bounds the time for each command.
+const MENU_BYTES_MAX: usize = 100;
 const VERBS: [&str; 6] = ["add ", "set ", "unset ", "disable ", "enable ", "remove "];
 
 /// A command whose arguments are not parsed yet.
@@ -75,6 +77,7 @@ fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Strin
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,
+            b'#' if !is_quoted && word.is_empty() => break,
             b'\\' => word.push(match bytes.next().unwrap_or(b' ') {
                 b'_' => b' ',
                 b'n' => b'\n',
@@ -112,7 +115,8 @@ pub(crate) fn commands(text: &str) -> impl Iterator<Item = Command> {
             let mut starts = text.match_indices([' ', '/']).map(|(at, _)| at + 1);
             let verb = starts.find(|at| VERBS.iter().any(|verb| text[*at..].starts_with(verb)));
             let rest = text.split_off(verb.unwrap_or(text.len()));
-            menu = text.replace('/', " ").trim().into();
+            text.truncate(text.floor_char_boundary(MENU_BYTES_MAX));
+            menu = text.split('#').next().unwrap_or_default().replace('/', " ").trim().into();
             text = rest;
         }
         (!text.trim().is_empty()).then(|| Command { line, menu: Rc::clone(&menu), text })

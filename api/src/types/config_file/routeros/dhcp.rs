@@ -47,6 +47,12 @@ struct Reader<'a> {
     ipv6_servers: Vec<Entry>,
     /// The interfaces with a hotspot login.
     hotspots: BTreeSet<String>,
+    /// Whether some server admits only the clients that it lists.
+    has_static_server: bool,
+}
+
+fn is_dynamic(server: &Entry) -> bool {
+    server.get("address-pool").is_some_and(|pool| pool != "static-only")
 }
 
 impl Reader<'_> {
@@ -93,7 +99,7 @@ impl Reader<'_> {
             return Err("subscribers behind routers need a pool with `relays`");
         }
         let interface = server.text("interface").unwrap_or_default();
-        let is_dynamic = server.get("address-pool").is_some_and(|pool| pool != "static-only");
+        let is_dynamic = is_dynamic(server);
         let uses_radius = server.text("use-radius").is_some_and(|value| value == "yes");
         let lease_s = server.convert(self.site, "lease-time", seconds);
         let mut pools = self.pools(server, &interface)?;
@@ -118,8 +124,9 @@ impl Reader<'_> {
         if self.site.pools.len() == before {
             return Err(NO_NETWORK);
         }
-        let has_login =
-            self.site.services.contains(&ServiceName::Pppoe) || self.hotspots.contains(&interface);
+        let has_login = self.site.services.contains(&ServiceName::Pppoe)
+            || self.hotspots.contains(&interface)
+            || (self.has_static_server && self.router.outer_vlan(&interface).is_none());
         if is_dynamic && (uses_radius || !has_login) {
             make_default(&mut self.site.pools, &first, self.router.outer_vlan(&interface));
         } else if is_dynamic {
@@ -146,7 +153,9 @@ pub(super) fn read(router: &mut Router, site: &mut Site) -> bool {
         site.skip(&hotspot.origin, NO_HOTSPOT);
     }
     site.services.extend(servers.first().map(|_| ServiceName::Dhcp));
-    let mut reader = Reader { router, site, networks, addresses, ipv6_servers, hotspots };
+    let has_static_server = !servers.iter().all(is_dynamic);
+    let mut reader =
+        Reader { router, site, networks, addresses, ipv6_servers, hotspots, has_static_server };
     let mut logins = Vec::new();
     for (number, mut server) in servers.into_iter().enumerate() {
         let result = if number < POOLS_MAX { reader.server(&mut server) } else { Err(TOO_MANY) };

@@ -11,6 +11,7 @@ use super::super::site::{
 };
 use super::{origin, words};
 use crate::types::config::{AttributeMeaning, ServiceName};
+use crate::types::syntax::is_masked;
 use crate::types::syntax::vyos::Statement;
 use model::Ipv4Range;
 use std::collections::BTreeMap;
@@ -245,16 +246,14 @@ impl Reader<'_> {
             match (is_disabled, &*server.secret) {
                 (true, _) => self.site.skip(&server.origin, DISABLED),
                 // `show configuration` hides secrets.
-                (false, secret) if secret.bytes().all(|byte| byte == b'*') => {
+                (false, secret) if is_masked(secret) => {
                     self.site
                         .skip(&server.origin, "has no secret: use `show configuration commands`");
                 }
                 (false, _) => self.daemon.radius_servers.push(server),
             }
         }
-        if let Some(coa) =
-            self.daemon.coa.take_if(|coa| coa.secret.bytes().all(|byte| byte == b'*'))
-        {
+        if let Some(coa) = self.daemon.coa.take_if(|coa| is_masked(&coa.secret)) {
             self.site.skip(&coa.origin, "has no secret: use `show configuration commands`");
         }
         // VyOS's defaults differ from ours.
