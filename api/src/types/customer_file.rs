@@ -28,7 +28,7 @@ use super::syntax::{file_error, invalid_line};
 use crate::error::ApiError;
 use crate::table::{Row, Table, TableError, decode};
 use columns::Columns;
-use encoding_rs::{WINDOWS_1251, WINDOWS_1252};
+use encoding_rs::{Encoding, IBM866, KOI8_R, WINDOWS_1251, WINDOWS_1252};
 use model::{Rate, Subscriber, UnixMs};
 use options::Options;
 use sheet::Sheet;
@@ -136,12 +136,14 @@ fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
     sheet::check_count(sheet.rows.len()).map(|()| sheet)
 }
 
-/// Returns whether the start of a file has a Russian title of usernames or passwords in Windows-1251.
-fn has_russian_titles(bytes: &[u8]) -> bool {
-    let head =
-        WINDOWS_1251.decode_without_bom_handling(&bytes[..bytes.len().min(4096)]).0.to_lowercase();
-    let mut titles = Field::Username.titles().chain(Field::Password.titles());
-    titles.any(|title| !title.is_ascii() && head.contains(title))
+/// Returns the code page in which the start of a file has a Russian title of usernames or passwords.
+fn russian_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    [WINDOWS_1251, KOI8_R, IBM866].into_iter().find(|encoding| {
+        let head =
+            encoding.decode_without_bom_handling(&bytes[..bytes.len().min(4096)]).0.to_lowercase();
+        let mut titles = Field::Username.titles().chain(Field::Password.titles());
+        titles.any(|title| !title.is_ascii() && head.contains(title))
+    })
 }
 
 impl From<TableError> for ApiError {
@@ -176,10 +178,7 @@ impl CustomerFile {
     /// [`ApiError::Invalid`] if an option or the file as a whole is invalid. Errors of columns and rows are in the result.
     pub fn read(bytes: &[u8], query: &ImportQuery, local_now: UnixMs) -> Result<Self, ApiError> {
         let mut options = Options::parse(query, local_now)?;
-        let decoded = decode(
-            bytes,
-            options.encoding.or_else(|| has_russian_titles(bytes).then_some(WINDOWS_1251)),
-        )?;
+        let decoded = decode(bytes, options.encoding.or_else(|| russian_encoding(bytes)))?;
         let encoding = decoded.encoding.name();
         if decoded.is_malformed {
             return Err(file_error(format!(
@@ -195,11 +194,16 @@ impl CustomerFile {
             encoding: encoding.to_owned(),
             columns: columns.describe(&sheet),
             unused: columns.bursts(&sheet),
-            present_columns: columns.present(),
+            present_columns: columns.present(&sheet),
             ..Self::default()
         };
         if file.errors.is_empty() {
             file.read_rows(&sheet.rows, &columns, &options);
+        }
+        if columns.decides(&sheet, Field::Routes) {
+            for row in &mut file.rows {
+                row.request.routes.get_or_insert_default();
+            }
         }
         Ok(file)
     }

@@ -8,6 +8,7 @@ use super::{CustomerRow, Field, line_error};
 use crate::table::{Row, title_key};
 use crate::types::FieldError;
 use crate::types::local_user::{LocalUserRequest, UserState};
+use crate::types::syntax::is_masked;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{Datelike as _, NaiveDate};
 use model::{Rate, Secret, parse_rate};
@@ -52,16 +53,20 @@ fn is_hash(text: &str) -> bool {
     (has_scheme && text.len() >= 20) || is_hex || is_base64
 }
 
-/// Checks a password in the column with this number.
-fn check_clear_text(password: &str, number: usize) -> Result<(), String> {
+/// Checks a password in the column that options call `name`.
+fn check_clear_text(password: &str, name: &str) -> Result<(), String> {
     let what = match password {
         _ if is_hash(password) => "a hash",
-        _ if password.len() > 3 && password.bytes().all(|byte| byte == b'*') => "masked",
+        _ if password.len() > 3 && is_masked(password) => "masked",
+        _ if password.starts_with("[BLOB") => "a placeholder",
+        _ if password.contains("E+") && password.replace(',', ".").parse::<f64>().is_ok() => {
+            "a number that a spreadsheet has rounded"
+        }
         _ => return Ok(()),
     };
     Err(format!(
-        "is {what}; PPP needs the clear-text password. Keep the stored ones with --column {number}=skip, \
-         or use --column {number}=clear_password if this is the password"
+        "is {what}; PPP needs the clear-text password. Keep the stored ones with --column {name}=skip, \
+         or use --column {name}=clear_password if this is the password"
     ))
 }
 
@@ -277,7 +282,7 @@ impl Draft {
             Field::Password if text != cell => {}
             Field::Password | Field::ClearPassword => {
                 if field == Field::Password {
-                    check_clear_text(cell, at + 1)?;
+                    check_clear_text(cell, &column.option_name)?;
                 }
                 self.password(row.verbatim(at), options)?;
             }
@@ -314,7 +319,7 @@ impl Draft {
             Field::Expiry => self.expiry(cell, options)?,
             Field::Service if OTHER_SERVICES.contains(&cell) => self.is_skipped = true,
             Field::Service if is_among(OUR_SERVICES, &title_key(cell)) => {}
-            Field::Service => return Err(Doubt::FewValues.message(at + 1)),
+            Field::Service => return Err(Doubt::FewValues.message(&column.option_name)),
         }
         if self.request.routes.take_if(|routes| routes.len() > ROUTES_MAX).is_some() {
             return Err("has too many networks".to_owned());

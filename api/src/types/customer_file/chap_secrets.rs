@@ -1,7 +1,7 @@
 //! The `chap-secrets` file of pppd and accel-ppp: client, server, secret, address or pool, and for accel-ppp the rates.
 
-use super::invalid_line;
 use super::sheet::Sheet;
+use super::{Field, invalid_line};
 use crate::error::ApiError;
 use crate::types::syntax::words;
 
@@ -20,7 +20,7 @@ pub(super) fn is_secrets_file(text: &str) -> bool {
 }
 
 pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
-    let mut sheet = Sheet::default();
+    let mut sheet = Sheet::implying(&[Field::RateDownUp, Field::Address, Field::Pool]);
     for (line, text) in (1..).zip(text.lines()) {
         let words = words(text).ok_or_else(|| invalid_line(line, "has an open quote"))?;
         if words.is_empty() {

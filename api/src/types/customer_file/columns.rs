@@ -9,6 +9,7 @@ use super::{PresentColumns, cells, line_error};
 use crate::table::title_key;
 use crate::types::FieldError;
 use crate::types::import::ImportColumn;
+use crate::types::local_user::UserState;
 use std::collections::BTreeSet;
 
 /// The header of `bngctl --csv subscriber list`, whose rates are in bit/s.
@@ -42,6 +43,8 @@ pub(super) struct Column {
     pub(super) title: String,
     /// The normalised title.
     pub(super) key: String,
+    /// Its name in the options that errors suggest.
+    pub(super) option_name: String,
     pub(super) field: Option<Field>,
     /// Whether it has only yes and empty cells, so that an empty one may mean no.
     pub(super) is_checkbox: bool,
@@ -103,6 +106,7 @@ impl Columns {
             Column {
                 title: title.clone(),
                 key: keys[at].clone(),
+                option_name: sheet.option_name(at),
                 is_checkbox: false,
                 field: options.field(&keys[at], at),
                 unit,
@@ -117,6 +121,7 @@ impl Columns {
             column.is_checkbox = flags.peek().is_some() && flags.all(|flag| flag == Some(true));
         }
         let mut errors = this.skip_the_rest(sheet);
+        errors.extend(this.states_in_notes(sheet, options));
         errors.extend(this.errors(sheet, &keys, options));
         (this, errors)
     }
@@ -159,14 +164,37 @@ impl Columns {
         let has_ppp_password =
             self.0.iter().any(|column| column.is_password() && column.key.contains("ppp"));
         let rest = self.0.iter_mut().enumerate().filter(|(_, column)| column.field.is_none());
-        for (at, Column { title, key, field, .. }) in rest {
+        for (at, Column { title, key, option_name, field, .. }) in rest {
             let is_spare = has_ppp_password && Field::Password.has_title(key);
             match Doubt::of(title, &values(sheet, at)).filter(|_| !is_spare) {
-                Some(doubt) => errors.push(line_error(sheet.line, title, doubt.message(at + 1))),
+                Some(doubt) => {
+                    errors.push(line_error(sheet.line, title, doubt.message(option_name)))
+                }
                 None => *field = Some(Field::Skip),
             }
         }
         errors
+    }
+
+    /// Doubts the notes of a file that has no states, if one of them is a word for a blocked customer.
+    fn states_in_notes(&self, sheet: &Sheet, options: &Options) -> Vec<FieldError> {
+        if self.has(Field::State) || self.has(Field::Suspended) {
+            return Vec::new();
+        }
+        let blocks =
+            |cell: &&str| words::state(cell).is_some_and(|state| state != UserState::Active);
+        let doubted = self.0.iter().enumerate().filter(|(at, column)| {
+            Field::Note.has_title(&column.key)
+                && options.field(&column.key, *at).is_none()
+                && values(sheet, *at).iter().any(blocks)
+        });
+        let error = |(_, Column { title, option_name, .. }): (usize, &Column)| {
+            let why = format!(
+                "may hold a state: use --column {option_name}=state or --column {option_name}=note"
+            );
+            line_error(sheet.line, title, why)
+        };
+        doubted.map(error).collect()
     }
 
     fn errors(&self, sheet: &Sheet, keys: &[String], options: &Options) -> Vec<FieldError> {
@@ -192,12 +220,22 @@ impl Columns {
         self.0.iter().any(|column| column.is(field))
     }
 
-    pub(super) fn present(&self) -> PresentColumns {
-        let has_pair = self.has(Field::RateDownUp) || self.has(Field::RateUpDown);
+    /// Whether the file decides on a field, so that a customer without a value loses it.
+    pub(super) fn decides(&self, sheet: &Sheet, field: Field) -> bool {
+        let is_left_out = |column: &Column| {
+            let key = split_unit(&column.key).0;
+            column.is(Field::Skip) && field.related().iter().any(|field| field.has_title(key))
+        };
+        self.has(field) || (sheet.implied.contains(&field) && !self.0.iter().any(is_left_out))
+    }
+
+    pub(super) fn present(&self, sheet: &Sheet) -> PresentColumns {
+        let has = |field| self.decides(sheet, field);
+        let has_pair = has(Field::RateDownUp) || has(Field::RateUpDown);
         PresentColumns {
-            rates: has_pair || self.has(Field::RateDown) && self.has(Field::RateUp),
-            addresses: self.has(Field::Address),
-            pools: self.has(Field::Pool),
+            rates: has_pair || has(Field::RateDown) && has(Field::RateUp),
+            addresses: has(Field::Address),
+            pools: has(Field::Pool),
         }
     }
 

@@ -120,6 +120,15 @@ impl Field {
         self.titles().any(|title| title == key)
     }
 
+    /// Returns the fields whose columns may hold this one's value.
+    pub(super) fn related(self) -> Vec<Self> {
+        let rates =
+            [Self::RateDown, Self::RateUp, Self::RateDownUp, Self::RateUpDown, Self::PlanRate];
+        let addresses = [Self::Address, Self::Pool, Self::Routes];
+        let kind = [&rates[..], &addresses].into_iter().find(|kind| kind.contains(&self));
+        kind.unwrap_or(&[self]).to_vec()
+    }
+
     /// Whether several columns may have this field. Texts are joined, and the strictest state applies.
     pub(super) fn may_repeat(self) -> bool {
         matches!(self, Self::Note | Self::State | Self::Suspended | Self::FullName | Self::Skip)

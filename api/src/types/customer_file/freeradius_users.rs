@@ -1,7 +1,7 @@
 //! FreeRADIUS's `users` file: a name with its check items, and the reply items on indented lines.
 
 use super::sheet::Sheet;
-use super::{invalid_line, radcheck};
+use super::{Field, invalid_line, radcheck};
 use crate::error::ApiError;
 use crate::table::COLUMNS_MAX;
 
@@ -64,7 +64,9 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
     let malformed = |line| invalid_line(line, "is not a list of ATTRIBUTE = \"VALUE\"");
     let is_default = |line: &str| line.split([' ', '\t']).next() == Some("DEFAULT");
     let mut defaults = lines(text).find(|(_, line)| is_default(line)).map(|(line, _)| line);
-    let (mut sheet, mut lines) = (Sheet::default(), lines(text).peekable());
+    let mut sheet =
+        Sheet::implying(&[Field::RateUpDown, Field::Address, Field::Pool, Field::Routes]);
+    let mut lines = lines(text).peekable();
     while let Some((first, text)) = lines.next() {
         let replies =
             std::iter::from_fn(|| lines.next_if(|(_, text)| text.starts_with([' ', '\t'])));

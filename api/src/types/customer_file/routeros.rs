@@ -1,7 +1,7 @@
 //! RouterOS exports: PPP secrets with their profiles, static DHCP leases, and the address lists that they are in.
 
 use super::sheet::Sheet;
-use super::{file_error, invalid_line};
+use super::{Field, file_error, invalid_line};
 use crate::error::ApiError;
 use crate::types::syntax::routeros::{
     DEFAULT_PROFILE, FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, RAW,
@@ -233,7 +233,7 @@ pub(super) fn sheet(text: &str, encoding: Option<&'static Encoding>) -> Result<S
     items(text, &BLOCKING, any_encoding).try_for_each(|item| router.add(item?))?;
     let pools = router.profiles.values().map(|profile| profile.get("remote-address"));
     let has_pools = BTreeSet::from_iter(pools).len() > 1;
-    let mut sheet = Sheet::default();
+    let mut sheet = Sheet::implying(&[Field::RateUpDown, Field::Address, Field::Routes]);
     for item in items(text, &[SECRETS], encoding).chain(items(text, &[LEASES], encoding)) {
         let Item { line, menu, target, mut values } = item?;
         if target.is_some() {

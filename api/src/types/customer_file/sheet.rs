@@ -1,6 +1,6 @@
 //! The tabular form to which every format is converted. Its limits apply while it grows.
 
-use super::{CUSTOMERS_MAX, file_error};
+use super::{CUSTOMERS_MAX, Field, file_error};
 use crate::error::ApiError;
 use crate::table::{COLUMNS_MAX, Row, TableError};
 use crate::types::import::FILE_BYTES_MAX;
@@ -16,6 +16,8 @@ pub(super) struct Sheet {
     pub(super) line: u64,
     pub(super) titles: Vec<String>,
     pub(super) rows: Vec<Row>,
+    /// The fields that the format writes wherever they are set. A customer without one has none, even if no column has it.
+    pub(super) implied: &'static [Field],
     /// The columns that [`Sheet::push`] has added, by their title in lower case.
     columns: BTreeMap<String, usize>,
     bytes: usize,
@@ -32,6 +34,17 @@ impl Sheet {
     pub(super) fn new(titles: &Row, rows: Vec<Row>) -> Self {
         let (line, titles) = (titles.line, titles.cells().map(str::to_owned).collect());
         Self { line, titles, rows, ..Self::default() }
+    }
+
+    pub(super) fn implying(implied: &'static [Field]) -> Self {
+        Self { implied, ..Self::default() }
+    }
+
+    /// Returns the name of a column for `--column`. Only in a table is its number the same in the next export.
+    pub(super) fn option_name(&self, at: usize) -> String {
+        let words = self.titles[at].split(|c: char| !c.is_alphanumeric());
+        let name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        if self.columns.is_empty() || name.is_empty() { (at + 1).to_string() } else { name }
     }
 
     /// Adds a customer as names and values. Each name becomes a column.

@@ -66,6 +66,15 @@ fn may_be_street(cell: &str) -> bool {
     ends.filter_map(|word| word.parse::<u32>().ok()).any(|number| !number.is_multiple_of(5))
 }
 
+/// Whether a cell has a day and a year beside a word, which may be a month in any language.
+fn may_be_date(cell: &str) -> bool {
+    let numbers =
+        cell.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+    let numbers: Vec<u32> = numbers.take(2).collect();
+    cell.contains(char::is_alphabetic)
+        && matches!(numbers[..], [1..=31, 2000..=2099] | [2000..=2099, 1..=31])
+}
+
 /// Whether a cell is a negative amount of money. A coordinate has more decimals.
 fn is_debt(cell: &str) -> bool {
     let Some(amount) = cell.strip_prefix('-') else { return false };
@@ -143,15 +152,15 @@ impl Doubt {
                 mostly(&|cell| words::state(cell).is_some())
                     || values.iter().any(|cell| is_debt(cell)),
             ),
-            (Self::Date, mostly(&|cell| !dates(cell).is_empty())),
+            (Self::Date, mostly(&|cell| !dates(cell).is_empty() || may_be_date(cell))),
             (Self::FewValues, (!is_varied || is_numbered) && !mostly(&|cell| cell.contains('@'))),
         ];
         found.into_iter().find_map(|(doubt, is_found)| is_found.then_some(doubt))
     }
 
-    /// Returns the error message for the column with this number.
-    pub(super) fn message(self, number: usize) -> String {
-        let skip = format!("leave it out with --column {number}=skip");
+    /// Returns the error message for the column that options call `name`.
+    pub(super) fn message(self, name: &str) -> String {
+        let skip = format!("leave it out with --column {name}=skip");
         let (what, fields) = match self {
             Self::Section => {
                 return format!(
@@ -170,7 +179,7 @@ impl Doubt {
                 ("a state, plan or rate", "state, suspended, plan, rate_down or note")
             }
         };
-        format!("may hold {what}: {skip}, or use --column {number}=FIELD with {fields}")
+        format!("may hold {what}: {skip}, or use --column {name}=FIELD with {fields}")
     }
 }
 
@@ -193,6 +202,8 @@ mod tests {
         assert_eq!(doubt(|n| format!("Net {n}0")), Some(Doubt::FewValues));
         assert_eq!(doubt(|n| format!("faktura FV/{n} niezapłacona")), Some(Doubt::FewValues));
         assert_eq!(doubt(|n| format!("-{n}7,50")), Some(Doubt::State));
+        assert_eq!(doubt(|n| format!("{n} lis 2026")), Some(Doubt::Date));
+        assert_eq!(doubt(|n| format!("2026. márc. {n}")), Some(Doubt::Date));
         assert_eq!(doubt(|n| format!("-58.38{n:02}")), None);
         assert_eq!(doubt(|n| format!("Polna {n}")), None);
         assert_eq!(doubt(|n| (70_000 + n).to_string()), None);

@@ -1,7 +1,7 @@
 //! The local users of VyOS's PPPoE server and the hosts of its IPoE server, as `set` commands or as a tree.
 
-use super::file_error;
 use super::sheet::{ByUser, Sheet};
+use super::{Field, file_error};
 use crate::error::ApiError;
 use crate::types::syntax::vyos::{Statement, statements, user};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
                 .insert(list.to_owned());
         }
     }
-    let mut sheet = Sheet::default();
+    let mut sheet = Sheet::implying(&[Field::RateDown, Field::RateUp, Field::Address]);
     for settings in all.users {
         let (line, name, ..) = &settings[0];
         let values = settings.iter().map(|(_, _, title, value)| (&**title, &**value));

@@ -226,3 +226,48 @@ fn a_firewall_that_names_a_customer_needs_a_decision() {
         assert_eq!(got[0].starts_with('!') && got[0].contains("--"), want, "{text}: {got:?}");
     }
 }
+
+#[test]
+fn a_suggested_option_names_a_property_since_its_number_changes() {
+    let text = "/ppp secret\nadd name=a caller-id=x\n/queue tree\nadd name=q";
+    let errors = read(text).join("\n");
+    assert!(
+        errors.contains("--column caller-id=skip") && errors.contains("--column queue-tree=skip"),
+        "{errors}"
+    );
+    let settled = options(json!({ "columns": "caller-id=skip,queue-tree=skip" }));
+    assert_eq!(read_with(text.as_bytes(), &settled), ["a state=active"]);
+}
+
+#[test]
+fn a_rate_or_address_ends_when_a_gateway_no_longer_has_it() {
+    let existing = Subscriber {
+        rate: Some(Rate { down_bps: 5_000_000, up_bps: 1_000_000 }),
+        address: Some([100, 64, 0, 9].into()),
+        ..Subscriber::default()
+    };
+    let rows = [
+        ("/ppp secret\nadd name=a", "", [false; 2]),
+        ("a * x", "", [false; 2]),
+        ("a Cleartext-Password := x", "", [false; 2]),
+        (
+            "set service pppoe-server authentication local-users username a password x",
+            "",
+            [false; 2],
+        ),
+        ("a * x 100.64.0.8", "remote-address=skip", [false, true]),
+        (
+            "/ppp profile\nset *0 rate-limit=1M\n/ppp secret\nadd name=a",
+            "profile rate-limit=skip",
+            [true, false],
+        ),
+        ("user,password\na,x", "", [true; 2]),
+    ];
+    for (text, columns, kept) in rows {
+        let query = options(json!({ "columns": columns }));
+        let mut file = CustomerFile::read(text.as_bytes(), &query, NOW).unwrap();
+        let request = &mut file.rows[0].request;
+        request.fill_missing(file.present_columns, Some(&existing));
+        assert_eq!([request.rate_down.is_some(), request.address.is_some()], kept, "{text}");
+    }
+}

@@ -67,7 +67,14 @@ fn an_unknown_column_is_judged_by_its_values() {
 #[test]
 fn a_hash_is_no_password_unless_the_operator_says_so() {
     let md5 = "5f4dcc3b5aa765d61d8327deb882cf99";
-    let others = ["X03MO1qnZdYdgyfeuILPmQ==", "$P$B12345678abcdefghijklmn", "********"];
+    let others = [
+        "X03MO1qnZdYdgyfeuILPmQ==",
+        "$P$B12345678abcdefghijklmn",
+        "********",
+        "xxxxxx",
+        "1.23457E+11",
+        "[BLOB - 8 B]",
+    ];
     for hash in
         [md5, &md5.repeat(2), &format!("0x{md5}"), &format!("*{md5}01234567")].iter().chain(&others)
     {
@@ -98,4 +105,22 @@ fn neither_an_option_nor_an_empty_checkbox_lets_a_blocked_customer_in() {
     let ticks = "Benutzer;Aktiv\na;x\nb;";
     assert!(read(ticks)[1].contains("--state =suspended"));
     assert_eq!(with(ticks, "=suspended"), want);
+}
+
+#[test]
+fn russian_titles_reveal_the_code_page() {
+    for encoding in [WINDOWS_1251, KOI8_R, IBM866] {
+        let bytes = encoding.encode("Логин;Пароль;Статус\na;x;Отключен").0;
+        assert_eq!(read_with(&bytes, &ImportQuery::default()), ["a password=x state=suspended"]);
+    }
+}
+
+#[test]
+fn a_state_among_the_notes_needs_a_decision_unless_the_file_has_states() {
+    let text = "user,Keterangan\na,ISOLIR";
+    assert!(read(text)[0].contains("--column 2=state"));
+    for (field, want) in [("2=state", "a state=restricted"), ("2=note", "a note=ISOLIR")] {
+        assert_eq!(read_with(text.as_bytes(), &options(json!({ "columns": field }))), [want]);
+    }
+    assert_eq!(read("user,state,note\na,active,isolir"), ["a state=active note=isolir"]);
 }
