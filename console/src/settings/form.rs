@@ -23,6 +23,9 @@ const REFERENCES: [(&str, &str); 5] = [
     ("timeout_plan", "plans"),
 ];
 
+/// Lists of choices whose order matters, which checkboxes cannot show.
+const ORDERED: [&str; 2] = ["auth", "parameters"];
+
 /// Sections with many keys, and the optional keys that most users need. The other optional ones are advanced.
 #[rustfmt::skip]
 const COMMON_KEYS: &[(&str, &[&str])] = &[
@@ -123,6 +126,7 @@ fn control(key: &str, setting: &Setting, tree: &Value) -> Option<Control> {
         SettingKind::Choice(words) => {
             Control::Select(words.iter().map(|word| (*word).to_owned()).collect())
         }
+        SettingKind::Choices(_) if ORDERED.contains(&key) => Control::Lines,
         SettingKind::Choices(words) => Control::Checkboxes(words.clone()),
         SettingKind::List => Control::Lines,
         SettingKind::Section { .. } | SettingKind::Map | SettingKind::Other => return None,
@@ -136,9 +140,19 @@ impl Field {
         mut control: Control,
         stored: Option<&Value>,
     ) -> Self {
-        let shows_default = matches!(control, Control::Checkbox | Control::Checkboxes(_));
-        let value =
+        let shows_default =
+            control == Control::Checkbox || matches!(setting.kind, SettingKind::Choices(_));
+        let mut value =
             stored.or(shows_default.then_some(&setting.default)).map(text).unwrap_or_default();
+        let mut about = label::plain(&setting.description);
+        if let Control::Checkboxes(words) = &control {
+            // A browser submits them in the order of the page.
+            let ticked =
+                words.iter().copied().filter(|word| value.lines().any(|line| line == *word));
+            value = Vec::from_iter(ticked).join("\n");
+        } else if let SettingKind::Choices(words) = &setting.kind {
+            about += &format!(" Each is one of {}.", words.join(", "));
+        }
         if let Control::Select(options) = &mut control
             && !value.is_empty()
             && !options.contains(&value)
@@ -152,7 +166,7 @@ impl Field {
         Self {
             name: keys.join("."),
             label: label::of(keys.last().map_or("", String::as_str)),
-            about: label::plain(&setting.description),
+            about,
             is_required: setting.is_required && keys.len() == 1,
             is_default: stored.is_none_or(|stored| text(stored) == text(&setting.default)),
             control,
@@ -354,7 +368,12 @@ mod tests {
         for field in form.fieldsets.iter().flat_map(|fieldset| &fieldset.fields) {
             sent = sent.with(&format!("{SHOWN}{}", field.name), &field.shown);
             if !edits.iter().any(|(name, _)| *name == field.name) {
-                sent = sent.with(&field.name, &field.value);
+                sent = if let Control::Checkboxes(words) = &field.control {
+                    let ticked = words.iter().copied().filter(|word| field.has(word));
+                    sent.with(&field.name, Vec::from_iter(ticked).join("\n"))
+                } else {
+                    sent.with(&field.name, &field.value)
+                };
             }
         }
         sent
@@ -406,6 +425,25 @@ mod tests {
             let form = SettingsForm::of(&at, &tree(), false);
             assert_eq!(form.changes(&at, &submit(&form, &[])), [], "{at:?}");
         }
+    }
+
+    #[test]
+    fn lists_of_choices_keep_their_order_and_repetitions() {
+        let tree = json!({
+            "pppoe": { "auth": ["pap", "chap-md5"] },
+            "groups": { "a": { "services": ["dhcp", "pppoe"] } },
+            "plans": { "a": { "parameters": ["ignore", "ignore", "rate"] } },
+        });
+        let changes = |at: &str, edits: &[(&str, &str)]| {
+            let at = keys(at).unwrap();
+            let form = SettingsForm::of(&at, &tree, false);
+            form.changes(&at, &submit(&form, edits))
+        };
+        for at in ["pppoe", "groups.a", "plans.a"] {
+            assert_eq!(changes(at, &[]), [], "{at}");
+        }
+        let edited = changes("plans.a", &[("parameters", "rate-up, rate-down")]);
+        assert_eq!(edited[0].value, json!(["rate-up", "rate-down"]));
     }
 
     #[test]
