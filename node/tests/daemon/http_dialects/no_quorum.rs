@@ -10,6 +10,13 @@ use serde_json::{Value, json};
 
 const KEY: &str = "165f9a790787fc38e5cc12c1640db230";
 
+/// Abandons as many logins with the right password as would lock the user out if they failed.
+async fn give_up(client: &api::Client, login: &LoginRequest) {
+    let patience = std::time::Duration::from_secs(2);
+    join_all((0..5).map(|_| tokio::time::timeout(patience, client.login(login)))).await;
+    client.login(login).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
@@ -76,7 +83,7 @@ async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
         let refused = call("PUT", "v1/system/general", token.expose(), &names).await;
         assert_eq!((refused.0, &refused.1["code"]), (503, &json!("no_leader")), "{refused:?}");
     };
-    tokio::join!(join_all(radius), join_all(purenas), reload, machine);
+    tokio::join!(join_all(radius), join_all(purenas), reload, machine, give_up(&admin, &login));
     eventually("there is no leader", || (!store.has_leader()).then_some(())).await;
     let (_, health) = call("GET", "v1/health", "", &Value::Null).await;
     assert_eq!(

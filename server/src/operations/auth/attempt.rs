@@ -117,6 +117,14 @@ impl<'a> Attempt<'a> {
         result
     }
 
+    /// Waits for work that tests no guess, such as a Raft write. A client that gives up meanwhile has not failed.
+    pub(super) async fn uncounted<T>(&mut self, work: impl Future<Output = T>) -> T {
+        self.outcome = Outcome::NotChecked;
+        let done = work.await;
+        self.outcome = Outcome::Failed;
+        done
+    }
+
     /// Ends the attempt after a correct first step of a 2FA login. It neither counts as a failure nor resets the count.
     pub(super) fn await_second_factor(mut self) {
         self.outcome = Outcome::NotChecked;

@@ -104,7 +104,7 @@ pub(crate) async fn login(
 /// Ends the first step of a login, with tokens or with a 2FA challenge.
 pub(super) async fn admit(
     api: &Api,
-    attempt: Attempt<'_>,
+    mut attempt: Attempt<'_>,
     user: &ApiUser,
     rehash: Option<Secret>,
     origin: &Origin,
@@ -116,7 +116,8 @@ pub(super) async fn admit(
             jwt::sign_challenge(&user.username, user.generation, &iss, api.now(), &key)?;
         LoginAnswer::Challenge(ChallengeAnswer { totp_required: true, tokens: None, challenge })
     } else {
-        let session = attempt.settle(start_session(api, user, rehash, origin).await)?;
+        let started = attempt.uncounted(start_session(api, user, rehash, origin)).await;
+        let session = attempt.settle(started)?;
         LoginAnswer::Tokens(Box::new(tokens(api, &session)?))
     };
     Ok(Flat(response, Meta::default()))
@@ -125,11 +126,12 @@ pub(super) async fn admit(
 /// Verifies the TOTP or recovery code of the second step, and starts a session.
 async fn start_session_with_code(
     api: &Api,
+    attempt: &mut Attempt<'_>,
     first: &FirstStep,
     code: &Secret,
     origin: &Origin,
 ) -> Result<Session, ApiError> {
-    let state = api.read(ReadLevel::Linearizable).await?;
+    let state = attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
     let user = match first {
         FirstStep::Password(request) => check_password(api, request).await?.0,
         FirstStep::Challenge { username, generation } => {
@@ -143,7 +145,8 @@ async fn start_session_with_code(
     let updated = totp::accept(totp_state, code.expose(), &totp::clocks(api))?;
     let changed = ApiUser { totp: Some(updated), ..user.clone() };
     // The code must be recorded as used before the session starts.
-    sessions::begin(api, &user, Some(changed), origin)
+    attempt
+        .uncounted(sessions::begin(api, &user, Some(changed), origin))
         .await
         .map_err(|error| if error.is_conflict() { ApiError::BadCode } else { error.into() })
 }
@@ -183,9 +186,9 @@ pub(crate) async fn totp_login(
             return Err(ApiError::invalid("challenge", message));
         }
     };
-    let attempt = Attempt::begin(&app, first.username(), &origin).await?;
-    let session =
-        attempt.settle(start_session_with_code(&app.api, &first, &code, &origin).await)?;
+    let mut attempt = Attempt::begin(&app, first.username(), &origin).await?;
+    let started = start_session_with_code(&app.api, &mut attempt, &first, &code, &origin).await;
+    let session = attempt.settle(started)?;
     Ok(Flat(tokens(&app.api, &session)?, Meta::default()))
 }
 
