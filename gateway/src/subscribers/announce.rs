@@ -22,8 +22,7 @@ pub struct Frames {
 pub struct Announcer {
     /// Announces to subscribers; `None` if the group has no gateway address.
     access: Option<vrrp::Announcer>,
-    /// `None` if the core address is the node's own, whose traffic must not depend on the group.
-    core: Option<vrrp::Announcer>,
+    core: vrrp::Announcer,
 }
 
 /// The ports and VLANs in which a group has sessions. Switches learn the virtual MAC per VLAN, so PPPoE VLANs need an
@@ -74,28 +73,30 @@ impl Announcer {
         });
         let core = group.core_address;
         let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
+        if is_own_address {
+            // The node's traffic must not depend on the group, so there is no ARP. Advertisements still reveal a VRID conflict.
+            core.announcements.clear();
+        }
         core.announcements.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
-        Self { access, core: (!is_own_address).then(|| vrrp::Announcer::new(core)) }
+        Self { access, core: vrrp::Announcer::new(core) }
     }
 
     /// Returns the first announcement, to send as soon as the fence opens.
     pub fn start(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.start(now));
-        let core = self.core.as_mut().map(|core| core.start(now));
-        Frames { access: access.unwrap_or_default(), core: core.unwrap_or_default() }
+        Frames { access: access.unwrap_or_default(), core: self.core.start(now) }
     }
 
     /// Returns the frames that are due.
     pub fn step(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.step(now));
-        let core = self.core.as_mut().map(|core| core.step(now));
-        Frames { access: access.unwrap_or_default(), core: core.unwrap_or_default() }
+        Frames { access: access.unwrap_or_default(), core: self.core.step(now) }
     }
 
     /// Returns when [`Announcer::step`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
-        self.access.iter().chain(&self.core).filter_map(vrrp::Announcer::deadline).min()
+        self.access.iter().chain([&self.core]).filter_map(vrrp::Announcer::deadline).min()
     }
 }
 
@@ -126,6 +127,14 @@ fn gratuitous(vmac: MacAddr, ip: Ipv4Addr, vlans: Vlans) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_on_the_own_address_advertises_its_vrid_without_arp() {
+        let group = crate::fixtures::group(1);
+        let sent = Announcer::new(&group, &State::default(), true).start(Tick::ZERO).core;
+        let vrid = |frame: &Vec<u8>| vrrp::ForeignAdvert::parse(frame).map(|advert| advert.vrid);
+        assert_eq!(Vec::from_iter(sent.iter().map(vrid)), [Some(group.vrid)]);
+    }
 
     #[test]
     fn an_announcement_has_the_tags_of_the_subscribers_behind_it() {
