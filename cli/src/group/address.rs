@@ -5,7 +5,7 @@ use crate::setup::host::Host;
 use crate::{config, output};
 use api::Client;
 use api::types::Configuration;
-use api::types::config::{CommitResponse, path};
+use api::types::config::{CommitResponse, RadiusSource, path};
 use ipnet::Ipv4Net;
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -110,6 +110,12 @@ pub(crate) async fn set(
         output::notice(
             "The NAS address has changed too. Send CoA to it, and check the clients on your RADIUS servers.",
         );
+    }
+    if has_nas && now.radius.source == RadiusSource::Node {
+        output::notice(format!(
+            "Each data node sends RADIUS requests from its own address, so a standby must be a client too. To send all from {}, set radius.source to nas-address.",
+            new.addr()
+        ));
     }
     Ok(answer)
 }

@@ -91,8 +91,10 @@ impl Kernel {
         let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
         let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
         let mut core = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
-        core.flags =
-            if shared.is_empty() && !is_tied { core.flags & !SHARES } else { core.flags | SHARES };
+        // It stays set when the group gets a spare address, since the router's routes still lead to the host's.
+        if is_tied || !shared.is_empty() {
+            core.flags |= SHARES;
+        }
         maps.core_device.set(0, core, 0).map_err(map_error("core_device"))?;
         // A subscriber that has a port on which the host now listens gets another with its next packet.
         ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;

@@ -73,21 +73,26 @@ fn subscribers_and_the_host_share_its_own_address() {
 }
 
 #[test]
-fn a_public_range_is_routed_via_the_own_address() {
+fn a_public_range_is_routed_via_the_own_address_also_after_the_group_has_left_it() {
     run_both_paths("tied", Setup::default(), async |lab: &mut Lab| {
         let nat = crate::nat::private();
         let block = NatBlock { public: nat.public.first, first_port: 2048, last_port: 2111 };
         let mut tied = group(Some(nat));
-        tied.core_address = NODE_ADDRESS;
+        let spare = std::mem::replace(&mut tied.core_address, NODE_ADDRESS);
         lab.dp().put_group(&tied).await.unwrap();
         lab.open_fence();
         lab.put(SessionEntry { nat: Some(block), ..session(ENCAP) }).await;
-        let (outside, [_, fast]) = (public_source_to(lab, (2050, REMOTE.1), 1).await, lab.fast());
-        let reply = udp(REMOTE, outside, 2, 40);
-        lab.core.send(&Encap::PLAIN.data(core_mac(lab), ROUTER_MAC, &reply)).unwrap();
-        let (got, _) = receive(&lab.client, "the reply", is_data).await;
-        assert_eq!(got[38..42], ADDRESS.octets());
-        assert_eq!(lab.fast()[1] - fast, u64::from(lab.cfg.fast));
+        for address in [NODE_ADDRESS, spare] {
+            tied.core_address = address;
+            lab.dp().put_group(&tied).await.unwrap();
+            let (outside, [_, fast]) =
+                (public_source_to(lab, (2050, REMOTE.1), 1).await, lab.fast());
+            let reply = udp(REMOTE, outside, 2, 40);
+            lab.core.send(&Encap::PLAIN.data(core_mac(lab), ROUTER_MAC, &reply)).unwrap();
+            let (got, _) = receive(&lab.client, "the reply", is_data).await;
+            assert_eq!(got[38..42], ADDRESS.octets());
+            assert_eq!(lab.fast()[1] - fast, u64::from(lab.cfg.fast));
+        }
     });
 }
 
