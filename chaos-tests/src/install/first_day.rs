@@ -133,6 +133,14 @@ fn check_management_isolated(first: &Machine) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a pool cannot take the uplink's IPv6 network.
+fn check_uplink_ipv6_refused(first: &Machine) -> Result<()> {
+    let script = "bngctl config set pools.dhcp.ipv6.links 2001:db8:fe::/48; ! bngctl config commit; bngctl config discard";
+    let said = shell(first, script)?;
+    ensure!(said.contains("overlaps 2001:db8:fe::/64"), "{said}");
+    Ok(())
+}
+
 /// Installs the former package, and edits its `bngd.toml`.
 fn install_former(machine: &Machine, deb: Option<&Path>) -> Result<()> {
     match deb {
@@ -198,6 +206,7 @@ impl Site {
         let (mark, daemon) = (subscribers.mark(), first.property("bngd", "MainPID")?);
         check_host(first)?;
         check_management_isolated(first)?;
+        check_uplink_ipv6_refused(first)?;
         // A record without settings admits a DHCP client, so it outlasts a suspension.
         shell(
             first,

@@ -278,6 +278,16 @@ impl Host {
             || self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some()
     }
 
+    /// Refuses a prefix for subscribers that overlaps the network of an interface.
+    pub(super) fn check_unused(&self, prefix: IpNet) -> Result<(), String> {
+        let overlaps = |own: &IpNet| own.contains(&prefix) || prefix.contains(own);
+        let used =
+            self.ethernet().find_map(|link| Some((link.addresses().find(overlaps)?, &link.name)));
+        used.map_or(Ok(()), |(own, name)| {
+            Err(format!("{prefix} overlaps {}, the network of {name}; give another, or add IPv6 to the pools later", own.trunc()))
+        })
+    }
+
     /// Returns one of the machine's addresses in a range.
     pub(super) fn address_in(&self, range: Ipv4Range) -> Option<Ipv4Addr> {
         self.links.iter().flat_map(Link::addresses).find_map(|own| match own {

@@ -330,10 +330,12 @@ fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliE
 
 /// Returns the IPv6 settings of the PPPoE and the DHCP pool. A quarter of the prefix is for their links, another for DHCP
 /// clients' networks, and half for those of PPPoE clients.
-fn split_ipv6(prefix: Ipv6Net) -> Result<[Ipv6Config; 2], String> {
+fn split_ipv6(host: &Host, prefix: Ipv6Net) -> Result<[Ipv6Config; 2], CliError> {
+    host.check_unused(prefix.into()).map_err(refused("--ipv6"))?;
     let len = prefix.prefix_len();
     if prefix.trunc() != prefix || !(20..=IPV6_PREFIX_LEN_MAX).contains(&len) {
-        return Err(format!("{prefix} is not a network of /20 to /{IPV6_PREFIX_LEN_MAX}"));
+        let why = format!("{prefix} is not a network of /20 to /{IPV6_PREFIX_LEN_MAX}");
+        return Err(refused("--ipv6")(why));
     }
     let part = |bits: u8, n: usize| Some(prefix.subnets(len + bits).ok()?.nth(n)?.to_string());
     let of = |links, delegated| Ipv6Config {
@@ -413,7 +415,7 @@ impl GatewayPlan {
     ) -> Result<Self, CliError> {
         let Ports { uplink, own, .. } =
             node.ports.as_ref().ok_or_else(|| refused("--role")("needs --join".to_owned()))?;
-        let ipv6 = args.gateway.ipv6.map(split_ipv6).transpose().map_err(refused("--ipv6"))?;
+        let ipv6 = args.gateway.ipv6.map(|prefix| split_ipv6(host, prefix)).transpose()?;
         let (core, nat) = ask_nat(args, host, *own, prompt)?;
         let dns = ask_dns(args, host, uplink, prompt)?;
         let radius = radius(args, core, core == own.addr(), prompt)?;

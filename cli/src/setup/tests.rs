@@ -30,6 +30,7 @@ fn host() -> Host {
         link("eth3", None, json!({ "master": "bond0" })),
         link("eth4", None, json!({ "flags": [] })),
         link("eth5", None, json!({})),
+        link("eth6", Some(("3fff:0:aa::2", 64)), json!({})),
     ];
     // The uplink's network has no route of its own here, so no address is probed.
     let routes = json!([
@@ -158,6 +159,7 @@ fn a_wrong_answer_is_refused_with_its_reason() {
         ("-y --dns 10.255.0.53", "subscribers cannot reach 10.255.0.53"),
         ("-y --dns dns.example", "is not an IPv4 address"),
         ("-y --ipv6 2001:db8::/56", "is not a network of /20 to /48"),
+        ("-y --ipv6 3fff:0:aa::/48", "overlaps 3fff:0:aa::/64, the network of eth6"),
         ("-y --radius 192.0.2.5", "needs --radius-secret"),
         ("-y --customer 02:00:00:00:00", "is not a MAC address"),
         ("-y --customer ann=", "the password of ann"),

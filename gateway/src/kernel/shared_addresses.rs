@@ -10,7 +10,7 @@ use api::types::problem::{HealthCheck, Problem};
 use api::types::{Configuration, FieldError};
 use dataplane::host::{self, sockets::EphemeralPorts};
 use ipnet::IpNet;
-use model::{Group, NatPool, NodeRole, Pool};
+use model::{Group, Ipv6Net, NatPool, NodeRole, Pool};
 use raft_store::State;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -68,6 +68,25 @@ impl<'a> Host<'a> {
         })
     }
 
+    /// Refuses IPv6 networks that overlap one of the host's links, where they would take a neighbour's address.
+    fn ipv6_error(&self, pool: &Pool) -> Option<FieldError> {
+        let ipv6 = pool.ipv6.as_ref()?;
+        // The pools' router addresses are on the loopback interface.
+        self.addresses.iter().filter(|(interface, _)| interface != "lo").find_map(
+            |(interface, own)| {
+                let IpNet::V6(own) = own else { return None };
+                let link = Ipv6Net::around(own.addr(), own.prefix_len())?;
+                ipv6.networks().any(|network| network.overlaps(link)).then(|| {
+                    let why = format!(
+                        "overlaps {link}, the network of {interface} on {}",
+                        self.config.name
+                    );
+                    FieldError::new(path(&["pools", &pool.name, "ipv6"]), why)
+                })
+            },
+        )
+    }
+
     /// Returns why RADIUS requests cannot be sent from the NAS address.
     fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
         let nas = radius.nas_address().filter(|_| radius.source == RadiusSource::NasAddress)?;
@@ -104,6 +123,7 @@ impl<'a> Host<'a> {
             .pools()
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
         pools
+            .chain(state.pools().filter_map(|pool| self.ipv6_error(pool)))
             .chain(self.radius_error(&config.radius))
             .chain(self.masquerade_errors(state, config))
             .collect()
