@@ -200,7 +200,8 @@ async fn resume(
     }
     let client = global.bootstrap_client()?;
     let moved;
-    let file = match args.address.filter(|address| !file.is_known_at(*address)) {
+    let address = args.address.or_else(|| file.confirmed_address());
+    let file = match address.filter(|address| !file.is_known_at(*address)) {
         Some(address) => {
             host.check_address(address)
                 .map_err(|why| CliError::Usage(format!("--address: {why}")))?;

@@ -23,6 +23,8 @@ const DIRECTORY: &str = "/etc/tandem";
 const FILE: &str = "/etc/tandem/bngd.toml";
 const BACKUP: &str = "/etc/tandem/bngd.toml.before-setup";
 const DATA_DIR: &str = "/var/lib/bngd";
+/// The file in the data directory that allows the daemon to change its address.
+const NEW_ADDRESS: &str = "new-address";
 /// The file that the package installs.
 const SAMPLE: &str = "/usr/share/tandem/bngd.toml";
 /// Time for the cluster to take over a new address.
@@ -172,6 +174,11 @@ impl NodeFile {
             && self.members().is_none_or(|all| all.values().any(|member| member.ip() == address))
     }
 
+    /// Returns the file's address, if an earlier run has begun to move the node there.
+    pub(super) fn confirmed_address(&self) -> Option<IpAddr> {
+        self.read_data(NEW_ADDRESS).ok()?.parse().ok().filter(|address| *address == self.address())
+    }
+
     fn members(&self) -> Option<BTreeMap<String, SocketAddr>> {
         serde_json::from_str(&self.read_data("members.json").ok()?).ok()
     }
@@ -252,7 +259,7 @@ impl NodeFile {
         })?;
         let checked = check(&text)?;
         self.check_reached_at(address).await?;
-        let confirmation = self.data("new-address");
+        let confirmation = self.data(NEW_ADDRESS);
         fs::write(&confirmation, address.to_string())
             .and_then(|()| fs::set_permissions(&confirmation, Permissions::from_mode(0o644)))
             .map_err(|error| CliError::file(&confirmation, error))?;
