@@ -70,7 +70,7 @@ pub use cluster::{
     AdmitRequest, AdmitResponse, ClusterStatus, ExtendHoldRequest, FailoverRequest,
     FailoverResponse, GroupHold, GroupList, GroupNodeStatus, GroupStatus, InitResponse,
     JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, Member, MemberList, NodeStatus,
-    RaftState, RemovedMember, SessionCounts,
+    RaftState, RemovedMember, SessionCounts, check_node_name,
 };
 pub use config::Configuration;
 pub use config::addressing::GroupPlan;

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The admin password in the packaged sample `cluster.toml`.
 const SAMPLE_PASSWORD: &str = "change-this-password";
 const PAIR_NOTICE: &str = "Of two members only the active one votes. If it fails, run `bngctl cluster recover` on the other; \
-    the last changes may be lost. Add a witness for automatic failover.";
+    the last changes may be lost. Automatic failover needs two data nodes and a witness.";
 
 #[derive(Args)]
 pub(crate) struct Bootstrap {

@@ -322,7 +322,8 @@ impl Config {
             key,
             problem,
         };
-        check_name(&raw.node.name).map_err(|p| at(raw.node.name.span().start, "node.name", p))?;
+        ::api::types::check_node_name(raw.node.name.get_ref())
+            .map_err(|p| at(raw.node.name.span().start, "node.name", p))?;
         let (address, additional_addresses) =
             paths::check_addresses(&raw.cluster).map_err(|(offset, key, p)| at(offset, key, p))?;
         let disk_slow = disk_slow(raw.node.disk_slow_ms.as_ref(), raw.cluster.profile)
@@ -398,13 +399,6 @@ fn storage_key(raw: RawStorage, data_dir: &Path) -> Result<PathBuf, (usize, Stri
             format!("{} is not an absolute path", file.get_ref().display()),
         )),
     }
-}
-
-fn check_name(name: &Spanned<String>) -> Result<(), String> {
-    let n = name.get_ref();
-    let fits = (1..=32).contains(&n.len())
-        && n.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    if fits { Ok(()) } else { Err(format!("{n:?} is not 1 to 32 characters of a-z, 0-9 and '-'")) }
 }
 
 /// An invalid value: byte offset, key and problem.

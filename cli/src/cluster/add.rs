@@ -9,7 +9,7 @@ use crate::setup::prompt::{Prompt, Question};
 use crate::setup::service::NodeFile;
 use api::Client;
 use api::model::{NodeId, NodeRole};
-use api::types::{ClusterStatus, JoinTokenRequest};
+use api::types::{ClusterStatus, JoinTokenRequest, check_node_name};
 use std::time::Duration;
 
 /// Polling interval while a node joins.
@@ -86,8 +86,14 @@ fn setup_flags(name: &str, role: NodeRole, status: &ClusterStatus) -> String {
 /// Creates a join token and waits until the new node is a voter, or has caught up as the second member.
 pub(super) async fn run(global: &Global, args: AddArgs) -> Result<(), CliError> {
     let AddArgs { name, role, replace, core_address, within } = args;
+    check_node_name(&name).map_err(CliError::Usage)?;
     let client = global.client()?;
     let before = client.cluster().await?.data;
+    if !replace && before.nodes.iter().any(|node| node.name == name && node.voter && node.reachable)
+    {
+        let why = format!("{name} is a member already: choose another name, or add --replace");
+        return Err(CliError::Refused(why));
+    }
     let role = role.map(Into::into);
     let request = JoinTokenRequest { ttl_s: Some(within), name: Some(name.clone()), role, replace };
     let token = client.join_token(&request).await?.data.token;

@@ -150,3 +150,15 @@ fn a_support_bundle_lists_its_contents_and_holds_no_secret(site: &Site) {
     let id = id.trim_start_matches("webhook ");
     assert_output(&site.ok(&["webhook", "remove", id]), &format!("webhook {id} is removed"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_not_added_under_an_impossible_or_a_used_name() {
+    let site = Site::start().await;
+    let status: serde_json::Value =
+        serde_json::from_str(&site.ok(&["--json", "cluster", "status"])).unwrap();
+    let used = status["data"]["nodes"][0]["name"].as_str().unwrap();
+    for (name, want) in [("Bad_Name", "a-z, 0-9"), (used, "--replace")] {
+        let (code, _, err) = site.run(&["cluster", "add", name, "--within", "60"]);
+        assert!(code != 0 && err.contains(want), "{err}");
+    }
+}
