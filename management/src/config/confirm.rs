@@ -35,7 +35,7 @@ const KEEP_ROUNDS_MAX: usize = 4;
 /// Checks that this build understands the running configuration and, on the leader, rolls back unconfirmed commits.
 /// Runs on every node.
 pub async fn watch(context: NodeContext) {
-    let store = ConfigStore::new(context);
+    let (store, mut logged) = (ConfigStore::new(context), None);
     loop {
         settings::watch(&store.context);
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
@@ -43,17 +43,21 @@ pub async fn watch(context: NodeContext) {
             continue;
         }
         match store.roll_back_if_due().await {
-            Ok(None) => {}
+            Ok(None) => logged = None,
             Ok(Some(version)) => warn!(
                 event = "TANDEM-CONFIG-REVERTED",
                 version, "commit not confirmed in time; rolled back"
             ),
             // Another leader did it first, or there is no leader: retry at the next poll.
             Err(ApiError::Conflict { .. } | ApiError::NoLeader { .. } | ApiError::Timeout) => {}
-            Err(cause) => error!(
-                event = "TANDEM-CONFIG-REVERT-FAILED",
-                %cause, "failed to roll back an unconfirmed commit; retrying"
-            ),
+            Err(cause) => {
+                if logged.replace(cause.to_string()) != logged {
+                    error!(
+                        event = "TANDEM-CONFIG-REVERT-FAILED",
+                        %cause, "failed to roll back an unconfirmed commit; retrying"
+                    );
+                }
+            }
         }
     }
 }
