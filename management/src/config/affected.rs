@@ -4,11 +4,11 @@ use super::commit::{Compiled, compiled};
 use super::simulation::pool_of;
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{RadiusSource, path};
+use api::types::config::{AttributeMeaning, RadiusSource, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
-use model::{Group, GroupService, Pool, Session};
+use model::{Group, GroupService, Ipv4Range, Pool, Session};
 use raft_store::{Command, LEVEL_SOURCES, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about RADIUS, bursts, source NAT and retention that the running configuration does not have.
+/// Returns the warnings about RADIUS, bursts, NAT and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let Compiled { config, after, .. } = compiled;
     let all = |state: &State, config: &Configuration| {
@@ -39,6 +39,8 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
             burst_warnings(config),
             source_nat_warnings(state, config),
             nas_warnings(state, config),
+            on_link_warnings(state),
+            filter_warnings(config),
         ]
         .concat()
     };
@@ -85,6 +87,32 @@ fn nas_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
         );
         FieldError::new("radius.nas_address", why)
     }))
+}
+
+/// Names the pools with CGNAT addresses in the core network, for which nobody answers ARP.
+fn on_link_warnings(state: &State) -> Vec<FieldError> {
+    let warning = |pool: &Pool| {
+        let (public, group) = (pool.nat.as_ref()?.public, state.group(pool.group)?);
+        let via = group.core_address;
+        let is_on_link =
+            public != via.into() && public.overlaps(Ipv4Range::around(via, group.core_prefix_len));
+        let why = format!(
+            "is in the core network: downloads stop unless the core router has a more specific route for it to {via}"
+        );
+        is_on_link.then(|| FieldError::new(path(&["pools", &pool.name, "nat", "public"]), why))
+    };
+    state.pools().filter_map(warning).collect()
+}
+
+/// Names the mappings that keep Filter-Id from putting a subscriber in the walled garden.
+fn filter_warnings(config: &Configuration) -> Vec<FieldError> {
+    let hiding = config.radius.attributes.iter().filter(|(_, mapping)| {
+        (mapping.attribute.eq_ignore_ascii_case("Filter-Id") || mapping.attribute == "11")
+            && mapping.meaning != AttributeMeaning::Filter
+            && config.walled_garden.filters.iter().any(|name| name.starts_with(&mapping.prefix))
+    });
+    let why = "gives Filter-Id another meaning, so one of walled_garden.filters in it restricts nobody; use another attribute or a prefix";
+    hiding.map(|(name, _)| FieldError::new(path(&["radius", "attributes", name]), why)).collect()
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.

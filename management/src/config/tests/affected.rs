@@ -148,3 +148,27 @@ fn a_rollback_keeps_the_public_addresses_that_a_session_has() {
     let home = &Value::from(&previous)["pools"]["home"];
     assert_eq!((&home["nat"], &home["lease_s"]), (&tree["pools"]["home"]["nat"], &json!(777)));
 }
+
+#[test]
+fn cgnat_in_the_core_network_gets_a_warning_unless_it_is_on_the_core_address() {
+    for (public, want) in [("10.0.0.50", 1), ("10.0.0.1", 0), ("198.51.100.0/29", 0)] {
+        let mut pools = tree()["pools"].take();
+        pools["home"]["nat"]["public"] = json!(public);
+        assert_eq!(count_warnings("pools", pools, "pools.home.nat.public"), want, "{public}");
+    }
+}
+
+#[test]
+fn a_mapping_that_hides_the_filters_of_the_walled_garden_gets_a_warning() {
+    for (attribute, prefix, want) in
+        [("Filter-Id", "", true), ("Filter-Id", "speed=", false), ("Class", "", false)]
+    {
+        let mut tree = tree();
+        let mapping = json!({ "attribute": attribute, "prefix": prefix, "meaning": "rate-down-up", "unit": "mbit" });
+        tree["radius"] = json!({ "attributes": { "x": mapping } });
+        tree["walled_garden"] = json!({ "filters": ["debtors"] });
+        let (warnings, errors) = validate(&tree.into(), &cluster());
+        assert_eq!(errors, []);
+        assert_eq!(warnings.iter().any(|warning| warning.path == "radius.attributes.x"), want);
+    }
+}
