@@ -170,9 +170,7 @@ static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 		cache_packet(packet, true);
 	} else if (cached->hop.generation != route_generation()) {
 		route_up(ctx, cached, is_ipv6);
-		/* The rest of the entry is as old as before. */
-		cached->head.filled_ns += 2 * BEING_WRITTEN;
-		cache_put(&packet->cached, true);
+		cache_update(&packet->cached, true);
 	}
 	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
 }
@@ -354,9 +352,9 @@ static __always_inline int cache_get_up(struct xdp_md *ctx, const struct parsed 
 	if (!packet->bytes || packet->bytes + TYPE_LEN > max_len)
 		return CACHE_BYPASS;
 	key->ports = key_ports(ctx, &u);
-	key->line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
+	key->line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << KEY_PROTOCOL_SHIFT |
 		    (__u64)(class & ~ECN_MASK) << 56;
-	return cache_get(&packet->cached, true, changes_state(&u, u.ports[1]), packet->now);
+	return cache_lookup(&packet->cached, true, changes_state(&u, u.ports[1]), packet->now);
 }
 
 /* Looks up the access port for an interface and outer VLAN; false if there is none. */
@@ -460,8 +458,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		if (stays_on_link(&ip6->saddr))
 			return set_verdict(packet, drop_xdp(DROP_LINK_LOCAL));
 		packet->bytes = sizeof(*ip6) + bpf_ntohs(ip6->payload_len);
-		/* The prefix lookup waits for memory at each of its levels. */
-		holder = packet->cache == CACHE_EXPIRED ? &packet->cached.up.session.address : session_key6(&ip6->saddr);
+		holder = session_key6(&ip6->saddr);
 		if (holder)
 			packet->source = *holder;
 	} else {

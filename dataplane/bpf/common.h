@@ -34,6 +34,7 @@
 #define F_REDIRECT 0x10 /* XDP can redirect upstream packets to the core port */
 #define F_RESTRICT 0x20 /* in the walled garden: nftables judges every packet */
 #define F_INSPECT 0x40  /* nftables copies its packets to the intrusion detection */
+#define F_BY_ROUTE 0x80 /* only in the flow cache: the destination is in a network routed to the session */
 #define F_NO_FAST_PATH (F_RESTRICT | F_INSPECT)
 
 /*

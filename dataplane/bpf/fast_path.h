@@ -9,6 +9,7 @@
 #ifndef TANDEM_FAST_PATH_H
 #define TANDEM_FAST_PATH_H
 
+#include "cache_refresh.h"
 #include "classifier.h"
 #include "meter.h"
 #include "nat.h"
@@ -36,7 +37,7 @@ struct packet {
 	__u32 bytes;
 	__be32 source;	    /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
 	__u8 verdict;	    /* XDP action if no session is returned */
-	__u8 cache;	    /* result of cache_get() */
+	__u8 cache;	    /* result of cache_lookup() */
 	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
 };
 
@@ -51,6 +52,7 @@ struct {
 static __always_inline void cache_packet(struct packet *packet, bool is_up)
 {
 	packet->cached.head.filled_ns = packet->now;
+	packet->cached.up.refreshed = 0;
 	if (packet->cache != CACHE_BYPASS)
 		cache_put(&packet->cached, is_up);
 }
@@ -310,6 +312,7 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 	struct endpoint e = {};
 	struct outside at = {};
 	struct mapping *m;
+	__u8 flags = 0;
 	__be32 to;
 
 	if (!p || !read4(ip, end, &u) || is_special4(ip->saddr))
@@ -345,12 +348,14 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 		session = session_at(session_key4(to));
 		if (!session || !is_routed_to(ctx, to, session->path.port))
 			return drop_unsolicited(p);
+		flags = F_BY_ROUTE;
 	}
 	if (m ? !belongs_to(&at, m, &session->block) : found != FLOW_NEW_DESTINATION && is_private(to))
 		return XDP_PASS;
 	if (banned(e.remote, at.address, e.protocol) || (m && is_banned(to, e.protocol)))
 		return drop_xdp(DROP_BANNED);
 	verdict = admit_down(ctx, cached, session, p, found);
+	cached->session.flags |= flags;
 	if (m && verdict == XDP_REDIRECT)
 		touch(&at, m, &e, false);
 	return verdict;
@@ -440,13 +445,13 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_s
 	if (!bytes)
 		return XDP_PASS;
 	key = &packet->cached.head.key;
-	*key = (struct cache_key){ .ports = key_ports(ctx, &u), .line = u.protocol };
+	*key = (struct cache_key){ .ports = key_ports(ctx, &u), .line = (__u64)u.protocol << KEY_PROTOCOL_SHIFT };
 	if (is_ipv6)
 		set_key6(key, ip);
 	else
 		set_key4(key, ip);
 	packet->now = bpf_ktime_get_boot_ns();
-	packet->cache = cache_get(&packet->cached, false, changes_state(&u, u.ports[0]), packet->now);
+	packet->cache = cache_lookup(&packet->cached, false, changes_state(&u, u.ports[0]), packet->now);
 	if (packet->cache != CACHE_HIT) {
 		verdict = is_ipv6 ? resolve_down6(ctx, &packet->cached.down) : resolve_down4(ctx, &packet->cached.down);
 		if (verdict != XDP_REDIRECT)

@@ -3,8 +3,8 @@
  * Flow cache: all that the fast path has decided for a recent flow, in one direction.
  *
  * Most packets belong to a flow seen moments ago, and lookups in the large maps miss the CPU caches. An entry is
- * valid for a few seconds, or until the daemon changes its session or a map that concerns all sessions. The fence and
- * the rate limit are still checked for every packet.
+ * valid until the daemon changes its session or a map that concerns all sessions, and is refreshed every few seconds
+ * (cache_refresh.h). The fence and the rate limit are still checked for every packet.
  *
  * All CPUs share the cache, so that its capacity does not depend on their number or on how flows are spread. A program
  * works on a copy of an entry. The entry's time serves as a sequence lock: it is odd during a write, and only grows.
@@ -19,8 +19,8 @@
 #include "common.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
-/* Only a miss refreshes a flow and its mapping, so this must stay below the margins of their timeouts. */
-#define CACHE_NS (16ull << TICK_SHIFT)
+/* A hit does not keep a flow and its mapping alive, so this must stay below the margins of their timeouts. */
+#define REFRESH_TICKS 16ull
 /* A flow keeps its entry for this long, so that a full set is not rewritten by every packet. */
 #define CACHE_PROTECTED_NS (2ull << TICK_SHIFT)
 #define CACHE_WAYS 16
@@ -36,6 +36,9 @@ struct cache_key {
 	__u64 line;	    /* protocol; upstream also PPPoE session ID, VLAN IDs and DSCP */
 	__u64 macs;	    /* IP version; upstream also the source MAC and the last byte of the virtual MAC */
 };
+
+#define KEY_PROTOCOL_SHIFT 48 /* in `line` */
+#define KEY_IPV6 (1ull << 63) /* in `macs` */
 
 struct cache_head {
 	struct cache_key key;
@@ -65,14 +68,14 @@ struct cached_up {
 	struct up_path session;
 	struct rewrite rewrite;
 	struct next_hop hop;
-	__u32 pad;
+	__u32 refreshed; /* in ticks after filled_ns */
 };
 
 struct cached_down {
 	struct cache_head head;
 	struct down_path session;
 	struct rewrite rewrite;
-	__u32 pad;
+	__u32 refreshed;
 };
 
 #define CACHED_WORDS 16
@@ -85,8 +88,9 @@ union cached {
 };
 
 _Static_assert(sizeof(union cached) == 128, "an entry must fill exactly two cache lines");
-_Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_offsetof(struct cached_down, session.index),
-	       "the index is read without regard to the direction");
+_Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_offsetof(struct cached_down, session.index) &&
+		       __builtin_offsetof(struct cached_up, refreshed) == __builtin_offsetof(struct cached_down, refreshed),
+	       "these fields are read without regard to the direction");
 
 /*
  * The directory of CACHE_WAYS entries. For each it has a tag, which is some bits of the key's hash, and below that the
@@ -182,8 +186,8 @@ static __always_inline __u32 *way_at(struct cache_set *set, __u64 way)
 }
 
 /*
- * Results of cache_get(). After CACHE_BYPASS the flow must not be added. CACHE_EXPIRED is a miss of an entry that is still
- * right, but whose flow and mapping must be refreshed.
+ * Results of cache_get(). After CACHE_BYPASS the flow must not be added. CACHE_EXPIRED is an entry that is still right,
+ * but whose flow and mapping must be refreshed.
  */
 enum { CACHE_BYPASS, CACHE_MISS, CACHE_EXPIRED, CACHE_HIT };
 
@@ -226,7 +230,7 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 	if ((filled_ns & BEING_WRITTEN) || filled_ns != *(volatile __u64 *)&entry->head.filled_ns)
 		return CACHE_MISS;
 	copy->head.filled_ns = filled_ns;
-	return now - filled_ns > CACHE_NS ? CACHE_EXPIRED : CACHE_HIT;
+	return now > filled_ns + ((copy->up.refreshed + REFRESH_TICKS) << TICK_SHIFT) ? CACHE_EXPIRED : CACHE_HIT;
 }
 
 /* Adds or replaces an entry, unless a newer one is in its way. */
@@ -264,6 +268,13 @@ __noinline int cache_put(const union cached *copy, __u32 is_up)
 	__sync_lock_test_and_set(&entry->head.filled_ns, filled_ns);
 	*way_at(place.set, way) = place.tag | copy->up.session.index;
 	return 0;
+}
+
+/* Stores a changed copy of an entry. It stays as old as it was, or it could outlast a change of its session. */
+static __always_inline void cache_update(union cached *copy, bool is_up)
+{
+	copy->head.filled_ns += 2 * BEING_WRITTEN;
+	cache_put(copy, is_up);
 }
 
 #endif

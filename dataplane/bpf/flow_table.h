@@ -106,6 +106,7 @@ struct flow_packet {
 	__u16 quoted;
 	__u16 ports;
 	__u8 is_sampled; /* there are no rules, so the table may have missed other packets of the flow */
+	__u8 is_cached;	 /* the flow cache has it, so its session is unchanged */
 };
 
 /* results of flow_find() */
@@ -161,16 +162,26 @@ struct {
 	__type(value, struct samples);
 } flow_samples SEC(".maps");
 
-/* Whether this CPU may look up another packet although there are no rules. */
-static __always_inline bool take_sample(__u32 tick)
+/* Returns this CPU's samples if it may look up another packet although there are no rules; otherwise NULL. */
+static __always_inline struct samples *samples_left(__u32 tick)
 {
 	struct samples *samples = only_entry(&flow_samples);
 
 	if (!samples)
-		return false;
+		return NULL;
 	if (samples->tick != tick)
 		*samples = (struct samples){ .tick = tick };
-	return samples->count++ < SAMPLES_PER_TICK;
+	return samples->count < SAMPLES_PER_TICK ? samples : NULL;
+}
+
+static __always_inline bool take_sample(__u32 tick)
+{
+	struct samples *samples = samples_left(tick);
+
+	if (!samples)
+		return false;
+	samples->count++;
+	return true;
 }
 
 static __always_inline struct flow_packet *new_flow_packet(void)
@@ -362,6 +373,8 @@ __noinline int flow_find(struct flow_packet *p)
 		    p->port != (is_reply ? t->source_port : t->destination_port))
 			result = is_reply ? FLOW_NEW_SOURCE : FLOW_NEW_DESTINATION;
 	}
+	if (p->is_cached)
+		p->session = flow->session;
 	if (!p->session && !flow_session(p, !p->is_up && result == FLOW_NEW_DESTINATION ? &p->address : &key.source))
 		return FLOW_UNKNOWN;
 	if (p->session != flow->session)

@@ -175,7 +175,7 @@ static __always_inline void set_key6(struct cache_key *key, const struct ipv6hdr
 
 	for (int i = 0; i < 4; i++)
 		key->addresses[i] = words[2 * i] | (__u64)words[2 * i + 1] << 32;
-	key->macs |= 1ull << 63;
+	key->macs |= KEY_IPV6;
 }
 
 static __always_inline __u64 key_ports(const struct xdp_md *ctx, const struct transport *u)

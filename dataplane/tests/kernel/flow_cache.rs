@@ -1,14 +1,17 @@
 //! The flow cache (`bpf/flow_cache.h`) never outlives the state that it was built from.
 
-use crate::frame::{Encap, ICMP, udp};
+use crate::firewall::{filter, set};
+use crate::frame::{ACK, Encap, ICMP, udp};
 use crate::lab::{
-    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run_nft_optional,
+    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run, run_nft_optional,
     run_nft_optional_both_paths, session,
 };
 use crate::nat::{block, from_client, from_router, is_data, open, public_source_to, subscriber};
-use dataplane::{SessionChange, SessionEntry};
+use crate::site::{self, Host, PRIVATE, PUBLIC_HOST, Tuple, forward, no_inbound};
+use dataplane::{SessionChange, SessionEntry, boottime_now};
 use model::{Ban, BanScope, Ipv6Net, SessionId, Tick, UnixMs};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 const PORTS: (u16, u16) = (4000, 5000);
 
@@ -139,5 +142,61 @@ fn a_session_inside_a_routed_network_takes_over_its_cached_flows() {
                 assert_eq!(receive(&lab.client, "a packet", is_data).await.0[17], sid);
             }
         }
+    });
+}
+
+/// Returns the entries of a map, with their bytes and their fields.
+fn entries(lab: &Lab, map: &str) -> Vec<serde_json::Value> {
+    let dump = lab.node_command("bpftool", &format!("-j map dump pinned {}", lab.pin(map)));
+    serde_json::from_str(&dump).unwrap()
+}
+
+#[test]
+fn traffic_in_either_direction_keeps_a_cached_flow_and_its_mapping_alive() {
+    run("cache-refresh", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        set(lab, &filter(vec![no_inbound()])).await;
+        let mut packets = Vec::new();
+        for (host, is_ipv6) in [(PRIVATE, false), (PUBLIC_HOST, false), (PRIVATE, true)] {
+            for (port, tuple) in (4000..).zip([Tuple::tcp, Tuple::tcp, Tuple::udp, Tuple::udp]) {
+                let at = |host: Host| SocketAddr::new(host.address(is_ipv6), port);
+                let sent = tuple(at(host), at(Host::Core));
+                let arrived = forward(lab, sent, ACK).await;
+                forward(lab, arrived.reply(), ACK).await;
+                packets.push(if port % 2 == 0 {
+                    (sent, arrived)
+                } else {
+                    (arrived.reply(), sent.reply())
+                });
+            }
+        }
+        let send_all = async || {
+            for (sent, arrives) in &packets {
+                assert_eq!(forward(lab, *sent, ACK).await, *arrives);
+            }
+        };
+        send_all().await;
+        // A miss would now find no session.
+        for map in ["sessions_up", "sessions_down"] {
+            for entry in entries(lab, map) {
+                let key: Vec<String> = serde_json::from_value(entry["key"].clone()).unwrap();
+                let delete = format!("map delete pinned {} key {}", lab.pin(map), key.join(" "));
+                lab.node_command("bpftool", &delete);
+            }
+        }
+        let seen = || {
+            let all = [entries(lab, "flow_table"), entries(lab, "mappings")].concat();
+            Vec::from_iter(
+                all.iter().map(|entry| entry["formatted"]["value"]["seen"].as_u64().unwrap()),
+            )
+        };
+        let (filled, since) = (seen().into_iter().max(), boottime_now());
+        let mut pace = tokio::time::interval(Duration::from_secs(2));
+        while seen().into_iter().min() <= filled {
+            assert!(boottime_now().since(since) < Duration::from_secs(40), "{:?}", seen());
+            pace.tick().await;
+            send_all().await;
+        }
+        assert_eq!(seen().len(), packets.len() + 4);
     });
 }

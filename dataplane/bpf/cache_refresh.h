@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
+/*
+ * Refreshes an expired entry of the flow cache. Its session is unchanged, so only its flow and its CGNAT mapping are looked
+ * up, to keep them alive. Whatever is unusual is left to the code for a miss.
+ */
+#ifndef TANDEM_CACHE_REFRESH_H
+#define TANDEM_CACHE_REFRESH_H
+
+#include "flow_cache.h"
+#include "flow_table.h"
+#include "nat.h"
+
+static __always_inline void tuple_of(struct tuple *t, const struct cache_key *key)
+{
+	t->is_ipv6 = !!(key->macs & KEY_IPV6);
+	t->protocol = key->line >> KEY_PROTOCOL_SHIFT;
+	t->source_port = key->ports;
+	t->destination_port = key->ports >> 16;
+	if (t->is_ipv6) {
+		__builtin_memcpy(t, key->addresses, sizeof(key->addresses));
+	} else {
+		set_mapped(&t->source, key->addresses[0]);
+		set_mapped(&t->destination, key->addresses[0] >> 32);
+	}
+}
+
+/* Whether the flow table still has the flow, without a translation. A packet that would be sampled needs a miss. */
+static __always_inline bool refresh_flow(struct flow_packet *p)
+{
+	return is_set(TRACKED) ? flow_find(p) == FLOW_KNOWN : !samples_left(p->tick);
+}
+
+/* Like refresh_flow(), for a flow that CGNAT translates as `to` says. */
+static __always_inline bool refresh_mapped(struct flow_packet *p, const struct rewrite *to, bool is_up)
+{
+	struct tuple *t = &p->tuple;
+	struct outside at = {
+		.address = is_up ? to->source : unmapped(&t->destination),
+		.port = is_up ? to->source_port : t->destination_port,
+		.protocol = t->protocol,
+	};
+	struct endpoint e = {
+		.address = is_up ? unmapped(&t->source) : to->destination,
+		.port = is_up ? t->source_port : to->destination_port,
+		.protocol = t->protocol,
+		.remote = unmapped(is_up ? &t->destination : &t->source),
+		.remote_port = is_up ? t->destination_port : t->source_port,
+		.tick = p->tick,
+	};
+	struct mapping *m = nat_in(&at, &e);
+
+	if (!m || m->address != e.address || m->port != e.port)
+		return false;
+	if (!is_up) {
+		set_mapped(&t->destination, e.address);
+		t->destination_port = e.port;
+		p->is_mapped = true;
+	}
+	if (!refresh_flow(p))
+		return false;
+	touch(&at, m, &e, is_up);
+	return true;
+}
+
+/* Returns CACHE_HIT if the entry is valid for another period, otherwise CACHE_MISS. */
+__noinline int cache_refresh(union cached *copy, __u32 is_up, __u64 now)
+{
+	struct flow_packet *p = new_flow_packet();
+	struct rewrite to = {};
+
+	if (!p || !copy || !fence_open_at(is_up ? copy->up.session.slot : copy->down.session.slot, now))
+		return CACHE_MISS;
+	tuple_of(&p->tuple, &copy->head.key);
+	if (!p->tuple.is_ipv6)
+		to = is_up ? copy->up.rewrite : copy->down.rewrite;
+	if (is_up ? to.destination : to.source || (copy->down.session.flags & F_BY_ROUTE))
+		return CACHE_MISS;
+	p->is_up = is_up;
+	p->is_cached = true;
+	if (!(to.source || to.destination ? refresh_mapped(p, &to, is_up) : refresh_flow(p)))
+		return CACHE_MISS;
+	copy->up.refreshed = (now - copy->head.filled_ns) >> TICK_SHIFT;
+	/* Some route changes have no notification. resolve_up() looks the route up again, and stores the entry. */
+	if (is_up)
+		copy->up.hop.generation--;
+	else
+		cache_update(copy, false);
+	return CACHE_HIT;
+}
+
+/* Like cache_get(), but never returns CACHE_EXPIRED. */
+static __always_inline int cache_lookup(union cached *copy, bool is_up, bool changes_state, __u64 now)
+{
+	int result = cache_get(copy, is_up, changes_state, now);
+
+	return result == CACHE_EXPIRED ? cache_refresh(copy, is_up, now) : result;
+}
+
+#endif
