@@ -27,21 +27,50 @@ fn is_bogon(range: Ipv4Range) -> bool {
 /// The rules that may block customers, and the members of the address lists.
 #[derive(Default)]
 pub(super) struct Blocks {
-    /// Each source that a rule without further conditions drops or, with a chain's name, sends there.
-    sources: Vec<(Source, Option<String>)>,
+    /// The rules that decide by the source alone, in their order.
+    rules: Vec<(Source, Action)>,
     /// The chains that end by dropping everything.
     dropping: BTreeSet<String>,
     members: BTreeMap<String, Vec<Ipv4Range>>,
-    /// The sources that the rules so far let out, so that a later rule does not block them.
-    accepted: Vec<Ipv4Range>,
-    accepted_lists: BTreeSet<String>,
 }
 
 enum Source {
     List(String),
     Addresses(Ipv4Range),
-    /// Addresses of which an earlier rule may let some out.
-    Remaining(Ipv4Range),
+}
+
+enum Action {
+    /// Lets the source out or, if negated, all others.
+    Accept { is_negated: bool },
+    /// Drops the source, or sends it to a chain. Accept rules have no say before the forward chain.
+    Drop { chain: Option<String>, is_forward: bool },
+}
+
+/// What an accept rule lets out.
+struct Accepted<'a> {
+    /// Sorted and merged. `None` for a list without members in the file, which RADIUS or a script fills.
+    ranges: Option<&'a [Ipv4Range]>,
+    is_negated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Share {
+    Nothing,
+    Part,
+    All,
+}
+
+impl Accepted<'_> {
+    fn share_of(&self, range: Ipv4Range) -> Share {
+        let Some(ranges) = self.ranges else { return Share::Part };
+        let next = ranges.get(ranges.partition_point(|other| other.last < range.first));
+        let is_listed = match next.filter(|other| other.overlaps(range)) {
+            Some(other) if other.contains(range.first) && other.contains(range.last) => true,
+            Some(_) => return Share::Part,
+            None => false,
+        };
+        if is_listed == self.is_negated { Share::Nothing } else { Share::All }
+    }
 }
 
 impl Blocks {
@@ -57,20 +86,15 @@ impl Blocks {
         ];
         let is_general = rule.values.keys().all(|property| leads_out.contains(&&**property));
         rule.get("chain").filter(|chain| is_general && *chain == "forward")?;
-        if let Some(list) = rule.get("src-address-list") {
-            self.accepted_lists.insert(list.to_owned());
-        } else if self.accepted.len() < ACCEPTED_MAX {
-            self.accepted.push(addresses(rule.get("src-address")?).ok()?);
-        }
+        let list = rule.get("src-address-list");
+        let text = list.or(rule.get("src-address"))?;
+        let (is_negated, text) = (text.starts_with('!'), text.trim_start_matches('!'));
+        let source = match list {
+            Some(_) => Source::List(text.to_owned()),
+            None => Source::Addresses(addresses(text).ok()?),
+        };
+        self.rules.push((source, Action::Accept { is_negated }));
         Some(())
-    }
-
-    /// Returns the addresses that accept rules may let out. RADIUS or a script fills a list that has no members in the file.
-    fn allowed(&self) -> Vec<Ipv4Range> {
-        let any = vec![whole(ipnet::Ipv4Net::default())];
-        let listed =
-            self.accepted_lists.iter().flat_map(|list| self.members.get(list).unwrap_or(&any));
-        merged(listed.chain(&self.accepted).copied().collect())
     }
 }
 
@@ -93,20 +117,13 @@ pub(super) fn read(router: &mut Router, rule: &Entry) -> Option<()> {
             router.blocked_lists.entry(list.to_owned()).or_default();
             Source::List(list.to_owned())
         }
-        None => {
-            let range = addresses(rule.get("src-address")?).ok()?;
-            let is_accepted =
-                router.blocks.accepted.iter().any(|accepted| {
-                    accepted.contains(range.first) && accepted.contains(range.last)
-                });
-            let range = Some(range).filter(|range| !is_accepted && !is_bogon(*range))?;
-            let Blocks { accepted, accepted_lists, .. } = &router.blocks;
-            let is_first = chain != "forward" || (accepted.is_empty() && accepted_lists.is_empty());
-            if is_first { Source::Addresses(range) } else { Source::Remaining(range) }
-        }
+        None => Source::Addresses(
+            addresses(rule.get("src-address")?).ok().filter(|range| !is_bogon(*range))?,
+        ),
     };
     let target = (action == "jump").then(|| rule.get("jump-target").unwrap_or_default().to_owned());
-    router.blocks.sources.extend((conditions == 1).then_some((source, target)));
+    let action = Action::Drop { chain: target, is_forward: chain == "forward" };
+    router.blocks.rules.extend((conditions == 1).then_some((source, action)));
     Some(())
 }
 
@@ -120,22 +137,35 @@ pub(super) fn read_member(router: &mut Router, member: &Entry) {
 
 /// Marks the lists and networks that are blocked outright, once all rules are known.
 pub(super) fn finish(router: &mut Router, site: &mut Site) {
-    let allowed = router.blocks.allowed();
-    let has_allowed = |range: Ipv4Range| {
-        let next = allowed.get(allowed.partition_point(|other| other.last < range.first));
-        next.is_some_and(|other| other.overlaps(range))
-    };
-    let Blocks { sources, dropping, members, .. } = std::mem::take(&mut router.blocks);
-    for (source, _) in sources
-        .into_iter()
-        .filter(|(_, target)| target.as_ref().is_none_or(|chain| dropping.contains(chain)))
-    {
-        match source {
-            Source::List(list) => drop(router.blocked_lists.insert(list, true)),
-            Source::Remaining(range) if has_allowed(range) => site.note(format!(
-                "The firewall let only some of {range} out, and now all have access. Restrict the other customers, or set their pool's `restricted`."
-            )),
-            Source::Addresses(range) | Source::Remaining(range) => site.blocked.push(range),
+    let Blocks { rules, dropping, members } = std::mem::take(&mut router.blocks);
+    let lists =
+        BTreeMap::from_iter(members.iter().map(|(list, ranges)| (list, merged(ranges.clone()))));
+    let mut accepted = Vec::new();
+    for (source, action) in &rules {
+        match (source, action) {
+            (_, &Action::Accept { is_negated }) => {
+                let ranges = match source {
+                    Source::List(list) => lists.get(list).map(Vec::as_slice),
+                    Source::Addresses(range) => Some(std::slice::from_ref(range)),
+                };
+                accepted.extend(
+                    (accepted.len() < ACCEPTED_MAX).then_some(Accepted { ranges, is_negated }),
+                );
+            }
+            (_, Action::Drop { chain: Some(chain), .. }) if !dropping.contains(chain) => {}
+            (Source::List(list), Action::Drop { .. }) => {
+                router.blocked_lists.insert(list.clone(), true);
+            }
+            (&Source::Addresses(range), Action::Drop { is_forward, .. }) => {
+                let earlier = accepted.iter().filter(|_| *is_forward);
+                match earlier.map(|rule| rule.share_of(range)).max().unwrap_or(Share::Nothing) {
+                    Share::Nothing => site.blocked.push(range),
+                    Share::Part => site.note(format!(
+                        "The firewall let only some of {range} out, and now all have access. Restrict the other customers, or set their pool's `restricted`."
+                    )),
+                    Share::All => {}
+                }
+            }
         }
     }
     let blocked =

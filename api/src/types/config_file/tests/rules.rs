@@ -135,6 +135,29 @@ fn an_allow_list_keeps_its_pool_open_with_a_note() {
 }
 
 #[test]
+fn a_pool_is_restricted_if_the_first_matching_rule_drops_each_of_its_addresses() {
+    // Each rule, and whether it matches all, some or none of the pool.
+    let rules = [
+        ("drop", "src-address=10.1.0.0/24", [true, true]),
+        ("accept", "src-address=10.1.0.0/16", [true, true]),
+        ("accept", "src-address=10.9.0.0/24", [false, false]),
+        ("accept", "src-address=!10.1.0.0/24", [false, false]),
+        ("accept", "src-address-list=one", [true, false]),
+        ("accept", "src-address-list=!one", [false, true]),
+        ("accept", "src-address-list=!all", [false, false]),
+    ];
+    let lists = "/ip firewall address-list\nadd list=one address=10.1.0.7\nadd list=all address=10.1.0.0/24\n";
+    for (before, after) in rules.iter().flat_map(|before| rules.map(|after| (*before, after))) {
+        let chain = [before, rules[0], after];
+        let text = chain
+            .map(|(action, source, _)| format!("add action={action} chain=forward {source}\n"));
+        let (tree, _) = valid(&format!("{TWO_POOLS}{lists}/ip firewall filter\n{}", text.concat()));
+        let is_dropped = |host: usize| chain.iter().find(|rule| rule.2[host]).unwrap().0 == "drop";
+        assert_eq!(tree["pools"]["a"]["restricted"] == true, (0..2).all(is_dropped), "{text:?}");
+    }
+}
+
+#[test]
 fn every_subscriber_of_a_netmap_gets_a_block_of_nearly_its_size() {
     for bits in 1..=7 {
         let (sharing, ports) = (1_u64 << bits, 64_512_u64 >> bits);
