@@ -187,17 +187,19 @@ impl CustomerFile {
         }
         options.is_encoding_guessed =
             options.encoding.is_none() && decoded.encoding == WINDOWS_1252;
-        let sheet = parse(&decoded.text, &options)?;
+        let mut sheet = parse(&decoded.text, &options)?;
+        let shifted = sheet.take_shifted();
         let (columns, errors) = Columns::of(&sheet, &options);
         let mut file = Self {
             errors,
             encoding: encoding.to_owned(),
-            columns: columns.describe(&sheet),
+            columns: columns.describe(&sheet, &options),
             unused: columns.bursts(&sheet),
             present_columns: columns.present(&sheet),
             ..Self::default()
         };
         if file.errors.is_empty() {
+            file.errors = shifted;
             file.read_rows(&sheet.rows, &columns, &options);
         }
         if columns.decides(&sheet, Field::Routes) {
@@ -210,7 +212,7 @@ impl CustomerFile {
 
     fn read_rows(&mut self, rows: &[Row], columns: &Columns, options: &Options) {
         for row in rows {
-            match cells::customer(row, columns, options) {
+            match cells::customer(row, rows, columns, options) {
                 Ok(Some(new)) => self.rows.push(new),
                 Ok(None) => self.skipped += 1,
                 Err(errors) => self.errors.extend(errors),

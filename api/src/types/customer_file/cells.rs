@@ -11,7 +11,7 @@ use crate::types::local_user::{LocalUserRequest, UserState};
 use crate::types::syntax::is_masked;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chrono::{Datelike as _, NaiveDate};
-use model::{Rate, Secret, parse_rate};
+use model::{ParseRateError, Rate, Secret, parse_rate};
 use std::borrow::Cow;
 
 /// Password prefix used in django-freeradius exports.
@@ -28,6 +28,36 @@ const DATE_FORMATS: [&str; 9] = [
 ];
 /// `NaiveDate::num_days_from_ce` of 1970-01-01.
 const EPOCH_DAYS: i64 = 719_163;
+
+/// Why a cell cannot be imported.
+#[derive(Debug, thiserror::Error)]
+enum CellError {
+    #[error(
+        "is {what}; PPP needs the clear-text password. Keep the stored ones with --column {column}=skip, \
+         or use --column {column}=clear_password if this is the password"
+    )]
+    NoClearText { what: &'static str, column: String },
+    /// A value, and what is wrong with it.
+    #[error("{0:?} {1}")]
+    Value(String, &'static str),
+    #[error(transparent)]
+    Rate(#[from] ParseRateError),
+    #[error("{}", Doubt::FewValues.message(.0))]
+    UnknownService(String),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+impl CellError {
+    /// Returns the message without any of the cell's text.
+    fn without_value(&self) -> String {
+        match self {
+            Self::Value(_, why) => (*why).to_owned(),
+            Self::Rate(_) => "is not a rate such as 50M".to_owned(),
+            Self::NoClearText { .. } | Self::UnknownService(_) | Self::Other(_) => self.to_string(),
+        }
+    }
+}
 
 /// Returns whether a cell has one of the ways in which exports write "nothing".
 pub(super) fn is_blank(cell: &str) -> bool {
@@ -54,7 +84,7 @@ fn is_hash(text: &str) -> bool {
 }
 
 /// Checks a password in the column that options call `name`.
-fn check_clear_text(password: &str, name: &str) -> Result<(), String> {
+fn check_clear_text(password: &str, name: &str) -> Result<(), CellError> {
     let what = match password {
         _ if is_hash(password) => "a hash",
         _ if password.len() > 3 && is_masked(password) => "masked",
@@ -64,10 +94,7 @@ fn check_clear_text(password: &str, name: &str) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    Err(format!(
-        "is {what}; PPP needs the clear-text password. Keep the stored ones with --column {name}=skip, \
-         or use --column {name}=clear_password if this is the password"
-    ))
+    Err(CellError::NoClearText { what, column: name.to_owned() })
 }
 
 /// Returns a rate with its unit in the form that [`parse_rate`] knows.
@@ -81,7 +108,7 @@ pub(super) fn rate_text(text: &str) -> Cow<'_, str> {
     }
 }
 
-fn rate(text: &str, column: &Column) -> Result<u64, String> {
+fn rate(text: &str, column: &Column) -> Result<u64, CellError> {
     let text = &*rate_text(text.trim());
     let is_bare = text.chars().all(|c| c.is_ascii_digit() || matches!(c, '.' | ','));
     let parsed = match column.unit {
@@ -89,13 +116,18 @@ fn rate(text: &str, column: &Column) -> Result<u64, String> {
         // Without a suffix, the parser rejects numbers that are too small to be meant as bit/s.
         Some("bit") => parse_rate(text),
         Some(unit) => parse_rate(&format!("{text}{unit}")),
-        None => return Err(format!("{text} has no unit: name it with --rate-unit bit, k, M or G")),
+        None => {
+            return Err(CellError::Value(
+                text.into(),
+                "has no unit: name it with --rate-unit bit, k, M or G",
+            ));
+        }
     };
-    parsed.map_err(|error| error.to_string())
+    Ok(parsed?)
 }
 
 /// Parses `FIRST/SECOND`, or one rate for both directions. RouterOS's burst settings after the rates are ignored.
-fn rate_pair(cell: &str, column: &Column) -> Result<(u64, u64), String> {
+fn rate_pair(cell: &str, column: &Column) -> Result<(u64, u64), CellError> {
     if let Ok(both) = rate(cell, column) {
         return Ok((both, both));
     }
@@ -123,11 +155,11 @@ pub(super) fn dates(cell: &str) -> Vec<i64> {
 }
 
 /// Returns whether the date in a cell is before today.
-fn has_passed(cell: &str, today: i64) -> Result<bool, String> {
+fn has_passed(cell: &str, today: i64) -> Result<bool, CellError> {
     match dates(cell).iter().map(|day| *day < today).collect::<Vec<_>>()[..] {
-        [] => Err(format!("{cell:?} is not a date such as 2027-01-31")),
+        [] => Err(CellError::Value(cell.into(), "is not a date such as 2027-01-31")),
         [one, other] if one != other => {
-            Err(format!("{cell:?} is ambiguous: write it as YYYY-MM-DD"))
+            Err(CellError::Value(cell.into(), "is ambiguous: write it as YYYY-MM-DD"))
         }
         [one, ..] => Ok(one),
     }
@@ -167,7 +199,7 @@ impl Draft {
         self.request.state = self.request.state.into_iter().chain([state]).max_by_key(strictness);
     }
 
-    fn state(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), String> {
+    fn state(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), CellError> {
         let is_inverted = column.field == Some(Field::Suspended);
         let flag = column.flag(cell);
         // `--state 1=active`, meant for a column of states, must not reverse a column such as "blocked".
@@ -184,8 +216,9 @@ impl Draft {
             Some(Some(state)) => self.restrict_to(state),
             Some(None) => self.is_skipped = true,
             None => {
-                return Err(format!(
-                    "{cell:?} is not a known state: use --state VALUE=STATE with active, suspended, restricted or skip"
+                return Err(CellError::Value(
+                    cell.into(),
+                    "is not a known state: use --state VALUE=STATE with active, suspended, restricted or skip",
                 ));
             }
         }
@@ -193,7 +226,7 @@ impl Draft {
     }
 
     /// Reads one state or several: an address can be in several lists, and a user in several groups.
-    fn states(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), String> {
+    fn states(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), CellError> {
         if options.states.contains_key(&title_key(cell)) {
             return self.state(cell, column, options);
         }
@@ -201,7 +234,7 @@ impl Draft {
     }
 
     /// Reads a plan. Some systems block a customer by its plan or group.
-    fn plan(&mut self, name: &str, column: &Column, options: &Options) -> Result<(), String> {
+    fn plan(&mut self, name: &str, column: &Column, options: &Options) -> Result<(), CellError> {
         if name == DISABLED_GROUP {
             return self.state(name, column, options);
         }
@@ -214,15 +247,15 @@ impl Draft {
         Ok(())
     }
 
-    fn password(&mut self, cell: &str, options: &Options) -> Result<(), String> {
+    fn password(&mut self, cell: &str, options: &Options) -> Result<(), CellError> {
         let text = cell.strip_prefix(CLEARTEXT).unwrap_or(cell);
         if text.contains('\n') {
-            return Err("has several lines or values; check the quotes".to_owned());
+            return Err(CellError::Other("has several lines or values; check the quotes"));
         }
         if options.is_encoding_guessed && !text.is_ascii() {
-            return Err(
-                "depends on the file's encoding: name it, as in --encoding windows-1252".into()
-            );
+            return Err(CellError::Other(
+                "depends on the file's encoding: name it, as in --encoding windows-1252",
+            ));
         }
         self.request.password = Some(Secret::new(text)).filter(|_| !text.is_empty());
         Ok(())
@@ -255,11 +288,13 @@ impl Draft {
         self.request.routes.get_or_insert_default().extend(networks.map(with_length));
     }
 
-    fn expiry(&mut self, cell: &str, options: &Options) -> Result<(), String> {
+    fn expiry(&mut self, cell: &str, options: &Options) -> Result<(), CellError> {
         if has_passed(cell, options.today)? {
             self.restrict_to(UserState::Suspended);
         } else if !options.ignores_future_expiry {
-            return Err("is in the future, and customers are not suspended by date: accept that with --ignore-future-expiry".into());
+            return Err(CellError::Other(
+                "is in the future, and customers are not suspended by date: accept that with --ignore-future-expiry",
+            ));
         }
         Ok(())
     }
@@ -270,10 +305,12 @@ impl Draft {
         at: usize,
         column: &Column,
         options: &Options,
-    ) -> Result<(), String> {
+    ) -> Result<(), CellError> {
         let (cell, field) = (row.cell(at), column.field.unwrap_or(Field::Skip));
         if field != Field::Skip && options.is_encoding_guessed && is_garbled(cell) {
-            return Err("is not Western European text: name the file's encoding, as in --encoding windows-1251".into());
+            return Err(CellError::Other(
+                "is not Western European text: name the file's encoding, as in --encoding windows-1251",
+            ));
         }
         let text = if matches!(cell, "NULL" | "\\N") { "" } else { cell };
         let request = &mut self.request;
@@ -289,7 +326,7 @@ impl Draft {
             Field::State if column.is_checkbox && is_blank(cell) => {
                 let doubt =
                     "is empty, which may mean no: use --state =suspended or --state =active";
-                self.state("", column, options).map_err(|_| doubt)?;
+                self.state("", column, options).map_err(|_| CellError::Other(doubt))?;
             }
             Field::FullName => join(&mut request.full_name, " ", text),
             Field::Phone => request.phone = Some(text.to_owned()),
@@ -319,36 +356,45 @@ impl Draft {
             Field::Expiry => self.expiry(cell, options)?,
             Field::Service if OTHER_SERVICES.contains(&cell) => self.is_skipped = true,
             Field::Service if is_among(OUR_SERVICES, &title_key(cell)) => {}
-            Field::Service => return Err(Doubt::FewValues.message(&column.option_name)),
+            Field::Service => return Err(CellError::UnknownService(column.option_name.clone())),
         }
         if self.request.routes.take_if(|routes| routes.len() > ROUTES_MAX).is_some() {
-            return Err("has too many networks".to_owned());
+            return Err(CellError::Other("has too many networks"));
         }
         Ok(())
     }
 }
 
-/// Returns the customer in a row; `None` if the row is left out.
+/// Whether a cell may be a password that a stray or missing separator has moved: it is beside their column, and unlike
+/// a state or rate, no other row has it.
+pub(super) fn may_be_password(cell: &str, at: usize, columns: &[Column], rows: &[Row]) -> bool {
+    columns
+        .iter()
+        .enumerate()
+        .any(|(other, column)| column.is_password() && other.abs_diff(at) == 1)
+        && rows.iter().filter(|row| row.cell(at) == cell).nth(1).is_none()
+}
+
+/// Returns the customer in one of `rows`; `None` if the row is left out.
 pub(super) fn customer(
     row: &Row,
+    rows: &[Row],
     Columns(columns): &Columns,
     options: &Options,
 ) -> Result<Option<CustomerRow>, Vec<FieldError>> {
-    if row.cells().skip(columns.len()).any(|cell| !cell.is_empty()) {
-        let message =
-            "has more cells than the header: put text that contains the separator in quotes";
-        return Err(vec![line_error(row.line, "", message.to_owned())]);
-    }
-    let (mut draft, mut errors) = (Draft::default(), Vec::new());
+    let (mut draft, mut failed) = (Draft::default(), Vec::new());
     for (at, column) in columns.iter().enumerate() {
-        if let Err(message) = draft.read(row, at, column, options) {
-            errors.push(line_error(row.line, &column.title, message));
-        }
+        failed.extend(draft.read(row, at, column, options).err().map(|error| (at, error)));
     }
     let Draft { username, request, plan_rate, has_debtors_plan, is_skipped } = draft;
     if is_skipped {
         return Ok(None);
     }
+    let mut errors = Vec::from_iter(failed.into_iter().map(|(at, error)| {
+        let is_secret = may_be_password(row.cell(at), at, columns, rows);
+        let message = if is_secret { error.without_value() } else { error.to_string() };
+        line_error(row.line, &columns[at].title, message)
+    }));
     if username.is_empty() && errors.is_empty() {
         errors.push(line_error(
             row.line,

@@ -6,7 +6,7 @@ use super::sheet::Sheet;
 use super::unknown::{Doubt, is_ip};
 use super::words::{self, is_among};
 use super::{PresentColumns, cells, line_error};
-use crate::table::title_key;
+use crate::table::{Row, title_key};
 use crate::types::FieldError;
 use crate::types::import::ImportColumn;
 use crate::types::local_user::UserState;
@@ -26,7 +26,8 @@ const EXAMPLE_CHARS_MAX: usize = 60;
 /// One match is not enough, because a password could be `name`.
 pub(super) fn is_header(keys: &[String], options: &Options) -> bool {
     let field = |key: &String| {
-        let has_title = |field: &Field| field.has_title(split_unit(key).0);
+        let name = split_unit(key).0;
+        let has_title = |field: &Field| field.has_title(name);
         options.columns.get(key).copied().or_else(|| Field::ALL.iter().copied().find(has_title))
     };
     let fields: Vec<Field> = keys.iter().filter_map(field).collect();
@@ -60,7 +61,7 @@ impl Column {
         words::flag(cell).or(is_yes.then_some(true))
     }
 
-    fn is_password(&self) -> bool {
+    pub(super) fn is_password(&self) -> bool {
         matches!(self.field, Some(Field::Password | Field::ClearPassword))
     }
 
@@ -127,14 +128,15 @@ impl Columns {
     }
 
     fn assign_by_title(&mut self, sheet: &Sheet, keys: &[String]) {
+        let names = Vec::from_iter(keys.iter().map(|key| split_unit(key).0));
         for &field in Field::ALL {
-            for title in field.titles() {
+            for title in field.titles().filter(|title| names.contains(title)) {
                 // Both parts of a name are used, but not in addition to the whole.
                 let joins =
                     matches!(field, Field::State | Field::Suspended) || is_among(LAST_NAMES, title);
                 let is_free = joins || !self.has(field);
-                let at = (0..keys.len())
-                    .find(|at| split_unit(&keys[*at]).0 == title && self.0[*at].field.is_none());
+                let at =
+                    (0..keys.len()).find(|at| names[*at] == title && self.0[*at].field.is_none());
                 let Some(at) = at.filter(|_| is_free) else { continue };
                 if self.fits(field, title, &values(sheet, at)) {
                     self.0[at].field = Some(field);
@@ -249,7 +251,12 @@ impl Columns {
         all.map(|(_, column)| format!("the burst in {}", column.title)).collect()
     }
 
-    pub(super) fn describe(&self, sheet: &Sheet) -> Vec<ImportColumn> {
+    /// Describes the columns. No example is a password, or what may be one in an invalid row.
+    pub(super) fn describe(&self, sheet: &Sheet, options: &Options) -> Vec<ImportColumn> {
+        let is_valid = |row: &&Row| cells::customer(row, &[], self, options).is_ok();
+        let rows = &sheet.rows[..sheet.rows.len().min(VALUES_EXAMINED)];
+        let invalid =
+            BTreeSet::from_iter(rows.iter().filter(|row| !is_valid(row)).flat_map(Row::cells));
         let short = |text: &str| text.chars().take(EXAMPLE_CHARS_MAX).collect();
         let describe = |(at, column): (usize, &Column)| {
             let (key, values) = (&column.key, values(sheet, at));
@@ -260,7 +267,9 @@ impl Columns {
             let is_secret = column.is_password()
                 || may_be_password
                 || Field::Password.titles().any(|title| key.contains(title));
-            let example = values.first().copied().filter(|_| !is_secret);
+            let example = values.iter().copied().filter(|_| !is_secret).find(|value| {
+                !invalid.contains(value) || !cells::may_be_password(value, at, &self.0, rows)
+            });
             ImportColumn {
                 title: short(&column.title),
                 field: column.field.map(|field| field.name().to_owned()),

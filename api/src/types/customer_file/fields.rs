@@ -30,7 +30,9 @@ macro_rules! fields {
             }
 
             pub(super) fn titles(self) -> impl Iterator<Item = &'static str> {
-                match self { $(Self::$variant => $titles,)+ }.split_whitespace()
+                static TITLES: std::sync::LazyLock<Vec<Vec<&str>>> =
+                    std::sync::LazyLock::new(|| vec![$($titles.split_whitespace().collect(),)+]);
+                TITLES[self as usize].iter().copied()
             }
         }
     };

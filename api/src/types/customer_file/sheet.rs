@@ -1,6 +1,6 @@
 //! The tabular form to which every format is converted. Its limits apply while it grows.
 
-use super::{CUSTOMERS_MAX, Field, file_error};
+use super::{CUSTOMERS_MAX, ERRORS_MAX, Field, FieldError, file_error, line_error};
 use crate::error::ApiError;
 use crate::table::{COLUMNS_MAX, Row, TableError};
 use crate::types::import::FILE_BYTES_MAX;
@@ -34,6 +34,24 @@ impl Sheet {
     pub(super) fn new(titles: &Row, rows: Vec<Row>) -> Self {
         let (line, titles) = (titles.line, titles.cells().map(str::to_owned).collect());
         Self { line, titles, rows, ..Self::default() }
+    }
+
+    /// Removes the rows that a stray separator has made too long, and returns their errors. Empty cells after the last
+    /// column are harmless only if every row has them.
+    pub(super) fn take_shifted(&mut self) -> Vec<FieldError> {
+        let width = self.titles.len();
+        let shortest = self.rows.iter().map(|row| row.cells().len()).min().unwrap_or_default();
+        let is_shifted = |row: &mut Row| {
+            row.cells().len() > width.max(shortest)
+                || row.cells().skip(width).any(|cell| !cell.is_empty())
+        };
+        let lines = Vec::from_iter(self.rows.extract_if(.., is_shifted).map(|row| row.line));
+        let why = "has more cells than the header: put text that contains the separator in quotes";
+        lines
+            .into_iter()
+            .take(ERRORS_MAX)
+            .map(|line| line_error(line, "", why.to_owned()))
+            .collect()
     }
 
     pub(super) fn implying(implied: &'static [Field]) -> Self {

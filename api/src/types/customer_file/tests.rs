@@ -339,3 +339,21 @@ fn damaged_files_never_panic() {
         }
     }
 }
+
+#[test]
+fn a_password_that_a_separator_has_moved_is_neither_imported_nor_shown() {
+    let files = [
+        "username,name,password,state\na,Silva, J,SEKRET1",
+        "username,name,password,rate_down\na,Silva, J,SEKRET1",
+        "username,name,expiry,password\na,,SEKRET1",
+        "username,name,password,note\na,Silva, J,SEKRET1,late",
+        "username,name,password,note\na,Silva, J,SEKRET1,\nb,Bo,x,",
+    ];
+    for text in files {
+        let file = CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap();
+        assert!(file.errors[0].path.starts_with("line 2"), "{file:?}");
+        assert!(!format!("{file:?}").contains("SEKRET"), "{file:?}");
+    }
+    assert!(read("user,password,state\na,x,dormant7\nb,y,dormant7")[0].contains("dormant7"));
+    assert_eq!(read("user,password\na,x,\nb,y,"), ["a password=x", "b password=y"]);
+}
