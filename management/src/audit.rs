@@ -207,7 +207,7 @@ impl AuditEvent {
 }
 
 /// Changes that are committed in one Raft log entry.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Write {
     /// Document operations.
     pub ops: Vec<DocumentOp>,

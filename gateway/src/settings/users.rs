@@ -145,6 +145,7 @@ pub fn account(state: &State, username: &str, now: UnixMs) -> Option<Account> {
         return None;
     }
     let session_timeout_s = remaining_s.map(|s| u32::try_from(s).unwrap_or(u32::MAX));
-    let accept = AccessAccept { address: None, session_timeout_s };
+    let address = state.subscriber(username).and_then(|record| record.address);
+    let accept = AccessAccept { address, session_timeout_s };
     Some(Account { password: user.password, accept })
 }

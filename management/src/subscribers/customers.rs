@@ -4,23 +4,20 @@
 //! customer from a FreeRADIUS batch also has a login document. One that an external RADIUS server authenticates has a
 //! record without a password.
 
+mod change;
 mod import;
 mod needle;
 
+pub use change::{Change, write_all};
 pub use import::ImportPlan;
 pub(crate) use needle::Needle;
 
-use crate::audit::Write;
 use crate::subscribers::radius;
 use api::ApiError;
-use api::types::local_user::{
-    LocalUser, LocalUserOrder, LocalUserQuery, UserState, customer_name, host_mac,
-};
-use gateway::settings::users;
-use gateway::settings::users::UserDoc;
-use gateway::settings::{document, scan};
-use model::{Collection, Secret, Session, SessionId, Subscriber};
-use raft_store::{Command, DocumentOp, Expect, State};
+use api::types::local_user::{LocalUser, LocalUserOrder, LocalUserQuery, customer_name, host_mac};
+use gateway::settings::{scan, users};
+use model::{Collection, Session, SessionId, Subscriber};
+use raft_store::State;
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -51,32 +48,34 @@ pub fn name_to_store(state: &State, text: &str, has_password: bool) -> String {
     mac.map_or(name, |mac| mac.to_string())
 }
 
-/// Returns a customer in API form.
-pub fn find(state: &State, name: &str) -> Option<LocalUser> {
-    let record = state.subscriber(name);
-    let login = users::find(state, name);
-    if record.is_none() && login.is_none() {
-        return None;
-    }
-    let mut user = match record {
-        Some(record) => LocalUser::from(record),
-        None => LocalUser { username: name.to_owned(), ..LocalUser::default() },
-    };
-    if let Some((login, revision)) = login {
-        if !login.is_active {
-            user.state = UserState::Suspended;
-        }
-        let info = radius::info(state, name, login, revision);
-        (user.batch, user.last_day) = (Some(info.batch), info.expiration_date);
-    }
-    Some(user)
+/// Returns a record with nothing but a name.
+pub fn empty_record(name: &str) -> Subscriber {
+    Subscriber { username: name.to_owned(), ..Subscriber::default() }
 }
 
-/// Returns a customer's record, or a default one for a batch user without a record.
+/// Returns a customer from any source, with the password and state that apply to it.
 pub fn record(state: &State, name: &str) -> Option<Subscriber> {
-    let is_batch_user = || users::find(state, name).is_some();
-    let bare = || Subscriber { username: name.to_owned(), ..Subscriber::default() };
-    state.subscriber(name).cloned().or_else(|| is_batch_user().then(bare))
+    let stored = state.subscriber(name).cloned();
+    let Some((login, _)) = users::find(state, name) else { return stored };
+    let record = stored.unwrap_or_else(|| empty_record(name));
+    let is_suspended = record.is_suspended || !login.is_active;
+    let is_restricted = record.is_restricted && !is_suspended;
+    Some(Subscriber { password: login.password, is_suspended, is_restricted, ..record })
+}
+
+/// Converts a customer to API form.
+pub fn describe(state: &State, record: &Subscriber) -> LocalUser {
+    let mut user = LocalUser::from(record);
+    if let Some((login, revision)) = users::find(state, &record.username) {
+        let info = radius::info(state, &record.username, login, revision);
+        (user.batch, user.last_day) = (Some(info.batch), info.expiration_date);
+    }
+    user
+}
+
+/// Returns a customer in API form.
+pub fn find(state: &State, name: &str) -> Option<LocalUser> {
+    record(state, name).map(|record| describe(state, &record))
 }
 
 /// Returns the customer names after `after` from all sources, sorted and deduplicated.
@@ -158,45 +157,6 @@ pub async fn session_ids(
         state.sessions().filter(matches).map(|s| s.id).collect()
     })
     .await
-}
-
-/// Returns the operation that applies `change` to a batch user's login; `None` for other customers.
-fn changed_login(
-    state: &State,
-    name: &str,
-    change: impl FnOnce(&mut UserDoc),
-) -> Option<DocumentOp> {
-    let (mut login, revision) = users::find(state, name)?;
-    change(&mut login);
-    Some(document::put(Collection::RadiusUser, name, &login, Expect::Revision(revision)))
-}
-
-/// Prepares a record for storing, with a new password and state if they are given. A batch user has these in its login
-/// instead, which the returned operation changes.
-pub fn set_login(
-    state: &State,
-    record: &mut Subscriber,
-    password: Option<&Secret>,
-    wanted: Option<UserState>,
-) -> Option<DocumentOp> {
-    let op = changed_login(state, &record.username, |login| {
-        password.into_iter().for_each(|password| login.password = password.clone());
-        login.is_active = wanted.map_or(login.is_active, |wanted| wanted != UserState::Suspended);
-    });
-    // An empty password keeps the stored one, which another caller may be changing.
-    record.password = password.filter(|_| op.is_none()).cloned().unwrap_or_default();
-    op.filter(|_| password.is_some() || wanted.is_some())
-}
-
-/// Adds the removal of a customer's record and login to a write.
-pub fn remove(state: &State, name: &str, write: &mut Write) {
-    let login = users::find(state, name).map(|(_, revision)| revision);
-    // For an unknown name, the state machine refuses the command or repeats its earlier result.
-    if login.is_none() || state.subscriber(name).is_some() {
-        write.also.push(Command::RemoveSubscriber(name.to_owned()));
-    }
-    let delete = |at| document::delete(Collection::RadiusUser, name, Expect::Revision(at));
-    write.ops.extend(login.map(delete));
 }
 
 #[cfg(test)]

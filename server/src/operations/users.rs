@@ -21,12 +21,12 @@ use axum::extract::State;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use gateway::clock;
 use gateway::settings::scan;
-use management::audit::{Actor, AuditEvent, Write, WriteError};
+use management::audit::{Actor, AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
-use management::subscribers::customers;
+use management::subscribers::customers::{self, Change};
 use model::{DownReason, Revision, SessionId, Subscriber};
-use raft_store::{Command, DocumentBatch, LEVEL_CUSTOMERS, Refusal};
+use raft_store::{Command, DocumentBatch, Refusal};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ fn page_size(limit: Option<u32>) -> usize {
 
 /// Returns whether a request that results in `new` changes nothing but the rates of an existing customer.
 fn changes_only_rates(request: &LocalUserRequest, old: &Subscriber, new: &Subscriber) -> bool {
-    // A batch user's password and state are not in its record, so the request must not contain them.
+    // A password that is compared could be guessed.
     request.password.is_none()
         && request.state.is_none()
         && *new == Subscriber { rate: new.rate, ..old.clone() }
@@ -105,39 +105,22 @@ async fn try_set_state(
     attempt: u64,
 ) -> Result<Option<(usize, Revision)>, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let bare = Subscriber { username: username.to_owned(), ..Subscriber::default() };
-    let existing = customers::record(&state, username);
-    let is_suspended = wanted == UserState::Suspended;
-    let mut new = Subscriber {
-        is_suspended,
-        is_restricted: wanted == UserState::Restricted,
-        ..existing.unwrap_or_else(|| bare.clone())
-    };
-    let mut also = Vec::new();
-    let is_stored = state.subscriber(username).is_some();
-    let admits = gateway::settings::running(&state).config.dhcp.customers_only
-        && api::types::local_user::host_mac(username).is_some();
-    // An otherwise empty record existed only to suspend an externally authenticated customer, or it admits a DHCP client.
-    let is_needed = new != bare || (is_stored && admits);
-    let is_changed = state.subscriber(username) != Some(&new);
-    let ops = customers::set_login(&state, &mut new, None, Some(wanted));
-    if !is_needed && is_stored {
-        also.push(Command::RemoveSubscriber(username.to_owned()));
-    } else if is_needed && is_changed {
-        also.push(Command::PutSubscriber(new));
-    }
+    let customer =
+        customers::record(&state, username).unwrap_or_else(|| customers::empty_record(username));
+    let mut write = Change::new(&state, customer, None, Some(wanted)).write_state(&state);
     let mut sessions = Vec::new();
-    if is_suspended {
+    if wanted == UserState::Suspended {
         sessions = customers::session_ids(&state, [username.to_owned()].into()).await?;
     }
     // Sessions beyond the entry's limit end on their own, since they cannot authenticate again.
-    sessions.truncate(DocumentBatch::ALSO_MAX - also.len());
+    sessions.truncate(DocumentBatch::ALSO_MAX - write.also.len());
     let reason = DownReason::AdminReset;
-    also.extend(sessions.iter().map(|session| Command::Disconnect { session: *session, reason }));
+    write
+        .also
+        .extend(sessions.iter().map(|session| Command::Disconnect { session: *session, reason }));
     let audit = AuditEvent::new("local_user.state", format!("local_user/{username}"))
         .before(record(&state, username))
         .after(json!({ "state": wanted, "sessions": sessions.len() }));
-    let write = Write { ops: ops.into_iter().collect(), also, ..Write::default() };
     match api.commit(actor, write.attempt(attempt), audit).await {
         Ok(committed) => Ok(Some((sessions.len(), committed.revision))),
         Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
@@ -221,39 +204,21 @@ pub async fn put_local_user(
     // A lagging node would restore an old password.
     let state = api.read(ReadLevel::Linearizable).await?;
     let username = customers::name_to_store(&state, &username, request.password.is_some());
-    let previous = customers::find(&state, &username);
-    if previous.as_ref().is_some_and(|user| user.batch.is_some()) && state.level() < LEVEL_CUSTOMERS
-    {
-        let message =
-            format!("{username} is a RADIUS batch user, whose password would take precedence");
-        return Err(ApiError::conflict(message));
-    }
     let existing = customers::record(&state, &username);
     let planned = request.plan(&username, existing.as_ref(), state.pools());
-    let mut user = planned.map_err(|errors| ApiError::Invalid { errors })?;
+    let user = planned.map_err(|errors| ApiError::Invalid { errors })?;
     if !existing.as_ref().is_some_and(|old| changes_only_rates(&request, old, &user)) {
         check_customer_change(&api, &caller)?;
     }
-    let has_password = request.password.is_some();
-    let ops = Vec::from_iter(customers::set_login(
-        &state,
-        &mut user,
-        request.password.as_ref(),
-        request.state,
-    ));
-    let mut info = LocalUser::from(&user);
-    if let Some(previous) = previous {
-        (info.batch, info.last_day) = (previous.batch, previous.last_day);
-    }
-    let is_newly_suspended =
-        user.is_suspended && !existing.is_some_and(|existing| existing.is_suspended);
+    let info = customers::describe(&state, &user);
+    let change = Change::new(&state, user, request.password.as_ref(), request.state);
+    let is_newly_suspended = change.suspends(&state);
     let mut after = json!(info);
-    after["new_password"] = json!(has_password);
+    after["new_password"] = json!(request.password.is_some());
     let audit = AuditEvent::new("local_user.put", format!("local_user/{username}"))
         .before(record(&state, &username))
         .after(after);
-    let write = Write { ops, also: vec![Command::PutSubscriber(user)], ..Write::default() };
-    let committed = api.commit(&(&caller).into(), write, audit).await?;
+    let committed = api.commit(&(&caller).into(), change.write(&state)?, audit).await?;
     if is_newly_suspended {
         disconnect_suspended(&api, [username].into()).await?;
     }
@@ -286,8 +251,7 @@ pub async fn remove_local_user(
     }
     let audit = AuditEvent::new("local_user.remove", format!("local_user/{username}"))
         .before(record(&state, &username));
-    let mut write = Write::default();
-    customers::remove(&state, &username, &mut write);
+    let write = customers::write_all(&state, Vec::new(), [&username], "username")?;
     let committed = api.commit(&(&caller).into(), write, audit).await?;
     Ok(Enveloped(Deleted { id: username }, Meta::at(committed.revision)))
 }

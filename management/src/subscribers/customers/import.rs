@@ -1,13 +1,12 @@
 //! Compares a customer file with the existing customers.
 
-use super::{exists, find, name_to_store, record};
+use super::{Change, exists, name_to_store, record};
 use api::types::FieldError;
 use api::types::customer_file::{
     CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
 };
 use api::types::import::ImportReport;
 use api::types::local_user::{LocalUser, UserState};
-use gateway::settings::users;
 use model::Subscriber;
 use raft_store::{LEVEL_PLANS, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +18,7 @@ const PROGRESS_ROWS: usize = 1000;
 #[derive(Default)]
 pub struct ImportPlan {
     /// The new and changed customers.
-    pub users: Vec<Subscriber>,
+    pub changes: Vec<Change>,
     /// The summary, including the errors.
     pub report: ImportReport,
     /// Customers that the import suspends.
@@ -129,16 +128,6 @@ impl ImportPlan {
                 other.username
             ));
         }
-        if users::find(state, &username).is_some() {
-            // An exported file has a state for every customer; ignore it if it is unchanged.
-            let now = find(state, &username).map(|user| user.state);
-            request.state = request.state.filter(|wanted| Some(*wanted) != now);
-            if request.password.is_some() || request.state.is_some() {
-                return refuse(
-                    "is a RADIUS batch user: set its password and state individually".into(),
-                );
-            }
-        }
         request.plan = request
             .plan
             .map(|plan| self.plans.get(&plan_key(&plan)).cloned().flatten().unwrap_or(plan));
@@ -175,30 +164,32 @@ impl ImportPlan {
             }
             errors
         })?;
-        self.count(existing.as_ref(), new);
+        if existing.as_ref() == Some(&new) {
+            self.report.unchanged += 1;
+            return Ok(());
+        }
+        self.count(existing.as_ref(), &new);
+        let change = Change::new(state, new, request.password.as_ref(), request.state);
+        self.suspended.extend(change.suspends(state).then_some(username));
+        self.changes.push(change);
         Ok(())
     }
 
-    fn count(&mut self, old: Option<&Subscriber>, new: Subscriber) {
+    fn count(&mut self, old: Option<&Subscriber>, new: &Subscriber) {
         let (report, name) = (&mut self.report, &new.username);
         match old {
-            Some(old) if *old == new => return report.unchanged += 1,
             Some(old) => {
                 report.changed += 1;
-                report.updated.push(|| format!("{name} ({})", differences(old, &new)));
+                report.updated.push(|| format!("{name} ({})", differences(old, new)));
             }
             None => report.added += 1,
         }
-        let state = LocalUser::from(&new).state;
+        let state = LocalUser::from(new).state;
         if old.is_none_or(|old| LocalUser::from(old).state != state) {
             let list =
                 if state == UserState::Active { &mut report.let_in } else { &mut report.suspended };
             list.push(|| name.clone());
-            if new.is_suspended {
-                self.suspended.insert(name.clone());
-            }
         }
-        self.users.push(new);
     }
 }
 

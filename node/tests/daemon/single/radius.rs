@@ -113,6 +113,47 @@ async fn batch_users_can_log_in_until_disabled_expired_or_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_batch_user_changes_like_any_other_customer() {
+    let site = start().await;
+    let client = site.client().await;
+    let import = async |file: String| {
+        client
+            .import_users(file.into_bytes(), &Default::default(), |_| {})
+            .await
+            .unwrap()
+            .data
+            .changed
+    };
+    batch(&site, "first", 1, None).await;
+    import("user,password\nlocal,old".to_owned()).await;
+    for (name, address) in [("local", "100.64.200.7"), ("wifi1", "100.64.200.8")] {
+        let login = (name.to_owned(), "new".to_owned());
+        let accept = json!({ "control:Auth-Type": "Accept", "reply:Framed-IP-Address": address });
+        for (state, changed, reply) in [
+            ("", 1, &accept),
+            ("", 0, &accept),
+            ("suspended", 1, &Value::Null),
+            ("active", 1, &accept),
+        ] {
+            let file = format!("user,password,ip,state\n{name},new,{address},{state}");
+            assert_eq!(import(file).await, changed, "{name} {state}");
+            assert_eq!(authorize(&site, &login).await, *reply, "{name} {state}");
+        }
+    }
+    // Other changes of a disabled user do not keep it from being enabled again.
+    let enable = async |is_active| {
+        client.update_radius_user("wifi1", &RadiusUserUpdate { is_active }).await.unwrap();
+    };
+    enable(false).await;
+    let put = client.put_local_user("wifi1", &Default::default()).await.unwrap();
+    assert_eq!(put.data.state, UserState::Suspended);
+    let (usernames, plan) = (vec!["wifi1".to_owned()], Some("gold".to_owned()));
+    client.change_users(&BulkRequest { usernames, plan, ..Default::default() }).await.unwrap();
+    enable(true).await;
+    assert_eq!(client.local_user("wifi1").await.unwrap().data.state, UserState::Active);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_batch_admits_no_user_and_can_be_recreated() {
     let site = start().await;
     let client = site.client().await;

@@ -5,7 +5,7 @@ use crate::http::extract::{ApiResult, Body, Enveloped};
 use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
 use api::types::import::FILE_BYTES_MAX;
-use api::types::local_user::{BulkChanged, BulkRequest, LocalUser, UserState};
+use api::types::local_user::{BulkChanged, BulkRequest, UserState};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::{DefaultBodyLimit, State};
@@ -13,9 +13,8 @@ use gateway::settings::scan;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
-use management::subscribers::customers;
+use management::subscribers::customers::{self, Change};
 use model::Subscriber;
-use raft_store::{Command, DocumentBatch};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,42 +38,22 @@ fn plan(
     state: &raft_store::State,
     request: &BulkRequest,
 ) -> Result<(Write, BTreeSet<String>), ApiError> {
-    let (mut write, mut records, mut changed) = (Write::default(), Vec::new(), BTreeSet::new());
+    let (mut changes, mut changed) = (Vec::new(), BTreeSet::new());
     for text in &request.usernames {
         let name = customers::stored_name(state, text);
-        let (Some(old), Some(shown)) =
-            (customers::record(state, &name), customers::find(state, &name))
-        else {
-            return Err(ApiError::not_found(format!("user {text}")));
-        };
-        let wanted = request.state.unwrap_or(shown.state);
-        let plan = request.plan.clone().unwrap_or(shown.plan);
-        // A disabled batch user is shown as suspended, but its sessions run until its record is.
-        let has_state = wanted == shown.state
-            && request.state.is_none_or(|_| wanted == LocalUser::from(&old).state);
-        let is_same = !request.remove && has_state && plan == old.plan;
-        if is_same || !changed.insert(name.clone()) {
-            continue;
-        }
+        let old = customers::record(state, &name).ok_or_else(|| super::unknown(text))?;
         if request.remove {
-            customers::remove(state, &name, &mut write);
+            changed.insert(name);
             continue;
         }
-        let (is_suspended, is_restricted) =
-            (wanted == UserState::Suspended, wanted == UserState::Restricted);
-        let mut record = Subscriber { plan, is_suspended, is_restricted, ..old };
-        let new_state = Some(wanted).filter(|wanted| *wanted != shown.state);
-        write.ops.extend(customers::set_login(state, &mut record, None, new_state));
-        records.push(record);
+        let new = Subscriber { plan: request.plan.clone().unwrap_or(old.plan), ..old };
+        let change = Change::new(state, new, None, request.state);
+        if change.has_effect(state) && changed.insert(name) {
+            changes.push(change);
+        }
     }
-    // The audit record takes one operation.
-    let logins_max = DocumentBatch::OPS_MAX - 1;
-    if write.ops.len() > logins_max {
-        let message = format!("at most {logins_max} users of RADIUS batches at once");
-        return Err(ApiError::invalid("usernames", message));
-    }
-    write.also.extend((!records.is_empty()).then_some(Command::PutSubscribers(records)));
-    Ok((write, changed))
+    let removed = changed.iter().filter(|_| request.remove);
+    Ok((customers::write_all(state, changes, removed, "usernames")?, changed))
 }
 
 /// Change or remove several customers

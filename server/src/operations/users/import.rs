@@ -19,7 +19,7 @@ use management::audit::{AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::errors::{internal, refused};
 use management::service::Api;
-use management::subscribers::customers::ImportPlan;
+use management::subscribers::customers::{self, ImportPlan};
 use model::Revision;
 use raft_store::{Command, Entry, Refusal, Reply};
 use serde_json::json;
@@ -63,18 +63,20 @@ async fn import(
     let on_progress =
         move |done, total| drop(checking.send_replace(ImportProgress::Checking { done, total }));
     let plan = tokio::task::spawn_blocking(move || ImportPlan::new(&planner, file, on_progress));
-    let ImportPlan { users, report, suspended, .. } = plan.await.map_err(internal)?;
+    let ImportPlan { changes, report, suspended, .. } = plan.await.map_err(internal)?;
     let mut report = ImportReport { dry_run: is_dry_run, ..report };
     let unchanged = Meta::at(state.applied());
     if !report.errors.is_empty() && !is_preview {
         return Err(ApiError::Invalid { errors: report.errors });
     }
-    if users.is_empty() || !report.errors.is_empty() {
+    if changes.is_empty() || !report.errors.is_empty() {
         return Ok(Enveloped(report, unchanged));
     }
-    let command = Command::PutSubscribers(users);
+    let write = customers::write_all(&state, changes, [], "file")?;
     if is_dry_run {
-        match scan(move || conflict(&state, command)).await? {
+        match scan(move || write.also.into_iter().find_map(|command| conflict(&state, command)))
+            .await?
+        {
             Some(refusal) if is_preview => {
                 report.errors.push(FieldError::new("file", refusal.to_string()))
             }
@@ -88,7 +90,7 @@ async fn import(
         .after(json!({ "added": report.added, "changed": report.changed }));
     let (actor, mut attempts) = (caller.into(), 1..WRITE_ATTEMPTS);
     let committed = loop {
-        match api.commit(&actor, command.clone(), audit.clone()).await {
+        match api.commit(&actor, write.clone(), audit.clone()).await {
             // Nothing was written. On busy nodes, an entry this large can itself cause the election.
             Err(WriteError::Failed(ApiError::NoLeader { .. })) if attempts.next().is_some() => {}
             outcome => break outcome?,

@@ -1,0 +1,132 @@
+//! Stores changes of customers. Only this module knows that a batch user's password and state belong to its login.
+
+use crate::audit::Write;
+use api::ApiError;
+use api::types::local_user::UserState;
+use gateway::settings::{document, users};
+use model::{Collection, Secret, Subscriber};
+use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_CUSTOMERS, State};
+
+/// Logins that one write can change. The audit record takes one operation.
+const LOGINS_MAX: usize = DocumentBatch::OPS_MAX - 1;
+
+/// A change of one customer, ready to be stored.
+pub struct Change {
+    /// An empty password keeps the stored one, which another caller may be changing.
+    record: Subscriber,
+    login: Option<DocumentOp>,
+}
+
+impl Change {
+    /// Takes the other fields from `record`, and keeps the stored password and state unless new ones are given.
+    pub fn new(
+        state: &State,
+        mut record: Subscriber,
+        password: Option<&Secret>,
+        wanted: Option<UserState>,
+    ) -> Self {
+        let stored = state.subscriber(&record.username);
+        (record.is_suspended, record.is_restricted) = match wanted {
+            Some(wanted) => (wanted == UserState::Suspended, wanted == UserState::Restricted),
+            None => stored.map(|old| (old.is_suspended, old.is_restricted)).unwrap_or_default(),
+        };
+        let login = users::find(state, &record.username);
+        record.password = password.filter(|_| login.is_none()).cloned().unwrap_or_default();
+        let login = login.and_then(|(old, revision)| {
+            let password = password.unwrap_or(&old.password).clone();
+            let is_active = wanted.map_or(old.is_active, |wanted| wanted != UserState::Suspended);
+            (password != old.password || is_active != old.is_active).then(|| {
+                let new = users::UserDoc { password, is_active, ..old };
+                let expect = Expect::Revision(revision);
+                document::put(Collection::RadiusUser, &record.username, &new, expect)
+            })
+        });
+        Self { record, login }
+    }
+
+    /// Returns the record as it will be stored.
+    fn result(&self, state: &State) -> Subscriber {
+        let stored = state.subscriber(&self.record.username);
+        let source = stored.filter(|_| self.record.password.expose().is_empty());
+        Subscriber {
+            password: source.unwrap_or(&self.record).password.clone(),
+            ..self.record.clone()
+        }
+    }
+
+    /// Whether storing it would alter anything about an existing customer.
+    pub fn has_effect(&self, state: &State) -> bool {
+        let name = &self.record.username;
+        self.login.is_some()
+            || self.result(state) != *state.subscriber(name).unwrap_or(&super::empty_record(name))
+    }
+
+    /// Whether the customer's sessions must be ended afterwards.
+    pub fn suspends(&self, state: &State) -> bool {
+        let stored = state.subscriber(&self.record.username);
+        self.record.is_suspended && !stored.is_some_and(|old| old.is_suspended)
+    }
+
+    /// Returns the write for this change alone.
+    ///
+    /// # Errors
+    /// [`ApiError::Conflict`] for a batch user while a node runs release 0.1.0, which knows no record for one.
+    pub fn write(self, state: &State) -> Result<Write, ApiError> {
+        let name = &self.record.username;
+        if state.level() < LEVEL_CUSTOMERS && users::find(state, name).is_some() {
+            return Err(ApiError::conflict(format!(
+                "{name} is a RADIUS batch user: upgrade all nodes first"
+            )));
+        }
+        Ok(Write { ops: Vec::from_iter(self.login), ..Command::PutSubscriber(self.record).into() })
+    }
+
+    /// Like [`Self::write`], but leaves no empty record. That existed only to suspend a customer who logs in elsewhere,
+    /// unless it admits a DHCP client.
+    pub fn write_state(self, state: &State) -> Write {
+        let (name, new) = (self.record.username.clone(), self.result(state));
+        let stored = state.subscriber(&name);
+        let admits = gateway::settings::running(state).config.dhcp.customers_only
+            && api::types::local_user::host_mac(&name).is_some();
+        let is_needed = new != super::empty_record(&name) || (stored.is_some() && admits);
+        let command = match is_needed {
+            true => (stored != Some(&new)).then_some(Command::PutSubscriber(self.record)),
+            false => stored.map(|_| Command::RemoveSubscriber(name)),
+        };
+        Write { also: Vec::from_iter(command), ..Vec::from_iter(self.login).into() }
+    }
+}
+
+/// Returns one write for many changes and removals.
+///
+/// # Errors
+/// [`ApiError::Invalid`] for `field`, if they do not fit one Raft log entry.
+pub fn write_all<'a>(
+    state: &State,
+    changes: Vec<Change>,
+    removed: impl IntoIterator<Item = &'a String>,
+    field: &str,
+) -> Result<Write, ApiError> {
+    let (mut write, mut records) = (Write::default(), Vec::with_capacity(changes.len()));
+    for Change { record, login } in changes {
+        records.push(record);
+        write.ops.extend(login);
+    }
+    write.also.extend((!records.is_empty()).then_some(Command::PutSubscribers(records)));
+    for name in removed {
+        let login = users::find(state, name).map(|(_, revision)| revision);
+        // For an unknown name, the state machine refuses the command or repeats its earlier result.
+        if login.is_none() || state.subscriber(name).is_some() {
+            write.also.push(Command::RemoveSubscriber(name.clone()));
+        }
+        let delete = |at| document::delete(Collection::RadiusUser, name, Expect::Revision(at));
+        write.ops.extend(login.map(delete));
+    }
+    if write.ops.len() > LOGINS_MAX {
+        let message = format!(
+            "at most {LOGINS_MAX} users of RADIUS batches can change at once: split the list"
+        );
+        return Err(ApiError::invalid(field, message));
+    }
+    Ok(write)
+}
