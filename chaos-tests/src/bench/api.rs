@@ -220,8 +220,7 @@ impl Bench {
 
 /// Returns a client of the Raft leader or of a follower data node.
 pub(super) async fn client(lab: &Lab, target: Target) -> Result<api::Client> {
-    let leader = lab.cluster.status().await?.leader.context("there is no leader")?;
-    let leader = lab.cluster.by_name(&leader)?;
+    let leader = lab.cluster.leader().await?;
     let node = match target {
         Target::Leader => leader,
         Target::Follower => NodeName(usize::from(leader == NodeName(0))),

@@ -8,7 +8,7 @@ use super::load::Caller as _;
 use crate::lab::cluster::{Cluster, DATA_NODES, GROUP, NodeName, Settings, eventually, pause};
 use crate::lab::subscribers::Plan;
 use crate::scenario::{Lab, spinner};
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use api::ReadLevel;
 use api::types::{FailoverRequest, SubscriberQuery};
 use serde_json::{Map, Value, json};
@@ -147,8 +147,7 @@ async fn median_ms(cluster: &mut Cluster, args: &RestartArgs, what: &str) -> Res
 /// Writes session rates until the Raft log reaches `index`.
 async fn write_up_to(cluster: &Cluster, index: u64, quiet: bool) -> Result<()> {
     let step = spinner(quiet, &format!("writing up to entry {index}"));
-    let leader = cluster.status().await?.leader.context("there is no leader")?;
-    let client = cluster.client(cluster.by_name(&leader)?);
+    let client = cluster.client(cluster.leader().await?);
     let query = SubscriberQuery { limit: Some(u32::try_from(WRITERS)?), ..Default::default() };
     let page = client.subscribers(&query, ReadLevel::Linearizable).await?.data;
     ensure!(page.count > 0, "no session is up");

@@ -13,6 +13,15 @@ use model::{NodeId, NodeRole, Secret};
 use std::time::Duration;
 
 impl Cluster {
+    /// Returns the Raft leader, after an election that may be under way.
+    ///
+    /// # Errors
+    /// Fails if none is elected.
+    pub async fn leader(&self) -> Result<NodeName> {
+        let status = self.wait("a leader", JOIN_TIMEOUT, |status| status.leader.is_some()).await?;
+        self.by_name(&status.leader.unwrap_or_default())
+    }
+
     pub(super) async fn form(&mut self) -> Result<()> {
         self.wait_for_api(NodeName(0)).await?;
         let slow = client_of(0, JOIN_TIMEOUT)?;
