@@ -1,9 +1,10 @@
-//! Runs the configuration examples of the manual on the sample cluster, and validates the result as a commit does.
+//! Commits the configuration examples of the manual on the sample cluster.
 //!
-//! Nothing is committed, since the node would then contact the servers that the examples name.
+//! The nodes run in a network namespace of their own, so that they reach none of the servers that the examples name.
 
 use crate::cluster::add;
 use crate::site::Site;
+use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 
 const SAMPLE: &str = include_str!("../../../deploy/config/cluster.toml");
@@ -60,25 +61,40 @@ fn pages(docs: &Path) -> Vec<PathBuf> {
     dirs.flat_map(|dir| Vec::from_iter(entries(&dir))).filter(is_page).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_configuration_example_is_valid() {
+#[test]
+fn every_configuration_example_commits() {
+    // This affects only this thread, and the threads and processes that it starts.
+    if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
+        println!("SKIPPED: the manual's examples need root, for a network namespace: {error}");
+        return;
+    }
+    let mut ip = std::process::Command::new("ip");
+    assert!(ip.args(["link", "set", "lo", "up"]).status().unwrap().success());
+    tokio::runtime::Runtime::new().unwrap().block_on(commit_examples());
+}
+
+async fn commit_examples() {
     let site = Site::start_with(toml::from_str(SAMPLE).unwrap(), 0).await;
     add(&site, "bng2", &[]).await;
+    site.ok(&["config", "set", "system.name", "sample"]);
+    site.ok(&["config", "commit"]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let (mut count, mut invalid) = (0, Vec::new());
     for page in pages(&docs).into_iter().filter(|page| !examples(page).is_empty()) {
+        let versions = site.ok(&["config", "history", "--columns", "version"]);
+        let sample = versions.lines().nth(1).unwrap().trim();
         let earlier = CONTINUES.iter().filter(|(later, _)| page.ends_with(later));
         let earlier = earlier.flat_map(|(_, earlier)| examples(&docs.join(earlier)));
         for example in earlier.chain(examples(&page)) {
             assert!(example.contains("bngctl config set"), "{}: {example}", page.display());
             site.bash(&format!("{PRELUDE}{example}"), &[]);
-            let (_, compared, _) = site.run(&["--json", "config", "compare"]);
-            let compared: serde_json::Value = serde_json::from_str(&compared).unwrap();
-            let errors = compared["data"]["errors"].as_array().unwrap();
-            invalid.extend(errors.iter().map(|error| format!("{}: {error}", page.display())));
+            let (code, _, error) = site.run(&["config", "commit"]);
+            invalid.extend((code != 0).then(|| format!("{}: {error}", page.display())));
             count += 1;
         }
-        site.ok(&["config", "discard"]);
+        site.ok(&["config", "rollback", sample]);
+        let (code, _, error) = site.run(&["config", "commit"]);
+        assert_eq!(code, 0, "undoing {}: {error}{invalid:?}", page.display());
     }
     assert!(invalid.is_empty(), "{}", invalid.join("\n"));
     assert!(count >= 50, "only {count} examples were found");
