@@ -292,7 +292,7 @@ static __always_inline int admit_down(struct xdp_md *ctx, struct cached_down *ca
 		return drop_xdp(DROP_DISALLOWED);
 	if (session->path.flags & F_NO_FAST_PATH)
 		return XDP_PASS;
-	if ((p->tcp & TCP_SYN) && session->path.sid &&
+	if ((p->tcp & TCP_SYN) && is_ppp(&session->path) &&
 	    (!parse_transport(ip_header(ctx) + ip_bytes, end, IPPROTO_TCP, &u) ||
 	     !clamp_mss(&u, end, session->path.mtu, ip_bytes)))
 		return XDP_PASS;

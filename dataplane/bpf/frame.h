@@ -16,11 +16,22 @@
 #define PPPOE_MTU 1492 /* over standard Ethernet */
 #define FRAME_LEN_MAX (sizeof(struct ethhdr) + 2 * TAG_LEN + PPPOE_LEN)
 
+static __always_inline bool is_pppoe(const struct down_path *session)
+{
+	return session->sid;
+}
+
+/* Whether the subscriber speaks PPP, so that its hosts may not know the session's MTU. */
+static __always_inline bool is_ppp(const struct down_path *session)
+{
+	return is_pppoe(session);
+}
+
 /* Returns the bytes that a session's encapsulation adds to an Ethernet header. */
 static __always_inline __u32 encap_len(const struct down_path *session)
 {
 	return (session->outer ? TAG_LEN : 0) + (session->inner ? TAG_LEN : 0) +
-	       (session->sid ? PPPOE_LEN : 0);
+	       (is_pppoe(session) ? PPPOE_LEN : 0);
 }
 
 /* Writes the headers into space reserved before the packet; false if the buffer is too short. */
@@ -42,7 +53,7 @@ static __always_inline bool put_frame(void *data, void *end, const struct down_p
 		*at++ = bpf_htons(ETH_P_8021Q);
 		*at++ = bpf_htons(session->inner);
 	}
-	if (!session->sid) {
+	if (!is_pppoe(session)) {
 		*at = type;
 		return true;
 	}

@@ -209,8 +209,8 @@ pub struct SessionEntry {
     pub address: Ipv4Addr,
     /// Additional allowed source prefixes.
     pub networks6: Networks6,
-    /// PPPoE SESSION_ID, `None` for IPoE.
-    pub pppoe_sid: Option<u16>,
+    /// The headers around its packets.
+    pub encapsulation: Encapsulation,
     /// MTU in bytes, if PPP negotiated one other than [`PoolRoute::MTU_PPPOE`].
     pub mtu: Option<u16>,
     /// Whether the outer tag towards the subscriber has TPID 0x88a8 instead of 0x8100.
@@ -231,6 +231,28 @@ pub struct SessionEntry {
     pub burst: Option<model::Burst>,
 }
 
+/// The headers between a frame's VLAN tags and its IP packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encapsulation {
+    /// None.
+    Ipoe,
+    /// PPPoE and PPP.
+    Pppoe {
+        /// SESSION_ID, which is never 0.
+        sid: u16,
+    },
+}
+
+impl Encapsulation {
+    /// Whether the subscriber speaks PPP.
+    pub(crate) fn is_ppp(self) -> bool {
+        match self {
+            Self::Ipoe => false,
+            Self::Pppoe { .. } => true,
+        }
+    }
+}
+
 fn networks6(session: &Session) -> Networks6 {
     let mapped = |net: IpNet| match net {
         IpNet::V4(net) => {
@@ -244,9 +266,11 @@ fn networks6(session: &Session) -> Networks6 {
 impl From<&Session> for SessionEntry {
     /// Assumes that QinQ uses an 802.1ad S-tag as the outer tag; [`AccessPort::service_tag`] overrides this.
     fn from(session: &Session) -> Self {
-        let pppoe = match &session.kind {
-            SessionKind::Pppoe(pppoe) => Some(pppoe),
-            SessionKind::Dhcp(_) | SessionKind::Static(_) => None,
+        let (encapsulation, mtu) = match &session.kind {
+            SessionKind::Ppp(ppp) => match ppp.transport {
+                model::PppTransport::Pppoe { sid } => (Encapsulation::Pppoe { sid }, Some(ppp.mtu)),
+            },
+            SessionKind::Dhcp(_) | SessionKind::Static(_) => (Encapsulation::Ipoe, None),
         };
         Self {
             id: session.id,
@@ -254,8 +278,8 @@ impl From<&Session> for SessionEntry {
             attachment: session.station(),
             address: session.address,
             networks6: networks6(session),
-            pppoe_sid: pppoe.map(|pppoe| pppoe.sid),
-            mtu: pppoe.map(|pppoe| pppoe.mtu).filter(|mtu| *mtu != PoolRoute::MTU_PPPOE),
+            encapsulation,
+            mtu: mtu.filter(|mtu| *mtu != PoolRoute::MTU_PPPOE),
             s_tag: session.attachment.vlans.has_service_tag(),
             rate: session.rate,
             nat: session.nat,

@@ -233,7 +233,7 @@ mod tests {
             attachment,
             address: [10, 0, 0, 1].into(),
             networks6: crate::config::Networks6::default(),
-            pppoe_sid: None,
+            encapsulation: crate::Encapsulation::Ipoe,
             mtu: None,
             s_tag: false,
             rate: Rate { down_bps, up_bps },

@@ -335,11 +335,23 @@ impl AgentIds {
     }
 }
 
-/// The replicated state of a PPPoE session, needed to resume it on another node.
+/// How the frames of a PPP link travel. It identifies the link in its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum PppTransport {
+    /// Over Ethernet, to the session's attachment.
+    Pppoe {
+        /// SESSION_ID.
+        sid: u16,
+    },
+}
+
+/// The replicated state of a PPP session, needed to resume it on another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PppoeSession {
-    /// PPPoE SESSION_ID, unique in the group.
-    pub sid: u16,
+pub struct PppSession {
+    /// Its transport.
+    #[serde(flatten)]
+    pub transport: PppTransport,
     /// Our magic number, in LCP echoes (RFC 1661 §6.4).
     pub local_magic: u32,
     /// The peer's magic number, 0 when it negotiated none.
@@ -376,8 +388,9 @@ pub struct DhcpSession {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub enum SessionKind {
-    /// PPPoE.
-    Pppoe(PppoeSession),
+    /// PPP.
+    #[serde(rename = "pppoe")]
+    Ppp(PppSession),
     /// IPoE with a DHCP lease.
     Dhcp(DhcpSession),
     /// IPoE with a static address.
@@ -385,11 +398,26 @@ pub enum SessionKind {
 }
 
 impl SessionKind {
+    /// Returns the transport of a PPP session.
+    #[must_use]
+    pub fn ppp_transport(&self) -> Option<PppTransport> {
+        match self {
+            Self::Ppp(ppp) => Some(ppp.transport),
+            Self::Dhcp(_) | Self::Static(_) => None,
+        }
+    }
+
+    /// Returns the SESSION_ID of a PPPoE session.
+    #[must_use]
+    pub fn pppoe_sid(&self) -> Option<u16> {
+        self.ppp_transport().map(|PppTransport::Pppoe { sid }| sid)
+    }
+
     /// Returns the service whose pools supply the address. Static subscribers use DHCP pools.
     #[must_use]
     pub fn service(&self) -> GroupService {
         match self {
-            Self::Pppoe(_) => GroupService::Pppoe,
+            Self::Ppp(_) => GroupService::Pppoe,
             Self::Dhcp(_) | Self::Static(_) => GroupService::Dhcp,
         }
     }
@@ -398,7 +426,7 @@ impl SessionKind {
     #[must_use]
     pub fn is_allowed(&self) -> bool {
         match self {
-            Self::Pppoe(_) => true,
+            Self::Ppp(_) => true,
             Self::Dhcp(lease) => !lease.disallowed,
             Self::Static(fixed) => fixed.allowed,
         }
@@ -449,6 +477,14 @@ pub struct Session {
 }
 
 impl Session {
+    /// Returns the name of its access line, such as `port1.100`.
+    #[must_use]
+    pub fn line_name(&self) -> String {
+        match self.kind.ppp_transport() {
+            Some(PppTransport::Pppoe { .. }) | None => self.attachment.line().to_string(),
+        }
+    }
+
     /// Returns all its CGNAT port blocks, each with the time at which it got it.
     pub fn port_blocks(&self) -> impl Iterator<Item = (NatBlock, UnixMs)> + '_ {
         let extra = self.extra_blocks.iter().map(|extra| (extra.block, extra.since));
@@ -456,6 +492,30 @@ impl Session {
             .map(|block| (block, self.nat_since.unwrap_or(self.started_at)))
             .into_iter()
             .chain(extra)
+    }
+}
+
+/// Numbers of sessions, by access type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionCounts {
+    /// PPPoE sessions.
+    pub pppoe: u64,
+    /// DHCP leases.
+    pub dhcp: u64,
+    /// Static subscribers.
+    pub statics: u64,
+}
+
+impl SessionCounts {
+    /// Returns the number that counts sessions of this kind.
+    pub fn of_kind(&mut self, kind: &SessionKind) -> &mut u64 {
+        match kind {
+            SessionKind::Ppp(PppSession { transport: PppTransport::Pppoe { .. }, .. }) => {
+                &mut self.pppoe
+            }
+            SessionKind::Dhcp(_) => &mut self.dhcp,
+            SessionKind::Static(_) => &mut self.statics,
+        }
     }
 }
 

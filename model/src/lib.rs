@@ -36,7 +36,8 @@ pub use authorisation::{
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
     AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,
-    Pool, PppoeSession, Rate, SESSIONS_MAX, Session, SessionKind, Subscriber, lease_timers,
+    Pool, PppSession, PppTransport, Rate, SESSIONS_MAX, Session, SessionCounts, SessionKind,
+    Subscriber, lease_timers,
 };
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};

@@ -55,7 +55,7 @@ impl Session {
     pub fn station(&self) -> Attachment {
         let router = match &self.kind {
             SessionKind::Dhcp(lease) => lease.router,
-            SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+            SessionKind::Ppp(_) | SessionKind::Static(_) => None,
         };
         Attachment { mac: router.unwrap_or(self.attachment.mac), ..self.attachment }
     }

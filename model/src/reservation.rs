@@ -1,6 +1,6 @@
 //! DHCP reservations and the client identifiers that they match.
 
-use crate::{AgentIds, Attachment, DhcpSession, MacAddr, PppoeSession, Session, SessionKind};
+use crate::{AgentIds, Attachment, DhcpSession, MacAddr, PppSession, Session, SessionKind};
 use serde::{Deserialize, Serialize};
 
 /// Sub-options of the relay agent information (option 82): Agent Circuit ID and Agent Remote ID. RFC 3046 §3.
@@ -26,7 +26,7 @@ impl Session {
     #[must_use]
     pub fn agent_ids(&self) -> AgentIds {
         match &self.kind {
-            SessionKind::Pppoe(PppoeSession { agent, .. }) => agent.clone(),
+            SessionKind::Ppp(PppSession { agent, .. }) => agent.clone(),
             SessionKind::Dhcp(lease) => AgentIds::of_relay_info(&lease.relay_info),
             SessionKind::Static(_) => AgentIds::default(),
         }
@@ -91,7 +91,7 @@ impl<'a> DhcpClient<'a> {
             SessionKind::Dhcp(DhcpSession { client_id, relay_info, .. }) => {
                 Some(Self { attachment, client_id, relay_info })
             }
-            SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+            SessionKind::Ppp(_) | SessionKind::Static(_) => None,
         }
     }
 

@@ -50,8 +50,8 @@ use kept_leases::KeptLeases;
 use lease_policy::LeasePolicies;
 use model::{
     ApiUser, Attachment, BanScope, ClusterId, Epoch, Group, GroupId, GroupService, Ipv4Net,
-    Ipv6Net, Node, NodeId, NodeRole, PlanSet, PortId, Revision, Secret, Session, SessionId,
-    SessionKind, Subscriber, UnixMs, Vlans,
+    Ipv6Net, Node, NodeId, NodeRole, PlanSet, PortId, PppTransport, Revision, Secret, Session,
+    SessionCounts, SessionId, SessionKind, Subscriber, UnixMs, Vlans,
 };
 use names::Spellings;
 use nat::NatSpace;
@@ -184,7 +184,7 @@ pub struct State {
     sessions: OrdMap<SessionId, Arc<Session>>,
     by_group: OrdSet<(GroupId, SessionId)>,
     /// Number of PPPoE, DHCP and static sessions per group.
-    session_counts: OrdMap<GroupId, [u64; 3]>,
+    session_counts: OrdMap<GroupId, SessionCounts>,
     by_address: OrdMap<Ipv4Addr, SessionId>,
     /// Sessions by the first address of each IPv6 prefix they hold.
     by_ipv6: OrdMap<Ipv6Addr, SessionId>,
@@ -275,12 +275,7 @@ impl State {
     }
 
     fn session_counter(&mut self, session: &Session) -> &mut u64 {
-        let [pppoe, dhcp, statics] = self.session_counts.entry(session.group).or_default();
-        match session.kind {
-            SessionKind::Pppoe(_) => pppoe,
-            SessionKind::Dhcp(_) => dhcp,
-            SessionKind::Static(_) => statics,
-        }
+        self.session_counts.entry(session.group).or_default().of_kind(&session.kind)
     }
 
     /// Adds a session to every index. The caller has checked that its resources are free.
@@ -291,13 +286,14 @@ impl State {
         self.by_address.insert(address, id);
         self.by_attachment.insert((group, attachment, id));
         match &session.kind {
-            SessionKind::Pppoe(pppoe) => {
-                self.by_sid.insert((group, pppoe.sid), id);
+            SessionKind::Ppp(ppp) => {
+                let PppTransport::Pppoe { sid } = ppp.transport;
+                self.by_sid.insert((group, sid), id);
                 self.by_user.insert((session.username.clone(), id));
                 self.index_account(&session);
                 self.index_spellings(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
-                    free.remove(pppoe.sid.into());
+                    free.remove(sid.into());
                 }
             }
             SessionKind::Dhcp(dhcp) => {
@@ -334,13 +330,14 @@ impl State {
         self.by_address.remove(&address);
         self.by_attachment.remove(&(group, attachment, id));
         match &session.kind {
-            SessionKind::Pppoe(pppoe) => {
-                self.by_sid.remove(&(group, pppoe.sid));
+            SessionKind::Ppp(ppp) => {
+                let PppTransport::Pppoe { sid } = ppp.transport;
+                self.by_sid.remove(&(group, sid));
                 self.by_user.remove(&(session.username.clone(), id));
                 self.unindex_account(&session);
                 self.index_spellings(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
-                    free.insert(pppoe.sid.into());
+                    free.insert(sid.into());
                 }
             }
             SessionKind::Dhcp(dhcp) => {

@@ -8,8 +8,8 @@ use crate::netns::{NAMES, enter, hide, ip_batch, run, sysctl};
 use crate::offloads::{self, GRO, SEGMENTATION};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::{
-    AccessPort, Config, Dataplane, GroupConfig, Ipv6Route, Overhead, PoolRoute, RemoteSubscribers,
-    SessionEntry, Shaper, XdpMode, boottime_now,
+    AccessPort, Config, Dataplane, Encapsulation, GroupConfig, Ipv6Route, Overhead, PoolRoute,
+    RemoteSubscribers, SessionEntry, Shaper, XdpMode, boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
 use model::{
@@ -276,7 +276,10 @@ impl Gateway {
             attachment: Attachment { port: PORT, vlans: Vlans::NONE, mac: subscriber.mac() },
             address: subscriber.address(access),
             networks6: subscriber.link().filter(|_| mix == Mix::Provider).into_iter().collect(),
-            pppoe_sid: pppoe.then(|| subscriber.pppoe_sid()),
+            encapsulation: match pppoe {
+                true => Encapsulation::Pppoe { sid: subscriber.pppoe_sid() },
+                false => Encapsulation::Ipoe,
+            },
             mtu: None,
             s_tag: false,
             is_inspected: false,

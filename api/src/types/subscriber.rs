@@ -24,7 +24,9 @@ pub enum SessionType {
 impl From<&SessionKind> for SessionType {
     fn from(kind: &SessionKind) -> Self {
         match kind {
-            SessionKind::Pppoe(_) => Self::Pppoe,
+            SessionKind::Ppp(ppp) => match ppp.transport {
+                model::PppTransport::Pppoe { .. } => Self::Pppoe,
+            },
             SessionKind::Dhcp(_) => Self::Dhcp,
             SessionKind::Static(_) => Self::Static,
         }

@@ -1,7 +1,7 @@
 //! Rust mirrors of the map layouts in `bpf/`, and conversions to and from session types.
 
 use crate::config::core::Core;
-use crate::config::{Networks6, PoolRoute, SessionEntry, Shaper};
+use crate::config::{Encapsulation, Networks6, PoolRoute, SessionEntry, Shaper};
 use crate::fast_path::ports::FastPathPorts;
 use crate::session_table::IndexedSession;
 use aya::Pod;
@@ -303,10 +303,10 @@ pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
         port: port.0,
         outer: vlans.outer,
         inner: vlans.inner,
-        sid: entry.pppoe_sid.unwrap_or(0),
+        sid: sid_field(entry.encapsulation),
         mac: mac.0,
         pad: 0,
-        address: if entry.pppoe_sid.is_some() { [0; 4] } else { entry.address.octets() },
+        address: if entry.encapsulation.is_ppp() { [0; 4] } else { entry.address.octets() },
     }
 }
 
@@ -336,7 +336,7 @@ pub(crate) fn records(
         if up_flags != F_CLASS && fast_ports.up.contains(&port.0) { F_REDIRECT } else { 0 };
     let device =
         fast_ports.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
-    let mtu = if entry.pppoe_sid.is_some() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+    let mtu = if entry.encapsulation.is_ppp() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
     let mtu = entry.mtu.unwrap_or(mtu);
     SessionRecords {
         up_key: up_key(&entry),
@@ -354,7 +354,7 @@ pub(crate) fn records(
             port: port.0,
             slot,
             flags: up_flags | redirect | block,
-            mtu: if entry.pppoe_sid.is_some() { mtu } else { 0 },
+            mtu: if entry.encapsulation.is_ppp() { mtu } else { 0 },
             peak: up_limit.peak_256ths(),
         },
         down_key: entry.address.octets(),
@@ -366,7 +366,7 @@ pub(crate) fn records(
             port: port.0,
             outer: vlans.outer,
             inner: vlans.inner,
-            sid: entry.pppoe_sid.unwrap_or(0),
+            sid: sid_field(entry.encapsulation),
             mac: mac.0,
             slot,
             flags: down_flags | s_tag | block,
@@ -401,7 +401,10 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         },
         address: Ipv4Addr::from(address),
         networks6: Networks6::default(),
-        pppoe_sid: (down.sid != 0).then_some(down.sid),
+        encapsulation: match down.sid {
+            0 => Encapsulation::Ipoe,
+            sid => Encapsulation::Pppoe { sid },
+        },
         mtu: None,
         s_tag: down.flags & F_S_TAG != 0,
         rate: Rate { down_bps: down.rate_bps, up_bps: 0 },
@@ -417,6 +420,13 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         burst: None,
     };
     IndexedSession { entry, index: down.index }
+}
+
+fn sid_field(encapsulation: Encapsulation) -> u16 {
+    match encapsulation {
+        Encapsulation::Ipoe => 0,
+        Encapsulation::Pppoe { sid } => sid,
+    }
 }
 
 #[cfg(test)]
@@ -435,7 +445,7 @@ mod tests {
             },
             address: Ipv4Addr::new(100, 64, 0, 9),
             networks6: Networks6::default(),
-            pppoe_sid: Some(513),
+            encapsulation: Encapsulation::Pppoe { sid: 513 },
             mtu: None,
             s_tag: true,
             rate: Rate { down_bps: 8_000_000, up_bps: 0 },
@@ -472,7 +482,7 @@ mod tests {
     fn the_key_holds_the_address_for_ipoe_and_the_session_id_for_pppoe() {
         assert_eq!(up_key(&entry()).address, [0; 4]);
         assert_eq!(up_key(&entry()).sid, 513);
-        let ipoe = SessionEntry { pppoe_sid: None, ..entry() };
+        let ipoe = SessionEntry { encapsulation: Encapsulation::Ipoe, ..entry() };
         assert_eq!(up_key(&ipoe).address, [100, 64, 0, 9]);
         assert_eq!(up_key(&ipoe).sid, 0);
     }

@@ -138,7 +138,7 @@ pub(crate) struct ControlPolicer {
 
 /// Returns the `ipv6_hosts` key of an IPoE session that may have IPv6.
 fn ipv6_host(entry: &SessionEntry) -> Option<UpKey> {
-    let is_wanted = entry.pppoe_sid.is_none() && entry.networks6.iter().next().is_some();
+    let is_wanted = !entry.encapsulation.is_ppp() && entry.networks6.iter().next().is_some();
     is_wanted.then(|| UpKey { address: [0; 4], ..abi::up_key(entry) })
 }
 
@@ -172,7 +172,7 @@ impl ControlPolicer {
             let Some(after) = after else { continue };
             self.add_host(&after.entry);
             if before.is_none() {
-                let key = (after.entry.attachment.line(), after.entry.pppoe_sid.is_some());
+                let key = (after.entry.attachment.line(), after.entry.encapsulation.is_ppp());
                 *logins.entry(key).or_default() += 1;
             }
         }

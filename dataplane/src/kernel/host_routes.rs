@@ -1,7 +1,7 @@
 //! Keeps the host routes of subscribers in sync with the session table, and the hairpin routes with the groups.
 
 use super::Kernel;
-use crate::config::{Drift, GroupConfig, PoolRoute, SessionEntry};
+use crate::config::{Drift, Encapsulation, GroupConfig, PoolRoute, SessionEntry};
 use crate::diff::Difference;
 use crate::ebpf::nat_networks;
 use crate::error::DataplaneError;
@@ -96,7 +96,8 @@ impl Kernel {
             destinations.retain(|to| match to.pool_mtu {
                 None => is_safe(to.net, group, &members),
                 Some(mtu) => {
-                    entry.mtu.is_some() || (entry.pppoe_sid.is_some() && mtu > PoolRoute::MTU_PPPOE)
+                    entry.mtu.is_some()
+                        || (entry.encapsulation.is_ppp() && mtu > PoolRoute::MTU_PPPOE)
                 }
             });
             if destinations.is_empty() {
@@ -105,12 +106,12 @@ impl Kernel {
             let port = entry.attachment.port;
             let found = ports.entry(port).or_insert_with(|| self.port(port));
             let Some((interface, link)) = *found else { continue };
-            let mtu = match entry.pppoe_sid {
-                Some(_) => entry
+            let mtu = match entry.encapsulation {
+                Encapsulation::Pppoe { .. } => entry
                     .mtu
                     .unwrap_or(PoolRoute::MTU_PPPOE)
                     .min(pppoe_mtu(link, entry.attachment.vlans)),
-                None => entry.mtu.unwrap_or(ETHERNET_MTU),
+                Encapsulation::Ipoe => entry.mtu.unwrap_or(ETHERNET_MTU),
             };
             for Destination { net, source, pool_mtu } in destinations {
                 let is_external = pool_mtu.is_none();

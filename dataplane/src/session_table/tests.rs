@@ -8,7 +8,7 @@ fn session(id: u64, address: [u8; 4]) -> SessionEntry {
         attachment: Attachment::default_for_tests(),
         networks6: Default::default(),
         address: address.into(),
-        pppoe_sid: None,
+        encapsulation: crate::Encapsulation::Ipoe,
         mtu: None,
         s_tag: false,
         rate: Rate::default(),

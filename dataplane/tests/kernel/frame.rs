@@ -1,5 +1,6 @@
 //! Frame builders and parsers that are independent of the code under test.
 
+use dataplane::Encapsulation;
 use model::{MacAddr, Vlans};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -21,6 +22,10 @@ pub(crate) struct Encap {
 
 impl Encap {
     pub(crate) const PLAIN: Self = Self { vlans: Vlans::NONE, outer_tpid: 0x8100, pppoe_sid: None };
+
+    pub(crate) fn encapsulation(self) -> Encapsulation {
+        self.pppoe_sid.map_or(Encapsulation::Ipoe, |sid| Encapsulation::Pppoe { sid })
+    }
 
     pub(crate) fn pppoe(sid: u16) -> Self {
         Self { pppoe_sid: Some(sid), ..Self::PLAIN }

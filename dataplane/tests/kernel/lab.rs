@@ -517,7 +517,7 @@ pub(crate) fn session(encap: Encap) -> SessionEntry {
         attachment: Attachment { port: PORT, vlans: encap.vlans, mac: CLIENT_MAC },
         address: ADDRESS,
         networks6: Networks6::default(),
-        pppoe_sid: encap.pppoe_sid,
+        encapsulation: encap.encapsulation(),
         mtu: None,
         s_tag: encap.outer_tpid == 0x88a8,
         rate: Rate::default(),

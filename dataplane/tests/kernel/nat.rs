@@ -239,7 +239,7 @@ fn the_next_holder_of_a_block_inherits_no_flow() {
             id: SessionId(1002),
             address: Ipv4Addr::new(100, 64, 0, 10),
             nat: block(2048),
-            pppoe_sid: Some(80),
+            encapsulation: dataplane::Encapsulation::Pppoe { sid: 80 },
             ..subscriber()
         };
         lab.apply(&[SessionChange::Put(moved), SessionChange::Put(other)]).await;

@@ -135,7 +135,7 @@ fn a_removed_session_leaves_nothing_and_its_index_starts_from_zero() {
         let other = |n: u16| SessionEntry {
             id: SessionId(u64::from(n) + 2000),
             address: Ipv4Addr::from(u32::from(Ipv4Addr::new(100, 64, 4, 0)) + u32::from(n)),
-            pppoe_sid: Some(n + 100),
+            encapsulation: dataplane::Encapsulation::Pppoe { sid: n + 100 },
             ..second()
         };
         let all = || (0..260).map(other);

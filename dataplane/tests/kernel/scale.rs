@@ -25,7 +25,7 @@ fn subscriber(n: u32) -> SessionEntry {
     SessionEntry {
         id: SessionId(u64::from(n) + 1),
         address: Ipv4Addr::from(u32::from(ADDRESS) + n),
-        pppoe_sid: Some(u16::try_from(n + 1).unwrap()),
+        encapsulation: dataplane::Encapsulation::Pppoe { sid: u16::try_from(n + 1).unwrap() },
         nat: Some(NatBlock { public, first_port, last_port }),
         ..session(ENCAP)
     }

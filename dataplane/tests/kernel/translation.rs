@@ -23,7 +23,7 @@ async fn neighbour(lab: &Lab) {
         id: SessionId(1002),
         address: NEIGHBOUR,
         nat: block(4096),
-        pppoe_sid: NEIGHBOURS.pppoe_sid,
+        encapsulation: NEIGHBOURS.encapsulation(),
         ..subscriber()
     };
     lab.apply(&[SessionChange::Put(subscriber()), SessionChange::Put(entry)]).await;

@@ -82,17 +82,18 @@ pub(super) fn to_subscriber(
     let (Attachment { mac: dst, vlans, .. }, src) =
         (session.attachment, own_mac.unwrap_or(group.virtual_mac()));
     let (ethertype, payload) = match &session.kind {
-        SessionKind::Pppoe(link) if own_mac.is_none() => {
+        SessionKind::Ppp(link) if own_mac.is_none() => {
+            let model::PppTransport::Pppoe { sid } = link.transport;
             let magic = link.local_magic.to_be_bytes();
             let echo = wire::frame(protocol::LCP, code::ECHO_REQUEST, 0, &magic);
-            (ethertype::PPPOE_SESSION, pppoe::emit_session(link.sid, &echo))
+            (ethertype::PPPOE_SESSION, pppoe::emit_session(sid, &echo))
         }
         SessionKind::Dhcp(_) | SessionKind::Static(_) if session.station().mac == dst => {
             let gateway = state.pool(&session.pool)?.own_gateway()?;
             let sender = own_mac.map_or(gateway, |_| STANDBY_ADDRESS);
             (ethertype::ARP, arp_request(src, sender, session.address))
         }
-        SessionKind::Pppoe(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => return None,
+        SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => return None,
     };
     Some(Frame { dst, src, vlans, s_tag, ethertype, payload: &payload }.emit())
 }

@@ -241,8 +241,8 @@ fn groups(text: &mut Text, member: &Member) {
     let state = member.context.store.state();
     for group in state.groups() {
         let label = format!("group=\"{}\"", group.name);
-        for (n, kind) in state.session_counts(group.id).into_iter().zip(["pppoe", "dhcp", "static"])
-        {
+        let model::SessionCounts { pppoe, dhcp, statics } = state.session_counts(group.id);
+        for (n, kind) in [(pppoe, "pppoe"), (dhcp, "dhcp"), (statics, "static")] {
             sessions.push((format!("{{{label},type=\"{kind}\"}}"), n));
         }
         fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));

@@ -102,8 +102,11 @@ fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member)
 
 /// Returns the session counts of all groups, by type.
 pub fn totals(state: &State) -> SubscriberTotals {
-    let [pppoe, dhcp, statics] =
-        [0, 1, 2].map(|kind| state.groups().map(|g| state.session_counts(g.id)[kind]).sum());
+    let sum = |of: fn(model::SessionCounts) -> u64| {
+        state.groups().map(|g| of(state.session_counts(g.id))).sum()
+    };
+    let (pppoe, dhcp, statics): (u64, u64, u64) =
+        (sum(|n| n.pppoe), sum(|n| n.dhcp), sum(|n| n.statics));
     SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
 }
 
@@ -121,7 +124,7 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
     match s.kind {
         SessionKind::Dhcp(_) | SessionKind::Static(_) if !s.kind.is_allowed() => "disallowed",
         SessionKind::Static(_) if !s.attachment.is_known() => "unseen",
-        SessionKind::Pppoe(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => "active",
+        SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => "active",
     }
 }
 
@@ -134,7 +137,7 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         username: s.username.clone(),
         ip_address: s.address,
         mac_address: s.attachment.mac,
-        interface: interface(s.attachment.line()),
+        interface: s.line_name(),
         group: group_name(state, s),
         rate_down: s.rate.down_bps,
         rate_up: s.rate.up_bps,
@@ -163,7 +166,7 @@ pub fn subscriber(
 ) -> SubscriberDetail {
     let (circuit_id, remote_id) = agent_ids(s);
     let (sid, lease, hostname) = match &s.kind {
-        SessionKind::Pppoe(p) => (Some(p.sid), None, None),
+        SessionKind::Ppp(_) => (s.kind.pppoe_sid(), None, None),
         SessionKind::Dhcp(d) => (None, Some(d.expires_at.as_secs()), Some(d.hostname.clone())),
         SessionKind::Static(_) => (None, None, None),
     };
@@ -176,7 +179,7 @@ pub fn subscriber(
         mac_address: s.attachment.mac,
         ip_address: s.address,
         gateway: state.pool(&s.pool).map(|p| p.gateway),
-        access_interface: interface(s.attachment.line()),
+        access_interface: s.line_name(),
         // Sessions are map entries, not net devices.
         ppp_interface: None,
         rate_down_bps: s.rate.down_bps,
@@ -380,7 +383,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         statuses.iter().find(|(_, s)| s.holds.contains_key(&g.id) && s.open.contains_key(&g.id));
     let owner = forced.map(|(id, _)| *id).or(g.owner);
     let owner_status = owner.and_then(|owner| statuses.get(&owner));
-    let [pppoe, dhcp, statics] = state.session_counts(g.id);
+    let model::SessionCounts { pppoe, dhcp, statics } = state.session_counts(g.id);
     GroupStatus {
         id: g.id,
         name: g.name.clone(),

@@ -1,7 +1,7 @@
 //! Subscriber events, derived from the Raft log so that they are identical on every node.
 
 use crate::errors::propose_error;
-use crate::monitoring::view::{group_name, interface};
+use crate::monitoring::view::group_name;
 use api::ApiError;
 use api::types::event::{
     EventData, EventFilter, EventId, EventKind, Resync, StreamItem, SubscriberEvent,
@@ -77,7 +77,7 @@ fn data(
         session_type: session.kind.service().into(),
         username: session.username.clone(),
         ip_address: session.address,
-        interface: interface(session.attachment.line()),
+        interface: session.line_name(),
         group: group_name(state, session),
         rate_down: session.rate.down_bps,
         rate_up: session.rate.up_bps,

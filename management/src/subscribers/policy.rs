@@ -76,7 +76,7 @@ pub fn check_lease_binding<T: Copy + PartialEq + Display>(
 pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeSubscriber> {
     let attachment = session.attachment;
     let (bound_mac, bound_line) = match &session.kind {
-        SessionKind::Pppoe(_) => return None,
+        SessionKind::Ppp(_) => return None,
         SessionKind::Dhcp(_) => (Some(attachment.mac), Some(attachment.line())),
         SessionKind::Static(fixed) => (fixed.mac, fixed.line),
     };
@@ -142,7 +142,7 @@ pub fn subscribers(
         absent.filter_map(|address| Some((address, view_absent(state, address)?))).collect();
     for session in state.sessions() {
         let is_listed = match session.kind {
-            SessionKind::Pppoe(_) => false,
+            SessionKind::Ppp(_) => false,
             SessionKind::Static(_) => true,
             SessionKind::Dhcp(_) => {
                 all || !session.kind.is_allowed() || state.lease_policy(session.address).is_some()

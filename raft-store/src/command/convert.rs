@@ -5,8 +5,8 @@ use super::{CommandError, proto};
 use crate::state::{JoinToken, NatRecord};
 use model::{
     ApiRole, ApiUser, Attachment, DhcpSession, ExtraBlock, Group, Ipv4Range, NatBlock, NatPool,
-    Node, NodeRole, Placement, Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, Totp,
-    UnixMs, Vlans,
+    Node, NodeRole, Placement, Pool, PppSession, PppTransport, Rate, Session, SessionKind,
+    Subscriber, Totp, UnixMs, Vlans,
 };
 
 message!(Node = Node, "node" { id, name, role, raft_addr, lease_addr, api_addr, });
@@ -25,8 +25,8 @@ message!(Session = Session, "session" {
     id, group, attachment, kind, username, address, pool, rate, nat, authorisation, ipv6,
     started_at = started_at_ms, created, modified, extra_blocks, policy, nat_since = nat_since_ms,
 });
-message!(PppoeSession = PppoeSession, "pppoe_session" {
-    sid, local_magic, peer_magic, mtu, mru, agent,
+message!(PppSession = PppoeSession, "pppoe_session" {
+    transport = sid, local_magic, peer_magic, mtu, mru, agent,
 });
 message!(DhcpSession = DhcpSession, "dhcp_session" {
     client_id, hostname, relay_info, expires_at = expires_at_ms, router, disallowed,
@@ -204,7 +204,7 @@ impl Field<Option<proto::session::Kind>> for SessionKind {
     fn to_wire(&self) -> Option<proto::session::Kind> {
         use proto::session::Kind;
         Some(match self {
-            Self::Pppoe(pppoe) => Kind::Pppoe(pppoe.into()),
+            Self::Ppp(pppoe) => Kind::Pppoe(pppoe.into()),
             Self::Dhcp(dhcp) => Kind::Dhcp(dhcp.into()),
             Self::Static(fixed) => Kind::StaticSession(fixed.into()),
         })
@@ -213,7 +213,7 @@ impl Field<Option<proto::session::Kind>> for SessionKind {
     fn read(kind: Option<proto::session::Kind>, field: &'static str) -> Result<Self, CommandError> {
         use proto::session::Kind;
         Ok(match kind.ok_or(CommandError::UnknownVariant(field))? {
-            Kind::Pppoe(pppoe) => Self::Pppoe(pppoe.try_into()?),
+            Kind::Pppoe(pppoe) => Self::Ppp(pppoe.try_into()?),
             Kind::Dhcp(dhcp) => Self::Dhcp(dhcp.try_into()?),
             Kind::StaticSession(fixed) => Self::Static(fixed.try_into()?),
         })
@@ -232,5 +232,16 @@ impl TryFrom<proto::JoinToken> for (Vec<u8>, NodeRole, UnixMs) {
 
     fn try_from(token: proto::JoinToken) -> Result<Self, CommandError> {
         Ok((token.hash, Field::read(token.role, "join_token.role")?, UnixMs(token.expires_at_ms)))
+    }
+}
+
+impl Field<u32> for PppTransport {
+    fn to_wire(&self) -> u32 {
+        let Self::Pppoe { sid } = *self;
+        sid.into()
+    }
+
+    fn read(wire: u32, field: &'static str) -> Result<Self, CommandError> {
+        Ok(Self::Pppoe { sid: Field::read(wire, field)? })
     }
 }

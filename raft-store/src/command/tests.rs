@@ -1,11 +1,11 @@
 //! Golden tests for the encoding of commands and replies: a log written by any build must stay readable.
 
 use super::*;
-use model::{AgentIds, Attachment};
+use model::{AgentIds, Attachment, PppTransport};
 use model::{
     ApiRole, Collection, DhcpSession, GroupService, Line, MacAddr, NatBlock, NatPool, Placement,
-    PortId, PppoeSession, Reservation, ReservationKey, Revision, Session, SessionKind,
-    StaticSession, Totp, Vlans,
+    PortId, PppSession, Reservation, ReservationKey, Revision, Session, SessionKind, StaticSession,
+    Totp, Vlans,
 };
 use std::sync::Arc;
 
@@ -413,8 +413,8 @@ fn refusals() -> Vec<Refusal> {
 }
 
 fn replies() -> Vec<(String, Reply)> {
-    let pppoe = session(SessionKind::Pppoe(PppoeSession {
-        sid: 0x1234,
+    let pppoe = session(SessionKind::Ppp(PppSession {
+        transport: PppTransport::Pppoe { sid: 0x1234 },
         local_magic: 0xdead_beef,
         peer_magic: 1,
         mtu: 1492,

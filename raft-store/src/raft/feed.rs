@@ -54,7 +54,7 @@ fn change_size(change: &Change) -> usize {
 
 fn session_size(session: &Session) -> usize {
     let kind = match &session.kind {
-        SessionKind::Pppoe(pppoe) => pppoe.agent.circuit_id.len() + pppoe.agent.remote_id.len(),
+        SessionKind::Ppp(pppoe) => pppoe.agent.circuit_id.len() + pppoe.agent.remote_id.len(),
         SessionKind::Dhcp(dhcp) => {
             dhcp.client_id.len() + dhcp.hostname.len() + dhcp.relay_info.len()
         }

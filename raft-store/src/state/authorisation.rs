@@ -133,7 +133,7 @@ impl State {
         }
         **old = old.with_answer_of(given);
         policy.is_rejected = false;
-        if let (SessionKind::Pppoe(_), Some(timeout_s)) =
+        if let (SessionKind::Ppp(_), Some(timeout_s)) =
             (&session.kind, &mut old.terms.session_timeout_s)
         {
             let online_s = self.time.0.saturating_sub(session.started_at.0).div_ceil(1000);

@@ -2,7 +2,7 @@
 
 use super::{ClientKey, State};
 use imbl::{OrdMap, OrdSet};
-use model::{Ipv6Net, NatBlock, Session, SessionId, SessionKind};
+use model::{Ipv6Net, NatBlock, Session, SessionCounts, SessionId, SessionKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -55,7 +55,8 @@ impl State {
         check_disjoint("IPv6 prefix", self.per_session(|s| prefixes(s).map(addresses)))?;
         let ports = |(b, _): (NatBlock, _)| (b.public, b.first_port)..=(b.public, b.last_port);
         check_disjoint("port block", self.per_session(|s| s.port_blocks().map(ports)))?;
-        let sids = self.per_session(|s| sid(s).map(|sid| (s.group, sid)..=(s.group, sid)));
+        let sids =
+            self.per_session(|s| s.kind.pppoe_sid().map(|sid| (s.group, sid)..=(s.group, sid)));
         check_disjoint("PPPoE session id", sids)
     }
 
@@ -68,7 +69,10 @@ impl State {
             ("IPv4 address", self.pool_containing(address).is_some_and(|p| p.is_free(address))),
             ("IPv6 prefix", prefixes(session).any(|net| self.is_free_prefix(net))),
             ("port block", !session.port_blocks().all(|(block, _)| is_allocated(block))),
-            ("PPPoE session id", sid(session).is_some_and(|sid| self.sid_free(group, sid))),
+            (
+                "PPPoE session id",
+                session.kind.pppoe_sid().is_some_and(|sid| self.sid_free(group, sid)),
+            ),
         ];
         match free.into_iter().find(|(_, is_free)| *is_free) {
             Some((resource, _)) => {
@@ -85,7 +89,11 @@ impl State {
         let first_ports =
             self.per_session(|s| s.port_blocks().map(|(b, _)| (b.public, b.first_port)));
         check_map("by_nat", &self.by_nat, first_ports)?;
-        check_map("by_sid", &self.by_sid, self.per_session(|s| Some((s.group, sid(s)?))))?;
+        check_map(
+            "by_sid",
+            &self.by_sid,
+            self.per_session(|s| Some((s.group, s.kind.pppoe_sid()?))),
+        )?;
         let is_static = |s: &Session| matches!(s.kind, SessionKind::Static(_));
         check_map(
             "statics",
@@ -95,9 +103,9 @@ impl State {
 
         check_set("by_group", &self.by_group, self.per_session(|s| [s.group]))?;
         check_set("by_end", &self.by_end, self.per_session(Session::ends_at))?;
-        let users = self.per_session(|s| sid(s).map(|_| s.username.clone()));
+        let users = self.per_session(|s| s.kind.pppoe_sid().map(|_| s.username.clone()));
         check_set("by_user", &self.by_user, users)?;
-        let accounts = self.per_session(|s| sid(s).map(|_| s.account().to_owned()));
+        let accounts = self.per_session(|s| s.kind.pppoe_sid().map(|_| s.account().to_owned()));
         check_set("by_account", &self.by_account, accounts)?;
         check_set("by_client", &self.by_client, self.per_session(client_key))?;
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));
@@ -112,19 +120,17 @@ impl State {
     }
 
     fn check_session_counts(&self) -> Checked {
-        let mut per_group = BTreeMap::<_, [u64; 3]>::new();
+        let mut per_group = BTreeMap::<_, SessionCounts>::new();
         let mut per_pool = BTreeMap::<_, u64>::new();
         for session in self.sessions() {
-            let kind = match session.kind {
-                SessionKind::Pppoe(_) => 0,
-                SessionKind::Dhcp(_) => 1,
-                SessionKind::Static(_) => 2,
-            };
-            per_group.entry(&session.group).or_default()[kind] += 1;
+            *per_group.entry(&session.group).or_default().of_kind(&session.kind) += 1;
             *per_pool.entry(&session.pool).or_default() += 1;
         }
         let groups = self.session_counts.iter().map(|(group, counts)| (group, *counts));
-        check_index("session_counts", groups.filter(|(_, n)| *n != [0; 3]).eq(per_group))?;
+        check_index(
+            "session_counts",
+            groups.filter(|(_, n)| *n != SessionCounts::default()).eq(per_group),
+        )?;
         let pools = self.pools.iter().map(|(name, pool)| (name, pool.sessions));
         check_index("pools", pools.filter(|(_, n)| *n != 0).eq(per_pool))
     }
@@ -140,13 +146,6 @@ impl State {
 
 fn prefixes(session: &Session) -> impl Iterator<Item = Ipv6Net> + '_ {
     session.ipv6.iter().flat_map(|ipv6| ipv6.held())
-}
-
-fn sid(session: &Session) -> Option<u16> {
-    match &session.kind {
-        SessionKind::Pppoe(pppoe) => Some(pppoe.sid),
-        SessionKind::Dhcp(_) | SessionKind::Static(_) => None,
-    }
 }
 
 fn client_key(session: &Session) -> Option<ClientKey> {

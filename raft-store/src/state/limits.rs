@@ -6,7 +6,7 @@ use model::{Attachment, Authorisation, GroupId, Line, MacAddr, Session, SessionI
 use std::sync::Arc;
 
 fn is_pppoe(session: &Arc<Session>) -> bool {
-    matches!(session.kind, SessionKind::Pppoe(_))
+    matches!(session.kind, SessionKind::Ppp(_))
 }
 
 impl State {

@@ -15,8 +15,8 @@
 use super::State;
 use crate::command::LEVEL_HOSTS_AND_LINES;
 use model::{
-    AgentIds, Attachment, Authorisation, DhcpClient, EarlyId, GroupId, PppoeSession,
-    ReservationKey, Session, SessionId, SessionKind, Subscriber,
+    AgentIds, Attachment, Authorisation, DhcpClient, EarlyId, GroupId, PppSession, ReservationKey,
+    Session, SessionId, SessionKind, Subscriber,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl State {
     /// `agent`.
     pub(super) fn may_be_same_host(&self, session: &Session, agent: &AgentIds) -> bool {
         match &session.kind {
-            SessionKind::Pppoe(PppoeSession { agent: known, .. }) => {
+            SessionKind::Ppp(PppSession { agent: known, .. }) => {
                 !self.matches_by_attachment() || !known.is_other_line(agent)
             }
             SessionKind::Dhcp(_) | SessionKind::Static(_) => true,
@@ -81,7 +81,7 @@ impl State {
         let address = address.or_else(|| self.subscriber_by_login(username)?.address)?;
         let holder = self.session_by_address(address)?;
         let is_stale = self.matches_by_attachment()
-            && matches!(holder.kind, SessionKind::Pppoe(_))
+            && matches!(holder.kind, SessionKind::Ppp(_))
             && holder.account() == Authorisation::account(auth, username);
         is_stale.then_some(holder)
     }

@@ -102,12 +102,12 @@ impl State {
         // IPoE sessions have no index by name.
         if !names.folded.is_empty() && self.sessions.len() > self.by_user.len() {
             let ipoe =
-                self.sessions().filter(|session| !matches!(session.kind, SessionKind::Pppoe(_)));
+                self.sessions().filter(|session| !matches!(session.kind, SessionKind::Ppp(_)));
             ids.extend(ipoe.filter(|session| names.may_own(session)).map(|session| session.id));
         }
         // An older build would not look at the others, and must come to the same state.
         let is_exact = |session: &Arc<Session>| match session.kind {
-            SessionKind::Pppoe(_) => {
+            SessionKind::Ppp(_) => {
                 exact.contains(&session.username) || exact.contains(session.account())
             }
             SessionKind::Dhcp(_) | SessionKind::Static(_) => {
@@ -167,7 +167,7 @@ impl CustomerNames {
     /// Returns whether a session has one of the names in some spelling, whether or not the record exists.
     #[must_use]
     pub fn may_own(&self, session: &Session) -> bool {
-        let is_ipoe = !matches!(session.kind, SessionKind::Pppoe(_));
+        let is_ipoe = !matches!(session.kind, SessionKind::Ppp(_));
         (is_ipoe && self.macs.contains(&session.attachment.mac))
             || session.names().any(|name| self.folded.contains(&*fold_name(name)))
     }

@@ -61,7 +61,7 @@ impl State {
         let session = self.static_by_address(address).ok_or(Refusal::UnknownStatic)?;
         match session.kind {
             SessionKind::Static(fixed) => Ok((Arc::clone(session), fixed)),
-            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => Err(Refusal::UnknownStatic),
+            SessionKind::Ppp(_) | SessionKind::Dhcp(_) => Err(Refusal::UnknownStatic),
         }
     }
 

@@ -6,7 +6,8 @@ use super::{ClientKey, Cluster, JoinToken, NatRecord, NatUsage, PoolUsage, SID_M
 use crate::command::{Reply, RequestId};
 use model::{
     ApiUser, Attachment, Ban, ClusterId, Group, GroupId, GroupService, Line, MacAddr, Node, NodeId,
-    Pool, PortId, Revision, Secret, Session, SessionId, SessionKind, Subscriber, UnixMs, Vlans,
+    Pool, PortId, PppTransport, Revision, Secret, Session, SessionCounts, SessionId, SessionKind,
+    Subscriber, UnixMs, Vlans,
 };
 use std::net::Ipv4Addr;
 use std::ops::Bound;
@@ -204,9 +205,17 @@ impl State {
         self.by_sid.range(from).filter_map(|(_, id)| self.sessions.get(id))
     }
 
+    /// Returns the session of a PPP link.
+    #[must_use]
+    pub fn session_by_link(&self, group: GroupId, link: PppTransport) -> Option<&Arc<Session>> {
+        match link {
+            PppTransport::Pppoe { sid } => self.session_by_pppoe(group, sid),
+        }
+    }
+
     /// Returns a group's number of PPPoE, DHCP and static sessions, without scanning them.
     #[must_use]
-    pub fn session_counts(&self, group: GroupId) -> [u64; 3] {
+    pub fn session_counts(&self, group: GroupId) -> SessionCounts {
         self.session_counts.get(&group).copied().unwrap_or_default()
     }
 

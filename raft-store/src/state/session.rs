@@ -8,7 +8,8 @@ use crate::change::Change;
 use crate::command::{LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch, SessionOp};
 use model::{
     Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
-    PppoeSession, Rate, Revision, Session, SessionId, SessionKind, Source, Subscriber, UnixMs,
+    PppSession, PppTransport, Rate, Revision, Session, SessionId, SessionKind, Source, Subscriber,
+    UnixMs,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -191,8 +192,8 @@ impl State {
         let draft = NewSession {
             group,
             attachment,
-            kind: SessionKind::Pppoe(PppoeSession {
-                sid: *sid,
+            kind: SessionKind::Ppp(PppSession {
+                transport: PppTransport::Pppoe { sid: *sid },
                 local_magic: up.local_magic,
                 peer_magic: up.peer_magic,
                 mtu: up.mtu,
@@ -326,7 +327,7 @@ impl State {
             self.check_blocks(&pool, draft.replaced)?;
         }
         let ipv6 = match draft.kind {
-            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
+            SessionKind::Ppp(_) | SessionKind::Dhcp(_) => {
                 self.requested_ipv6(&pool, draft.ipv6, user, draft.replaced)?
             }
             SessionKind::Static(_) => None,
@@ -456,7 +457,7 @@ impl State {
         let session = Arc::clone(self.group_session(group, id)?);
         let expires_at = self.lease_end(lease_s)?;
         match &session.kind {
-            SessionKind::Pppoe(_) | SessionKind::Static(_) => Err(Refusal::UnknownSession),
+            SessionKind::Ppp(_) | SessionKind::Static(_) => Err(Refusal::UnknownSession),
             SessionKind::Dhcp(lease) => {
                 self.check_renewal(&session)?;
                 let lease = DhcpSession { expires_at, ..lease.clone() };
@@ -505,7 +506,7 @@ impl State {
             SessionKind::Static(_) if !session.is_first_packet_login() => {
                 self.reset_attachment(&session, effects)
             }
-            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => {
+            SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => {
                 self.take_down(id, reason, effects);
             }
         }

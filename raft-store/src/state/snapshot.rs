@@ -11,8 +11,8 @@ use crate::command::collection;
 use crate::command::proto::{self, SnapshotMeta};
 use crate::command::{CommandError, Reply};
 use model::{
-    ApiUser, Ban, ClusterId, Collection, Epoch, Group, GroupId, Node, NodeId, Pool, Revision,
-    Secret, Session, SessionId, SessionKind, Subscriber, UnixMs,
+    ApiUser, Ban, ClusterId, Collection, Epoch, Group, GroupId, Node, NodeId, Pool, PppTransport,
+    Revision, Secret, Session, SessionId, SessionKind, Subscriber, UnixMs,
 };
 use prost::Message;
 use sha2::{Digest as _, Sha256};
@@ -284,7 +284,9 @@ impl State {
     fn load_session(&mut self, session: Session) -> Result<(), SnapshotError> {
         let id = session.id;
         let free = match &session.kind {
-            SessionKind::Pppoe(pppoe) => self.sid_free(session.group, pppoe.sid),
+            SessionKind::Ppp(ppp) => match ppp.transport {
+                PppTransport::Pppoe { sid } => self.sid_free(session.group, sid),
+            },
             SessionKind::Dhcp(lease) => {
                 let client_id = &lease.client_id;
                 self.lease_by_client(session.group, client_id, &session.attachment).is_none()

@@ -51,7 +51,7 @@ fn assert_sessions(state: &State) {
     assert_eq!(sessions, want);
     let hostnames = state.sessions().filter_map(|session| match &session.kind {
         SessionKind::Dhcp(lease) => Some(&*lease.hostname),
-        SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+        SessionKind::Ppp(_) | SessionKind::Static(_) => None,
     });
     assert_eq!(hostnames.collect::<Vec<_>>(), ["laptop", "printer"]);
 

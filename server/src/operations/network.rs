@@ -198,7 +198,7 @@ pub async fn list_shaped(
             id: s.id,
             session_type: s.kind.service().into(),
             username: s.username.clone(),
-            interface: interface(s.attachment.line()),
+            interface: s.line_name(),
             rate_down: s.rate.down_bps,
             rate_up: s.rate.up_bps,
             shaper: shaper.to_owned(),
@@ -396,8 +396,7 @@ pub async fn disconnect_by_interface(
         return Err(ApiError::invalid("interface", text));
     }
     let state = api.read(ReadLevel::Linearizable).await?;
-    let matching =
-        state.sessions().filter(|s| within(&interface(s.attachment.line()), &request.interface));
+    let matching = state.sessions().filter(|s| within(&s.line_name(), &request.interface));
     let wanted: Vec<SessionId> = matching.map(|s| s.id).collect();
     // Write one audit record for all sessions, since there may be many.
     let object = format!("interface/{}", request.interface);

@@ -339,7 +339,7 @@ pub async fn shape_address(
         Some(SessionKind::Dhcp(_)) | None if state.is_leased(address) => {
             Command::EditLease { address, edit: LeaseEdit::Rate(rate) }
         }
-        Some(SessionKind::Pppoe(_) | SessionKind::Dhcp(_)) | None => {
+        Some(SessionKind::Ppp(_) | SessionKind::Dhcp(_)) | None => {
             let unknown = || ApiError::not_found(format!("subscriber {address}"));
             let id = session.ok_or_else(unknown)?.id;
             return set_subscriber_rate(caller, State(api), PathArg(id), Body(request)).await;

@@ -11,7 +11,7 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
-use management::monitoring::view::{group_name, interface};
+use management::monitoring::view::group_name;
 use management::service::Api;
 use model::{Pool, Session, SessionKind};
 use serde_json::json;
@@ -60,7 +60,7 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
         mac_address: session.attachment.mac,
         hostname: dhcp.hostname.clone(),
         expires_at: dhcp.expires_at.as_secs(),
-        interface: interface(session.attachment.line()),
+        interface: session.line_name(),
         group: group_name(state, session),
         pool: session.pool.clone(),
     })

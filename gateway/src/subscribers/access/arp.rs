@@ -17,7 +17,7 @@ pub(super) fn proxy_arp_target(
     let arp = Arp::parse(arp).ok()?;
     let ipoe = |address| {
         let session = state.session_by_address(address).filter(|s| s.group == group)?;
-        (!matches!(session.kind, SessionKind::Pppoe(_))).then_some(session)
+        (!matches!(session.kind, SessionKind::Ppp(_))).then_some(session)
     };
     let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
     let target = arp.target_ip;

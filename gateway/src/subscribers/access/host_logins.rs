@@ -60,7 +60,7 @@ impl Trigger {
     fn subscriber_id(&self, lease: Option<&Session>) -> String {
         let of_session = |session: &Session| match &session.kind {
             SessionKind::Dhcp(lease) => Some(lease.relay_info.clone()),
-            SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+            SessionKind::Ppp(_) | SessionKind::Static(_) => None,
         };
         let relay_info = match self {
             Self::Dhcp { payload, .. } => Message::decode(payload)

@@ -81,7 +81,7 @@ impl<'a> SubscriberPacket<'a> {
             }
             ethertype::IPV6 => {
                 let is_ipoe = |session: &&Arc<Session>| match session.kind {
-                    SessionKind::Pppoe(_) => false,
+                    SessionKind::Ppp(_) => false,
                     SessionKind::Dhcp(_) | SessionKind::Static(_) => session.ipv6.is_some(),
                 };
                 (state.sessions_by_attachment(group, &from).find(is_ipoe)?, frame.payload)
@@ -213,7 +213,7 @@ pub(crate) fn is_served(group: &Group, state: &State) -> bool {
 /// subscriber gets them from its own router.
 fn gets_advertisements(session: &Session) -> bool {
     session.ipv6.as_ref().is_some_and(|ipv6| match session.kind {
-        SessionKind::Pppoe(_) => ipv6.interface_id.is_some(),
+        SessionKind::Ppp(_) => ipv6.interface_id.is_some(),
         SessionKind::Dhcp(_) | SessionKind::Static(_) => {
             session.attachment.is_known() && session.station() == session.attachment
         }
@@ -422,7 +422,7 @@ impl Ipv6Access {
             (false, true) => {
                 // A session that predates this node's takeover already knows its router.
                 let is_new = self.resume_at.is_none() || session.created == session.modified;
-                let is_ppp = matches!(session.kind, SessionKind::Pppoe(_));
+                let is_ppp = matches!(session.kind, SessionKind::Ppp(_));
                 let event = if is_new || is_ppp { nd::Event::Start } else { nd::Event::Resume };
                 self.begin(wire, session, event, state, now);
             }
@@ -446,7 +446,7 @@ impl Ipv6Access {
         state: &State,
         now: Tick,
     ) {
-        let is_ppp = matches!(session.kind, SessionKind::Pppoe(_));
+        let is_ppp = matches!(session.kind, SessionKind::Ppp(_));
         let link = |session: &Session| session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
         let mut successors = state.sessions_by_attachment(session.group, &session.attachment);
         let keeps_prefix = reason == DownReason::Replaced
@@ -577,9 +577,9 @@ fn send(wire: &mut Wire, session: &Session, s_tag: bool, packet: &[u8]) {
 
 /// Like [`send`], through one of the subscriber's routers.
 fn send_to(wire: &mut Wire, session: &Session, to: Attachment, s_tag: bool, packet: &[u8]) {
-    if let SessionKind::Pppoe(pppoe) = &session.kind {
+    if let Some(sid) = session.kind.pppoe_sid() {
         let ppp = [&PPP_IPV6, packet].concat();
-        let payload = pppoe::emit_session(pppoe.sid, &ppp);
+        let payload = pppoe::emit_session(sid, &ppp);
         wire.send(to, s_tag, to.mac, ethertype::PPPOE_SESSION, &payload);
     } else {
         wire.send(to, s_tag, to.mac, ethertype::IPV6, packet);

@@ -286,7 +286,7 @@ impl PppoeAccess {
 
     /// Resumes a session that predates this engine.
     fn resume(&mut self, session: &Session, s_tag: bool, state: &State, now: Tick) {
-        let SessionKind::Pppoe(saved) = &session.kind else { return };
+        let SessionKind::Ppp(saved) = &session.kind else { return };
         let link = LinkParameters {
             username: session.username.clone(),
             local_magic: saved.local_magic,
@@ -310,8 +310,9 @@ impl PppoeAccess {
             interface_id: session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id),
             rechallenge_at: rechallenge_at(session, state, now),
         };
-        self.links.insert(saved.sid, link);
-        self.arm(saved.sid);
+        let model::PppTransport::Pppoe { sid } = saved.transport;
+        self.links.insert(sid, link);
+        self.arm(sid);
     }
 
     fn step(&mut self, wire: &mut Wire, sid: u16, event: Event<'_>, state: &State, now: Tick) {

@@ -11,7 +11,7 @@ pub(super) fn is_pppoe(session: &Session) -> bool {
 
 pub(super) fn sid_of(session: &Session) -> Option<u16> {
     match &session.kind {
-        SessionKind::Pppoe(pppoe) => Some(pppoe.sid),
+        SessionKind::Ppp(_) => session.kind.pppoe_sid(),
         SessionKind::Dhcp(_) | SessionKind::Static(_) => None,
     }
 }

@@ -65,7 +65,7 @@ impl StaticAccess {
                 fixed.admits(&from) || state.is_reachable_via(session, &from)
             }
             SessionKind::Dhcp(_) if state.is_reachable_via(session, &from) => true,
-            SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
+            SessionKind::Ppp(_) | SessionKind::Dhcp(_) => {
                 return self.counters.add("source_refused", "held_by_another");
             }
         };

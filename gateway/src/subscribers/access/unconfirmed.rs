@@ -26,7 +26,7 @@ struct Abandoned {
 
 impl Abandoned {
     fn created(&self, session: &Session) -> bool {
-        matches!(&session.kind, SessionKind::Pppoe(link) if link.local_magic == self.local_magic)
+        matches!(&session.kind, SessionKind::Ppp(link) if link.local_magic == self.local_magic)
     }
 }
 

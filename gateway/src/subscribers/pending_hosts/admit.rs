@@ -21,7 +21,7 @@ pub fn allow(
         Some(SessionKind::Static(_)) => {
             return Ok(Command::EditStatic { address, edit: StaticEdit::Allow(allowed) });
         }
-        Some(SessionKind::Pppoe(_)) => {
+        Some(SessionKind::Ppp(_)) => {
             let why = format!("{address} belongs to a PPPoE session: change its user instead");
             return Err(ApiError::conflict(why));
         }

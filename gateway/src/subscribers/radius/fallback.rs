@@ -68,7 +68,7 @@ pub(super) async fn remember(radius: Arc<Radius>) {
             for change in &batch.changes {
                 if let Change::SessionDown { session, reason } = change
                     && session.authorisation.is_some()
-                    && !matches!(session.kind, SessionKind::Pppoe(_))
+                    && !matches!(session.kind, SessionKind::Ppp(_))
                 {
                     radius.last_replies().insert(session, *reason);
                 }

@@ -83,7 +83,7 @@ fn names(session: &Session) -> impl Iterator<Item = &str> {
     let given = session.authorisation.as_ref().map(|given| given.username.as_str());
     let hostname = match &session.kind {
         model::SessionKind::Dhcp(lease) => Some(lease.hostname.as_str()),
-        model::SessionKind::Pppoe(_) | model::SessionKind::Static(_) => None,
+        model::SessionKind::Ppp(_) | model::SessionKind::Static(_) => None,
     };
     [Some(session.username.as_str()), given, hostname].into_iter().flatten()
 }
@@ -97,6 +97,6 @@ fn matches_text(session: &Session, text: &str) -> bool {
 fn matches_line(session: &Session, text: &str) -> bool {
     let line = session.agent_ids();
     [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
-        || (session.attachment.line().to_string().strip_prefix(text))
+        || (session.line_name().strip_prefix(text))
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

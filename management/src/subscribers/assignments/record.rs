@@ -133,7 +133,7 @@ impl Record {
             session: session.accounting_id(),
             username: printable(session.account()),
             mac: session.attachment.mac,
-            line: session.attachment.line().to_string(),
+            line: session.line_name(),
             circuit_id: printable(&agent.circuit_id),
             remote_id: printable(&agent.remote_id),
             address: session.address,

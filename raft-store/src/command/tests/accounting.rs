@@ -139,8 +139,8 @@ fn checkpoints_need_their_level_and_are_frozen() {
 
 #[test]
 fn a_record_in_a_snapshot_is_frozen() {
-    let kind = SessionKind::Pppoe(PppoeSession {
-        sid: 0x1234,
+    let kind = SessionKind::Ppp(PppSession {
+        transport: PppTransport::Pppoe { sid: 0x1234 },
         local_magic: 1,
         peer_magic: 2,
         mtu: 1492,

@@ -34,8 +34,8 @@ fn the_bytes_of_pppoe_up_with_circuit_id_and_limits_are_frozen() {
     assert_eq!(Command::Sessions(batch.clone()).level(), LEVEL_ACCESS);
     let sample = vec![("command.sessions.pppoe_up.line".to_owned(), Command::Sessions(batch))];
     assert_frozen(sample, Command::encode, Command::decode);
-    let session = session(SessionKind::Pppoe(PppoeSession {
-        sid: 1,
+    let session = session(SessionKind::Ppp(PppSession {
+        transport: PppTransport::Pppoe { sid: 1 },
         local_magic: 2,
         peer_magic: 3,
         mtu: 1500,

@@ -255,10 +255,11 @@ pub(super) fn check(state: &State) {
         assert!(state.by_group.contains(&(group, id)), "group index");
         assert!(state.by_attachment.contains(&(group, attachment, id)), "attachment index");
         match &session.kind {
-            SessionKind::Pppoe(pppoe) => {
+            SessionKind::Ppp(ppp) => {
+                let model::PppTransport::Pppoe { sid } = ppp.transport;
                 sids += 1;
-                assert_eq!(state.session_by_pppoe(group, pppoe.sid).map(|s| s.id), Some(id));
-                assert!(!state.sid_free(group, pppoe.sid), "sid {} is free", pppoe.sid);
+                assert_eq!(state.session_by_pppoe(group, sid).map(|s| s.id), Some(id));
+                assert!(!state.sid_free(group, sid), "sid {sid} is free");
             }
             SessionKind::Dhcp(lease) => {
                 leases += 1;
@@ -410,7 +411,10 @@ fn check_pools(state: &State) {
             of_kind(|k| matches!(k, SessionKind::Dhcp(_))),
             of_kind(|k| matches!(k, SessionKind::Static(_))),
         );
-        assert_eq!(state.session_counts(group.id), [used as u64, dhcp, statics]);
+        assert_eq!(
+            state.session_counts(group.id),
+            model::SessionCounts { pppoe: used as u64, dhcp, statics }
+        );
         assert_eq!(state.pppoe_after(group.id, 0).count(), used);
         let lines: BTreeSet<_> = state.sessions_of(group.id).map(|s| s.attachment.line()).collect();
         assert!(state.lines_of(group.id).eq(lines), "lines of {}", group.name);

@@ -4,7 +4,7 @@ use super::fixture::*;
 use super::ipv6::ipv6_pool;
 use crate::command::{Command, LEVEL_SUPPORTED, PutStatic};
 use crate::{InvariantViolation, State};
-use model::{Session, SessionKind, StaticSession};
+use model::{Session, StaticSession};
 use std::sync::Arc;
 
 /// Returns a valid state with a lease, a static subscriber and two dual-stack PPPoE sessions behind CGNAT, and
@@ -57,8 +57,8 @@ fn a_held_resource_that_is_marked_as_free_is_detected() {
             state.nat_space_mut("ppp").unwrap().release(session.nat.unwrap());
         }),
         ("PPPoE session id", |state, session| {
-            let SessionKind::Pppoe(pppoe) = &session.kind else { panic!("{session:?}") };
-            state.free_sids.get_mut(&EAST).unwrap().insert(pppoe.sid.into());
+            let sid = session.kind.pppoe_sid().unwrap();
+            state.free_sids.get_mut(&EAST).unwrap().insert(sid.into());
         }),
     ];
     for (resource, release) in rows {

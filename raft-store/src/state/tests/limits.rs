@@ -3,7 +3,7 @@ use crate::command::{
     Command, Entry, LEVEL_ACCESS, LEVEL_SESSION_LIMIT, OpReply, PppoeUp, Refusal, Reply,
     SessionBatch, SessionLimits, SessionOp,
 };
-use model::{Epoch, Revision, SessionId, SessionKind};
+use model::{Epoch, Revision, SessionId};
 
 /// Returns a PPPoE session request from host `n` for `user` with the given limits.
 fn connect(n: u8, sid: u16, user: &str, configured: SessionLimits) -> SessionOp {
@@ -26,10 +26,7 @@ fn cluster() -> Cluster {
 }
 
 fn sids(cluster: &Cluster) -> Vec<u16> {
-    let sid = |session: &std::sync::Arc<model::Session>| match &session.kind {
-        SessionKind::Pppoe(pppoe) => Some(pppoe.sid),
-        SessionKind::Dhcp(_) | SessionKind::Static(_) => None,
-    };
+    let sid = |session: &std::sync::Arc<model::Session>| session.kind.pppoe_sid();
     cluster.state.sessions().filter_map(sid).collect()
 }
 

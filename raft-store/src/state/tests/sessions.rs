@@ -14,7 +14,7 @@ use std::sync::Arc;
 fn expires(session: &Session) -> u64 {
     match &session.kind {
         SessionKind::Dhcp(lease) => lease.expires_at.as_secs(),
-        SessionKind::Pppoe(_) | SessionKind::Static(_) => panic!("no lease: {session:?}"),
+        SessionKind::Ppp(_) | SessionKind::Static(_) => panic!("no lease: {session:?}"),
     }
 }
 

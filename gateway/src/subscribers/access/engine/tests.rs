@@ -402,7 +402,7 @@ fn link_keeps_its_magic_number_after_failover() {
     let mut ppp_client = PppoeClient::new("right");
     ppp_client.connect(&mut fixture);
     fixture.take_over();
-    let SessionKind::Pppoe(saved) =
+    let SessionKind::Ppp(saved) =
         &fixture.state.session_by_pppoe(GROUP, ppp_client.sid).unwrap().kind
     else {
         panic!("a PPPoE session");

@@ -39,7 +39,7 @@ fn end(wire: &mut Wire, session: &Session, reason: DownReason) {
 
 impl Presence {
     pub(super) fn new(group: GroupId, state: &State, now: Tick) -> Self {
-        let [.., statics] = state.session_counts(group);
+        let statics = state.session_counts(group).statics;
         let is_used = statics > 0
             || state
                 .pools_of(group, GroupService::Dhcp)

@@ -135,7 +135,7 @@ pub(super) fn record_interface_id(wire: &mut Wire, incoming: &SubscriberPacket<'
     let session = incoming.session;
     let is_unrecorded = session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_none());
     if is_unrecorded
-        && matches!(session.kind, SessionKind::Pppoe(_))
+        && matches!(session.kind, SessionKind::Ppp(_))
         && let Ok(ip) = Ipv6::parse(incoming.packet)
         && ip.src.is_unicast_link_local()
     {

@@ -25,7 +25,7 @@ pub(super) fn router_config(
     let ipv6 = pool.ipv6.as_deref();
     RouterConfig {
         mac: match session.kind {
-            SessionKind::Pppoe(_) => None,
+            SessionKind::Ppp(_) => None,
             SessionKind::Dhcp(_) | SessionKind::Static(_) => Some(vmac),
         },
         managed: ipv6.is_some_and(|ipv6| ipv6.addresses.is_some())
@@ -58,7 +58,7 @@ impl Ipv6Access {
         let parts = |purpose| outside(purpose).or(parts(purpose));
         // An IPoE host does not notice the end of its session, and gets its bindings back only by renewing them.
         let given = session
-            .filter(|session| !matches!(session.kind, SessionKind::Pppoe(_)))
+            .filter(|session| !matches!(session.kind, SessionKind::Ppp(_)))
             .and_then(|session| session.authorisation.as_deref());
         let valid_s = lease_s(pool, given).min(pool.lease_s);
         LinkConfig {

@@ -52,7 +52,7 @@ fn disconnected_ipoe_client_is_reconnected_with_its_leases() {
     assert_eq!((after.address, &after.ipv6), (before.address, &before.ipv6));
     let ends = |session: &Session| match &session.kind {
         SessionKind::Dhcp(lease) => lease.expires_at,
-        SessionKind::Pppoe(_) | SessionKind::Static(_) => panic!("{session:?}"),
+        SessionKind::Ppp(_) | SessionKind::Static(_) => panic!("{session:?}"),
     };
     let later_ms = ends(&after).0 - ends(&before).0;
     assert!(later_ms <= 3_000, "{later_ms} ms after the client's expiry");

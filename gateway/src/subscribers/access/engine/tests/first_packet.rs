@@ -134,7 +134,10 @@ fn a_dhcp_request_takes_over_the_address_of_its_hosts_login() {
     let mut client = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
     let actions = client.step(dhcp::client::Event::Start, fixture.now);
     dhcp_exchange(&mut fixture, &mut client, actions);
-    assert_eq!((client.address(), fixture.state.session_counts(GROUP)), (Some(ADDRESS), [0, 1, 0]));
+    assert_eq!(
+        (client.address(), fixture.state.session_counts(GROUP)),
+        (Some(ADDRESS), model::SessionCounts { dhcp: 1, ..Default::default() })
+    );
 }
 
 #[test]

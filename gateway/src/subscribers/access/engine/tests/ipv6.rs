@@ -239,7 +239,7 @@ fn ipv6cp_that_closes_alone_leaves_ipv4_up_and_can_open_again() {
     fixture.frame(&ppp_frame(&[0x80, 0x57, 5, 7, 0, 4])); // Terminate-Request
     assert_eq!(interface_id(&fixture), None);
     fixture.deliver();
-    let SessionKind::Pppoe(saved) = &session.kind else { panic!("{session:?}") };
+    let SessionKind::Ppp(saved) = &session.kind else { panic!("{session:?}") };
     let magic = saved.peer_magic.to_be_bytes();
     let echo = fixture.frame(&ppp_frame(&[&[0xc0, 0x21, 9, 1, 0, 8], &magic[..]].concat()));
     assert_eq!(echo.len(), 1, "LCP stays up");

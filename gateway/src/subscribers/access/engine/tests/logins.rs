@@ -99,7 +99,7 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).expect("committed");
     assert_eq!(session.authorisation.as_deref(), Some(&authorisation));
     assert_eq!(session.rate, Rate { down_bps: 5_000_000, up_bps: 0 }, "the other is from the pool");
-    let SessionKind::Pppoe(link) = &session.kind else { panic!("{session:?}") };
+    let SessionKind::Ppp(link) = &session.kind else { panic!("{session:?}") };
     assert_eq!(link.mtu, 1400);
     assert_eq!(fixture.state.accounting_len(), 1, "an accounting Start is queued");
 }

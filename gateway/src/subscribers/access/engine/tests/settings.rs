@@ -85,7 +85,7 @@ fn line_ids_and_max_payload_are_replicated() {
     ppp_client.cfg.mru_octets = 1500;
     ppp_client.connect(&mut fixture);
     let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).unwrap().clone();
-    let SessionKind::Pppoe(pppoe) = &session.kind else { panic!("{session:?}") };
+    let SessionKind::Ppp(pppoe) = &session.kind else { panic!("{session:?}") };
     let agent = AgentIds::new(b"olt1 0/3/7", b"contract 17");
     assert_eq!((&pppoe.agent, pppoe.mtu, pppoe.mru), (&agent, 1500, 1500));
 }
