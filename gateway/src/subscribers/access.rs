@@ -2,6 +2,7 @@
 //! proposals.
 
 mod arp;
+mod carrier;
 mod dhcp;
 mod engine;
 mod events;
@@ -15,16 +16,13 @@ mod ipv6;
 mod kernel_wait;
 mod login;
 mod policing;
+mod ppp;
 mod pppoe;
-mod pppoe_discovery;
-mod pppoe_session;
-mod pppoe_setup;
 mod refused;
 mod renewal_requests;
 mod socket;
 mod statics;
 mod tags;
-mod unconfirmed;
 
 pub use engine::{Engine, Output, Pending, Shared};
 pub use events::EventCounters;

@@ -213,6 +213,15 @@ impl State {
         }
     }
 
+    /// Returns a group's PPP sessions in the order of their links, from the first or after this one.
+    pub fn links_after(
+        &self,
+        group: GroupId,
+        after: Option<PppTransport>,
+    ) -> impl Iterator<Item = &Arc<Session>> {
+        self.pppoe_after(group, after.map_or(0, |PppTransport::Pppoe { sid }| sid))
+    }
+
     /// Returns a group's number of PPPoE, DHCP and static sessions, without scanning them.
     #[must_use]
     pub fn session_counts(&self, group: GroupId) -> SessionCounts {

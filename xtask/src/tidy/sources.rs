@@ -1,4 +1,4 @@
-//! Checks for overlong files, unfinished code and machine-specific paths.
+//! Checks for overlong files, unfinished code, machine-specific paths, and framing in the PPP module.
 
 use super::Source;
 
@@ -14,6 +14,10 @@ const PENDING_TAGS: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME")];
 
 /// Machine-specific directories.
 const LOCAL_PATHS: &[&str] = &[concat!("/wo", "rk/"), concat!("/tmp", "/t-")];
+
+/// The module that must work over any transport, and the words that would tie it to Ethernet.
+const PPP_MODULE: &str = "gateway/src/subscribers/access/ppp";
+const FRAMING: [&str; 2] = ["pppoe::", "ethertype"];
 
 /// Checks every file.
 pub(crate) fn check(files: &[Source]) -> Vec<String> {
@@ -37,7 +41,12 @@ fn check_code(file: &Source, findings: &mut Vec<String>) {
         findings
             .push(format!("{}:{LINES_MAX}: {length} lines, the limit is {LINES_MAX}", file.path));
     }
+    let is_ppp =
+        file.path.strip_prefix(PPP_MODULE).is_some_and(|rest| rest.starts_with(['/', '.']));
     for (number, line) in file.lines() {
+        if let Some(word) = FRAMING.iter().find(|word| is_ppp && line.contains(*word)) {
+            findings.push(format!("{}:{number}: {word} belongs to a transport", file.path));
+        }
         let is_comment = line.trim_start().starts_with("//");
         let unfinished = UNFINISHED.iter().find(|mark| !is_comment && line.contains(*mark));
         let tag = PENDING_TAGS.iter().find(|word| words(line).any(|w| w == **word));
@@ -72,6 +81,12 @@ mod tests {
             assert_eq!(!findings.is_empty(), found, "{line:?}: {findings:?}");
             assert!(findings.iter().all(|f| f.starts_with("a/src/b.rs:2: ")), "{findings:?}");
         }
+    }
+
+    #[test]
+    fn the_ppp_module_names_no_framing() {
+        let found = |end| check(&[source(&format!("{PPP_MODULE}{end}"), "use pppoe::padt;")]).len();
+        assert_eq!([".rs", "/timers.rs", "oe.rs"].map(found), [1, 1, 0]);
     }
 
     #[test]

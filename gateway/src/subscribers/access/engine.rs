@@ -2,16 +2,17 @@
 
 mod ipv6_events;
 mod no_quorum;
+mod transports;
 
 use super::arp::{arp_reply, proxy_arp_target};
+use super::carrier::LinkId;
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::events::EventCounters;
 use super::first_packet::{self, FirstPacketAccess};
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
-use super::login::{LoginId, LoginOutcome, LoginRequest, log_withheld_routes};
-use super::pppoe::PppoeAccess;
+use super::login::{LoginId, LoginOutcome, LoginRequest, Requester, log_withheld_routes};
+use super::ppp::UnconfirmedLogins;
 use super::statics::StaticAccess;
-use super::unconfirmed::UnconfirmedLogins;
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::UnknownSource;
@@ -24,6 +25,7 @@ use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use transports::PppAccess;
 
 /// The drop reason of a request that needs a commit while there is no quorum.
 pub(super) const NO_QUORUM: &str = "no_quorum";
@@ -63,10 +65,10 @@ pub enum Output {
 /// The operation that waits for a session change to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pending {
-    /// A PPPoE link that needs its address.
-    PppoeUp {
-        /// Its SESSION_ID.
-        sid: u16,
+    /// A PPP link that needs its address.
+    PppUp {
+        /// The link.
+        link: LinkId,
     },
     /// A DHCP request.
     Dhcp {
@@ -107,12 +109,12 @@ pub enum Pending {
         /// Its ended session, whose DHCPv6 lease it still uses.
         previous: Option<Arc<Session>>,
     },
-    /// The end of a PPPoE session whose link is gone.
+    /// The end of a PPP session whose link is gone.
     Down {
         /// The session.
         session: SessionId,
     },
-    /// The server's new answer for a PPPoE session.
+    /// The server's new answer for a PPP session.
     Reauthorised {
         /// The session.
         session: SessionId,
@@ -199,7 +201,7 @@ impl Wire {
 /// The protocol state of one group while this node is active. No I/O and no clock.
 pub struct Engine {
     wire: Wire,
-    pppoe: Option<PppoeAccess>,
+    ppp: Option<PppAccess>,
     dhcp: Option<DhcpAccess>,
     ipv6: Option<Ipv6Access>,
     statics: StaticAccess,
@@ -217,8 +219,7 @@ impl Engine {
     #[must_use]
     pub fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
         let serves = |s| group.services.contains(&s);
-        let pppoe = serves(GroupService::Pppoe)
-            .then(|| PppoeAccess::new(group, state, shared.clone(), now));
+        let ppp = serves(GroupService::Pppoe).then(|| PppAccess::new(group, state, &shared, now));
         let ipv6 =
             ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
         let Shared { counters, pending_hosts, packets_sent, .. } = shared;
@@ -231,7 +232,7 @@ impl Engine {
                 quorum: Quorum::default(),
                 unconfirmed,
             },
-            pppoe,
+            ppp,
             dhcp: serves(GroupService::Dhcp)
                 .then(|| DhcpAccess::new(group, state, counters.clone())),
             ipv6,
@@ -251,14 +252,14 @@ impl Engine {
     /// Returns the number of PPPoE sessions.
     #[must_use]
     pub fn pppoe_sessions(&self) -> usize {
-        self.pppoe.as_ref().map_or(0, PppoeAccess::sessions)
+        self.ppp.as_ref().map_or(0, |ppp| ppp.pppoe.sessions())
     }
 
     /// Returns whether PADIs may be delivered now. Otherwise they wait until links finish setup or [`Engine::deadline`]
     /// passes.
     #[must_use]
     pub fn admits(&mut self, now: Tick) -> bool {
-        self.pppoe.as_mut().is_none_or(|pppoe| pppoe.admits(now))
+        self.ppp.as_mut().is_none_or(|ppp| ppp.pppoe.admits(now))
     }
 
     /// Handles a frame from an access port.
@@ -287,16 +288,12 @@ impl Engine {
             return self.extend_ipv6_hosts(state, now);
         }
         match frame.ethertype {
-            ethertype::PPPOE_DISCOVERY => {
-                if let Some(pppoe) = &mut self.pppoe {
-                    pppoe.on_discovery(&mut self.wire, from, &frame, state, now, wall);
-                }
-            }
-            ethertype::PPPOE_SESSION => {
-                if let Some(pppoe) = &mut self.pppoe {
-                    pppoe.on_session(&mut self.wire, from, &frame, state, now);
-                }
-            }
+            ethertype::PPPOE_DISCOVERY => self.with_ppp(|PppAccess { links, pppoe }, wire| {
+                pppoe.on_discovery(links, wire, from, &frame, state, Timestamps { now, wall });
+            }),
+            ethertype::PPPOE_SESSION => self.with_ppp(|PppAccess { links, pppoe }, wire| {
+                pppoe.on_session(links, wire, from, &frame, state, now);
+            }),
             ethertype::ARP => {
                 if let Some(reply) = arp_reply(&self.group, &self.gateways, bytes) {
                     self.wire.output.push(Output::Send { port, frame: reply });
@@ -385,11 +382,9 @@ impl Engine {
     /// Handles the outcome of a proposal. `state` may not have the change yet.
     pub fn on_outcome(&mut self, pending: Pending, outcome: &OpOutcome, state: &State, now: Tick) {
         match pending {
-            Pending::PppoeUp { sid } => {
-                self.wire.unconfirmed.on_outcome(sid, outcome, now);
-                if let Some(pppoe) = &mut self.pppoe {
-                    pppoe.on_outcome(&mut self.wire, sid, outcome, state, now);
-                }
+            Pending::PppUp { link } => {
+                self.wire.unconfirmed.on_outcome(link, outcome, now);
+                self.with_ppp(|ppp, wire| ppp.links.on_outcome(wire, link, outcome, state, now));
             }
             Pending::Dhcp { pool, token, s_tag } => {
                 if let Some(dhcp) = &mut self.dhcp {
@@ -425,13 +420,13 @@ impl Engine {
                 _ => {}
             },
             Pending::Down { session } => {
-                if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
-                    pppoe.queue_resume(session);
+                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                    ppp.links.queue_resume(session);
                 }
             }
             Pending::Reauthorised { session } => {
-                if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
-                    pppoe.repeat_rechallenge(session, state, now);
+                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                    ppp.links.repeat_rechallenge(session, state, now);
                 }
             }
             Pending::Nothing => {}
@@ -440,14 +435,18 @@ impl Engine {
 
     /// Handles the outcome of a RADIUS request.
     pub fn on_login(&mut self, id: LoginId, outcome: LoginOutcome, state: &State, now: Tick) {
-        if id.sid == first_packet::SID {
-            self.first_packet.on_login(&mut self.wire, id, outcome, state, now);
-        } else if id.sid == 0 {
-            if let Some(dhcp) = &mut self.dhcp {
-                dhcp.on_login(&mut self.wire, id, outcome, state, now);
+        match id.requester {
+            Requester::FirstPacket => {
+                self.first_packet.on_login(&mut self.wire, id, outcome, state, now)
             }
-        } else if let Some(pppoe) = &mut self.pppoe {
-            pppoe.on_login(&mut self.wire, id, outcome, state, now);
+            Requester::Host => {
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.on_login(&mut self.wire, id, outcome, state, now);
+                }
+            }
+            Requester::Link(link) => {
+                self.with_ppp(|ppp, wire| ppp.links.on_login(wire, link, id, outcome, state, now))
+            }
         }
     }
 
@@ -475,12 +474,16 @@ impl Engine {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.host_logins.on_up(session);
                 }
-                if let Some(pppoe) = &mut self.pppoe {
-                    pppoe.on_up(session);
+                if let Some(ppp) =
+                    self.ppp.as_mut().filter(|_| session.kind.ppp_transport().is_some())
+                {
+                    ppp.pppoe.on_up(session);
+                    // Its link may have closed in the meantime.
+                    ppp.links.queue_resume(session.id);
                 }
             }
-            if let (Change::SessionChanged(session), Some(pppoe)) = (change, &mut self.pppoe) {
-                pppoe.on_changed(session, state, now);
+            if let (Change::SessionChanged(session), Some(ppp)) = (change, &mut self.ppp) {
+                ppp.links.on_changed(session, state, now);
             }
             if let Change::SessionDown { session, reason } = change
                 && session.group == self.wire.group
@@ -489,18 +492,20 @@ impl Engine {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_down(&mut self.wire, session, *reason, state, now);
                 }
-                if let Some(pppoe) = &mut self.pppoe {
-                    pppoe.on_down(&mut self.wire, session, *reason, state, now);
-                }
+                self.with_ppp(|ppp, wire| {
+                    ppp.pppoe.on_down(session);
+                    ppp.links.on_down(wire, session, *reason, state, now);
+                });
             }
         }
     }
 
     /// Handles due timers. Call it before [`Engine::take_output`]. Early and repeated calls are harmless.
     pub fn on_time(&mut self, state: &State, now: Tick) {
-        if let Some(pppoe) = &mut self.pppoe {
-            pppoe.on_time(&mut self.wire, state, now);
-        }
+        self.with_ppp(|ppp, wire| {
+            ppp.pppoe.on_time(wire, now);
+            ppp.links.on_time(wire, state, now);
+        });
         if let Some(dhcp) = &mut self.dhcp {
             dhcp.on_time(&mut self.wire, state, now);
         }
@@ -518,9 +523,7 @@ impl Engine {
 
     /// Terminates links that are still in setup, because the next engine will not know them.
     pub fn abort_setups(&mut self) {
-        if let Some(pppoe) = &mut self.pppoe {
-            pppoe.abort_setups(&mut self.wire);
-        }
+        self.with_ppp(|ppp, wire| ppp.links.abort_setups(wire));
     }
 
     pub(super) fn take_clients(&mut self) -> ClientState {
@@ -559,10 +562,10 @@ impl Engine {
     /// Returns when [`Engine::on_time`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
-        let pppoe = self.pppoe.as_ref().and_then(PppoeAccess::deadline);
+        let ppp = self.ppp.as_ref().and_then(PppAccess::deadline);
         let dhcp = self.dhcp.as_ref().and_then(DhcpAccess::deadline);
         let ipv6 = self.ipv6.as_ref().and_then(Ipv6Access::deadline);
-        [pppoe, dhcp, ipv6, self.first_packet.presence.deadline(), self.wire.unconfirmed.deadline()]
+        [ppp, dhcp, ipv6, self.first_packet.presence.deadline(), self.wire.unconfirmed.deadline()]
             .into_iter()
             .flatten()
             .min()

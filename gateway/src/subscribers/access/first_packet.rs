@@ -8,7 +8,7 @@ mod presence;
 use super::engine::{Output, Pending, Wire};
 use super::events::EventCounters;
 use super::login::{
-    HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
+    HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, Requester, SUSPENDED, refusal,
     unauthenticated,
 };
 use crate::subscribers::proposer::OpOutcome;
@@ -26,8 +26,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The [`LoginId::sid`] of these logins.
-pub(super) const SID: u16 = u16::MAX;
 /// The most logins that are in progress or have failed: from a host, from a line, and in the group.
 const PER_HOST_MAX: usize = 16;
 const PER_LINE_MAX: usize = 256;
@@ -186,7 +184,10 @@ impl FirstPacketAccess {
             self.counters.add("auth", SUSPENDED);
             return self.attempts.set(source, now + RETRY_DELAY);
         }
-        let (id, names) = (self.checker.next_id(SID), self.checker.names(&username, values, state));
+        let (id, names) = (
+            self.checker.next_id(Requester::FirstPacket),
+            self.checker.names(&username, values, state),
+        );
         self.attempts.set(source, now + LOGIN_TIMEOUT);
         self.requests.insert(id, (source, names.clone()));
         let request = LoginRequest {

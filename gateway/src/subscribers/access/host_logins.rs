@@ -3,7 +3,8 @@
 
 use super::engine::{Ingress, Output, Pending, Wire};
 use super::login::{
-    Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
+    Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, Requester, SUSPENDED,
+    refusal,
 };
 use api::refusal::UNKNOWN_USER;
 use api::types::config::{DhcpLogin, TemplateValues};
@@ -333,7 +334,7 @@ impl HostLogins {
             .early_id
             .take_if(|_| state.sessions_by_attachment(wire.group, &host).next().is_some());
         let credentials = Credentials::Pap { password: SecretOctets::new(&*password), username };
-        let id = self.checker.next_id(0);
+        let id = self.checker.next_id(Requester::Host);
         let service = GroupService::Dhcp;
         let line = agent.clone();
         let auth = AuthState::Pending(id, Box::new(newest), Box::new(names.clone()));

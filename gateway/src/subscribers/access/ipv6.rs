@@ -17,6 +17,7 @@ pub(super) use reconfigure::Reconfigure;
 pub(super) use relayed::{RouterFrame, dhcpv6_line};
 pub(super) use successor::transfer_lease;
 
+use super::carrier::Carrier;
 use super::engine::{Pending, Shared, Wire};
 use super::events::EventCounters;
 use crate::settings::settings;
@@ -577,10 +578,8 @@ fn send(wire: &mut Wire, session: &Session, s_tag: bool, packet: &[u8]) {
 
 /// Like [`send`], through one of the subscriber's routers.
 fn send_to(wire: &mut Wire, session: &Session, to: Attachment, s_tag: bool, packet: &[u8]) {
-    if let Some(sid) = session.kind.pppoe_sid() {
-        let ppp = [&PPP_IPV6, packet].concat();
-        let payload = pppoe::emit_session(sid, &ppp);
-        wire.send(to, s_tag, to.mac, ethertype::PPPOE_SESSION, &payload);
+    if let Some(carrier) = Carrier::of(session, Some(s_tag)) {
+        wire.send_ppp(carrier, &[&PPP_IPV6, packet].concat());
     } else {
         wire.send(to, s_tag, to.mac, ethertype::IPV6, packet);
     }

@@ -1,6 +1,7 @@
 //! Subscriber authentication for PPPoE and IPoE, against local users or RADIUS. No I/O: RADIUS requests leave as
 //! outputs and return as outcomes.
 
+use super::carrier::{Carrier, LinkId};
 use super::events::EventCounters;
 use super::refused::Refused;
 use crate::settings::users::is_suspended;
@@ -58,12 +59,21 @@ pub(super) struct LineLimits {
     pub(super) limits: SessionLimits,
 }
 
+/// Who waits for a login.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Requester {
+    /// A DHCP client or an IPv6 host.
+    Host,
+    Link(LinkId),
+    /// A host that has sent its first packet.
+    FirstPacket,
+}
+
 /// Identifies a RADIUS login request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoginId {
-    /// The PPPoE SESSION_ID of the waiting link; 0 for a DHCP client or IPv6 host, and the reserved 0xffff for a first packet.
-    pub sid: u16,
-    /// Distinguishes it from earlier requests with the same SESSION_ID.
+    pub(super) requester: Requester,
+    /// Distinguishes it from the requester's earlier ones.
     pub(super) number: u64,
 }
 
@@ -205,8 +215,7 @@ impl Login {
     pub(super) fn session(
         &mut self,
         group: GroupId,
-        attachment: Attachment,
-        sid: u16,
+        carrier: Carrier,
         link: LinkParameters,
         line: LineLimits,
         state: &State,
@@ -221,8 +230,9 @@ impl Login {
         let is_rejected = granted.authorisation.terms.result == LoginResult::Rejected;
         let mut names =
             state.pools_of(group, GroupService::Pppoe).flat_map(|pool| &pool.options.service_names);
+        let LinkId::Pppoe { sid } = carrier.link();
         SessionOp::PppoeUp(PppoeUp {
-            attachment,
+            attachment: *carrier.attachment(),
             sid,
             service_name: names
                 .find(|name| name.eq_ignore_ascii_case(&self.service_name))
@@ -377,9 +387,9 @@ impl LoginChecker {
     }
 
     /// Allocates a request ID.
-    pub(super) fn next_id(&mut self, sid: u16) -> LoginId {
+    pub(super) fn next_id(&mut self, requester: Requester) -> LoginId {
         self.request_count += 1;
-        LoginId { sid, number: self.request_count }
+        LoginId { requester, number: self.request_count }
     }
 
     /// Handles the credentials received on a link. `known` is the session's existing authorisation when it
@@ -387,7 +397,7 @@ impl LoginChecker {
     pub(super) fn receive(
         &mut self,
         login: &mut Login,
-        sid: u16,
+        link: LinkId,
         from: HostLine<'_>,
         known: Option<&Authorisation>,
         credentials: Credentials,
@@ -410,7 +420,7 @@ impl LoginChecker {
         if !uses_radius {
             return Step::Decided(self.check(login, &credentials, names, from, state));
         }
-        let id = self.next_id(sid);
+        let id = self.next_id(Requester::Link(link));
         let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
         let request = LoginRequest {
             credentials,

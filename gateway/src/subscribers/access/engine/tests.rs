@@ -11,6 +11,7 @@ use raft_store::{Bootstrap, Command, Entry, Reply, SessionBatch};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+mod carrier;
 mod disconnects;
 mod first_packet;
 mod identity;

@@ -120,7 +120,7 @@ fn disconnect_cancels_the_radius_request_and_ignores_its_response() {
     let mut again = PppoeClient::new("x");
     again.connect(&mut fixture);
     let (next, request) = fixture.take_login();
-    let stale = LoginId { sid: next.sid, ..id };
+    let stale = LoginId { requester: next.requester, ..id };
     again.answered(&mut fixture, stale, accepted(&request));
     assert_eq!(again.address, None);
     again.answered(&mut fixture, next, accepted(&request));

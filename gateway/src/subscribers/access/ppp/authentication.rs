@@ -1,10 +1,10 @@
 //! PPP authentication: passes a link's credentials to [`login`](crate::subscribers::access::login) and applies the
 //! result.
 
-use super::PppoeAccess;
+use super::PppLinks;
+use crate::subscribers::access::carrier::LinkId;
 use crate::subscribers::access::engine::{Output, Pending, Wire};
 use crate::subscribers::access::login::{Grant, HostLine, LoginId, LoginOutcome, Step};
-use crate::subscribers::access::pppoe_session::{is_pppoe, sid_of};
 use model::{AgentIds, Attachment, DownReason, GroupService, Session, SessionId, Tick, fold_name};
 use ppp::{AuthOutcome, AuthProtocol, Credentials, Event, Seed};
 use raft_store::{LEVEL_SOURCES, SessionOp, State};
@@ -40,7 +40,7 @@ fn needs_new_session(session: &Session, grant: &Grant, state: &State) -> bool {
         || fold_name(session.account()) != fold_name(&grant.authorisation.username)
 }
 
-impl PppoeAccess {
+impl PppLinks {
     /// Follows a change of a session's Session-Timeout.
     pub(in crate::subscribers::access) fn on_changed(
         &mut self,
@@ -48,15 +48,16 @@ impl PppoeAccess {
         state: &State,
         now: Tick,
     ) {
-        let Some(sid) = sid_of(session) else { return };
-        let Some(link) = self.links.get_mut(&sid).filter(|link| link.session == Some(session.id))
+        let Some(link_id) = session.kind.ppp_transport() else { return };
+        let Some(link) =
+            self.links.get_mut(&link_id).filter(|link| link.session == Some(session.id))
         else {
             return;
         };
         // A time in the past has been handled, or is about to be.
         if session.rechallenge_at().is_none_or(|at| at > state.time()) {
             link.rechallenge_at = rechallenge_at(session, state, now);
-            self.arm(sid);
+            self.arm(link_id);
         }
     }
 
@@ -67,23 +68,25 @@ impl PppoeAccess {
         state: &State,
         now: Tick,
     ) {
-        let Some((session, sid)) = state.session(id).and_then(|s| Some((s, sid_of(s)?))) else {
+        let Some((session, link_id)) =
+            state.session(id).and_then(|s| Some((s, s.kind.ppp_transport()?)))
+        else {
             return;
         };
-        if let Some(link) = self.links.get_mut(&sid).filter(|link| link.session == Some(id)) {
+        if let Some(link) = self.links.get_mut(&link_id).filter(|link| link.session == Some(id)) {
             link.rechallenge_at = session.rechallenge_at().map(|_| now + QUORUM_POLL);
-            self.arm(sid);
+            self.arm(link_id);
         }
     }
 
     pub(super) fn rechallenge_if_due(
         &mut self,
         wire: &mut Wire,
-        sid: u16,
+        link_id: LinkId,
         state: &State,
         now: Tick,
     ) {
-        let Some(link) = self.links.get_mut(&sid) else { return };
+        let Some(link) = self.links.get_mut(&link_id) else { return };
         if link.rechallenge_at.is_none_or(|at| at > now) {
             return;
         }
@@ -95,24 +98,24 @@ impl PppoeAccess {
         if let Some(given) = given.filter(|_| link.rechallenge_at.is_none()) {
             let protocol =
                 if given.is_ms_chap { AuthProtocol::MsChapV2 } else { AuthProtocol::ChapMd5 };
-            self.step(wire, sid, Event::Rechallenge(protocol, random_seed()), state, now);
+            self.step(wire, link_id, Event::Rechallenge(protocol, random_seed()), state, now);
         }
     }
 
     pub(super) fn authenticate(
         &mut self,
         wire: &mut Wire,
-        sid: u16,
+        link_id: LinkId,
         credentials: Credentials,
         state: &State,
         now: Tick,
     ) {
-        let Some(link) = self.links.get_mut(&sid) else { return };
+        let Some(link) = self.links.get_mut(&link_id) else { return };
         let session = link.session.and_then(|id| state.session(id));
         let known = session.and_then(|session| session.authorisation.as_deref());
-        let from = HostLine { host: &link.attachment, agent: &link.agent };
-        match self.checker.receive(&mut link.login, sid, from, known, credentials, state) {
-            Step::Decided(outcome) => self.step(wire, sid, Event::Auth(outcome), state, now),
+        let from = HostLine { host: link.carrier.attachment(), agent: &link.agent };
+        match self.checker.receive(&mut link.login, link_id, from, known, credentials, state) {
+            Step::Decided(outcome) => self.step(wire, link_id, Event::Auth(outcome), state, now),
             Step::Radius(id, request) => wire.output.push(Output::Login { id, request }),
         }
     }
@@ -121,22 +124,23 @@ impl PppoeAccess {
     pub(in crate::subscribers::access) fn on_login(
         &mut self,
         wire: &mut Wire,
+        link_id: LinkId,
         id: LoginId,
         outcome: LoginOutcome,
         state: &State,
         now: Tick,
     ) {
-        let Some(link) = self.links.get_mut(&id.sid) else { return };
+        let Some(link) = self.links.get_mut(&link_id) else { return };
         let is_refused = matches!(outcome, LoginOutcome::Rejected { .. });
         let refused =
             link.login.pending_username().filter(|_| is_refused && link.session.is_none());
-        let refused =
-            refused.map(|username| (link.attachment, link.agent.clone(), username.to_owned()));
-        let from = HostLine { host: &link.attachment, agent: &link.agent };
+        let refused = refused
+            .map(|username| (*link.carrier.attachment(), link.agent.clone(), username.to_owned()));
+        let from = HostLine { host: link.carrier.attachment(), agent: &link.agent };
         if let Some(event) = self.checker.answer(&mut link.login, from, id, outcome, state) {
             if let Some(session) = link.session.and_then(|id| state.session(id)) {
                 let event = reauthorise(wire, session, event, link.login.take_grant(), state);
-                return self.step(wire, id.sid, event, state, now);
+                return self.step(wire, link_id, event, state, now);
             }
             // A simultaneous-use check may have rejected the user because of a stale session. Avoid an authentication
             // failure then, since it makes some routers stop retrying.
@@ -146,7 +150,7 @@ impl PppoeAccess {
             });
             let event =
                 if has_stale_session { Event::Close(DownReason::NegotiationFailed) } else { event };
-            self.step(wire, id.sid, event, state, now);
+            self.step(wire, link_id, event, state, now);
         }
     }
 
@@ -160,7 +164,9 @@ impl PppoeAccess {
         username: &str,
         state: &State,
     ) -> bool {
-        let is_host = |s: &&Arc<Session>| is_pppoe(s) && !s.agent_ids().is_other_line(agent);
+        let is_host = |s: &&Arc<Session>| {
+            s.kind.ppp_transport().is_some() && !s.agent_ids().is_other_line(agent)
+        };
         let of_host = || state.sessions_by_attachment(wire.group, &host).filter(is_host);
         let excess = (of_host().count() + 1).saturating_sub(self.limits.per_host.max(1).into());
         let of_user = of_host().filter(|s| s.username == username).map(|session| session.id);

@@ -1,13 +1,11 @@
 //! PPPoE discovery (RFC 2516 §5): host filters, rate limits and delayed PADOs.
 
-use super::engine::{Timestamps, Wire};
-use super::ipv6;
-use api::types::config::{Beyond, PadoDelay, PppAuth, PppoeConfig, mac_prefix};
+use crate::subscribers::access::engine::{Timestamps, Wire};
+use api::types::config::{PadoDelay, PppoeConfig, mac_prefix};
 use ether::{Frame, ethertype};
 use model::{AgentIds, Attachment, Group, Tick};
-use ppp::AuthProtocol;
 use pppoe::{Action, HostFilter, Packet, Padr, ServerConfig};
-use raft_store::{SessionLimits, State};
+use raft_store::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -150,35 +148,6 @@ impl Discovery {
 fn send(wire: &mut Wire, pado: &PendingReply) {
     let PendingReply { to, s_tag, payload } = pado;
     wire.send(*to, *s_tag, to.mac, ethertype::PPPOE_DISCOVERY, payload);
-}
-
-/// Returns the PPP server configuration.
-pub(super) fn ppp_config(config: &PppoeConfig, group: &Group, state: &State) -> ppp::ServerConfig {
-    let protocol = |auth: &PppAuth| match auth {
-        PppAuth::ChapMd5 => AuthProtocol::ChapMd5,
-        PppAuth::MsChapV2 => AuthProtocol::MsChapV2,
-        PppAuth::Pap => AuthProtocol::Pap,
-    };
-    let default = ppp::ServerConfig::default();
-    ppp::ServerConfig {
-        mru_octets: default.mru_octets.min(config.mtu.unwrap_or(u16::MAX)),
-        name: group.ac_name.clone(),
-        auth: config.auth.iter().map(protocol).collect(),
-        echo_interval: Duration::from_secs(config.lcp_echo_interval.into()),
-        echo_unanswered_max: config.lcp_echo_failure,
-        ipv6: ipv6::is_served(group, state),
-        ..default
-    }
-}
-
-/// Returns the session limits in the state machine's format.
-pub(super) fn session_limits(config: &PppoeConfig) -> SessionLimits {
-    SessionLimits {
-        per_host: config.sessions.per_host,
-        per_line: config.sessions.per_vlan.unwrap_or(0),
-        per_user: config.sessions.per_user.unwrap_or(0),
-        deny: config.sessions.beyond == Beyond::Deny,
-    }
 }
 
 /// Returns what a PADR says about the access line.

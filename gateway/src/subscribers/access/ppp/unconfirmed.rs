@@ -1,8 +1,9 @@
-//! PPPoE logins whose commit was not confirmed.
+//! PPP logins whose commit was not confirmed.
 //!
 //! A proposal that times out, or whose engine ends with the fence, may still be committed. Its host has no link by
 //! then, so the session would hold an address and count as active until LCP echoes time out.
 
+use crate::subscribers::access::carrier::LinkId;
 use crate::subscribers::proposer::OpOutcome;
 use model::{Epoch, GroupId, Session, SessionId, SessionKind, Tick};
 use raft_store::{OpReply, SessionOp, State};
@@ -30,59 +31,74 @@ impl Abandoned {
     }
 }
 
-/// The unconfirmed logins of one epoch, by PPPoE session ID, which bounds their number. The LCP magic number
+/// The unconfirmed logins of one epoch, by link ID, which bounds their number. The LCP magic number
 /// distinguishes a login from a later one with the same ID.
 #[derive(Default)]
-pub(super) struct UnconfirmedLogins {
+pub(in crate::subscribers::access) struct UnconfirmedLogins {
     epoch: Option<Epoch>,
-    proposed: BTreeMap<u16, u32>,
-    abandoned: BTreeMap<u16, Abandoned>,
+    proposed: BTreeMap<LinkId, u32>,
+    abandoned: BTreeMap<LinkId, Abandoned>,
     check_at: Tick,
 }
 
 impl UnconfirmedLogins {
-    pub(super) fn new(group: GroupId, state: &State) -> Self {
+    pub(in crate::subscribers::access) fn new(group: GroupId, state: &State) -> Self {
         Self { epoch: state.group(group).map(|g| g.epoch), ..Self::default() }
     }
 
-    /// Records `op` if it starts a PPPoE session.
-    pub(super) fn on_proposal(&mut self, op: &SessionOp) {
+    /// Records `op` if it starts a PPP session.
+    pub(in crate::subscribers::access) fn on_proposal(&mut self, op: &SessionOp) {
         if let SessionOp::PppoeUp(up) = op {
-            self.proposed.insert(up.sid, up.local_magic);
+            self.proposed.insert(LinkId::Pppoe { sid: up.sid }, up.local_magic);
         }
     }
 
     /// Forgets a login that was granted or refused, and abandons any other.
-    pub(super) fn on_outcome(&mut self, sid: u16, outcome: &OpOutcome, now: Tick) {
-        let Some(local_magic) = self.proposed.remove(&sid) else { return };
+    pub(in crate::subscribers::access) fn on_outcome(
+        &mut self,
+        link: LinkId,
+        outcome: &OpOutcome,
+        now: Tick,
+    ) {
+        let Some(local_magic) = self.proposed.remove(&link) else { return };
         if !matches!(outcome, OpOutcome::Committed(OpReply::Session(_) | OpReply::Refused(_))) {
-            self.abandon(sid, local_magic, now);
+            self.abandon(link, local_magic, now);
         }
     }
 
     /// Takes over the logins of the previous engine on this node, whose outcomes no engine will receive.
-    pub(super) fn adopt(&mut self, previous: Self, now: Tick) {
+    pub(in crate::subscribers::access) fn adopt(&mut self, previous: Self, now: Tick) {
         if previous.epoch == self.epoch {
             self.abandoned = previous.abandoned;
-            for (sid, local_magic) in previous.proposed {
-                self.abandon(sid, local_magic, now);
+            for (link, local_magic) in previous.proposed {
+                self.abandon(link, local_magic, now);
             }
         }
     }
 
-    fn abandon(&mut self, sid: u16, local_magic: u32, now: Tick) {
+    fn abandon(&mut self, link: LinkId, local_magic: u32, now: Tick) {
         let login = Abandoned { local_magic, forget_at: now + KEEP, ended_at: None };
-        self.abandoned.insert(sid, login);
+        self.abandoned.insert(link, login);
     }
 
     /// Returns whether an abandoned login created the session with this ID. Its host must not be given an address.
-    pub(super) fn is_abandoned(&self, group: GroupId, sid: u16, state: &State) -> bool {
-        let session = || state.session_by_pppoe(group, sid);
-        self.abandoned.get(&sid).is_some_and(|login| session().is_some_and(|s| login.created(s)))
+    pub(in crate::subscribers::access) fn is_abandoned(
+        &self,
+        group: GroupId,
+        link: LinkId,
+        state: &State,
+    ) -> bool {
+        let session = || state.session_by_link(group, link);
+        self.abandoned.get(&link).is_some_and(|login| session().is_some_and(|s| login.created(s)))
     }
 
     /// Returns the sessions that abandoned logins have created, and whose end must be proposed now.
-    pub(super) fn on_time(&mut self, group: GroupId, state: &State, now: Tick) -> Vec<SessionId> {
+    pub(in crate::subscribers::access) fn on_time(
+        &mut self,
+        group: GroupId,
+        state: &State,
+        now: Tick,
+    ) -> Vec<SessionId> {
         if state.group(group).map(|g| g.epoch) != self.epoch {
             // Another node may have completed these logins.
             *self = Self::new(group, state);
@@ -92,8 +108,8 @@ impl UnconfirmedLogins {
             return to_end;
         }
         self.check_at = now + CHECK_INTERVAL;
-        self.abandoned.retain(|sid, login| {
-            let session = state.session_by_pppoe(group, *sid);
+        self.abandoned.retain(|link, login| {
+            let session = state.session_by_link(group, *link);
             let Some(session) = session.filter(|session| login.created(session)) else {
                 return login.ended_at.is_none() && now < login.forget_at;
             };
@@ -107,7 +123,7 @@ impl UnconfirmedLogins {
     }
 
     /// Returns when [`Self::on_time`] is next due.
-    pub(super) fn deadline(&self) -> Option<Tick> {
+    pub(in crate::subscribers::access) fn deadline(&self) -> Option<Tick> {
         (!self.abandoned.is_empty()).then_some(self.check_at)
     }
 }
