@@ -7,6 +7,7 @@
 mod dhcpv4;
 mod dhcpv6;
 mod framing;
+mod l2tp_tunnel;
 mod lease;
 mod mutate;
 mod ppp_link;
@@ -33,6 +34,7 @@ pub const TARGETS: &[Target] = &[
     ("pppoe_session", pppoe_packet::session),
     ("ppp_server", ppp_link::server),
     ("ppp_client", ppp_link::client),
+    ("l2tp_server", l2tp_tunnel::server),
     ("dhcp_message", dhcpv4::dhcp_message),
     ("dhcp6_message", dhcpv6::dhcp6_message),
     ("nd_packet", dhcpv6::nd_packet),

@@ -26,7 +26,7 @@ pub(crate) const LAB: PackageSet = PackageSet {
 
 /// `bpftool` corrupts maps to test drift repair; `curl` and `jq` run the commands of `docs/api/guide.md`.
 pub(crate) const TESTS: PackageSet =
-    PackageSet { reason: "for the tests", packages: &["bpftool", "bash", "curl", "jq"] };
+    PackageSet { reason: "for the tests", packages: &["bpftool", "bash", "curl", "jq", "xl2tpd"] };
 
 /// `dpkg-deb`, `dpkg-shlibdeps`, `strip`.
 pub(crate) const PACKAGE: PackageSet = PackageSet {
@@ -141,7 +141,7 @@ pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 11] = [
+const SERVICES: [(&str, &str); 12] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -153,6 +153,7 @@ const SERVICES: [(&str, &str); 11] = [
     ("prometheus", "prometheus"),
     ("redis-server", "redis-server"),
     ("unbound", "unbound"),
+    ("xl2tpd", "xl2tpd"),
 ];
 /// FRR and BIRD, for routing between the nodes and the core. Debian does not start `bgpd` by default.
 pub(crate) const ROUTING: PackageSet = PackageSet {

@@ -1,0 +1,325 @@
+//! The network server: admits LACs, and passes their packets to their tunnels.
+
+use crate::avp::{Message, attribute, kind};
+use crate::tunnel::{Tunnel, free_id};
+use crate::wire::{Control, Packet};
+use crate::{CallInfo, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
+use model::Tick;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+/// Maximum number of tunnels of all LACs.
+const TUNNELS_MAX: usize = 4096;
+/// The window of a LAC that states none. RFC 2661 §5.8.
+const DEFAULT_WINDOW: u16 = 4;
+/// A larger window is not used, since a timeout repeats all of it.
+const PEER_WINDOW_MAX: u16 = 256;
+
+/// Our IDs of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallId {
+    /// Tunnel ID.
+    pub tunnel: u16,
+    /// Session ID.
+    pub session: u16,
+}
+
+/// Why a call or a tunnel has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndReason {
+    /// The LAC has sent a CDN or StopCCN.
+    Peer {
+        /// Its result code.
+        result: u16,
+    },
+    /// The caller has ended it, or removed its LAC from the settings.
+    Local,
+    /// The LAC has not answered.
+    Timeout,
+    /// The LAC has given its ID to a new one.
+    Replaced,
+    /// The LAC has sent something unacceptable.
+    Refused(DropReason),
+}
+
+/// What the caller must do or know. Tunnels and calls are reported when their change is committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Send a UDP datagram.
+    Send {
+        /// The LAC.
+        to: SocketAddr,
+        /// The payload.
+        datagram: Vec<u8>,
+    },
+    /// Store a change, however many attempts that takes, then call [`Lns::on_committed`]. A tunnel has one at a time.
+    Commit {
+        /// Our tunnel ID.
+        tunnel: u16,
+        /// The change.
+        update: Update,
+    },
+    /// A tunnel is established.
+    TunnelUp {
+        /// Our tunnel ID.
+        tunnel: u16,
+    },
+    /// A tunnel has ended, or could not be established.
+    TunnelDown {
+        /// Our tunnel ID.
+        tunnel: u16,
+        /// Why.
+        reason: EndReason,
+    },
+    /// A call is ready for PPP.
+    Connected {
+        /// The call.
+        call: CallId,
+        /// Its line.
+        info: Box<CallInfo>,
+        /// What the LAC has negotiated.
+        proxy: Option<Box<Proxy>>,
+    },
+    /// A connected call has ended.
+    Disconnected {
+        /// The call.
+        call: CallId,
+        /// Why.
+        reason: EndReason,
+    },
+    /// A PPP frame has arrived. It may precede its call's [`Action::Connected`].
+    Frame {
+        /// The call.
+        call: CallId,
+        /// The frame, from its protocol field on.
+        ppp: Vec<u8>,
+    },
+    /// The former node has acknowledged messages that it could not commit. A call that one of them ended remains until
+    /// its LCP echoes fail.
+    Missed {
+        /// Our tunnel ID.
+        tunnel: u16,
+        /// Their number.
+        messages: u64,
+    },
+    /// Count a packet that was dropped or refused.
+    Drop(DropReason),
+}
+
+/// An L2TP network server. Its methods only take note of events; [`Lns::poll`] returns what follows from them.
+#[derive(Default)]
+pub struct Lns {
+    tunnels: BTreeMap<u16, Tunnel>,
+    by_address: BTreeSet<(IpAddr, u16)>,
+    /// When each tunnel must be polled, in both orders.
+    deadlines: BTreeMap<u16, Tick>,
+    timers: BTreeSet<(Tick, u16)>,
+    actions: Vec<Action>,
+}
+
+impl Lns {
+    /// Continues the stored tunnels. Their connected calls are not reported again.
+    #[must_use]
+    pub fn resume(saved: BTreeMap<u16, Saved>, now: Tick) -> Self {
+        let mut lns = Self::default();
+        for (id, saved) in saved {
+            lns.insert(id, Tunnel::resume(id, saved, now));
+        }
+        lns
+    }
+
+    fn insert(&mut self, id: u16, tunnel: Tunnel) {
+        self.by_address.insert((tunnel.head.peer.ip(), id));
+        self.tunnels.insert(id, tunnel);
+        self.schedule(id, Some(Tick::ZERO));
+    }
+
+    fn schedule(&mut self, id: u16, at: Option<Tick>) {
+        if let Some(old) = self.deadlines.remove(&id) {
+            self.timers.remove(&(old, id));
+        }
+        self.deadlines.extend(at.map(|at| (id, at)));
+        self.timers.extend(at.map(|at| (at, id)));
+    }
+
+    /// Changes a tunnel, if it exists, and has it polled.
+    fn change<T>(
+        &mut self,
+        id: u16,
+        change: impl FnOnce(&mut Tunnel, &mut Vec<Action>) -> T,
+    ) -> Option<T> {
+        let result = change(self.tunnels.get_mut(&id)?, &mut self.actions);
+        self.schedule(id, Some(Tick::ZERO));
+        Some(result)
+    }
+
+    fn tunnels_of(&self, address: IpAddr) -> impl Iterator<Item = (u16, &Head)> {
+        let ids = self.by_address.range((address, 0)..=(address, u16::MAX));
+        ids.filter_map(|(_, id)| Some((*id, &self.tunnels.get(id)?.head)))
+    }
+
+    /// Handles a UDP datagram. A new tunnel takes its ID and challenge from `random`.
+    pub fn on_datagram(
+        &mut self,
+        from: SocketAddr,
+        datagram: &[u8],
+        random: [u8; 18],
+        now: Tick,
+        cfg: &Config,
+    ) {
+        let received = self.receive(from, datagram, random, now, cfg);
+        self.actions.extend(received.err().map(Action::Drop));
+    }
+
+    fn tunnel_from(&self, id: u16, from: SocketAddr) -> Result<&Tunnel, DropReason> {
+        let tunnel = self.tunnels.get(&id).ok_or(DropReason::UnknownTunnel)?;
+        (tunnel.head.peer == from).then_some(tunnel).ok_or(DropReason::WrongPeer)
+    }
+
+    fn receive(
+        &mut self,
+        from: SocketAddr,
+        datagram: &[u8],
+        random: [u8; 18],
+        now: Tick,
+        cfg: &Config,
+    ) -> Result<(), DropReason> {
+        let lac = cfg.lac(from.ip()).ok_or(DropReason::UnknownLac)?;
+        let control = match Packet::parse(datagram)? {
+            Packet::Control(control) => control,
+            Packet::Data { tunnel, session, ppp } => {
+                let call = self.tunnel_from(tunnel, from)?.calls.get(&session);
+                call.filter(|call| call.is_connected).ok_or(DropReason::UnknownSession)?;
+                self.actions
+                    .push(Action::Frame { call: CallId { tunnel, session }, ppp: ppp.to_vec() });
+                return Ok(());
+            }
+        };
+        let id = match control.tunnel {
+            0 => self.admit(from, &control, lac, random, now)?,
+            id => id,
+        };
+        let peer_id = self.tunnel_from(id, from)?.head.peer_id;
+        let has_opened = self.change(id, |tunnel, out| {
+            let was_open = tunnel.is_open();
+            tunnel.on_control(&control, lac, now, cfg, out);
+            tunnel.is_open() && !was_open
+        });
+        if has_opened == Some(true) {
+            // The LAC has restarted if it gives an ID to a second tunnel.
+            let same = self
+                .tunnels_of(from.ip())
+                .filter(|(_, head)| (head.peer, head.peer_id) == (from, peer_id));
+            for old in Vec::from_iter(same.map(|(old, _)| old).filter(|old| *old != id)) {
+                self.change(old, |tunnel, _| tunnel.abandon(EndReason::Replaced, now));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the tunnel for a message whose sender does not know our ID yet. A new SCCRQ creates one.
+    fn admit(
+        &mut self,
+        peer: SocketAddr,
+        control: &Control<'_>,
+        lac: &Lac,
+        [high, low, challenge @ ..]: [u8; 18],
+        now: Tick,
+    ) -> Result<u16, DropReason> {
+        let message = Message::parse(control.body, lac.secret.as_ref());
+        let peer_id = message.assigned_id(attribute::ASSIGNED_TUNNEL_ID)?;
+        let is_meant = |head: &Head| {
+            (head.peer, head.peer_id) == (peer, peer_id)
+                && matches!(head.phase, Phase::Connecting { .. })
+        };
+        if let Some((id, _)) = self.tunnels_of(peer.ip()).find(|(_, head)| is_meant(head)) {
+            return Ok(id);
+        }
+        if (message.kind, control.ns, control.nr) != (kind::SCCRQ, 0, 0) {
+            return Err(DropReason::UnknownTunnel);
+        }
+        if self.tunnels.len() >= TUNNELS_MAX
+            || self.tunnels_of(peer.ip()).count() >= lac.tunnels_max.into()
+        {
+            return Err(DropReason::TunnelLimit);
+        }
+        let id = free_id(u16::from_be_bytes([high, low]), &self.tunnels)
+            .ok_or(DropReason::TunnelLimit)?;
+        let window = message.u16(attribute::RECEIVE_WINDOW_SIZE).unwrap_or(DEFAULT_WINDOW);
+        let head = Head {
+            peer,
+            peer_id,
+            peer_name: crate::call::text(message.get(attribute::HOST_NAME).unwrap_or_default()),
+            peer_window: window.clamp(1, PEER_WINDOW_MAX),
+            phase: Phase::Connecting { challenge },
+            last_session: 0,
+        };
+        self.insert(id, Tunnel::new(id, head, now));
+        Ok(id)
+    }
+
+    /// Reports that a tunnel's [`Action::Commit`] is stored.
+    pub fn on_committed(&mut self, id: u16) {
+        if self.change(id, Tunnel::on_committed) == Some(true)
+            && let Some(tunnel) = self.tunnels.remove(&id)
+        {
+            self.by_address.remove(&(tunnel.head.peer.ip(), id));
+            self.schedule(id, None);
+        }
+    }
+
+    /// Sends a PPP frame, which starts with its protocol field.
+    pub fn send_ppp(&mut self, call: CallId, ppp: &[u8]) {
+        let send = self.tunnels.get(&call.tunnel).and_then(|Tunnel { head, calls, .. }| {
+            let packet = Packet::Data {
+                tunnel: head.peer_id,
+                session: calls.get(&call.session)?.peer_id,
+                ppp,
+            };
+            Some(Action::Send { to: head.peer, datagram: packet.emit() })
+        });
+        self.actions.push(send.unwrap_or(Action::Drop(DropReason::UnknownSession)));
+    }
+
+    /// Ends a call.
+    pub fn disconnect(&mut self, call: CallId) {
+        self.change(call.tunnel, |tunnel, _| tunnel.disconnect(call.session, EndReason::Local));
+    }
+
+    /// Makes a tunnel refuse new calls, and close after its last one.
+    pub fn drain(&mut self, id: u16, now: Tick) {
+        self.change(id, |tunnel, _| match tunnel.is_open() {
+            true => tunnel.set_phase(Phase::Draining, now),
+            false => tunnel.stop(EndReason::Local, now),
+        });
+    }
+
+    /// Ends a tunnel and its calls.
+    pub fn close(&mut self, id: u16, now: Tick) {
+        self.change(id, |tunnel, _| tunnel.stop(EndReason::Local, now));
+    }
+
+    /// Returns the actions that are due. Call it after any number of events, and at [`Lns::deadline`].
+    #[must_use]
+    pub fn poll(&mut self, now: Tick, cfg: &Config) -> Vec<Action> {
+        for (_, id) in Vec::from_iter(self.timers.range(..=(now, u16::MAX)).copied()) {
+            let next = self.tunnels.get_mut(&id).and_then(|tunnel| {
+                tunnel.poll(now, cfg, &mut self.actions);
+                tunnel.deadline(cfg)
+            });
+            self.schedule(id, next);
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Returns when [`Lns::poll`] is next due.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Tick> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+}
+
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,444 @@
+//! One tunnel and its calls. RFC 2661 §7.2 and §7.4.2.
+
+use crate::avp::{self, Message, attribute, challenge_response, kind};
+use crate::channel::{Channel, Progress, WINDOW};
+use crate::wire::Control;
+use crate::{
+    Action, Call, CallId, CallInfo, Config, DropReason, EndReason, Head, Lac, Phase, Proxy, Saved,
+    Update,
+};
+use model::Tick;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The time for an SCCCN or ICCN to arrive, and for which a closed tunnel answers retransmissions.
+const WAIT: Duration = Duration::from_secs(60);
+/// With this many unacknowledged messages, requests for calls get no answer.
+const BACKLOG_MAX: usize = 1024;
+/// Version 1, revision 0.
+const PROTOCOL_VERSION: [u8; 2] = [1, 0];
+/// Synchronous and asynchronous.
+const FRAMING: [u8; 4] = [0, 0, 0, 3];
+
+/// Returns the Result Code of a StopCCN or CDN. RFC 2661 §4.4.2.
+fn result_code(message: u16, reason: EndReason) -> Vec<u8> {
+    let (result, error) = match reason {
+        EndReason::Refused(why @ DropReason::Authentication) => (4, Some(why)),
+        EndReason::Refused(why) => (2, Some(why)),
+        EndReason::Timeout if message == kind::CDN => (10, None),
+        EndReason::Peer { .. } | EndReason::Local | EndReason::Timeout | EndReason::Replaced => {
+            (if message == kind::CDN { 3 } else { 1 }, None)
+        }
+    };
+    let codes = [result, error.map_or(0, DropReason::error_code)].map(u16::to_be_bytes);
+    [codes.as_flattened(), error.map(|why| why.to_string()).unwrap_or_default().as_bytes()].concat()
+}
+
+fn peer_reason(message: &Message<'_>) -> EndReason {
+    let result = message.get(attribute::RESULT_CODE).and_then(<[u8]>::first_chunk);
+    EndReason::Peer { result: result.copied().map_or(0, u16::from_be_bytes) }
+}
+
+/// Returns the first ID after `last` that is neither 0 nor taken.
+pub(crate) fn free_id<T>(last: u16, taken: &BTreeMap<u16, T>) -> Option<u16> {
+    (0..=u16::MAX)
+        .map(|n| last.wrapping_add(n).wrapping_add(1))
+        .find(|id| *id != 0 && !taken.contains_key(id))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    No,
+    Due,
+    Committing,
+}
+
+pub(crate) struct Tunnel {
+    id: u16,
+    pub(crate) head: Head,
+    pub(crate) calls: BTreeMap<u16, Call>,
+    /// The LAC's session IDs, with ours.
+    by_peer_id: BTreeMap<u16, u16>,
+    /// When each call that is not connected times out.
+    setups: BTreeMap<u16, Tick>,
+    channel: Channel,
+    /// When the phase began or, in an open tunnel, the LAC was last heard.
+    since: Tick,
+    /// What differs from the last commit, besides the channel.
+    changed_calls: BTreeSet<u16>,
+    is_phase_changed: bool,
+    removal: Removal,
+    /// The actions that wait for the next commit, and for the one under way.
+    after_next_commit: Vec<Action>,
+    after_commit: Vec<Action>,
+}
+
+impl Tunnel {
+    /// Returns a tunnel that is about to receive its SCCRQ.
+    pub(crate) fn new(id: u16, head: Head, now: Tick) -> Self {
+        Self {
+            id,
+            head,
+            calls: BTreeMap::new(),
+            by_peer_id: BTreeMap::new(),
+            setups: BTreeMap::new(),
+            channel: Channel::default(),
+            since: now,
+            changed_calls: BTreeSet::new(),
+            is_phase_changed: false,
+            removal: Removal::No,
+            after_next_commit: Vec::new(),
+            after_commit: Vec::new(),
+        }
+    }
+
+    pub(crate) fn resume(id: u16, saved: Saved, now: Tick) -> Self {
+        let Saved { head, received, acknowledged, messages, calls } = saved;
+        let unconnected = calls.iter().filter(|(_, call)| !call.is_connected);
+        let mut tunnel = Self {
+            setups: unconnected.map(|(session, _)| (*session, now + WAIT)).collect(),
+            by_peer_id: calls.iter().map(|(session, call)| (call.peer_id, *session)).collect(),
+            calls,
+            channel: Channel::resume(received, acknowledged, messages, now),
+            ..Self::new(id, head, now)
+        };
+        // Its acknowledgement tells which of the stored messages have arrived.
+        if tunnel.is_open() && tunnel.channel.backlog() > 0 {
+            tunnel.channel.queue(0, avp::body(kind::HELLO, &[]));
+        }
+        tunnel
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.head.phase, Phase::Established | Phase::Draining)
+    }
+
+    pub(crate) fn set_phase(&mut self, phase: Phase, now: Tick) {
+        (self.head.phase, self.since, self.is_phase_changed) = (phase, now, true);
+    }
+
+    pub(crate) fn on_control(
+        &mut self,
+        control: &Control<'_>,
+        lac: &Lac,
+        now: Tick,
+        cfg: &Config,
+        out: &mut Vec<Action>,
+    ) {
+        if let Err(why) = self.channel.receive(control) {
+            return out.push(Action::Drop(why));
+        }
+        if self.is_open() {
+            self.since = now;
+        }
+        while let Some((incoming, messages)) = self.channel.next_message(now) {
+            out.extend((messages > 0).then_some(Action::Missed { tunnel: self.id, messages }));
+            let message = Message::parse(&incoming.body, lac.secret.as_ref());
+            let handled = match message.kind {
+                // These can end only their own call.
+                kind::OCRQ..=kind::SLI if self.is_open() => {
+                    self.on_call_message(incoming.session, &message, lac, now)
+                }
+                _ if self.head.phase == Phase::Closed => Err(DropReason::Unexpected(message.kind)),
+                0 | 17.. if message.is_optional => Err(DropReason::Unexpected(message.kind)),
+                _ => self
+                    .on_tunnel_message(&message, lac, now, cfg)
+                    .inspect_err(|why| self.stop(EndReason::Refused(*why), now)),
+            };
+            out.extend(handled.err().map(Action::Drop));
+        }
+    }
+
+    fn on_tunnel_message(
+        &mut self,
+        message: &Message<'_>,
+        lac: &Lac,
+        now: Tick,
+        cfg: &Config,
+    ) -> Result<(), DropReason> {
+        if message.kind == kind::STOP_CCN {
+            self.end(peer_reason(message), now);
+            return Ok(());
+        }
+        message.check()?;
+        match (message.kind, self.head.phase) {
+            (kind::SCCRQ, Phase::Connecting { challenge })
+                if self.channel.progress.received == 1 =>
+            {
+                self.accept(message, &challenge, lac, cfg)
+            }
+            (kind::SCCCN, Phase::Connecting { challenge }) => {
+                // A challenge allows one attempt, so the time of the comparison reveals nothing of use.
+                let wanted = lac
+                    .secret
+                    .as_ref()
+                    .map(|secret| challenge_response(kind::SCCCN, secret, &challenge));
+                if wanted.is_some_and(|wanted| {
+                    message.get(attribute::CHALLENGE_RESPONSE) != Some(&wanted)
+                }) {
+                    return Err(DropReason::Authentication);
+                }
+                self.set_phase(Phase::Established, now);
+                self.after_next_commit.push(Action::TunnelUp { tunnel: self.id });
+                Ok(())
+            }
+            (kind::HELLO, _) => Ok(()),
+            (other, _) => Err(DropReason::Unexpected(other)),
+        }
+    }
+
+    /// Answers the SCCRQ.
+    fn accept(
+        &mut self,
+        request: &Message<'_>,
+        challenge: &[u8],
+        lac: &Lac,
+        cfg: &Config,
+    ) -> Result<(), DropReason> {
+        if request.get(attribute::PROTOCOL_VERSION) != Some(&PROTOCOL_VERSION) {
+            return Err(DropReason::InvalidAvp(attribute::PROTOCOL_VERSION));
+        }
+        let response = match (request.get(attribute::CHALLENGE), &lac.secret) {
+            (Some(theirs), Some(secret)) => Some(challenge_response(kind::SCCRP, secret, theirs)),
+            (Some(_), None) => return Err(DropReason::Authentication),
+            (None, _) => None,
+        };
+        let [id, window] = [self.id, WINDOW].map(u16::to_be_bytes);
+        let mut avps = vec![
+            (attribute::PROTOCOL_VERSION, &PROTOCOL_VERSION[..]),
+            (attribute::FRAMING_CAPABILITIES, &FRAMING),
+            (attribute::HOST_NAME, cfg.host_name.as_bytes()),
+            (attribute::ASSIGNED_TUNNEL_ID, &id),
+            (attribute::RECEIVE_WINDOW_SIZE, &window),
+        ];
+        avps.extend(lac.secret.as_ref().map(|_| (attribute::CHALLENGE, challenge)));
+        avps.extend(
+            response.as_ref().map(|response| (attribute::CHALLENGE_RESPONSE, &response[..])),
+        );
+        self.channel.queue(0, avp::body(kind::SCCRP, &avps));
+        Ok(())
+    }
+
+    fn on_call_message(
+        &mut self,
+        session: u16,
+        message: &Message<'_>,
+        lac: &Lac,
+        now: Tick,
+    ) -> Result<(), DropReason> {
+        let peer_id = message.assigned_id(attribute::ASSIGNED_SESSION_ID);
+        match message.kind {
+            kind::ICRQ | kind::OCRQ => self.on_call_request(peer_id?, message, lac, now),
+            kind::ICCN => self
+                .connect(session, message)
+                .inspect_err(|why| self.disconnect(session, EndReason::Refused(*why))),
+            kind::CDN => {
+                // Before the ICRP, the LAC knows only its own ID.
+                let session = if session == 0 {
+                    self.by_peer_id.get(&peer_id?).copied()
+                } else {
+                    Some(session)
+                };
+                let ended =
+                    session.and_then(|session| self.end_call(session, peer_reason(message)));
+                ended.map(drop).ok_or(DropReason::UnknownSession)
+            }
+            kind::WEN | kind::SLI => Ok(()),
+            other => Err(DropReason::Unexpected(other)),
+        }
+    }
+
+    fn on_call_request(
+        &mut self,
+        peer_id: u16,
+        request: &Message<'_>,
+        lac: &Lac,
+        now: Tick,
+    ) -> Result<(), DropReason> {
+        // The LAC reuses an ID only when its call is over.
+        if let Some(&stale) = self.by_peer_id.get(&peer_id) {
+            self.end_call(stale, EndReason::Replaced);
+        }
+        if self.channel.is_stalled() || self.channel.backlog() >= BACKLOG_MAX {
+            return Err(DropReason::Backlog);
+        }
+        let session =
+            free_id(self.head.last_session, &self.calls).ok_or(DropReason::SessionLimit)?;
+        self.head.last_session = session;
+        let refusals = [
+            request.flaw,
+            (request.kind != kind::ICRQ).then_some(DropReason::Unexpected(request.kind)),
+            (self.head.phase == Phase::Draining).then_some(DropReason::Draining),
+            (self.calls.len() >= lac.sessions_max.into()).then_some(DropReason::SessionLimit),
+        ];
+        if let Some(why) = refusals.into_iter().flatten().next() {
+            self.send_cdn(session, peer_id, EndReason::Refused(why));
+            return Err(why);
+        }
+        let mut info = CallInfo::default();
+        info.read(request);
+        self.calls.insert(session, Call { peer_id, is_connected: false, info });
+        self.by_peer_id.insert(peer_id, session);
+        self.setups.insert(session, now + WAIT);
+        self.changed_calls.insert(session);
+        let reply =
+            avp::body(kind::ICRP, &[(attribute::ASSIGNED_SESSION_ID, &session.to_be_bytes())]);
+        self.channel.queue(peer_id, reply);
+        Ok(())
+    }
+
+    fn connect(&mut self, session: u16, message: &Message<'_>) -> Result<(), DropReason> {
+        let call = self.calls.get_mut(&session).ok_or(DropReason::UnknownSession)?;
+        message.check()?;
+        if message.get(attribute::SEQUENCING_REQUIRED).is_some() {
+            return Err(DropReason::Sequencing);
+        }
+        self.setups.remove(&session).ok_or(DropReason::Unexpected(kind::ICCN))?;
+        call.is_connected = true;
+        call.info.read(message);
+        self.changed_calls.insert(session);
+        let (info, proxy) = (Box::new(call.info.clone()), Proxy::read(message).map(Box::new));
+        self.after_next_commit.push(Action::Connected {
+            call: CallId { tunnel: self.id, session },
+            info,
+            proxy,
+        });
+        Ok(())
+    }
+
+    /// Forgets a call, and returns the LAC's ID for it.
+    fn end_call(&mut self, session: u16, reason: EndReason) -> Option<u16> {
+        let Call { peer_id, is_connected, .. } = self.calls.remove(&session)?;
+        self.by_peer_id.remove(&peer_id);
+        self.setups.remove(&session);
+        self.changed_calls.insert(session);
+        let call = CallId { tunnel: self.id, session };
+        self.after_next_commit
+            .extend(is_connected.then_some(Action::Disconnected { call, reason }));
+        Some(peer_id)
+    }
+
+    /// Ends a call with a CDN.
+    pub(crate) fn disconnect(&mut self, session: u16, reason: EndReason) {
+        if let Some(peer_id) = self.end_call(session, reason) {
+            self.send_cdn(session, peer_id, reason);
+        }
+    }
+
+    fn send_cdn(&mut self, session: u16, peer_id: u16, reason: EndReason) {
+        let result = result_code(kind::CDN, reason);
+        let avps = [
+            (attribute::RESULT_CODE, &result[..]),
+            (attribute::ASSIGNED_SESSION_ID, &session.to_be_bytes()),
+        ];
+        self.channel.queue(peer_id, avp::body(kind::CDN, &avps));
+    }
+
+    /// Ends the tunnel and its calls, without a message.
+    fn end(&mut self, reason: EndReason, now: Tick) {
+        while let Some((&session, _)) = self.calls.first_key_value() {
+            self.end_call(session, reason);
+        }
+        if self.head.phase != Phase::Closed {
+            self.set_phase(Phase::Closed, now);
+            self.after_next_commit.push(Action::TunnelDown { tunnel: self.id, reason });
+        }
+    }
+
+    /// Ends the tunnel with a StopCCN.
+    pub(crate) fn stop(&mut self, reason: EndReason, now: Tick) {
+        if self.head.phase != Phase::Closed {
+            let result = result_code(kind::STOP_CCN, reason);
+            let avps = [
+                (attribute::ASSIGNED_TUNNEL_ID, &self.id.to_be_bytes()[..]),
+                (attribute::RESULT_CODE, &result),
+            ];
+            self.channel.queue(0, avp::body(kind::STOP_CCN, &avps));
+            self.end(reason, now);
+        }
+    }
+
+    /// Ends a tunnel that the LAC no longer has. It sends nothing more, since the LAC may have reused its ID.
+    pub(crate) fn abandon(&mut self, reason: EndReason, now: Tick) {
+        self.end(reason, now);
+        if self.removal == Removal::No {
+            self.removal = Removal::Due;
+        }
+    }
+
+    /// Returns when a Hello is due, or the wait of another phase is over.
+    fn phase_deadline(&self, cfg: &Config) -> Option<Tick> {
+        match self.is_open() {
+            true => (self.channel.backlog() == 0).then(|| self.since + cfg.hello_interval),
+            false => Some(self.since + WAIT),
+        }
+    }
+
+    pub(crate) fn deadline(&self, cfg: &Config) -> Option<Tick> {
+        let all = [
+            self.phase_deadline(cfg),
+            self.channel.deadline(),
+            self.setups.values().min().copied(),
+        ];
+        all.into_iter().flatten().min().filter(|_| self.removal == Removal::No)
+    }
+
+    fn on_time(&mut self, now: Tick, cfg: &Config) {
+        let is_due = self.phase_deadline(cfg).is_some_and(|at| at <= now);
+        if !self.channel.on_time(now) || (is_due && !self.is_open()) {
+            self.abandon(EndReason::Timeout, now);
+        } else if is_due {
+            self.channel.queue(0, avp::body(kind::HELLO, &[]));
+        }
+        let late = self.setups.iter().filter(|(_, at)| **at <= now).map(|(session, _)| *session);
+        for session in Vec::from_iter(late) {
+            self.disconnect(session, EndReason::Timeout);
+        }
+    }
+
+    /// Handles due timers, sends what may be sent, and begins a commit of what has changed.
+    pub(crate) fn poll(&mut self, now: Tick, cfg: &Config, out: &mut Vec<Action>) {
+        self.on_time(now, cfg);
+        let is_drained = self.head.phase == Phase::Draining && self.calls.is_empty();
+        if is_drained || cfg.lac(self.head.peer.ip()).is_none() {
+            self.stop(EndReason::Local, now);
+        }
+        if self.removal == Removal::No {
+            let datagrams = self.channel.transmit(&self.head, now).into_iter();
+            out.extend(datagrams.map(|datagram| Action::Send { to: self.head.peer, datagram }));
+        }
+        let has_changed =
+            self.channel.has_changed() || self.is_phase_changed || self.removal == Removal::Due;
+        if has_changed && !self.channel.is_committing() {
+            out.push(Action::Commit { tunnel: self.id, update: self.begin_commit(now) });
+        }
+    }
+
+    fn begin_commit(&mut self, now: Tick) -> Update {
+        let messages = self.channel.begin_commit(now);
+        self.after_commit = std::mem::take(&mut self.after_next_commit);
+        self.is_phase_changed = false;
+        if self.removal == Removal::Due {
+            self.removal = Removal::Committing;
+            return Update::Remove;
+        }
+        let (mut calls, mut ended) = (BTreeMap::new(), Vec::new());
+        for session in std::mem::take(&mut self.changed_calls) {
+            match self.calls.get(&session) {
+                Some(call) => drop(calls.insert(session, call.clone())),
+                None => ended.push(session),
+            }
+        }
+        let Progress { received, acknowledged, .. } = self.channel.progress;
+        let changed =
+            Box::new(Saved { head: self.head.clone(), received, acknowledged, messages, calls });
+        Update::Put { changed, ended }
+    }
+
+    /// Completes the commit under way. Returns whether that has removed the tunnel.
+    pub(crate) fn on_committed(&mut self, out: &mut Vec<Action>) -> bool {
+        self.channel.end_commit();
+        out.append(&mut self.after_commit);
+        self.removal == Removal::Committing
+    }
+}
