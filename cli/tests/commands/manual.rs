@@ -8,6 +8,8 @@ use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 
 const SAMPLE: &str = include_str!("../../../deploy/config/cluster.toml");
+const COUNTRIES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/kernel/geoip/sample.mmdb");
 /// Pages, each with the one whose examples it continues.
 const CONTINUES: [(&str, &str); 3] = [
     ("network/reverse-proxy.md", "operate/certificates.md"),
@@ -76,7 +78,7 @@ fn every_configuration_example_commits() {
 async fn commit_examples() {
     let site = Site::start_with(toml::from_str(SAMPLE).unwrap(), 0).await;
     add(&site, "bng2", &[]).await;
-    site.ok(&["config", "set", "system.name", "sample"]);
+    site.ok(&["config", "set", "firewall.countries_file", COUNTRIES]);
     site.ok(&["config", "commit"]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let (mut count, mut invalid) = (0, Vec::new());
