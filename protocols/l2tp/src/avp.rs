@@ -65,6 +65,9 @@ const VENDOR_IETF: u16 = 0;
 /// The vendor of the access line's AVPs. RFC 5515.
 pub(crate) const VENDOR_ADSL_FORUM: u16 = 3561;
 
+/// An AVP's vendor and attribute type.
+type Name = (u16, u16);
+
 /// A received control message, with its hidden values revealed.
 pub struct Message<'a> {
     /// Its type; 0 if it has none.
@@ -73,7 +76,7 @@ pub struct Message<'a> {
     pub(crate) is_optional: bool,
     /// The first reason for which it must be refused. The other AVPs are still read, to address the refusal.
     pub flaw: Option<DropReason>,
-    values: Vec<((u16, u16), Cow<'a, [u8]>)>,
+    values: Vec<(Name, Cow<'a, [u8]>)>,
 }
 
 /// Decrypts a hidden value. RFC 2661 §4.3.
@@ -91,7 +94,7 @@ fn reveal(attribute: u16, hidden: &[u8], secret: &Secret, vector: &[u8]) -> Opti
 }
 
 /// Takes an AVP from the front: its flags, its vendor and type, and its value.
-fn take_avp<'a>(body: &mut &'a [u8]) -> Option<(u16, (u16, u16), &'a [u8])> {
+fn take_avp<'a>(body: &mut &'a [u8]) -> Option<(u16, Name, &'a [u8])> {
     let (flags, name) = (take_u16(body)?, (take_u16(body)?, take_u16(body)?));
     let length = usize::from((flags & LENGTH_MASK).checked_sub(HEADER_OCTETS)?);
     Some((flags, name, body.split_off(..length)?))
