@@ -172,15 +172,25 @@ fn replay_corpus(mutations: &str, notes: &mut Notes) -> Result<Done> {
     run_logged(replay.args(["--mutations", mutations]), notes)
 }
 
-/// Checks that the cluster simulation finds its planted bugs, and no violation without them.
+fn simulator() -> Result<sim::Simulator> {
+    Ok(sim::Simulator {
+        program: lab::binary(Profile::Debug)?.with_file_name("sim"),
+        is_idle: true,
+    })
+}
+
+/// Checks that the cluster simulation finds no violation.
 pub(super) fn simulation(notes: &mut Notes) -> Result<Done> {
-    let program = lab::binary(Profile::Debug)?.with_file_name("sim");
-    let simulator = sim::Simulator { program, is_idle: true };
-    let bugs = simulator.find_bugs(|line| notes.print(line))?;
-    let summary =
-        simulator.run_seeds(&sim::Options::for_minutes(SIM_MINUTES), |line| notes.print(line))?;
+    let summary = simulator()?
+        .run_seeds(&sim::Options::for_minutes(SIM_MINUTES), |line| notes.print(line))?;
     ensure!(summary.violations == 0, "{}", summary.text());
-    Ok(Done::Passed(format!("{}; {bugs} planted bugs found", summary.text())))
+    Ok(Done::Passed(summary.text()))
+}
+
+/// Checks that the cluster simulation finds its planted bugs.
+pub(super) fn planted_bugs(notes: &mut Notes) -> Result<Done> {
+    let bugs = simulator()?.find_bugs(|line| notes.print(line))?;
+    Ok(Done::Passed(format!("{bugs} found")))
 }
 
 /// Checks that the reference model finds no difference, and that it finds its planted bugs.
