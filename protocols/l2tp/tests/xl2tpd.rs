@@ -1,5 +1,4 @@
 //! xl2tpd is the LAC, on loopback, and the server fails over after each of its messages. tshark decodes what the server sends.
-#![expect(clippy::unwrap_used, reason = "a failed set-up should fail the test")]
 
 use l2tp::{Action, Config, EndReason, Lac, Lns, Phase};
 use model::{Secret, Tick};
