@@ -1,4 +1,4 @@
-//! What a LAC tells about an incoming call.
+//! Line information, proxy LCP and proxy authentication of an incoming call.
 
 use crate::avp::{Message, VENDOR_ADSL_FORUM, attribute};
 use model::SecretOctets;

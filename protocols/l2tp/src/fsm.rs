@@ -42,7 +42,7 @@ pub enum EndReason {
     Refused(DropReason),
 }
 
-/// What the caller must do or know. Tunnels and calls are reported when their change is committed.
+/// An action or event for the driver. Tunnels and calls are reported when their change is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a UDP datagram.
@@ -77,7 +77,7 @@ pub enum Action {
         call: CallId,
         /// Its line.
         info: Box<CallInfo>,
-        /// What the LAC has negotiated.
+        /// Proxy LCP and authentication.
         proxy: Option<Box<Proxy>>,
     },
     /// A connected call has ended.

@@ -64,7 +64,7 @@ pub(crate) struct Tunnel {
     channel: Channel,
     /// When the phase began or, in an open tunnel, the LAC was last heard.
     since: Tick,
-    /// What differs from the last commit, besides the channel.
+    /// The calls that have changed since the last commit.
     changed_calls: BTreeSet<u16>,
     is_phase_changed: bool,
     removal: Removal,

@@ -59,7 +59,7 @@ pub(super) struct LineLimits {
     pub(super) limits: SessionLimits,
 }
 
-/// Who waits for a login.
+/// The origin of a login request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Requester {
     /// A DHCP client or an IPv6 host.

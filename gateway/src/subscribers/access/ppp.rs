@@ -22,7 +22,7 @@ use settings::{addresses, ppp_config, session_limits};
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
-/// What a transport must learn about its links.
+/// A link event for its transport.
 pub(super) enum Notice {
     /// The link's session is committed.
     Established(LinkId),
@@ -30,7 +30,7 @@ pub(super) enum Notice {
     Closed(Carrier),
 }
 
-/// What a transport knows about a link that it opens.
+/// The parameters of a new link, from its transport.
 #[derive(Default)]
 pub(super) struct NewLink {
     pub(super) agent: AgentIds,

@@ -1,4 +1,4 @@
-//! Stores changes of customers. Only this module knows that a batch user's password and state belong to its login.
+//! Stores changes of customers. A batch user's password and state go into its login document.
 
 use crate::audit::Write;
 use api::ApiError;

@@ -46,7 +46,7 @@ enum Action {
     Drop { chain: Option<String>, is_forward: bool },
 }
 
-/// What an accept rule lets out.
+/// The source addresses of an accept rule.
 struct Accepted<'a> {
     /// Sorted and merged. `None` for a list without members in the file, which RADIUS or a script fills.
     ranges: Option<&'a [Ipv4Range]>,
