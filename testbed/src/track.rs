@@ -36,6 +36,8 @@ pub struct Track {
     /// Whether its frames are PPPoE, which take longer to receive.
     pub pppoe: bool,
     frames: Vec<Vec<u8>>,
+    /// Packets measured so far. The next measurement continues with the following flow.
+    measured: usize,
     /// The flows from which new frames are made for each measurement, if every packet must begin a flow.
     new_flows: Option<(Vec<Flow>, Access)>,
     sender: OwnedFd,
@@ -78,7 +80,8 @@ impl Track {
         };
         let new_flows = (access.mix == Mix::NewFlows).then(|| (gateway.flows.clone(), access));
         let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
-        let track = Self { direction, native, pppoe, frames, new_flows, sender, threads, end };
+        let track =
+            Self { direction, native, pppoe, frames, measured: 0, new_flows, sender, threads, end };
         if gateway.forwards() {
             track.try_all(gateway, outside)?;
             track.install_sink(gateway, drops)?;
@@ -140,23 +143,22 @@ impl Track {
     /// # Errors
     /// Fails if a packet is lost.
     pub fn measure(&mut self, packets: usize) -> Result<(f64, u64)> {
+        let numbers = self.measured..self.measured + packets.next_multiple_of(BURST);
+        self.measured = numbers.end;
         if let Some((flows, access)) = &mut self.new_flows {
             let next = |n: usize| {
                 let at = n % flows.len();
                 flows[at].renew();
                 flows[at].up(at, *access)
             };
-            self.frames = (0..packets.next_multiple_of(BURST)).map(next).collect();
+            self.frames = numbers.clone().map(next).collect();
         }
-        let mut frames = self.frames.iter().cycle();
         let before = self.busy_ns()?;
-        let mut sent = 0;
-        while sent < packets {
-            self.burst(frames.by_ref().take(BURST))?;
-            sent += BURST;
+        for first in numbers.clone().step_by(BURST) {
+            self.burst((first..first + BURST).map(|n| &self.frames[n % self.frames.len()]))?;
         }
         let busy = self.busy_ns()? - before;
-        let sent = u64::try_from(sent)?;
+        let sent = u64::try_from(numbers.len())?;
         Ok((precise(busy) / precise(sent), sent))
     }
 

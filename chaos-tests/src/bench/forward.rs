@@ -6,30 +6,23 @@ mod kernel;
 mod logins;
 mod programs;
 mod report;
+mod rounds;
 
 use anyhow::{Context as _, Result, ensure};
 use dataplane::XdpMode;
-use logins::Logins;
-use nix::sched::CpuSet;
 use report::Report;
 use std::collections::BTreeMap;
 use testbed::drops::Drops;
 use testbed::frames::{Access, Mix, Subscriber};
 use testbed::gateway::{self, Direction, Gateway, Kind, Variant};
 use testbed::netns::sysctl;
-use testbed::track::{self, Track, median, precise};
+use testbed::track::{self, Track};
 
 /// Runs of each program.
 const PROGRAM_RUNS: usize = 2001;
-/// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
-/// packet. Beyond 10,000 flows it grows with their number.
-const MANY_TURN: usize = 10;
-const FLOWS_PER_TURN: usize = 1000;
 /// The busy rows: flows of each subscriber, and logins per second.
 const BUSY_FLOWS_EACH: usize = 8;
 const BUSY_LOGINS_PER_S: u32 = 50;
-/// The busy rows are measured in every third round, because a measurement takes eight times as long.
-const BUSY_ROUND_STEP: usize = 3;
 
 /// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
@@ -221,7 +214,7 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
         outsides.push(outside);
     }
-    let (costs, logins_per_s) = rounds(args, &mut tracks, other_cpus)?;
+    let (costs, logins_per_s) = rounds::run(args, tracks, other_cpus)?;
     print_costs(&gateways, &costs, args);
     if let Some(rate) = logins_per_s {
         println!(
@@ -239,56 +232,6 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
     }
     Ok(Report::of(&costs, logins_per_s))
-}
-
-/// Measures the tracks in turn. Returns the medians, and the rate of logins that the busy row reached.
-fn rounds(
-    args: &ForwardArgs,
-    tracks: &mut [(&Gateway, Track)],
-    other_cpus: CpuSet,
-) -> Result<(Costs, Option<f64>)> {
-    // For each track: the times, the packets sent, and those on the fast path.
-    let mut results = vec![(Vec::new(), 0, 0); tracks.len()];
-    let mut logins = tracks.iter().find_map(|(gateway, _)| Logins::of(gateway, other_cpus));
-    for round in 0..args.rounds {
-        for ((gateway, track), (times, sent, fast)) in tracks.iter_mut().zip(&mut results) {
-            if gateway.variant.flows_each > 1 && round % BUSY_ROUND_STEP != 0 {
-                continue;
-            }
-            gateway.discard_sync_entries();
-            let before = gateway.fast_packets();
-            let packets = args.packets * turn(gateway);
-            let measured = match logins.as_mut().filter(|_| gateway.variant.logins_per_s > 0) {
-                Some(logins) => logins.during(|| track.measure(packets)),
-                None => track.measure(packets),
-            };
-            let (ns, packets) = measured
-                .with_context(|| format!("{}, {:?}", gateway.variant.name, track.direction))?;
-            times.push(ns);
-            *sent += packets;
-            *fast += gateway.fast_packets() - before;
-        }
-    }
-    let mut costs = Costs::new();
-    // The variants that only receive come first.
-    for ((gateway, track), (times, sent, fast)) in tracks.iter().zip(&mut results) {
-        let reception = match (track.native, track.pppoe) {
-            (true, false) => DROP_FRAMES,
-            (true, true) => DROP_PPPOE_FRAMES,
-            (false, _) => DROP_PACKETS,
-        };
-        let total = median(times);
-        let own = costs.get(&(reception, track.direction)).map_or(0.0, |cost| total - cost.total);
-        let fast = gateway.dataplane.is_some().then(|| precise(*fast) / precise(*sent));
-        costs.insert((gateway.variant.name, track.direction), Cost { total, own, fast });
-    }
-    Ok((costs, logins.as_ref().map(Logins::per_s)))
-}
-
-/// Returns the multiplier for the packets per measurement.
-fn turn(gateway: &Gateway) -> usize {
-    let is_many = gateway.variant.subscribers > 1 && gateway.variant.access.mix != Mix::NewFlows;
-    if is_many { MANY_TURN.max(gateway.flows.len() / FLOWS_PER_TURN) } else { 1 }
 }
 
 fn print_costs(gateways: &[Gateway], costs: &Costs, args: &ForwardArgs) {
