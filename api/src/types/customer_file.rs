@@ -199,7 +199,8 @@ impl CustomerFile {
             ..Self::default()
         };
         if file.errors.is_empty() {
-            file.errors = shifted;
+            let shifted = shifted.into_iter().take(ERRORS_MAX);
+            file.errors.extend(shifted.map(|line| line_error(line, "", sheet::SHIFTED.to_owned())));
             file.read_rows(&sheet.rows, &columns, &options);
         }
         if columns.decides(&sheet, Field::Routes) {

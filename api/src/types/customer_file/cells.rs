@@ -365,14 +365,16 @@ impl Draft {
     }
 }
 
-/// Whether a cell may be a password that a stray or missing separator has moved: it is beside their column, and unlike
-/// a state or rate, no other row has it.
-pub(super) fn may_be_password(cell: &str, at: usize, columns: &[Column], rows: &[Row]) -> bool {
-    columns
-        .iter()
-        .enumerate()
-        .any(|(other, column)| column.is_password() && other.abs_diff(at) == 1)
-        && rows.iter().filter(|row| row.cell(at) == cell).nth(1).is_none()
+/// Whether a cell may be a password that stray or missing separators have moved: it is near their column, and unlike a
+/// state or rate, no other row has it.
+pub(super) fn may_be_password(row: &Row, at: usize, columns: &[Column], rows: &[Row]) -> bool {
+    let missing = columns.len().saturating_sub(row.cells().len());
+    // A row that has moved further right is too long, unless it also lacks its last cells.
+    let near = at.saturating_sub(2)..=at + missing.max(1);
+    near.filter(|other| *other != at)
+        .filter_map(|other| columns.get(other))
+        .any(Column::is_password)
+        && rows.iter().filter(|other| other.cell(at) == row.cell(at)).nth(1).is_none()
 }
 
 /// Returns the customer in one of `rows`; `None` if the row is left out.
@@ -391,7 +393,7 @@ pub(super) fn customer(
         return Ok(None);
     }
     let mut errors = Vec::from_iter(failed.into_iter().map(|(at, error)| {
-        let is_secret = may_be_password(row.cell(at), at, columns, rows);
+        let is_secret = may_be_password(row, at, columns, rows);
         let message = if is_secret { error.without_value() } else { error.to_string() };
         line_error(row.line, &columns[at].title, message)
     }));

@@ -75,8 +75,12 @@ pub(super) struct Columns(pub(super) Vec<Column>);
 
 /// Returns the first values of a column that say something.
 fn values(sheet: &Sheet, at: usize) -> Vec<&str> {
-    let all = sheet.rows.iter().map(|row| row.cell(at));
-    all.filter(|cell| !cells::is_blank(cell) && *cell != "0").take(VALUES_EXAMINED).collect()
+    rows_with_value(sheet, at).map(|row| row.cell(at)).collect()
+}
+
+fn rows_with_value(sheet: &Sheet, at: usize) -> impl Iterator<Item = &Row> {
+    let has_value = move |row: &&Row| !cells::is_blank(row.cell(at)) && row.cell(at) != "0";
+    sheet.rows.iter().filter(has_value).take(VALUES_EXAMINED)
 }
 
 /// Returns the unit that a title states or implies.
@@ -253,10 +257,8 @@ impl Columns {
 
     /// Describes the columns. No example is a password, or what may be one in an invalid row.
     pub(super) fn describe(&self, sheet: &Sheet, options: &Options) -> Vec<ImportColumn> {
-        let is_valid = |row: &&Row| cells::customer(row, &[], self, options).is_ok();
+        let is_valid = |row: &Row| cells::customer(row, &[], self, options).is_ok();
         let rows = &sheet.rows[..sheet.rows.len().min(VALUES_EXAMINED)];
-        let invalid =
-            BTreeSet::from_iter(rows.iter().filter(|row| !is_valid(row)).flat_map(Row::cells));
         let short = |text: &str| text.chars().take(EXAMPLE_CHARS_MAX).collect();
         let describe = |(at, column): (usize, &Column)| {
             let (key, values) = (&column.key, values(sheet, at));
@@ -267,13 +269,13 @@ impl Columns {
             let is_secret = column.is_password()
                 || may_be_password
                 || Field::Password.titles().any(|title| key.contains(title));
-            let example = values.iter().copied().filter(|_| !is_secret).find(|value| {
-                !invalid.contains(value) || !cells::may_be_password(value, at, &self.0, rows)
-            });
+            let example = rows_with_value(sheet, at)
+                .find(|row| !cells::may_be_password(row, at, &self.0, rows) || is_valid(row))
+                .filter(|_| !is_secret);
             ImportColumn {
                 title: short(&column.title),
                 field: column.field.map(|field| field.name().to_owned()),
-                example: short(example.unwrap_or_default()),
+                example: short(example.map_or("", |row| row.cell(at))),
             }
         };
         self.0.iter().enumerate().map(describe).collect()

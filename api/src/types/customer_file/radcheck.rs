@@ -2,7 +2,7 @@
 //! attribute, and `radusergroup` one for each group.
 
 use super::invalid_line;
-use super::sheet::{ByUser, Sheet};
+use super::sheet::{ByUser, SHIFTED, Sheet};
 use super::words::DISABLED_GROUP;
 use crate::error::ApiError;
 use crate::table::{Row, title_key};
@@ -29,7 +29,7 @@ fn groups<'a>(rows: &[&'a Row], group: usize, priority: Option<usize>) -> Vec<(&
 }
 
 /// Returns a sheet with one row for each user. Any other kind of table stays as it is.
-pub(super) fn by_user(table: Sheet) -> Result<Sheet, ApiError> {
+pub(super) fn by_user(mut table: Sheet) -> Result<Sheet, ApiError> {
     let keys: Vec<String> = table.titles.iter().map(|title| title_key(title)).collect();
     let find = |names: &[&str]| keys.iter().position(|key| names.contains(&&**key));
     let attribute = find(&["attribute"]).zip(find(&["value", "auth"]));
@@ -46,11 +46,11 @@ pub(super) fn by_user(table: Sheet) -> Result<Sheet, ApiError> {
         }
         None => *at == username,
     };
+    if let Some(line) = table.take_shifted().first() {
+        return Err(invalid_line(*line, SHIFTED));
+    }
     let mut all = ByUser::new();
     for row in &table.rows {
-        if row.cells().skip(keys.len()).any(|cell| !cell.is_empty()) {
-            return Err(invalid_line(row.line, "has more cells than the header: check the quotes"));
-        }
         all.add(row.cell(username), row)?;
     }
     let mut sheet = Sheet::default();

@@ -1,6 +1,6 @@
 //! The tabular form to which every format is converted. Its limits apply while it grows.
 
-use super::{CUSTOMERS_MAX, ERRORS_MAX, Field, FieldError, file_error, line_error};
+use super::{CUSTOMERS_MAX, Field, file_error};
 use crate::error::ApiError;
 use crate::table::{COLUMNS_MAX, Row, TableError};
 use crate::types::import::FILE_BYTES_MAX;
@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 
 /// Formats repeat titles and profiles for each customer, so a sheet can be larger than its file.
 const BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
+/// The error for each line that [`Sheet::take_shifted`] returns.
+pub(super) const SHIFTED: &str =
+    "has more cells than the header: put text that contains the separator in quotes";
 
 /// The titles, and one row for each customer.
 #[derive(Default)]
@@ -36,22 +39,18 @@ impl Sheet {
         Self { line, titles, rows, ..Self::default() }
     }
 
-    /// Removes the rows that a stray separator has made too long, and returns their errors. Empty cells after the last
-    /// column are harmless only if every row has them.
-    pub(super) fn take_shifted(&mut self) -> Vec<FieldError> {
+    /// Removes the rows that a stray separator has made too long, and returns their lines. Empty cells after the last
+    /// column are harmless only if most rows have them.
+    pub(super) fn take_shifted(&mut self) -> Vec<u64> {
         let width = self.titles.len();
-        let shortest = self.rows.iter().map(|row| row.cells().len()).min().unwrap_or_default();
+        let mut lengths = Vec::from_iter(self.rows.iter().map(|row| row.cells().len()));
+        lengths.sort_unstable();
+        let median = lengths.get(lengths.len().saturating_sub(1) / 2).copied().unwrap_or_default();
         let is_shifted = |row: &mut Row| {
-            row.cells().len() > width.max(shortest)
+            row.cells().len() > width.max(median)
                 || row.cells().skip(width).any(|cell| !cell.is_empty())
         };
-        let lines = Vec::from_iter(self.rows.extract_if(.., is_shifted).map(|row| row.line));
-        let why = "has more cells than the header: put text that contains the separator in quotes";
-        lines
-            .into_iter()
-            .take(ERRORS_MAX)
-            .map(|line| line_error(line, "", why.to_owned()))
-            .collect()
+        self.rows.extract_if(.., is_shifted).map(|row| row.line).collect()
     }
 
     pub(super) fn implying(implied: &'static [Field]) -> Self {

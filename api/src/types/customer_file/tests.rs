@@ -348,12 +348,22 @@ fn a_password_that_a_separator_has_moved_is_neither_imported_nor_shown() {
         "username,name,expiry,password\na,,SEKRET1",
         "username,name,password,note\na,Silva, J,SEKRET1,late",
         "username,name,password,note\na,Silva, J,SEKRET1,\nb,Bo,x,",
+        "username,name,password,note,state\na,Silva, J, Jr,SEKRET1",
+        "username,expiry,name,phone,password\na,SEKRET1",
     ];
     for text in files {
         let file = CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap();
         assert!(file.errors[0].path.starts_with("line 2"), "{file:?}");
         assert!(!format!("{file:?}").contains("SEKRET"), "{file:?}");
     }
+    let rows = Vec::from_iter((0..600).map(|n| format!("u{n},Bo,x,"))).join("\n");
+    let sparse = format!("username,name,password,rate_down\n{rows}\na,Silva, J,SEKRET1");
+    let file = CustomerFile::read(sparse.as_bytes(), &ImportQuery::default(), NOW).unwrap();
+    assert!(!format!("{file:?}").contains("SEKRET"), "{:?}", file.columns);
+    assert_eq!(
+        read("user,password\na,x,\nb,y,\nc,z"),
+        ["a password=x", "b password=y", "c password=z"]
+    );
     assert!(read("user,password,state\na,x,dormant7\nb,y,dormant7")[0].contains("dormant7"));
     assert_eq!(read("user,password\na,x,\nb,y,"), ["a password=x", "b password=y"]);
 }
