@@ -55,27 +55,34 @@ pub fn empty_record(name: &str) -> Subscriber {
 
 /// Returns a customer from any source, with the password and state that apply to it.
 pub fn record(state: &State, name: &str) -> Option<Subscriber> {
-    let stored = state.subscriber(name).cloned();
-    let Some((login, _)) = users::find(state, name) else { return stored };
-    let record = stored.unwrap_or_else(|| empty_record(name));
-    let is_suspended = record.is_suspended || !login.is_active;
-    let is_restricted = record.is_restricted && !is_suspended;
-    Some(Subscriber { password: login.password, is_suspended, is_restricted, ..record })
+    match users::find(state, name) {
+        Some((login, _)) => Some(batch_record(state, name, &login)),
+        None => state.subscriber(name).cloned(),
+    }
 }
 
-/// Converts a customer to API form.
+fn batch_record(state: &State, name: &str, login: &users::UserDoc) -> Subscriber {
+    let record = state.subscriber(name).cloned().unwrap_or_else(|| empty_record(name));
+    let is_suspended = record.is_suspended || !login.is_active;
+    let is_restricted = record.is_restricted && !is_suspended;
+    Subscriber { password: login.password.clone(), is_suspended, is_restricted, ..record }
+}
+
+/// Converts a customer's new record to API form.
 pub fn describe(state: &State, record: &Subscriber) -> LocalUser {
-    let mut user = LocalUser::from(record);
-    if let Some((login, revision)) = users::find(state, &record.username) {
-        let info = radius::info(state, &record.username, login, revision);
-        (user.batch, user.last_day) = (Some(info.batch), info.expiration_date);
-    }
-    user
+    let (batch, last_day) =
+        find(state, &record.username).map(|old| (old.batch, old.last_day)).unwrap_or_default();
+    LocalUser { batch, last_day, ..record.into() }
 }
 
 /// Returns a customer in API form.
 pub fn find(state: &State, name: &str) -> Option<LocalUser> {
-    record(state, name).map(|record| describe(state, &record))
+    let Some((login, revision)) = users::find(state, name) else {
+        return state.subscriber(name).map(LocalUser::from);
+    };
+    let user = LocalUser::from(&batch_record(state, name, &login));
+    let info = radius::info(state, name, login, revision);
+    Some(LocalUser { batch: Some(info.batch), last_day: info.expiration_date, ..user })
 }
 
 /// Returns the customer names after `after` from all sources, sorted and deduplicated.

@@ -169,7 +169,11 @@ impl ImportPlan {
             return Ok(());
         }
         self.count(existing.as_ref(), &new);
-        let change = Change::new(state, new, request.password.as_ref(), request.state);
+        // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
+        let wanted = request
+            .state
+            .filter(|wanted| existing.is_none_or(|old| LocalUser::from(&old).state != *wanted));
+        let change = Change::new(state, new, request.password.as_ref(), wanted);
         self.suspended.extend(change.suspends(state).then_some(username));
         self.changes.push(change);
         Ok(())

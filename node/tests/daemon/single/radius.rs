@@ -149,6 +149,7 @@ async fn a_batch_user_changes_like_any_other_customer() {
     assert_eq!(put.data.state, UserState::Suspended);
     let (usernames, plan) = (vec!["wifi1".to_owned()], Some("gold".to_owned()));
     client.change_users(&BulkRequest { usernames, plan, ..Default::default() }).await.unwrap();
+    assert_eq!(import("user,note,state\nwifi1,edited,suspended".to_owned()).await, 1);
     enable(true).await;
     assert_eq!(client.local_user("wifi1").await.unwrap().data.state, UserState::Active);
 }
