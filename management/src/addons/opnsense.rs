@@ -3,6 +3,7 @@
 //! An object is taken whole or not at all, and everything that is left out is listed with the reason.
 
 mod aliases;
+mod error;
 mod nat;
 mod rules;
 #[cfg(test)]
@@ -15,10 +16,12 @@ use api::types::Configuration;
 use api::types::config::{RouteConfig, path};
 use api::types::firewall::{AliasConfig, FirewallConfig, IpVersion};
 use api::types::opnsense::{OpnsenseImport, OpnsenseRequest};
+use error::{FileError, ObjectError};
 use ipnet::IpNet;
 use model::Pool;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::IpAddr;
 use xml::Element;
 
@@ -65,45 +68,48 @@ fn is_enabled(object: &Element) -> bool {
 }
 
 impl<'a> Importer<'a> {
-    fn objects(&self, paths: &[&str]) -> Result<Vec<&'a Element>, String> {
+    fn objects(&self, paths: &[&str]) -> Result<Vec<&'a Element>, FileError> {
         let all: Vec<_> = paths
             .iter()
             .flat_map(|path| self.root.all(path))
             .filter(|object| !object.children.is_empty())
             .collect();
         if all.len() > OBJECTS_MAX {
-            Err(format!("has more than {OBJECTS_MAX} entries in {}", paths[0]))
+            Err(FileError::TooManyObjects(paths[0].to_owned()))
         } else {
             Ok(all)
         }
     }
 
-    fn skip(&mut self, what: &str, why: &str) {
+    fn skip(&mut self, what: &str, why: impl Display) {
         self.result.skipped.push(one_line(&format!("{what}: {why}")));
     }
 
     /// Reports the object at `index` among those of its `kind`.
-    fn skip_object(&mut self, kind: &str, index: usize, object: &Element, why: &str) {
+    fn skip_object(&mut self, kind: &str, index: usize, object: &Element, why: &ObjectError) {
         let label: String = label(object).chars().take(60).collect();
         let name = if label.is_empty() { String::new() } else { format!(" ({label})") };
         self.skip(&format!("{kind} {}{name}", index + 1), why);
     }
 
     /// Returns our interfaces for a list of their interfaces and groups.
-    fn our_interfaces(&self, list: &str) -> Result<Vec<String>, String> {
+    fn our_interfaces(&self, list: &str) -> Result<Vec<String>, ObjectError> {
         let names = list
             .split(',')
             .map(str::trim)
             .flat_map(|name| self.groups.get(name).cloned().unwrap_or_else(|| vec![name]));
         let ours = |name| self.result.interfaces.get(name).filter(|ours| !ours.is_empty()).cloned();
         let all: Result<std::collections::BTreeSet<_>, _> = names
-            .map(|name| ours(name).ok_or_else(|| format!("its interface {name} is not mapped")))
+            .map(|name| ours(name).ok_or_else(|| ObjectError::UnmappedInterface(name.to_owned())))
             .collect();
         Ok(Vec::from_iter(all?))
     }
 
     /// Returns the static addresses of one of their interfaces, with their prefix lengths.
-    fn interface_addresses(interface: &Element, version: IpVersion) -> Result<Vec<IpNet>, String> {
+    fn interface_addresses(
+        interface: &Element,
+        version: IpVersion,
+    ) -> Result<Vec<IpNet>, ObjectError> {
         let families =
             [(IpVersion::Inet6, "ipaddr", "subnet"), (IpVersion::Inet, "ipaddrv6", "subnetv6")];
         let used = families
@@ -114,13 +120,12 @@ impl<'a> Importer<'a> {
                 format!("{}/{}", interface.text(address), interface.text(length)).parse().ok()
             })
             .collect();
-        all.filter(|all| !all.is_empty()).ok_or_else(|| {
-            format!("the interface {} has no static address of this IP version", interface.name)
-        })
+        all.filter(|all| !all.is_empty())
+            .ok_or_else(|| ObjectError::NoInterfaceAddress(interface.name.clone()))
     }
 
     /// Converts one address: `any`, a network, an alias, an interface's network such as `lan`, or its address `lanip`.
-    fn addresses(&self, text: &str, version: IpVersion) -> Result<Vec<String>, String> {
+    fn addresses(&self, text: &str, version: IpVersion) -> Result<Vec<String>, ObjectError> {
         let interface = |name| {
             self.interfaces.get(name).map(|interface| Self::interface_addresses(interface, version))
         };
@@ -137,25 +142,29 @@ impl<'a> Importer<'a> {
                 _ if text.parse::<IpAddr>().is_ok() => text.to_owned(),
                 _ => text
                     .parse::<IpNet>()
-                    .map_err(|_| format!("{text} is no address, and no alias that is taken"))?
+                    .map_err(|_| ObjectError::Address(text.to_owned()))?
                     .trunc()
                     .to_string(),
             }])
         }
     }
 
-    fn port(&self, text: &str) -> Result<Option<String>, String> {
+    fn port(&self, text: &str) -> Result<Option<String>, ObjectError> {
         match self.aliases.get(text) {
             _ if text.is_empty() || text == "any" => Ok(None),
             Some((name, _)) => Ok(Some(name.clone())),
             None => aliases::port_range(text)
                 .map(Some)
-                .ok_or_else(|| format!("{text} is no port, and no alias that is taken")),
+                .ok_or_else(|| ObjectError::Port(text.to_owned())),
         }
     }
 
     /// Validates rules as a commit does. Of the aliases, only the names and types matter.
-    fn check(&self, mut firewall: FirewallConfig, used: &[Option<&String>]) -> Result<(), String> {
+    fn check(
+        &self,
+        mut firewall: FirewallConfig,
+        used: &[Option<&String>],
+    ) -> Result<(), ObjectError> {
         let is_used = |(name, _): &&(String, AliasConfig)| used.contains(&Some(name));
         for (name, alias) in self.aliases.values().filter(is_used) {
             firewall.aliases.insert(
@@ -168,7 +177,11 @@ impl<'a> Importer<'a> {
                 },
             );
         }
-        firewall.check(self.pools).into_iter().next().map_or(Ok(()), |error| Err(error.message))
+        firewall
+            .check(self.pools)
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |error| Err(ObjectError::Invalid(error)))
     }
 
     /// Replaces the earlier imported entries of `firewall.rules` or `firewall.nat`. The new ones follow all `existing` ones.
@@ -177,15 +190,11 @@ impl<'a> Importer<'a> {
         key: &str,
         existing: impl Iterator<Item = (&'b String, u32)>,
         new: Vec<Value>,
-    ) -> Result<(), String> {
+    ) -> Result<(), FileError> {
         let (earlier, own): (Vec<_>, Vec<_>) =
             existing.partition(|(id, _)| id.starts_with(ID_PREFIX));
         if own.len() + new.len() > FirewallConfig::ITEMS_MAX {
-            return Err(format!(
-                "gives {} entries for firewall.{key}, which takes {} in all",
-                new.len(),
-                FirewallConfig::ITEMS_MAX
-            ));
+            return Err(FileError::TooManyRules { key: key.to_owned(), count: new.len() });
         }
         self.result
             .changes
@@ -204,21 +213,20 @@ impl<'a> Importer<'a> {
         &self,
         route: &Element,
         gateways: &BTreeMap<&str, &str>,
-    ) -> Result<(String, RouteConfig), String> {
+    ) -> Result<(String, RouteConfig), ObjectError> {
         let (network, name) = (route.text("network"), route.text("gateway"));
         let network =
-            network.parse::<IpNet>().map_err(|_| format!("{network} is not a network"))?.trunc();
+            network.parse::<IpNet>().map_err(|_| ObjectError::Network(network.to_owned()))?.trunc();
         let gateway = gateways.get(name).and_then(|address| address.parse::<IpAddr>().ok());
         let gateway = gateway.filter(|gateway| gateway.is_ipv4() == network.addr().is_ipv4());
-        let gateway = gateway
-            .ok_or_else(|| format!("its gateway {name} has no static address of this IP version"))?
-            .to_string();
+        let gateway =
+            gateway.ok_or_else(|| ObjectError::NoGatewayAddress(name.to_owned()))?.to_string();
         if self.pools.iter().flat_map(Pool::ip_networks).any(|pool| pool.contains(&network)) {
-            return Err("it is inside a pool's network".to_owned());
+            return Err(ObjectError::RouteInsidePool);
         }
         if self.config.routes.get(&network.to_string()).is_some_and(|ours| ours.gateway != gateway)
         {
-            return Err(format!("there is another route to {network} already"));
+            return Err(ObjectError::DuplicateRoute(network));
         }
         Ok((
             network.to_string(),
@@ -232,7 +240,7 @@ impl<'a> Importer<'a> {
         ))
     }
 
-    fn take_routes(&mut self) -> Result<(), String> {
+    fn take_routes(&mut self) -> Result<(), FileError> {
         let gateways =
             self.objects(&["gateways/gateway_item", "OPNsense/Gateways/gateway_item"])?;
         let gateways = gateways
@@ -251,7 +259,7 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
-    fn map_interfaces(&mut self, map: &BTreeMap<String, String>) -> Result<(), String> {
+    fn map_interfaces(&mut self, map: &BTreeMap<String, String>) -> Result<(), FileError> {
         self.interfaces = self
             .objects(&["interfaces/*"])?
             .into_iter()
@@ -282,13 +290,13 @@ impl<'a> Importer<'a> {
                 .insert((*name).to_owned(), usual.map_or("", |(_, ours)| ours).to_owned());
         }
         if let Some(unknown) = map.keys().find(|name| !self.result.interfaces.contains_key(*name)) {
-            return Err(format!("has no interface {unknown}"));
+            return Err(FileError::UnknownInterface(unknown.clone()));
         }
         self.result.interfaces.extend(map.clone());
         Ok(())
     }
 
-    fn run(&mut self, request: &OpnsenseRequest) -> Result<(), String> {
+    fn run(&mut self, request: &OpnsenseRequest) -> Result<(), FileError> {
         self.map_interfaces(&request.interface_map)?;
         self.take_aliases()?;
         self.take_rules()?;
@@ -317,13 +325,10 @@ pub fn convert(
     config: &Configuration,
     pools: &[Pool],
 ) -> Result<OpnsenseImport, ApiError> {
-    let invalid = |why: String| ApiError::invalid("xml", one_line(&why));
-    let root = &xml::parse(&request.xml).map_err(invalid)?;
+    let invalid = |why: FileError| ApiError::invalid("xml", one_line(&why.to_string()));
+    let root = &xml::parse(&request.xml).map_err(|why| invalid(why.into()))?;
     if !["opnsense", "pfsense"].contains(&root.name.as_str()) {
-        return Err(invalid(format!(
-            "is not the config.xml of OPNsense or pfSense: its root element is {}",
-            root.name
-        )));
+        return Err(invalid(FileError::RootElement(root.name.clone())));
     }
     let result = OpnsenseImport {
         kind: root.name.clone(),

@@ -1,5 +1,6 @@
 //! Aliases. Ours cannot contain each other, so nested ones are expanded.
 
+use super::error::{FileError, ObjectError};
 use super::{Element, Importer, is_enabled, label};
 use api::types::config::{network, path};
 use api::types::firewall::{AliasConfig, AliasType, FirewallConfig};
@@ -7,9 +8,9 @@ use ipnet::Ipv4Subnets;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-const ENTRIES_MAX: usize = 10_000;
+pub(super) const ENTRIES_MAX: usize = 10_000;
 /// Maximum number of entries that are read or produced for all aliases, however often they are nested.
-const WORK_MAX: usize = 300_000;
+pub(super) const WORK_MAX: usize = 300_000;
 const PORT_NAMES: [(&str, u16); 14] = [
     ("ftp", 21),
     ("ssh", 22),
@@ -50,11 +51,9 @@ fn networks(text: &str) -> Option<Vec<String>> {
     }
 }
 
-fn check_work(work: usize) -> Result<(), String> {
+fn check_work(work: usize) -> Result<(), FileError> {
     if work > WORK_MAX {
-        return Err(format!(
-            "has more than {WORK_MAX} entries in its aliases, once ranges and nested aliases are expanded"
-        ));
+        return Err(FileError::TooManyAliasEntries);
     }
     Ok(())
 }
@@ -64,13 +63,13 @@ fn expand(
     all: &BTreeMap<&str, &Element>,
     name: &str,
     work: &mut usize,
-) -> Result<AliasConfig, String> {
+) -> Result<AliasConfig, ObjectError> {
     let is_ports = all[name].text("type") == "port";
     let (mut entries, mut seen, mut pending) =
         (BTreeSet::new(), BTreeSet::from([name]), vec![all[name]]);
     while let Some(alias) = pending.pop() {
         if !["host", "network", "networkgroup", "port"].contains(&alias.text("type")) {
-            return Err(format!("the type {} is not supported", alias.text("type")));
+            return Err(ObjectError::AliasType(alias.text("type").to_owned()));
         }
         for entry in alias
             .first_text(&["content", "address"])
@@ -86,13 +85,9 @@ fn expand(
             let converted =
                 if is_ports { port_range(entry).map(|range| vec![range]) } else { networks(entry) };
             *work += converted.as_ref().map_or(0, |all| all.len().saturating_sub(1));
-            entries.extend(converted.ok_or_else(|| {
-                format!(
-                    "{entry} is no address or port; host names and exclusions are not supported"
-                )
-            })?);
+            entries.extend(converted.ok_or_else(|| ObjectError::AliasEntry(entry.to_owned()))?);
             if entries.len() > ENTRIES_MAX {
-                return Err(format!("it has more than {ENTRIES_MAX} entries"));
+                return Err(ObjectError::AliasTooLarge);
             }
         }
     }
@@ -106,12 +101,12 @@ fn expand(
 }
 
 impl Importer<'_> {
-    pub(super) fn take_aliases(&mut self) -> Result<(), String> {
+    pub(super) fn take_aliases(&mut self) -> Result<(), FileError> {
         let all = self.objects(&["aliases/alias", "OPNsense/Firewall/Alias/aliases/alias"])?;
         let (all, mut work): (BTreeMap<_, _>, _) =
             (all.into_iter().map(|alias| (alias.text("name"), alias)).collect(), 0);
         if all.len() > FirewallConfig::ITEMS_MAX {
-            return Err(format!("has more than {} aliases", FirewallConfig::ITEMS_MAX));
+            return Err(FileError::TooManyAliases);
         }
         for name in all.keys() {
             let taken = expand(&all, name, &mut work).and_then(|alias| {

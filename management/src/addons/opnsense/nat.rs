@@ -1,5 +1,6 @@
 //! Port forwards, outbound NAT and one-to-one NAT.
 
+use super::error::{FileError, ObjectError};
 use super::rules::{in_sequence, ip_version};
 use super::{Element, Importer};
 use api::types::firewall::{FirewallConfig, NatRuleConfig, NatType};
@@ -22,13 +23,13 @@ const KINDS: [(NatType, &str, &[&str]); 3] = [
 
 impl Importer<'_> {
     /// Returns the one address that a rule translates to.
-    fn target(&self, text: &str, rule: &Element) -> Result<String, String> {
+    fn target(&self, text: &str, rule: &Element) -> Result<String, ObjectError> {
         let all = match self.aliases.get(text) {
             Some((_, alias)) => alias.entries.iter().take(2).cloned().collect(),
             None => self.addresses(text, ip_version(rule))?,
         };
         let [one] = all.as_slice() else {
-            return Err(format!("its target {text} is not one address"));
+            return Err(ObjectError::NatTarget(text.to_owned()));
         };
         Ok(one
             .strip_suffix(if one.contains(':') { "/128" } else { "/32" })
@@ -42,9 +43,9 @@ impl Importer<'_> {
         kind: NatType,
         rule: &Element,
         dst_port: &Value,
-    ) -> Result<(NatType, Option<String>, Option<String>), String> {
+    ) -> Result<(NatType, Option<String>, Option<String>), ObjectError> {
         if rule.flag("nordr") || rule.flag("nonat") || rule.flag("nobinat") {
-            return Err("exceptions from NAT are not supported".to_owned());
+            return Err(ObjectError::NatException);
         }
         let port = self.port(rule.first_text(&["local-port", "natport", "target_port"]))?;
         match (kind, rule.first_text(&["target", "external"])) {
@@ -55,7 +56,7 @@ impl Importer<'_> {
                 if port.is_some()
                     && dst_port.as_str().is_some_and(|ports| ports.parse::<u16>().is_err())
                 {
-                    return Err("shifting a range of ports is not supported".to_owned());
+                    return Err(ObjectError::PortRangeShift);
                 }
                 Ok((kind, Some(self.target(target, rule)?), port))
             }
@@ -69,24 +70,22 @@ impl Importer<'_> {
             {
                 Ok((NatType::Masquerade, None, port))
             }
-            (NatType::Binat, _) if rule.text("type") == "nat" => {
-                Err("its type nat is not supported".to_owned())
-            }
+            (NatType::Binat, _) if rule.text("type") == "nat" => Err(ObjectError::OneToOneType),
             (_, target) => Ok((kind, Some(self.target(target, rule)?), port)),
         }
     }
 
-    fn nat_rules(&self, kind: NatType, rule: &Element) -> Result<Vec<Value>, String> {
+    fn nat_rules(&self, kind: NatType, rule: &Element) -> Result<Vec<Value>, ObjectError> {
         let is_manual = ["advanced", "hybrid"].contains(&self.root.text("nat/outbound/mode"));
         if kind == NatType::Snat && !is_manual && rule.text("sequence").is_empty() {
-            return Err("it is not in use in this outbound NAT mode".to_owned());
+            return Err(ObjectError::OutboundNatMode);
         }
         let convert = |mut value: Value| {
             let (kind, address, port) = self.translation(kind, rule, &value["dst_port"])?;
             (value["nat_type"], value["redirect_addr"], value["redirect_port"]) =
                 (json!(kind), json!(address), json!(port));
             let ours: NatRuleConfig =
-                serde_json::from_value(value).map_err(|_| "it has no interface")?;
+                serde_json::from_value(value).map_err(|_| ObjectError::NoInterface)?;
             let mut firewall = FirewallConfig::default();
             firewall.nat.insert("new".to_owned(), ours.clone());
             self.check(
@@ -103,7 +102,7 @@ impl Importer<'_> {
         self.variants(rule, ip_version(rule))?.into_iter().map(convert).collect()
     }
 
-    pub(super) fn take_nat(&mut self) -> Result<(), String> {
+    pub(super) fn take_nat(&mut self) -> Result<(), FileError> {
         let (mut taken, mut counts) = (Vec::new(), [0; 3]);
         for ((kind, name, paths), count) in KINDS.into_iter().zip(&mut counts) {
             for (index, rule) in in_sequence(self.objects(paths)?) {

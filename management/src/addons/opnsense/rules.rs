@@ -1,5 +1,6 @@
 //! Filter rules, in the older format below `filter` and in the newer one below `OPNsense/Firewall/Filter`.
 
+use super::error::{FileError, ObjectError};
 use super::{Element, Importer, is_enabled, label};
 use api::types::firewall::{FirewallConfig, IpVersion, RuleConfig};
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ const UNSUPPORTED: [&str; 24] = [
 const NEGATIONS: [&str; 5] =
     ["source/not", "destination/not", "source_not", "destination_not", "interfacenot"];
 /// Maximum number of our rules for one of theirs, which may have several interfaces and addresses.
-const VARIANTS_MAX: usize = 64;
+pub(super) const VARIANTS_MAX: usize = 64;
 
 fn is_new_format(rule: &Element) -> bool {
     !rule.text("action").is_empty()
@@ -61,26 +62,26 @@ impl Importer<'_> {
         &self,
         rule: &Element,
         version: IpVersion,
-    ) -> Result<Vec<Value>, String> {
+    ) -> Result<Vec<Value>, ObjectError> {
         if let Some(option) =
             UNSUPPORTED.iter().find(|option| !["", "0", "any"].contains(&rule.text(option)))
         {
-            return Err(format!("its option {option} is not supported"));
+            return Err(ObjectError::UnsupportedOption(option));
         }
         if NEGATIONS.iter().any(|path| rule.flag(path)) {
-            return Err("inverted matches are not supported".to_owned());
+            return Err(ObjectError::InvertedMatch);
         }
         let protocol = match rule.text("protocol").to_ascii_lowercase().as_str() {
             "" => "any".to_owned(),
             "ipv6-icmp" => "icmp6".to_owned(),
             "icmp" if version == IpVersion::Inet6 => "icmp6".to_owned(),
             "icmp" if version == IpVersion::Both => {
-                return Err("ICMP needs a rule for each IP version".to_owned());
+                return Err(ObjectError::DualStackIcmp);
             }
             known @ ("any" | "tcp" | "udp" | "tcp/udp" | "icmp" | "esp" | "ah" | "gre") => {
                 known.to_owned()
             }
-            other => return Err(format!("its protocol {other} is not supported")),
+            other => return Err(ObjectError::Protocol(other.to_owned())),
         };
         let src_port = self.port(rule.first_text(&["source/port", "source_port", "sourceport"]))?;
         let dst_port =
@@ -104,9 +105,7 @@ impl Importer<'_> {
         if interfaces.len().saturating_mul(sources.len()).saturating_mul(destinations.len())
             > VARIANTS_MAX
         {
-            return Err(format!(
-                "it has more than {VARIANTS_MAX} combinations of interfaces and addresses; use an alias"
-            ));
+            return Err(ObjectError::TooManyCombinations);
         }
         let mut all = Vec::new();
         for (interface, source) in interfaces
@@ -123,13 +122,13 @@ impl Importer<'_> {
         Ok(all)
     }
 
-    fn filter_rules(&self, rule: &Element, version: IpVersion) -> Result<Vec<Value>, String> {
+    fn filter_rules(&self, rule: &Element, version: IpVersion) -> Result<Vec<Value>, ObjectError> {
         let action = match rule.first_text(&["type", "action"]) {
             // The rule of a port forward has no type.
             "pass" | "" => "pass",
             "block" => "block",
             "reject" => "blockreturn",
-            other => return Err(format!("its action {other} is not supported")),
+            other => return Err(ObjectError::Action(other.to_owned())),
         };
         let is_floating = rule.flag("floating");
         let direction = Some(rule.text("direction"))
@@ -140,8 +139,7 @@ impl Importer<'_> {
             (value["action"], value["direction"], value["ip_version"]) =
                 (json!(action), json!(direction), json!(version));
             (value["quick"], value["log"]) = (json!(quick), json!(rule.flag("log")));
-            let ours: RuleConfig =
-                serde_json::from_value(value).map_err(|error| error.to_string())?;
+            let ours: RuleConfig = serde_json::from_value(value)?;
             let mut firewall = FirewallConfig::default();
             firewall.rules.insert("new".to_owned(), ours.clone());
             self.check(
@@ -158,7 +156,7 @@ impl Importer<'_> {
         self.variants(rule, version)?.into_iter().map(convert).collect()
     }
 
-    pub(super) fn take_rules(&mut self) -> Result<(), String> {
+    pub(super) fn take_rules(&mut self) -> Result<(), FileError> {
         let mut rules =
             in_sequence(self.objects(&["filter/rule", "OPNsense/Firewall/Filter/rules/rule"])?);
         // Floating rules come first, then those of interface groups.

@@ -6,6 +6,27 @@ use quick_xml::events::Event;
 const DEPTH_MAX: usize = 32;
 const ELEMENTS_MAX: usize = 500_000;
 
+/// A file that is not XML, or exceeds a limit of the parser.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum XmlError {
+    #[error("is larger than {} MiB; export it without RRD data", OpnsenseRequest::XML_BYTES_MAX >> 20)]
+    TooLarge,
+    #[error("is encrypted; export it without a password")]
+    Encrypted,
+    #[error("is not well-formed at byte {position}: {error}")]
+    Malformed { position: u64, error: quick_xml::Error },
+    #[error("is more than {DEPTH_MAX} elements deep")]
+    TooDeep,
+    #[error("has more than {ELEMENTS_MAX} elements")]
+    TooManyElements,
+    #[error("has a DOCTYPE, which is not allowed")]
+    DocType,
+    #[error("is not XML")]
+    NotXml,
+    #[error("ends before its last closing tag; it may be cut off")]
+    Truncated,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Element {
     pub(super) name: String,
@@ -42,29 +63,26 @@ impl Element {
 }
 
 /// Returns the root element.
-pub(super) fn parse(xml: &str) -> Result<Element, String> {
+pub(super) fn parse(xml: &str) -> Result<Element, XmlError> {
     if xml.len() > OpnsenseRequest::XML_BYTES_MAX {
-        return Err(format!(
-            "is larger than {} MiB; export it without RRD data",
-            OpnsenseRequest::XML_BYTES_MAX >> 20
-        ));
+        return Err(XmlError::TooLarge);
     }
     if xml.trim_start().starts_with("---- BEGIN config.xml") {
-        return Err("is encrypted; export it without a password".to_owned());
+        return Err(XmlError::Encrypted);
     }
     let mut reader = quick_xml::Reader::from_str(xml.trim_start_matches('\u{feff}'));
     reader.config_mut().expand_empty_elements = true;
     let (mut open, mut count) = (Vec::<Element>::new(), 0);
     loop {
-        let event = reader.read_event().map_err(|error| {
-            format!("is not well-formed at byte {}: {error}", reader.error_position())
-        })?;
+        let event = reader
+            .read_event()
+            .map_err(|error| XmlError::Malformed { position: reader.error_position(), error })?;
         let text = match event {
             Event::Start(_) if open.len() == DEPTH_MAX => {
-                return Err(format!("is more than {DEPTH_MAX} elements deep"));
+                return Err(XmlError::TooDeep);
             }
             Event::Start(_) if count == ELEMENTS_MAX => {
-                return Err(format!("has more than {ELEMENTS_MAX} elements"));
+                return Err(XmlError::TooManyElements);
             }
             Event::Start(start) => {
                 count += 1;
@@ -84,10 +102,10 @@ pub(super) fn parse(xml: &str) -> Result<Element, String> {
                 quick_xml::escape::unescape(&reference)
                     .map_or_else(|_| reference.clone(), Into::into)
             }
-            Event::DocType(_) => return Err("has a DOCTYPE, which is not allowed".to_owned()),
-            Event::Eof if open.is_empty() => return Err("is not XML".to_owned()),
+            Event::DocType(_) => return Err(XmlError::DocType),
+            Event::Eof if open.is_empty() => return Err(XmlError::NotXml),
             Event::Eof => {
-                return Err("ends before its last closing tag; it may be cut off".to_owned());
+                return Err(XmlError::Truncated);
             }
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => continue,
         };
