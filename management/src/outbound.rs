@@ -2,14 +2,36 @@
 
 use api::ApiError;
 use axum::http;
-use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response};
+use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
+use std::fmt::Display;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response from an API.
 const API_BYTES_MAX: usize = 1 << 20;
+
+/// A failed HTTP request. It holds neither the URL nor the body, since both may contain a secret.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum HttpError {
+    #[error("{root_cause}")]
+    Transport { root_cause: String },
+    #[error("the server returned {0}")]
+    Status(StatusCode),
+    #[error("the response is too large: over {0} bytes")]
+    TooLarge(usize),
+    #[error("its response is not the expected JSON")]
+    UnexpectedJson,
+}
+
+impl From<reqwest::Error> for HttpError {
+    fn from(error: reqwest::Error) -> Self {
+        let error = error.without_url();
+        let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+        Self::Transport { root_cause: root.map_or_else(|| error.to_string(), ToString::to_string) }
+    }
+}
 
 fn builder(timeout: Duration, connect_timeout: Duration) -> ClientBuilder {
     // Fails only if a provider is already installed.
@@ -35,57 +57,52 @@ pub(crate) fn web_client(
 }
 
 /// Returns a client that trusts the CAs in `ca_pem`, which may be empty, besides the host's.
-pub(crate) fn trusting_client(timeout: Duration, ca_pem: &str) -> Result<Client, String> {
-    let more = Certificate::from_pem_bundle(ca_pem.as_bytes()).map_err(cause)?;
-    builder(timeout, CONNECT_TIMEOUT).tls_certs_merge(more).build().map_err(cause)
-}
-
-/// Returns the root cause of a failed request. It leaves out the URL, which may hold a secret.
-pub(crate) fn cause(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let root = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-    root.map_or_else(|| error.to_string(), ToString::to_string)
+pub(crate) fn trusting_client(timeout: Duration, ca_pem: &str) -> Result<Client, HttpError> {
+    let more = Certificate::from_pem_bundle(ca_pem.as_bytes())?;
+    Ok(builder(timeout, CONNECT_TIMEOUT).tls_certs_merge(more).build()?)
 }
 
 /// Reads a response's body of at most `bytes_max`.
-pub(crate) async fn body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
+pub(crate) async fn body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(cause)? {
+    while let Some(chunk) = response.chunk().await? {
         body.extend(chunk);
         if body.len() > bytes_max {
-            return Err(format!("the response is too large: over {bytes_max} bytes"));
+            return Err(HttpError::TooLarge(bytes_max));
         }
     }
     Ok(body)
 }
 
 /// Sends a request, and returns the body of a successful response. Other bodies may quote a secret, and are dropped.
-pub(crate) async fn fetch(request: RequestBuilder, bytes_max: usize) -> Result<Vec<u8>, String> {
-    successful_body(request.send().await.map_err(cause)?, bytes_max).await
+pub(crate) async fn fetch(request: RequestBuilder, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
+    successful_body(request.send().await?, bytes_max).await
 }
 
-async fn successful_body(response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
+async fn successful_body(response: Response, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
     match response.status() {
         status if status.is_success() => body(response, bytes_max).await,
-        status => Err(format!("the server returned {status}")),
+        status => Err(HttpError::Status(status)),
     }
 }
 
 /// Sends a request to an API, and returns the body of a successful response.
-pub(crate) async fn call(request: RequestBuilder) -> Result<Vec<u8>, String> {
+pub(crate) async fn call(request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
     fetch(request, API_BYTES_MAX).await
 }
 
 /// Like [`call`], for a response in JSON.
-pub(crate) async fn call_json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
+pub(crate) async fn call_json<T: DeserializeOwned>(
+    request: RequestBuilder,
+) -> Result<T, HttpError> {
     let request = request.header(http::header::ACCEPT, "application/json");
-    json_body(request.send().await.map_err(cause)?).await
+    json_body(request.send().await?).await
 }
 
 /// Parses the body of an API's successful response.
-pub(crate) async fn json_body<T: DeserializeOwned>(response: Response) -> Result<T, String> {
+pub(crate) async fn json_body<T: DeserializeOwned>(response: Response) -> Result<T, HttpError> {
     let body = successful_body(response, API_BYTES_MAX).await?;
-    serde_json::from_slice(&body).map_err(|_| "its response is not the expected JSON".to_owned())
+    serde_json::from_slice(&body).map_err(|_| HttpError::UnexpectedJson)
 }
 
 /// Sends a request that a library has built.
@@ -94,7 +111,7 @@ pub(crate) async fn exchange(
     request: http::Request<Vec<u8>>,
 ) -> Result<http::Response<Vec<u8>>, std::io::Error> {
     let exchange = async {
-        let response = client.execute(request.try_into().map_err(cause)?).await.map_err(cause)?;
+        let response = client.execute(request.try_into()?).await?;
         let mut head = http::Response::new(());
         (*head.status_mut(), *head.headers_mut()) = (response.status(), response.headers().clone());
         body(response, API_BYTES_MAX).await.map(|body| head.map(|()| body))
@@ -113,6 +130,6 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Returns the error for a failed request.
-pub(crate) fn failure(server: &str, cause: &str) -> ApiError {
-    ApiError::Upstream { message: format!("{server}: {}", one_line(cause)) }
+pub(crate) fn failure(server: &str, cause: impl Display) -> ApiError {
+    ApiError::Upstream { message: format!("{server}: {}", one_line(&cause.to_string())) }
 }

@@ -2,6 +2,7 @@
 //! keys. A new leader repeats an order that its predecessor did not finish.
 
 mod account;
+mod error;
 mod http01;
 mod order;
 mod targets;
@@ -279,7 +280,7 @@ async fn attempt(
     };
     let ended =
         Progress { is_open: false, failures: 0, error: None, manual_order: None, ..open.clone() };
-    let ops = match outcome {
+    let ops = match outcome.map_err(|why| why.to_string()) {
         Ok(Outcome::Issued(issued)) => {
             info!(
                 event = "TANDEM-ACME-ISSUED",

@@ -1,7 +1,7 @@
 //! DNS blocklists: one node downloads them and replicates their domain names through the Raft log.
 
 use crate::audit::Journal;
-use crate::outbound::{self, web_client};
+use crate::outbound::{self, HttpError, web_client};
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
@@ -146,7 +146,7 @@ pub async fn refresh(
             (new, Some(names).filter(|_| is_new))
         }
         Err(why) => {
-            let why: String = why.chars().take(ERROR_CHARS_MAX).collect();
+            let why: String = why.to_string().chars().take(ERROR_CHARS_MAX).collect();
             warn!(
                 event = "TANDEM-BLOCKLIST-FAILED",
                 list = id,
@@ -167,20 +167,38 @@ pub async fn refresh(
     Ok(new)
 }
 
+/// A failed download of a blocklist.
+#[derive(Debug, thiserror::Error)]
+enum DownloadError {
+    #[error(transparent)]
+    Client(reqwest::Error),
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error(transparent)]
+    Scan(#[from] ApiError),
+    #[error("the file has no names in this format")]
+    NoNames,
+    #[error("the names exceed {NAMES_BYTES_MAX} bytes")]
+    TooLarge,
+}
+
 /// Downloads a list; returns its names, one per line, and the file size.
-async fn fetch(list: &BlocklistConfig, with_exceptions: bool) -> Result<(String, usize), String> {
-    let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(|e| e.to_string())?;
+async fn fetch(
+    list: &BlocklistConfig,
+    with_exceptions: bool,
+) -> Result<(String, usize), DownloadError> {
+    let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(DownloadError::Client)?;
     let file = outbound::fetch(client.get(&list.url), FILE_BYTES_MAX).await?;
     let (octets, format) = (file.len(), list.format);
     let names = move || names_of(&String::from_utf8_lossy(&file), format);
-    let names = scan(names).await.map_err(|e| e.to_string())?;
+    let names = scan(names).await?;
     let names = names.into_iter().filter(|name| with_exceptions || !name.starts_with(EXCEPTION));
     let names = names.collect::<Vec<_>>().join("\n");
     if names.is_empty() {
-        return Err("the file has no names in this format".to_owned());
+        return Err(DownloadError::NoNames);
     }
     if names.len() > NAMES_BYTES_MAX {
-        return Err(format!("the names exceed {NAMES_BYTES_MAX} bytes"));
+        return Err(DownloadError::TooLarge);
     }
     Ok((names, octets))
 }

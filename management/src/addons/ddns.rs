@@ -94,13 +94,14 @@ async fn follow(
             (Err(why), false) => {
                 warn!(
                     event = "TANDEM-DDNS-FAILED",
-                    why, "DNS update for DHCP clients failed; retrying"
+                    why = why.to_string(),
+                    "DNS update for DHCP clients failed; retrying"
                 )
             }
             (Ok(_), true) => info!("the DNS server accepts updates again"),
             (Err(_), true) | (Ok(_), false) => {}
         }
-        if sent != Ok(true) {
+        if !matches!(sent, Ok(true)) {
             // Servers close idle connections.
             server.disconnect();
             clock::until(Some(clock::now() + if has_failed { RETRY_DELAY } else { POLL_INTERVAL }))

@@ -1,11 +1,14 @@
 //! Changes records at a DNS provider, for ACME challenges and dynamic DNS.
 
+mod error;
 mod rest;
 mod route53;
 
+pub(crate) use error::DnsError;
+
 use crate::addons::ddns::server::Server;
 use crate::addons::ddns::wire::{self, Record};
-use crate::outbound::{failure, trusting_client};
+use crate::outbound::{HttpError, failure, trusting_client};
 use api::ApiError;
 use api::types::config::{DnsProviderConfig, DnsProviderKind};
 use gateway::clock;
@@ -82,7 +85,7 @@ impl<'a> Change<'a> {
         name: &str,
         ttl: u32,
         records: &'a RecordSet,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HttpError> {
         let [zone, name] =
             [&provider.zone, name].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
         Ok(Self {
@@ -117,19 +120,17 @@ pub(crate) async fn replace(
     name: &str,
     ttl: u32,
     records: &RecordSet,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, DnsError> {
     let change = || Change::new(provider, name, ttl, records);
     let (api, done) = match provider.kind {
         DnsProviderKind::Rfc2136 => {
-            let mut server = Server::of(&provider.update_server(), &context.store)
-                .ok_or("no DNS server is configured")?;
-            return server
-                .update(&provider.zone, &[], &records.changes(name, ttl))
-                .await
-                .map(|_| None);
+            let mut server =
+                Server::of(&provider.update_server(), &context.store).ok_or(DnsError::NoServer)?;
+            server.update(&provider.zone, &[], &records.changes(name, ttl)).await?;
+            return Ok(None);
         }
         DnsProviderKind::Manual => {
-            return Err("the provider is manual, so its records cannot be changed".to_owned());
+            return Err(DnsError::Manual);
         }
         DnsProviderKind::Cloudflare => {
             ("Cloudflare", rest::cloudflare(&change()?).await.map(|()| None))
@@ -141,7 +142,7 @@ pub(crate) async fn replace(
             ("Route 53", route53::replace(&change()?, context.store.now()).await)
         }
     };
-    done.map_err(|why| format!("update of {name} at {api} failed: {why}"))
+    done.map_err(|why| DnsError::Api { name: name.to_owned(), api, why })
 }
 
 /// Waits until Route 53's name servers have the `pending` changes. A key that may not query their status causes the longest wait.
@@ -149,13 +150,13 @@ pub(crate) async fn wait_until_published(
     provider: &DnsProviderConfig,
     pending: &[String],
     now: impl Fn() -> UnixMs,
-) -> Result<(), String> {
+) -> Result<(), DnsError> {
     let (deadline, none) = (clock::now() + PUBLISH_TIMEOUT, RecordSet::Text(Vec::new()));
     for id in pending {
         let query = Change::new(provider, "", 0, &none)?;
         while let Err(why) = route53::check_in_sync(&query, now(), id).await {
             if clock::now() >= deadline {
-                return Err(format!("Route 53 has not confirmed the change {id}: {why}"));
+                return Err(DnsError::Unconfirmed { id: id.clone(), why });
             }
             clock::until(Some(clock::now() + PUBLISH_POLL_INTERVAL)).await;
         }

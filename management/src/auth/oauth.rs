@@ -5,6 +5,7 @@
 
 mod claims;
 mod discovery;
+mod error;
 
 pub use claims::Identity;
 
@@ -15,6 +16,7 @@ use api::types::config::{OauthProviderConfig, OauthProviderType, is_secure_url};
 use api::types::oauth::{AuthorizeAnswer, CallbackQuery};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use error::ProviderError;
 use futures::future::{BoxFuture, FutureExt as _};
 use gateway::settings::running;
 use oauth2::basic::{
@@ -29,6 +31,7 @@ use oauth2::{
 };
 use raft_store::State;
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// Time for a user to log in at the provider.
@@ -100,7 +103,7 @@ impl<'a> Provider<'a> {
         Ok(Self { state, name: name.clone(), config: config.clone() })
     }
 
-    fn failure(&self, cause: &str) -> ApiError {
+    fn failure(&self, cause: impl Display) -> ApiError {
         failure(&format!("identity provider {}", self.name), cause)
     }
 
@@ -115,15 +118,16 @@ impl<'a> Provider<'a> {
     }
 
     /// Returns the OAuth client and the UserInfo endpoint.
-    async fn client(&self, redirect_uri: String) -> Result<(Client<EndpointSet>, String), String> {
+    async fn client(
+        &self,
+        redirect_uri: String,
+    ) -> Result<(Client<EndpointSet>, String), ProviderError> {
         let [auth, token, userinfo] = discovery::endpoints(&self.name, &self.config).await?;
         let mut client =
             Client::<EndpointNotSet>::new(ClientId::new(self.config.client_id.clone()))
-                .set_auth_uri(AuthUrl::new(auth).map_err(|error| error.to_string())?)
-                .set_token_uri(TokenUrl::new(token).map_err(|error| error.to_string())?)
-                .set_redirect_uri(
-                    RedirectUrl::new(redirect_uri).map_err(|error| error.to_string())?,
-                );
+                .set_auth_uri(AuthUrl::new(auth)?)
+                .set_token_uri(TokenUrl::new(token)?)
+                .set_redirect_uri(RedirectUrl::new(redirect_uri)?);
         if let Some(secret) = &self.config.client_secret {
             client = client.set_client_secret(ClientSecret::new(secret.expose().to_owned()));
         }
@@ -150,8 +154,7 @@ impl<'a> Provider<'a> {
             Login { nonce: rand::random(), expires_at: now + STATE_LIFETIME_S, redirect_uri };
         let state =
             self.signed(&BASE64.encode(serde_json::to_vec(&login).unwrap_or_default()), binding);
-        let (client, _) =
-            self.client(login.redirect_uri).await.map_err(|why| self.failure(&why))?;
+        let (client, _) = self.client(login.redirect_uri).await.map_err(|why| self.failure(why))?;
         let is_known = |scope: &&str| {
             self.config.provider_type != OauthProviderType::Github
                 || !["openid", "email", "profile"].contains(scope)
@@ -203,9 +206,9 @@ impl<'a> Provider<'a> {
             ApiError::denied("This login has expired or began in another browser; start again")
         })?;
         let http = trusting_client(REQUEST_TIMEOUT, &self.config.ca_certificate)
-            .map_err(|why| self.failure(&why))?;
+            .map_err(|why| self.failure(why))?;
         let (client, userinfo) =
-            self.client(login.redirect_uri).await.map_err(|why| self.failure(&why))?;
+            self.client(login.redirect_uri).await.map_err(|why| self.failure(why))?;
         let request = client
             .exchange_code(AuthorizationCode::new(code.to_owned()))
             .set_pkce_verifier(self.verifier(state));
@@ -217,7 +220,7 @@ impl<'a> Provider<'a> {
                         self.name,
                         one_line(error.error().as_ref())
                     )),
-                    RequestTokenError::Request(error) => self.failure(&error.to_string()),
+                    RequestTokenError::Request(error) => self.failure(error),
                     RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
                         self.failure("its token endpoint has sent no token")
                     }
@@ -225,10 +228,10 @@ impl<'a> Provider<'a> {
             })?;
         let claims =
             call_json(http.get(userinfo).bearer_auth(tokens.access_token().secret())).await;
-        let claims = claims.and_then(|mut claims| {
+        let claims = claims.map_err(ProviderError::Http).and_then(|mut claims| {
             claims::add_keycloak_roles(&mut claims, tokens.access_token().secret());
             claims::merged(claims, tokens.extra_fields().id_token.as_deref(), &self.config, now)
         });
-        Identity::of(&self.name, &self.config, &claims.map_err(|why| self.failure(&why))?)
+        Identity::of(&self.name, &self.config, &claims.map_err(|why| self.failure(why))?)
     }
 }

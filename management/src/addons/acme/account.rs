@@ -1,7 +1,8 @@
 //! The cluster's account at the CA. Its key is replicated.
 
+use super::error::AcmeError;
 use crate::audit::Journal;
-use crate::outbound::{exchange, failure, one_line, trusting_client};
+use crate::outbound::{exchange, failure, trusting_client};
 use api::ApiError;
 use api::types::config::AcmeConfig;
 use axum::body::{Body, Bytes, to_bytes};
@@ -47,19 +48,6 @@ impl HttpClient for Transport {
     }
 }
 
-/// Describes an error of the ACME client.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the library's enum is not exhaustive")]
-pub(super) fn describe(error: Error) -> String {
-    one_line(&match error {
-        Error::Other(cause) => format!("no response from the CA: {cause}"),
-        Error::Api(problem) => format!(
-            "the CA says: {}",
-            problem.detail.unwrap_or_else(|| problem.r#type.unwrap_or_default())
-        ),
-        other => other.to_string(),
-    })
-}
-
 fn stored(state: &State, config: &AcmeConfig) -> Option<Stored> {
     let stored: Stored = state.document(Collection::Setting, KEY).and_then(document::read)?;
     (stored.directory_url == config.directory_url && stored.contact_email == config.contact_email)
@@ -77,7 +65,7 @@ pub(super) async fn open(
     context: &NodeContext,
     config: &AcmeConfig,
     is_lost: bool,
-) -> Result<Account, String> {
+) -> Result<Account, AcmeError> {
     let builder = Account::builder_with_http(Box::new(Transport(trusting_client(
         REQUEST_TIMEOUT,
         &config.ca_certificate,
@@ -86,7 +74,7 @@ pub(super) async fn open(
     if let Some(credentials) =
         stored.and_then(|stored| serde_json::from_str(stored.credentials.expose()).ok())
     {
-        return builder.from_credentials(credentials).await.map_err(describe);
+        return Ok(builder.from_credentials(credentials).await?);
     }
     let contact = format!("mailto:{}", config.contact_email);
     let new = NewAccount {
@@ -94,17 +82,14 @@ pub(super) async fn open(
         terms_of_service_agreed: true,
         only_return_existing: false,
     };
-    let (account, credentials) =
-        builder.create(&new, config.directory_url.clone(), None).await.map_err(describe)?;
+    let (account, credentials) = builder.create(&new, config.directory_url.clone(), None).await?;
     let stored = Stored {
         directory_url: config.directory_url.clone(),
         contact_email: config.contact_email.clone(),
-        credentials: Secret::new(
-            serde_json::to_string(&credentials).map_err(|error| error.to_string())?,
-        ),
+        credentials: Secret::new(serde_json::to_string(&credentials)?),
     };
     let op = document::put(Collection::Setting, KEY, &stored, Expect::Any);
-    Journal::new(context).write(vec![op]).await.map_err(|error| error.to_string())?;
+    Journal::new(context).write(vec![op]).await?;
     Ok(account)
 }
 

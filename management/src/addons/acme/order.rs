@@ -1,8 +1,8 @@
 //! One order: its challenges, and the check of the certificate that it yields.
 
-use super::account::{self, describe};
+use super::account;
+use super::error::AcmeError;
 use crate::addons::dns_provider::{self, RecordSet, TTL_MIN};
-use crate::outbound::one_line;
 use api::types::config::{
     AcmeCertificateConfig, AcmeChallenge, AcmeConfig, DnsProviderConfig, DnsProviderKind,
 };
@@ -69,7 +69,7 @@ impl Order<'_> {
         &self,
         resumed: Option<String>,
         timeout: Duration,
-    ) -> Result<Outcome, String> {
+    ) -> Result<Outcome, AcmeError> {
         let automatic = self.provider().filter(|provider| provider.kind != DnsProviderKind::Manual);
         let propagation = Duration::from_secs(
             automatic.map_or(0, |provider| provider.propagation_s.unwrap_or(PROPAGATION_S)).into(),
@@ -97,9 +97,11 @@ impl Order<'_> {
                     });
                 }
             }
-            self.validate(&mut order).await.map_err(|why| format!("{why}{remark}"))?;
-            let key = order.finalize().await.map_err(describe)?;
-            let chain = order.poll_certificate(&POLLING).await.map_err(describe)?;
+            self.validate(&mut order)
+                .await
+                .map_err(|why| AcmeError::Validation { why: Box::new(why), remark })?;
+            let key = order.finalize().await?;
+            let chain = order.poll_certificate(&POLLING).await?;
             checked(chain, key, self.certificate.names(), &self.config.directory_url)
                 .map(Outcome::Issued)
         };
@@ -119,9 +121,7 @@ impl Order<'_> {
             )
             .await;
         }
-        outcome.unwrap_or_else(|_| {
-            Err(format!("the order did not end within {} s", timeout.as_secs()))
-        })
+        outcome.unwrap_or(Err(AcmeError::Timeout { timeout }))
     }
 
     /// Creates the DNS records. Returns a remark for the error of a failed validation.
@@ -129,7 +129,7 @@ impl Order<'_> {
         &self,
         provider: &DnsProviderConfig,
         proofs: &Proofs,
-    ) -> Result<String, String> {
+    ) -> Result<String, AcmeError> {
         let (context, mut pending) = (self.context, Vec::new());
         for (name, texts) in &proofs.records {
             let records = RecordSet::Text(texts.clone());
@@ -141,10 +141,10 @@ impl Order<'_> {
         Ok(published.await.err().map(|why| format!("; {why}")).unwrap_or_default())
     }
 
-    async fn open(&self, resumed: Option<&str>) -> Result<instant_acme::Order, String> {
+    async fn open(&self, resumed: Option<&str>) -> Result<instant_acme::Order, AcmeError> {
         let account = account::open(self.context, self.config, false).await?;
         if let Some(url) = resumed {
-            return account.order(url.to_owned()).await.map_err(describe);
+            return account.order(url.to_owned()).await.map_err(AcmeError::from);
         }
         let names: Vec<_> = self.certificate.names().into_iter().map(Identifier::Dns).collect();
         match account.new_order(&NewOrder::new(&names)).await {
@@ -161,27 +161,25 @@ impl Order<'_> {
             }
             other => other,
         }
-        .map_err(describe)
+        .map_err(AcmeError::from)
     }
 
-    async fn proofs(&self, order: &mut instant_acme::Order) -> Result<Proofs, String> {
+    async fn proofs(&self, order: &mut instant_acme::Order) -> Result<Proofs, AcmeError> {
         let (mut proofs, mut authorizations, names) =
             (Proofs::default(), order.authorizations(), self.certificate.names());
         while let Some(authorization) = authorizations.next().await {
-            let mut authorization = authorization.map_err(describe)?;
+            let mut authorization = authorization?;
             if authorization.status != AuthorizationStatus::Pending {
                 continue;
             }
             // The CA must not choose which records are written.
             let host = authorization.identifier().to_string();
             if !names.contains(&host) {
-                return Err(one_line(&format!(
-                    "the CA asks for proof of {host}, which was not ordered"
-                )));
+                return Err(AcmeError::UnorderedName { host });
             }
             let challenge = authorization
                 .challenge(self.challenge_type())
-                .ok_or("the CA does not offer this challenge type")?;
+                .ok_or(AcmeError::ChallengeNotOffered)?;
             let proof = challenge.key_authorization();
             proofs.tokens.insert(challenge.token.clone(), proof.as_str().to_owned());
             let record = format!("_acme-challenge.{}", host.trim_start_matches("*."));
@@ -191,7 +189,7 @@ impl Order<'_> {
     }
 
     /// Has all nodes answer the challenges. Returns a remark about those that cannot, and fails if none can.
-    async fn listen(&self, proofs: &Proofs) -> Result<String, String> {
+    async fn listen(&self, proofs: &Proofs) -> Result<String, AcmeError> {
         let request = AcmeChallenges {
             certificate: self.name.to_owned(),
             revision: self.revision,
@@ -209,36 +207,39 @@ impl Order<'_> {
             .filter_map(|((_, name), result)| Some(format!("; {name}: {}", result.err()?)));
         let failed: Vec<_> = failed.collect();
         if failed.len() == nodes.len() {
-            Err(format!("no node can answer the challenge{}", failed.concat()))
+            Err(AcmeError::NoListener { failed })
         } else {
             Ok(failed.concat())
         }
     }
 
     /// Has the CA check the proofs.
-    async fn validate(&self, order: &mut instant_acme::Order) -> Result<(), String> {
+    async fn validate(&self, order: &mut instant_acme::Order) -> Result<(), AcmeError> {
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
-            let mut authorization = authorization.map_err(describe)?;
+            let mut authorization = authorization?;
             if authorization.status == AuthorizationStatus::Pending
                 && let Some(mut challenge) = authorization.challenge(self.challenge_type())
             {
-                challenge.set_ready().await.map_err(describe)?;
+                challenge.set_ready().await?;
             }
         }
-        if order.poll_ready(&POLLING).await.map_err(describe)? == OrderStatus::Ready {
+        if order.poll_ready(&POLLING).await? == OrderStatus::Ready {
             return Ok(());
         }
         let mut authorizations = order.authorizations();
         while let Some(Ok(mut authorization)) = authorizations.next().await {
-            let state = authorization.refresh().await.map_err(describe)?;
+            let state = authorization.refresh().await?;
             if let Some(problem) =
                 state.challenges.iter().find_map(|challenge| challenge.error.as_ref())
             {
-                return Err(one_line(&format!("{}: {problem}", state.identifier())));
+                return Err(AcmeError::ChallengeFailed {
+                    host: state.identifier().to_string(),
+                    problem: problem.to_string(),
+                });
             }
         }
-        Err("the CA has refused the order".to_owned())
+        Err(AcmeError::Refused)
     }
 }
 
@@ -248,10 +249,10 @@ fn checked(
     key_pem: String,
     names: BTreeSet<String>,
     directory_url: &str,
-) -> Result<Issued, String> {
+) -> Result<Issued, AcmeError> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(chain_pem.as_bytes())
-        .map_err(|_| "the CA has sent no certificate")?;
-    let leaf = pem.parse_x509().map_err(|_| "the CA has sent a malformed certificate")?;
+        .map_err(|_| AcmeError::NoCertificate)?;
+    let leaf = pem.parse_x509().map_err(|_| AcmeError::MalformedCertificate)?;
     let present = leaf
         .subject_alternative_name()
         .ok()
@@ -261,12 +262,12 @@ fn checked(
     let [not_before, not_after] = [leaf.validity.not_before, leaf.validity.not_after]
         .map(|time| time.timestamp().try_into().unwrap_or(0));
     if let Some(name) = names.iter().find(|name| !present.contains(&GeneralName::DNSName(name))) {
-        return Err(format!("the CA's certificate lacks the name {name}"));
+        return Err(AcmeError::MissingName(name.clone()));
     }
     let has_key = rcgen::KeyPair::from_pem(&key_pem)
         .is_ok_and(|key| key.public_key_raw() == &*leaf.public_key().subject_public_key.data);
     if !has_key {
-        return Err("the CA's certificate has another key".to_owned());
+        return Err(AcmeError::WrongKey);
     }
     Ok(Issued {
         directory_url: directory_url.to_owned(),
@@ -294,7 +295,7 @@ mod tests {
         ] {
             let issued =
                 checked(chain, own.signing_key.serialize_pem(), [name.to_owned()].into(), "");
-            assert_eq!(issued.err().as_deref(), want);
+            assert_eq!(issued.err().map(|error| error.to_string()).as_deref(), want);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::RETRY_S;
 use crate::audit::Journal;
 use crate::cluster::job::next_turn;
-use crate::outbound::{call, one_line, trusting_client};
+use crate::outbound::{HttpError, call, one_line, trusting_client};
 use api::ApiError;
 use api::types::acme::{AcmeDelivery, AcmeExport};
 use api::types::config::{AcmeConfig, AcmeTargetConfig, AcmeTargetKind};
@@ -59,7 +59,7 @@ async fn post(
     config: &AcmeConfig,
     target: &AcmeTargetConfig,
     issued: Issued,
-) -> Result<(), String> {
+) -> Result<(), HttpError> {
     let export = AcmeExport {
         names: issued.names.into_iter().collect(),
         cert_pem: issued.chain_pem,
@@ -82,7 +82,7 @@ async fn deliver(
 ) -> Result<(), ApiError> {
     let target = &config.targets[name];
     let digest = digest(target, &issued);
-    let error = post(config, target, issued).await.err().map(|why| one_line(&why));
+    let error = post(config, target, issued).await.err().map(|why| one_line(&why.to_string()));
     if let Some(why) = &error {
         warn!(
             event = "TANDEM-ACME-FAILED",

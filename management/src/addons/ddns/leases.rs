@@ -1,7 +1,7 @@
 //! DNS names of DHCP clients, with conflict resolution per RFC 4703: a name belongs to its first client, and names
 //! created by others are never modified.
 
-use super::server::Server;
+use super::server::{Server, UpdateError};
 use super::wire::{self, A, AAAA, ALL, DHCID, PTR, Record};
 use api::types::config::{DdnsConfig, is_within};
 use model::{MacAddr, Session, SessionId, SessionKind, Tick};
@@ -55,7 +55,7 @@ impl Entry {
     }
 
     /// Adds the A, DHCID and PTR records. RFC 4703 §5.3, §5.4.
-    async fn add(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), String> {
+    async fn add(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), UpdateError> {
         let (zone, ttl) = (&config.forward_zone, config.ttl);
         let name = format!("{}.{zone}", self.label);
         let (id, address) =
@@ -77,7 +77,7 @@ impl Entry {
     }
 
     /// Removes the records if this client owns them. RFC 4703 §5.5.
-    async fn remove(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), String> {
+    async fn remove(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), UpdateError> {
         let zone = &config.forward_zone;
         let name = format!("{}.{zone}", self.label);
         let ours = Record::has(&name, DHCID, &dhcid(self.mac, &name));
@@ -154,7 +154,7 @@ impl Names {
         max: usize,
         server: &mut Server,
         config: &DdnsConfig,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, UpdateError> {
         for _ in 0..max {
             match self.queue.front() {
                 Some((_, Job::Add(entry))) => entry.add(server, config).await?,

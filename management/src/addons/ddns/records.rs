@@ -1,8 +1,8 @@
 //! Dynamic DNS records of the gateway itself. Each record's outcome is replicated, so that any node can report it.
 
-use crate::addons::dns_provider::{self, RecordSet};
+use crate::addons::dns_provider::{self, DnsError, RecordSet};
 use crate::audit::Journal;
-use crate::outbound::{cause, fetch, web_client};
+use crate::outbound::{HttpError, fetch, web_client};
 use api::ApiError;
 use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource, DnsProviderConfig};
 use api::types::ddns::DdnsOutcome;
@@ -23,6 +23,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const ECHO_TIMEOUT: Duration = Duration::from_secs(5);
 const ECHO_BYTES_MAX: usize = 64;
 
+/// A failed update of a dynamic DNS record.
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error(transparent)]
+    Interface(#[from] dataplane::DataplaneError),
+    #[error(transparent)]
+    Echo(#[from] HttpError),
+    #[error(transparent)]
+    Provider(#[from] DnsError),
+    #[error("{origin} has no IPv{version} address")]
+    NoAddress { origin: String, version: u8 },
+}
+
 /// Returns the outcome of a record's last update; `None` before the first attempt.
 pub fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
     state.document(Collection::Config, &format!("{KEY}{id}")).and_then(document::read)
@@ -35,8 +48,8 @@ pub async fn forget(context: &NodeContext, id: &str) -> Result<(), ApiError> {
 }
 
 /// Requests this host's public address from an IP echo service.
-async fn public_address(url: &str) -> Result<Vec<IpAddr>, String> {
-    let client = web_client(ECHO_TIMEOUT, ECHO_TIMEOUT).map_err(cause)?;
+async fn public_address(url: &str) -> Result<Vec<IpAddr>, HttpError> {
+    let client = web_client(ECHO_TIMEOUT, ECHO_TIMEOUT)?;
     let text = fetch(client.get(url), ECHO_BYTES_MAX).await?;
     Ok(String::from_utf8_lossy(&text).trim().parse().into_iter().collect())
 }
@@ -53,20 +66,23 @@ async fn address(
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
     is_v4: bool,
-) -> Result<IpAddr, String> {
-    let (source, found) = match record.source {
-        DdnsSource::Explicit => ("explicit_ip", Ok(record.explicit_ip.into_iter().collect())),
+) -> Result<IpAddr, RecordError> {
+    let (origin, found) = match record.source {
+        DdnsSource::Explicit => ("explicit_ip", Vec::from_iter(record.explicit_ip)),
         DdnsSource::Interface => {
             let name = record.interface.as_deref().unwrap_or_default();
-            (name, interface_addresses(name).await.map_err(|error| error.to_string()))
+            (name, interface_addresses(name).await?)
         }
         DdnsSource::AutoPublic => {
             let url = if is_v4 { &config.ip_echo_url_v4 } else { &config.ip_echo_url_v6 };
-            (url.as_str(), public_address(url).await)
+            (url.as_str(), public_address(url).await?)
         }
     };
-    let found = found?.into_iter().find(|address| address.is_ipv4() == is_v4);
-    found.ok_or_else(|| format!("{source} has no IPv{} address", if is_v4 { 4 } else { 6 }))
+    let found = found.into_iter().find(|address| address.is_ipv4() == is_v4);
+    found.ok_or_else(|| RecordError::NoAddress {
+        origin: origin.to_owned(),
+        version: if is_v4 { 4 } else { 6 },
+    })
 }
 
 /// Determines a record's addresses and sends them to the server. Sending the same addresses again changes nothing.
@@ -74,7 +90,7 @@ async fn write(
     context: &NodeContext,
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
-) -> Result<Vec<IpAddr>, String> {
+) -> Result<Vec<IpAddr>, RecordError> {
     let named = |name| running(&context.store.state()).config.acme.dns_providers.get(name).cloned();
     let provider = record
         .provider
@@ -107,7 +123,7 @@ async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &
         Ok(addresses) => {
             DdnsOutcome { addresses, updated_at: Some(context.store.now().as_secs()), error: None }
         }
-        Err(why) => DdnsOutcome { error: Some(why), ..before },
+        Err(why) => DdnsOutcome { error: Some(why.to_string()), ..before },
     };
     if stored.as_ref() == Some(&now) {
         return;

@@ -1,9 +1,8 @@
 //! TCP client for DNS UPDATE.
 
-use super::wire::{Key, NXRRSET, Record, Update, YXDOMAIN, YXRRSET};
+use super::wire::{Key, NXRRSET, Record, Update, WireError, YXDOMAIN, YXRRSET};
 use api::types::config::DdnsConfig;
 use raft_store::Store;
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,6 +10,28 @@ use tokio::net::TcpStream;
 
 /// Timeout of one update.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A failed DNS UPDATE.
+#[derive(Debug, thiserror::Error)]
+#[error("update of {zone} at {server} failed: {cause}")]
+pub(crate) struct UpdateError {
+    zone: String,
+    server: SocketAddr,
+    cause: ExchangeError,
+}
+
+/// The cause of an [`UpdateError`].
+#[derive(Debug, thiserror::Error)]
+enum ExchangeError {
+    #[error("rejected with RCODE {0}; check that the key may update the zone")]
+    Rejected(u8),
+    #[error("no response within {} s", TIMEOUT.as_secs())]
+    Timeout,
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Wire(#[from] WireError),
+}
 
 /// Connection to the DNS server, opened by the first update and then reused.
 pub(crate) struct Server {
@@ -44,24 +65,22 @@ impl Server {
     /// Sends an update; returns whether its prerequisites held, so that it was applied.
     ///
     /// # Errors
-    /// A message for the operator if the server is unreachable or rejects the update.
+    /// The server is unreachable or rejects the update.
     pub(crate) async fn update(
         &mut self,
         zone: &str,
         requires: &[Record],
         changes: &[Record],
-    ) -> Result<bool, String> {
+    ) -> Result<bool, UpdateError> {
         let update = Update { zone, requires, changes };
-        let why = match tokio::time::timeout(TIMEOUT, self.exchange(&update)).await {
+        let cause = match tokio::time::timeout(TIMEOUT, self.exchange(&update)).await {
             Ok(Ok(0)) => return Ok(true),
             Ok(Ok(YXDOMAIN | YXRRSET | NXRRSET)) => return Ok(false),
-            Ok(Ok(code)) => {
-                format!("rejected with RCODE {code}; check that the key may update the zone")
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
+            Ok(Ok(code)) => ExchangeError::Rejected(code),
+            Ok(Err(error)) => error,
+            Err(_) => ExchangeError::Timeout,
         };
-        Err(format!("update of {zone} at {} failed: {why}", self.address))
+        Err(UpdateError { zone: zone.to_owned(), server: self.address, cause })
     }
 
     /// Like [`Self::update`], but a name that the server refuses is skipped, so that it does not hold up the others.
@@ -73,7 +92,7 @@ impl Server {
         zone: &str,
         requires: &[Record],
         changes: &[Record],
-    ) -> Result<bool, String> {
+    ) -> Result<bool, UpdateError> {
         let why = match self.update(zone, requires, changes).await {
             // The connection is kept only if the server has responded.
             Err(why) if self.stream.is_some() => why,
@@ -85,7 +104,7 @@ impl Server {
             let skipped = self.skipped;
             tracing::warn!(
                 event = "TANDEM-DDNS-SKIPPED",
-                why,
+                why = why.to_string(),
                 skipped,
                 "the DNS server refuses a client's name; skipping it"
             );
@@ -93,7 +112,7 @@ impl Server {
         Ok(false)
     }
 
-    async fn exchange(&mut self, update: &Update<'_>) -> Result<u8, Box<dyn Error + Send + Sync>> {
+    async fn exchange(&mut self, update: &Update<'_>) -> Result<u8, ExchangeError> {
         // The connection is reused only after a successful exchange.
         let mut stream = match self.stream.take() {
             Some(stream) => stream,

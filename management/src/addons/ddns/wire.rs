@@ -96,7 +96,7 @@ pub(super) struct Update<'a> {
 
 /// A response that cannot be verified, or that reports a TSIG error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum WireError {
+pub(crate) enum WireError {
     #[error("the response is malformed or does not match the request")]
     Malformed,
     #[error("unsigned response (RCODE {0}); check that the server has the zone and the key")]

@@ -1,6 +1,7 @@
 //! Cloudflare and DigitalOcean, whose APIs have one resource for each record.
 
 use super::Change;
+use super::error::ProviderApiError;
 use crate::outbound::{call, call_json};
 use serde_json::{Value, json};
 
@@ -28,13 +29,12 @@ fn id_of(object: &Value) -> Option<String> {
 }
 
 /// Adds the missing records before it deletes the others, so that the name always resolves.
-async fn replace(change: &Change<'_>, records: &Records) -> Result<(), String> {
+async fn replace(change: &Change<'_>, records: &Records) -> Result<(), ProviderApiError> {
     let (client, token, kind) = (&change.client, change.secret(), change.records.type_name());
     let query = [("type", kind), ("name", &change.name), ("per_page", "100")];
     let listing: Value =
         call_json(client.get(&records.url).query(&query).bearer_auth(token)).await?;
-    let listed =
-        listing[records.list_field].as_array().ok_or("its response has no list of records")?;
+    let listed = listing[records.list_field].as_array().ok_or(ProviderApiError::NoRecordList)?;
     let is_ours = |record: &&Value| record["type"] == kind && record["name"] == records.name;
     let (present, wanted): (Vec<_>, _) =
         (listed.iter().filter(is_ours).collect(), change.records.values());
@@ -51,20 +51,20 @@ async fn replace(change: &Change<'_>, records: &Records) -> Result<(), String> {
         call(client.post(&records.url).bearer_auth(token).json(&record)).await?;
     }
     for record in present.iter().filter(|record| !wanted.iter().any(|value| has(record, value))) {
-        let id = id_of(record).ok_or("a record in its response has no ID")?;
+        let id = id_of(record).ok_or(ProviderApiError::NoRecordId)?;
         call(client.delete(format!("{}/{id}", records.url)).bearer_auth(token)).await?;
     }
     Ok(())
 }
 
-pub(super) async fn cloudflare(change: &Change<'_>) -> Result<(), String> {
+pub(super) async fn cloudflare(change: &Change<'_>) -> Result<(), ProviderApiError> {
     let zones = format!("{}/zones", change.base("https://api.cloudflare.com/client/v4"));
     let mut zone_id = change.provider.zone_id.clone();
     if zone_id.is_empty() {
         let request =
             change.client.get(&zones).query(&[("name", &change.zone)]).bearer_auth(change.secret());
         zone_id = id_of(&call_json::<Value>(request).await?["result"][0])
-            .ok_or("the token has no access to the zone")?;
+            .ok_or(ProviderApiError::NoZoneAccess)?;
     }
     let url = format!("{zones}/{zone_id}/dns_records");
     replace(
@@ -74,7 +74,7 @@ pub(super) async fn cloudflare(change: &Change<'_>) -> Result<(), String> {
     .await
 }
 
-pub(super) async fn digital_ocean(change: &Change<'_>) -> Result<(), String> {
+pub(super) async fn digital_ocean(change: &Change<'_>) -> Result<(), ProviderApiError> {
     let url = format!(
         "{}/domains/{}/records",
         change.base("https://api.digitalocean.com/v2"),

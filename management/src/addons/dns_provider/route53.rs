@@ -1,5 +1,6 @@
 //! Amazon Route 53. Requests are signed in their headers (Signature Version 4).
 
+use super::error::ProviderApiError;
 use super::{Change, RecordSet};
 use crate::outbound::{call, element};
 use hmac::{Hmac, Mac as _};
@@ -53,9 +54,9 @@ async fn send(
     method: Method,
     path: &str,
     body: String,
-) -> Result<String, String> {
+) -> Result<String, ProviderApiError> {
     let url = format!("{}/2013-04-01/{path}", change.base("https://route53.amazonaws.com"));
-    let url = Url::parse(&url).map_err(|error| error.to_string())?;
+    let url = Url::parse(&url).map_err(ProviderApiError::Url)?;
     let time = format!(
         "{}Z",
         api::types::timestamp(now).replace(['-', ':'], "").get(..15).unwrap_or_default()
@@ -86,13 +87,13 @@ fn id_of(xml: &str) -> Option<&str> {
 }
 
 /// Returns the ID of the only public zone of this name in a listing.
-fn public_zone<'a>(listing: &'a str, name: &str) -> Result<&'a str, &'static str> {
+fn public_zone<'a>(listing: &'a str, name: &str) -> Result<&'a str, ProviderApiError> {
     let named = listing.split("<HostedZone>").skip(1).filter(|xml| is_named(xml, name));
     let public = named.filter(|xml| element(xml, "PrivateZone") != Some("true"));
     match public.filter_map(id_of).collect::<Vec<_>>()[..] {
         [only] => Ok(only),
-        [] => Err("the account has no public zone of this name; for a private one, set zone_id"),
-        _ => Err("the account has several public zones of this name; set zone_id"),
+        [] => Err(ProviderApiError::NoPublicZone),
+        _ => Err(ProviderApiError::AmbiguousZone),
     }
 }
 
@@ -101,13 +102,16 @@ pub(super) async fn check_in_sync(
     change: &Change<'_>,
     now: UnixMs,
     id: &str,
-) -> Result<(), String> {
+) -> Result<(), ProviderApiError> {
     let info = send(change, now, Method::GET, &format!("change/{id}"), String::new()).await?;
-    if element(&info, "Status") == Some("INSYNC") { Ok(()) } else { Err("it is pending".into()) }
+    if element(&info, "Status") == Some("INSYNC") { Ok(()) } else { Err(ProviderApiError::Pending) }
 }
 
 /// Returns the change's ID while it is pending.
-pub(super) async fn replace(change: &Change<'_>, now: UnixMs) -> Result<Option<String>, String> {
+pub(super) async fn replace(
+    change: &Change<'_>,
+    now: UnixMs,
+) -> Result<Option<String>, ProviderApiError> {
     let Change { zone, name, ttl, records, .. } = change;
     let get = async |path: String| send(change, now, Method::GET, &path, String::new()).await;
     let mut zone_id = change.provider.zone_id.clone();
@@ -164,7 +168,7 @@ mod tests {
     #[test]
     fn a_private_or_ambiguous_zone_needs_its_id() {
         for listing in [zone("Z1", "a.net", true), zone("Z1", "a.net", false).repeat(2)] {
-            assert!(public_zone(&listing, "a.net").unwrap_err().contains("zone_id"));
+            assert!(public_zone(&listing, "a.net").unwrap_err().to_string().contains("zone_id"));
         }
     }
 

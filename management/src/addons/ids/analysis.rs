@@ -6,7 +6,7 @@
 use super::{alert_of, replace};
 use crate::audit::Journal;
 use crate::cluster::job::Job;
-use crate::outbound::{call_json, cause, failure, json_body, one_line, trusting_client};
+use crate::outbound::{HttpError, call_json, failure, json_body, one_line, trusting_client};
 use api::ApiError;
 use api::types::config::AiProviderConfig;
 use api::types::ids::{AiLog, AiLogEntry, Classification, IdsAlert};
@@ -69,12 +69,23 @@ fn prompt(alert: &IdsAlert) -> String {
     .to_string()
 }
 
+/// A failed request to a model's provider.
+#[derive(Debug, thiserror::Error)]
+enum ProviderError {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("its response has no message")]
+    NoMessage,
+    #[error("its response has no list of models")]
+    NoModelList,
+}
+
 fn request(
     provider: &AiProviderConfig,
     method: Method,
     path: &str,
     timeout: Duration,
-) -> Result<RequestBuilder, String> {
+) -> Result<RequestBuilder, HttpError> {
     let request = trusting_client(timeout, "")?
         .request(method, format!("{}/{path}", provider.endpoint.trim_end_matches('/')));
     Ok(provider.api_key.iter().fold(request, |request, key| request.bearer_auth(key.expose())))
@@ -97,12 +108,12 @@ async fn complete(
     provider: &AiProviderConfig,
     prompt: &str,
     timeout: Duration,
-) -> Result<String, String> {
+) -> Result<String, ProviderError> {
     let start = clock::now();
     let send = async |body: &Value| {
         let left = timeout.saturating_sub(clock::now().since(start));
         let request = request(provider, Method::POST, "chat/completions", left)?;
-        request.json(body).send().await.map_err(cause)
+        request.json(body).send().await.map_err(HttpError::from)
     };
     let messages = json!([{ "role": "system", "content": INSTRUCTIONS }, { "role": "user", "content": prompt }]);
     let plain = json!({ "model": provider.model, "messages": messages });
@@ -116,7 +127,7 @@ async fn complete(
     let response: Value = json_body(response).await?;
     Ok(response["choices"][0]["message"]["content"]
         .as_str()
-        .ok_or("its response has no message")?
+        .ok_or(ProviderError::NoMessage)?
         .to_owned())
 }
 
@@ -128,10 +139,10 @@ pub async fn models(provider: &AiProviderConfig) -> Result<Vec<String>, ApiError
     let list = async {
         let response: Value =
             call_json(request(provider, Method::GET, "models", MODELS_TIMEOUT)?).await?;
-        let models = response["data"].as_array().ok_or("its response has no list of models")?;
+        let models = response["data"].as_array().ok_or(ProviderError::NoModelList)?;
         Ok(models.iter().filter_map(|model| model["id"].as_str()).map(one_line).collect())
     };
-    list.await.map_err(|why: String| failure(&provider.endpoint, &why))
+    list.await.map_err(|why: ProviderError| failure(&provider.endpoint, &why))
 }
 
 /// Returns the latest requests to the model.
@@ -201,7 +212,7 @@ pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize,
         let left = duration.saturating_sub(asked_at.since(start));
         let (response, error) = match complete(provider, &prompt, left).await {
             Ok(response) => (response, None),
-            Err(why) => (String::new(), Some(one_line(&why))),
+            Err(why) => (String::new(), Some(one_line(&why.to_string()))),
         };
         let verdict = verdict_in(&response);
         let entry = AiLogEntry {

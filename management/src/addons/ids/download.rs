@@ -2,7 +2,7 @@
 
 use crate::audit::Journal;
 use crate::cluster::job::next_turn;
-use crate::outbound::{fetch, one_line, trusting_client};
+use crate::outbound::{HttpError, fetch, one_line, trusting_client};
 use api::types::config::IdsRulesetConfig;
 use api::types::ids::{RuleHeader, RulesetDownload};
 use futures::future::join_all;
@@ -84,8 +84,17 @@ fn rules_in(mut file: Vec<u8>, bytes_max: usize) -> io::Result<String> {
     }
 }
 
+/// A failure to download, unpack or store a rule set.
+#[derive(Debug, thiserror::Error)]
+enum DownloadError {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// Replaces this node's copy of a rule set, and returns its number of rules.
-async fn download(node: &str, name: &str, url: &str) -> Result<usize, String> {
+async fn download(node: &str, name: &str, url: &str) -> Result<usize, DownloadError> {
     let file = fetch(trusting_client(TIMEOUT, "")?.get(url), BYTES_MAX).await?;
     let (node, name) = (node.to_owned(), name.to_owned());
     let store = move || {
@@ -98,7 +107,7 @@ async fn download(node: &str, name: &str, url: &str) -> Result<usize, String> {
     tokio::task::spawn_blocking(store)
         .await
         .unwrap_or_else(|error| Err(error.into()))
-        .map_err(|error| error.to_string())
+        .map_err(DownloadError::Io)
 }
 
 fn is_due(set: &IdsRulesetConfig, last: &RulesetDownload, has_file: bool, now: u64) -> bool {
@@ -135,6 +144,7 @@ async fn refresh(context: &NodeContext, stored: Downloads, is_forced: bool) -> D
             match download(node, name, &set.source_url).await {
                 Ok(rules) => (last.rules, last.updated_at) = (rules, Some(now)),
                 Err(why) => {
+                    let why = why.to_string();
                     warn!(
                         event = "TANDEM-IDS-FAILED",
                         ruleset = name,

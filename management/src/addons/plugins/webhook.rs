@@ -100,7 +100,7 @@ impl Source for Batches<'_> {
             Err(why) => format!("cannot post the events up to {}: {why}", delivery.id),
         };
         self.log.add(self.store.now().as_secs(), std::iter::once(line), LOG_MAX);
-        outcome
+        outcome.map_err(|why| why.to_string())
     }
 }
 

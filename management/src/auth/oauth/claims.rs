@@ -1,6 +1,7 @@
 //! Derives a user's name and role from the provider's claims.
 
 use super::BASE64;
+use super::error::ProviderError;
 use crate::outbound::one_line;
 use api::ApiError;
 use api::types::config::OauthProviderConfig;
@@ -93,9 +94,9 @@ pub(super) fn merged(
     id_token: Option<&str>,
     config: &OauthProviderConfig,
     now: u64,
-) -> Result<Claims, String> {
+) -> Result<Claims, ProviderError> {
     if let Some(token) = id_token {
-        let mut all = payload(token).ok_or("its ID token is malformed")?;
+        let mut all = payload(token).ok_or(ProviderError::MalformedIdToken)?;
         let is_issuer =
             |found: &String| found.trim_end_matches('/') == config.issuer.trim_end_matches('/');
         for (is_valid, claim) in [
@@ -110,7 +111,7 @@ pub(super) fn merged(
             (all.get("sub") == claims.get("sub"), "sub"),
         ] {
             if !is_valid {
-                return Err(format!("its ID token has a wrong {claim}"));
+                return Err(ProviderError::WrongClaim(claim));
             }
         }
         // The token's mark does not cover another address.
@@ -187,7 +188,8 @@ mod tests {
             json!({ "iss": "https://id.example", "aud": ["bng"], "exp": 1000, "sub": "7" });
         payload.as_object_mut().unwrap().extend(token.as_object().unwrap().clone());
         let token = format!("e30.{}.", BASE64.encode(payload.to_string()));
-        let claims = merged(userinfo.as_object().unwrap().clone(), Some(&token), &config, 1000)?;
+        let claims = merged(userinfo.as_object().unwrap().clone(), Some(&token), &config, 1000)
+            .map_err(|error| error.to_string())?;
         let found = Identity::of("id", &config, &claims).map_err(|error| error.to_string())?;
         Ok(format!("{} {}", found.username, found.role))
     }

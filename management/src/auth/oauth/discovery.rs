@@ -1,6 +1,7 @@
 //! OpenID Connect Discovery. Anybody can start a login, so results are cached to limit the requests to the provider.
 
 use super::REQUEST_TIMEOUT;
+use super::error::ProviderError;
 use crate::outbound::{call_json, trusting_client};
 use api::types::config::{OauthProviderConfig, is_secure_url};
 use gateway::clock;
@@ -19,7 +20,7 @@ type Endpoints = [String; 3];
 struct Cached {
     config: OauthProviderConfig,
     expires: Tick,
-    result: Result<Endpoints, String>,
+    result: Result<Endpoints, ProviderError>,
 }
 
 /// Locked during a request, so that concurrent logins share it.
@@ -31,7 +32,7 @@ static CACHE: Mutex<BTreeMap<String, Entry>> = Mutex::new(BTreeMap::new());
 pub(super) async fn endpoints(
     name: &str,
     config: &OauthProviderConfig,
-) -> Result<Endpoints, String> {
+) -> Result<Endpoints, ProviderError> {
     let entry = {
         let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         cache.entry(name.to_owned()).or_default().clone()
@@ -47,7 +48,7 @@ pub(super) async fn endpoints(
     result
 }
 
-async fn discover(config: &OauthProviderConfig) -> Result<Endpoints, String> {
+async fn discover(config: &OauthProviderConfig) -> Result<Endpoints, ProviderError> {
     let (issuer, mut urls) =
         (config.issuer.trim_end_matches('/'), config.endpoints().map(str::to_owned));
     if !urls.contains(&String::new()) {
@@ -57,7 +58,7 @@ async fn discover(config: &OauthProviderConfig) -> Result<Endpoints, String> {
     let found: Value =
         call_json(http.get(format!("{issuer}/.well-known/openid-configuration"))).await?;
     if found["issuer"].as_str().map(|found| found.trim_end_matches('/')) != Some(issuer) {
-        return Err("its discovery document names another issuer".to_owned());
+        return Err(ProviderError::WrongIssuer);
     }
     for (url, key) in urls
         .iter_mut()
@@ -65,9 +66,7 @@ async fn discover(config: &OauthProviderConfig) -> Result<Endpoints, String> {
         .filter(|(url, _)| url.is_empty())
     {
         let secure = found[key].as_str().filter(|url| is_secure_url(url));
-        secure
-            .ok_or_else(|| format!("its discovery document has no https URL in {key}"))?
-            .clone_into(url);
+        secure.ok_or(ProviderError::NoSecureEndpoint(key))?.clone_into(url);
     }
     Ok(urls)
 }

@@ -1,7 +1,7 @@
 //! A folder in an S3 bucket. Requests are signed in their query (Signature Version 4), so errors must not quote a URL.
 
 use super::file::Backup;
-use crate::outbound::{body, cause, element, failure, web_client};
+use crate::outbound::{HttpError, body, element, failure, web_client};
 use api::types::config::S3BackupConfig;
 use api::types::s3_backup::{S3Object, S3Test};
 use api::{ApiError, ByteStream};
@@ -12,6 +12,7 @@ use reqwest::header::CONTENT_LENGTH;
 use reqwest::{RequestBuilder, Response};
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// Timeout for sending or receiving a backup.
@@ -53,16 +54,16 @@ impl Folder {
         })
     }
 
-    fn failure(&self, cause: &str) -> ApiError {
+    fn failure(&self, cause: impl Display) -> ApiError {
         failure(&format!("S3 bucket {}", self.bucket.base_url()), cause)
     }
 
     fn broken(&self, error: reqwest::Error) -> ApiError {
-        self.failure(&cause(error))
+        self.failure(HttpError::from(error))
     }
 
     async fn text(&self, response: Response) -> Result<String, ApiError> {
-        let body = body(response, PAGE_BYTES_MAX).await.map_err(|why| self.failure(&why))?;
+        let body = body(response, PAGE_BYTES_MAX).await.map_err(|why| self.failure(why))?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -74,7 +75,7 @@ impl Folder {
         }
         let xml = self.text(response).await.unwrap_or_default();
         let details = ["Code", "Message"].into_iter().filter_map(|name| element(&xml, name));
-        Err(self.failure(&details.fold(status.to_string(), |text, more| format!("{text}: {more}"))))
+        Err(self.failure(details.fold(status.to_string(), |text, more| format!("{text}: {more}"))))
     }
 
     /// A bucket with Object Lock refuses an object without a checksum.
@@ -129,7 +130,7 @@ impl Folder {
             let response = self.send(self.client.get(action.sign(SIGNATURE_LIFETIME))).await?;
             let page = ListObjectsV2::parse_response(&self.text(response).await?);
             let page =
-                page.map_err(|error| self.failure(&format!("the listing is malformed: {error}")))?;
+                page.map_err(|error| self.failure(format!("the listing is malformed: {error}")))?;
             all.extend(page.contents.into_iter().filter(|one| one.key.starts_with(start)).map(
                 |one| S3Object {
                     key: one.key,
