@@ -1,6 +1,7 @@
 //! Firewall configuration: filter rules, NAT rules, aliases and schedules.
 
 mod country;
+mod error;
 mod named;
 mod nat;
 mod observed;

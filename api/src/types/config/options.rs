@@ -129,15 +129,42 @@ fn is_server_managed(code: u8) -> bool {
     matches!(code, 0 | 1 | 3 | 6 | CLASSFUL_ROUTES | 50..=57 | 61 | 82 | 255)
 }
 
+/// An invalid key or value of a DHCPv4 option.
+#[derive(Debug, thiserror::Error)]
+enum OptionError {
+    #[error("is not an option name or code")]
+    UnknownKey,
+    #[error("is set by the server itself")]
+    ServerManaged,
+    #[error("needs a type prefix: text:, ip:, names:, routes:, u8:, u16:, u32: or hex:")]
+    NoType,
+    #[error("{0:?} is not a number")]
+    Number(String),
+    #[error("{0} is too large")]
+    NumberTooLarge(String),
+    #[error("{0:?} is not hexadecimal")]
+    Hex(String),
+    #[error("must be 1 to {OCTETS_MAX} bytes long")]
+    Length,
+    #[error("{0:?} is not an IPv4 address")]
+    Address(String),
+    #[error("{0:?} is not a domain name")]
+    DomainName(String),
+    #[error("{0:?} is not a route such as 10.0.0.0/8 via 192.0.2.1")]
+    Route(String),
+    #[error("routes are valid only in option {ROUTES}, up to {OCTETS_MAX} bytes")]
+    RoutesCodeOrLength,
+}
+
 /// Parses an option into its code, its type and its value without the type prefix.
-fn parse_option<'a>(key: &str, value: &'a str) -> Result<(u8, ValueType, &'a str), String> {
+fn parse_option<'a>(key: &str, value: &'a str) -> Result<(u8, ValueType, &'a str), OptionError> {
     let named = NAMED.iter().find(|(code, name, _)| *name == key || code.to_string() == key);
     let code = match named {
         Some((code, _, _)) => *code,
-        None => key.parse().map_err(|_| "is not an option name or code")?,
+        None => key.parse().map_err(|_| OptionError::UnknownKey)?,
     };
     if is_server_managed(code) {
-        return Err("is set by the server itself".to_owned());
+        return Err(OptionError::ServerManaged);
     }
     let declared = value.split_once(':').and_then(|(token, rest)| {
         ValueType::PREFIXES
@@ -147,7 +174,7 @@ fn parse_option<'a>(key: &str, value: &'a str) -> Result<(u8, ValueType, &'a str
     });
     let (value_type, value) = declared
         .or(named.map(|(_, _, value_type)| (*value_type, value)))
-        .ok_or("needs a type prefix: text:, ip:, names:, routes:, u8:, u16:, u32: or hex:")?;
+        .ok_or(OptionError::NoType)?;
     Ok((code, value_type, value.trim()))
 }
 
@@ -190,16 +217,16 @@ pub fn option_code(key: &str) -> Option<u8> {
 }
 
 /// Encodes an option value, keyed by its code.
-fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, String> {
+fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, OptionError> {
     let (code, value_type, value) = parse_option(key, value)?;
     let number = |octets: usize| {
-        let number: u32 = value.parse().map_err(|_| format!("{value:?} is not a number"))?;
+        let number: u32 = value.parse().map_err(|_| OptionError::Number(value.to_owned()))?;
         let all = number.to_be_bytes();
         let (high, low) = all.split_at(all.len() - octets);
         if high.iter().all(|b| *b == 0) {
             Ok(low.to_vec())
         } else {
-            Err(format!("{value} is too large"))
+            Err(OptionError::NumberTooLarge(value.to_owned()))
         }
     };
     let octets = match value_type {
@@ -211,10 +238,10 @@ fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Str
         ValueType::U16 => number(2)?,
         ValueType::U32 => number(4)?,
         ValueType::Octets => hex::decode(value.replace([' ', ':'], ""))
-            .map_err(|_| format!("{value:?} is not hexadecimal"))?,
+            .map_err(|_| OptionError::Hex(value.to_owned()))?,
     };
     if octets.is_empty() || octets.len() > OCTETS_MAX {
-        return Err(format!("must be 1 to {OCTETS_MAX} bytes long"));
+        return Err(OptionError::Length);
     }
     Ok([(code, octets)].into())
 }
@@ -223,15 +250,15 @@ fn words(value: &str) -> impl Iterator<Item = &str> {
     value.split([',', ' ']).filter(|token| !token.is_empty())
 }
 
-fn addresses(value: &str) -> Result<Vec<u8>, String> {
+fn addresses(value: &str) -> Result<Vec<u8>, OptionError> {
     let address = |token: &str| {
         let parsed: Result<Ipv4Addr, _> = token.parse();
-        parsed.map(|a| a.octets()).map_err(|_| format!("{token:?} is not an IPv4 address"))
+        parsed.map(|a| a.octets()).map_err(|_| OptionError::Address(token.to_owned()))
     };
     words(value).map(address).collect::<Result<Vec<_>, _>>().map(|all| all.concat())
 }
 
-fn names(value: &str) -> Result<Vec<u8>, String> {
+fn names(value: &str) -> Result<Vec<u8>, OptionError> {
     const LABEL_OCTETS_MAX: usize = 63;
     let mut octets = Vec::new();
     for name in words(value) {
@@ -239,7 +266,7 @@ fn names(value: &str) -> Result<Vec<u8>, String> {
             let length = u8::try_from(label.len())
                 .ok()
                 .filter(|n| (1..=LABEL_OCTETS_MAX).contains(&usize::from(*n)) && label.is_ascii());
-            octets.push(length.ok_or_else(|| format!("{name:?} is not a domain name"))?);
+            octets.push(length.ok_or_else(|| OptionError::DomainName(name.to_owned()))?);
             octets.extend_from_slice(label.as_bytes());
         }
         octets.push(0);
@@ -250,15 +277,15 @@ fn names(value: &str) -> Result<Vec<u8>, String> {
 /// Encodes routes as option 121 (RFC 3442) and, where classful routes can express them, as option 33 for old clients.
 ///
 /// A client that accepts option 121 ignores the router option, so the default route is always included.
-fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, String> {
+fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, OptionError> {
     let (mut new, mut old) = (Vec::new(), Vec::new());
     let mut has_default = false;
     for route in value.split(',').map(str::trim).filter(|route| !route.is_empty()) {
         let parsed = route.split_once(" via ").and_then(|(network, router)| {
             Some((network.trim().parse().ok()?, router.trim().parse().ok()?))
         });
-        let (network, router): (model::Ipv4Net, Ipv4Addr) = parsed
-            .ok_or_else(|| format!("{route:?} is not a route such as 10.0.0.0/8 via 192.0.2.1"))?;
+        let (network, router): (model::Ipv4Net, Ipv4Addr) =
+            parsed.ok_or_else(|| OptionError::Route(route.to_owned()))?;
         has_default |= network.prefix_len() == 0;
         put_route(&mut new, network.address(), network.prefix_len(), router);
         if is_classful(network) {
@@ -269,7 +296,7 @@ fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Stri
         put_route(&mut new, Ipv4Addr::UNSPECIFIED, 0, gateway);
     }
     if code != ROUTES || new.len() > OCTETS_MAX {
-        return Err(format!("routes are valid only in option {ROUTES}, up to {OCTETS_MAX} bytes"));
+        return Err(OptionError::RoutesCodeOrLength);
     }
     Ok([(ROUTES, new), (CLASSFUL_ROUTES, old)].into_iter().filter(|(_, o)| !o.is_empty()).collect())
 }
@@ -309,7 +336,7 @@ impl DhcpConfig {
             }
             for (key, value) in options {
                 if let Err(problem) = encode(key, value, Ipv4Addr::UNSPECIFIED) {
-                    errors.push(FieldError::new(at(key), problem));
+                    errors.push(FieldError::new(at(key), problem.to_string()));
                 }
             }
         };

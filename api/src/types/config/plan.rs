@@ -271,7 +271,7 @@ impl PlanConfig {
         for (name, schedule) in &self.schedules {
             rates.push((vec!["schedules", name], [&schedule.rate_down, &schedule.rate_up]));
             if let Err((key, why)) = parse_schedule(&schedule.time_ranges, &schedule.days_of_week) {
-                problems.push((vec!["schedules", name, key], why));
+                problems.push((vec!["schedules", name, key], why.to_string()));
             }
         }
         for (keys, pair) in rates {

@@ -1,6 +1,7 @@
 //! Validates the firewall configuration and converts it to rules that the data plane can compile.
 
-use super::country::{INVALID_COUNTRY, PREFIX};
+use super::country::PREFIX;
+use super::error::ValueError;
 use super::{
     AliasConfig, AliasType, ById, FirewallConfig, IpVersion, NatRuleConfig, NatType, RuleAction,
     RuleConfig, RuleDirection, RuleProtocol, ScheduleConfig,
@@ -78,8 +79,9 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     /// Records an error under `path`. The path is formatted only on failure, since most values are valid.
-    fn record<T>(&mut self, path: impl Display, result: Result<T, String>) -> Option<T> {
-        let error = |message| self.errors.push(FieldError::new(path.to_string(), message));
+    fn record<T>(&mut self, path: impl Display, result: Result<T, ValueError>) -> Option<T> {
+        let error =
+            |why: ValueError| self.errors.push(FieldError::new(path.to_string(), why.to_string()));
         result.map_err(error).ok()
     }
 
@@ -151,7 +153,7 @@ impl Planner<'_> {
             match alias.alias_type {
                 AliasType::Host => {
                     let host = entry.parse::<IpAddr>().map(IpNet::from);
-                    let host = host.map_err(|_| format!("{entry:?} is not an IP address"));
+                    let host = host.map_err(|_| ValueError::Address(entry.to_owned()));
                     networks.extend(self.record(&at, host));
                 }
                 AliasType::Network => networks.extend(self.record(&at, network(entry))),
@@ -166,9 +168,7 @@ impl Planner<'_> {
             AliasType::Host | AliasType::Network => Some(NamedSet::Networks(networks)),
             AliasType::Port => Some(NamedSet::Ports(ports)),
             AliasType::UrlTable => {
-                let why = "url_table is not supported: the gateway does not download rules from the web; \
-                           put the entries into an alias of type network";
-                self.record(format_args!("{path}.alias_type"), Err(why.to_owned()))
+                self.record(format_args!("{path}.alias_type"), Err(ValueError::UrlTable))
             }
         }
     }
@@ -197,8 +197,7 @@ impl Planner<'_> {
         let traffic = self.traffic(&path, &traffic)?;
         if traffic.destination.addresses == Addresses::Node && rule.direction == RuleDirection::Out
         {
-            let why = "cannot be out for traffic to the node itself";
-            self.record::<()>(format_args!("{path}.direction"), Err(why.to_owned()));
+            self.record::<()>(format_args!("{path}.direction"), Err(ValueError::OutToNode));
         }
         Some(FilterRule {
             id: id.to_owned(),
@@ -248,31 +247,29 @@ impl Planner<'_> {
         Some(traffic)
     }
 
-    fn addresses(&self, text: &str, is_destination: bool) -> Result<Addresses, String> {
+    fn addresses(&self, text: &str, is_destination: bool) -> Result<Addresses, ValueError> {
         if let Some(code) = text.strip_prefix(PREFIX) {
             let country =
-                Country::read(code).ok_or_else(|| format!("{code:?} {INVALID_COUNTRY}"))?;
+                Country::read(code).ok_or_else(|| ValueError::Country(code.to_owned()))?;
             return Ok(Addresses::Set(country.set()));
         }
         match (text, self.config.aliases.get(text).map(|alias| alias.alias_type)) {
             ("any", _) => Ok(Addresses::Any),
             ("self", _) if is_destination => Ok(Addresses::Node),
-            (_, Some(AliasType::Port)) => {
-                Err(format!("alias {text} contains ports, not addresses"))
-            }
+            (_, Some(AliasType::Port)) => Err(ValueError::PortAlias(text.to_owned())),
             (_, Some(AliasType::Host | AliasType::Network | AliasType::UrlTable)) => {
                 Ok(Addresses::Set(text.to_owned()))
             }
-            (_, None) if is_alias_name(text) => Err(format!("there is no alias {text}")),
+            (_, None) if is_alias_name(text) => Err(ValueError::UnknownAlias(text.to_owned())),
             (_, None) => network(text).map(Addresses::Network),
         }
     }
 
-    fn ports(&self, text: &str) -> Result<Ports, String> {
+    fn ports(&self, text: &str) -> Result<Ports, ValueError> {
         match self.config.aliases.get(text) {
             Some(alias) if alias.alias_type == AliasType::Port => Ok(Ports::Set(text.to_owned())),
-            Some(_) => Err(format!("alias {text} contains addresses, not ports")),
-            None if is_alias_name(text) => Err(format!("there is no alias {text}")),
+            Some(_) => Err(ValueError::AddressAlias(text.to_owned())),
+            None if is_alias_name(text) => Err(ValueError::UnknownAlias(text.to_owned())),
             None => port_range(text).map(Ports::Range),
         }
     }
@@ -282,9 +279,7 @@ impl Planner<'_> {
         let interface = self.record(format_args!("{path}.interface"), interface(&rule.interface));
         let to = match rule.redirect_addr.as_deref() {
             None => Ok(None),
-            Some(text) => {
-                text.parse().map(Some).map_err(|_| format!("{text:?} is not an IP address"))
-            }
+            Some(text) => text.parse().map(Some).map_err(|_| ValueError::Address(text.to_owned())),
         };
         let to = self.record(format_args!("{path}.redirect_addr"), to)?;
         let ports = rule.redirect_port.as_deref().map(port_range).transpose();
@@ -420,7 +415,7 @@ fn is_alias_name(text: &str) -> bool {
     is_id(text) && text.starts_with(|c: char| c.is_ascii_alphabetic()) && !RESERVED.contains(&text)
 }
 
-fn interface(text: &str) -> Result<Interface, String> {
+fn interface(text: &str) -> Result<Interface, ValueError> {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
     match text {
         "access" => Ok(Interface::Access),
@@ -430,24 +425,22 @@ fn interface(text: &str) -> Result<Interface, String> {
             None if (1..=INTERFACE_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain) => {
                 Ok(Interface::Named(text.to_owned()))
             }
-            None => Err(format!("{text:?} is not access, core, port1 or the name of an interface")),
+            None => Err(ValueError::Interface(text.to_owned())),
         },
     }
 }
 
-fn network(text: &str) -> Result<IpNet, String> {
+fn network(text: &str) -> Result<IpNet, ValueError> {
     let net = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse::<IpNet>());
-    net.ok().filter(|net| net.trunc() == *net).ok_or_else(|| {
-        format!("{text:?} is not an address or a network with zero host bits, such as 192.0.2.0/24")
-    })
+    net.ok().filter(|net| net.trunc() == *net).ok_or_else(|| ValueError::Network(text.to_owned()))
 }
 
-pub(crate) fn port_range(text: &str) -> Result<PortRange, String> {
+pub(crate) fn port_range(text: &str) -> Result<PortRange, ValueError> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
-        _ => Err(format!("{text:?} is not a port or a range such as 8000-8100")),
+        _ => Err(ValueError::PortRange(text.to_owned())),
     }
 }
 
@@ -455,7 +448,7 @@ pub(crate) fn port_range(text: &str) -> Result<PortRange, String> {
 pub(crate) fn parse_schedule(
     time_ranges: &str,
     days_of_week: &str,
-) -> Result<Schedule, (&'static str, String)> {
+) -> Result<Schedule, (&'static str, ValueError)> {
     let ranges = time_ranges
         .split(',')
         .map(time_range)
@@ -464,15 +457,14 @@ pub(crate) fn parse_schedule(
     let mut days = [days_of_week.is_empty(); 7];
     for name in days_of_week.split(',').map(str::trim).filter(|_| !days_of_week.is_empty()) {
         let day = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
-        days[day.ok_or_else(|| {
-            ("days_of_week", format!("{name:?} is not one of {}", DAYS.join(", ")))
-        })?] = true;
+        days[day.ok_or_else(|| ("days_of_week", ValueError::Day { name: name.to_owned() }))?] =
+            true;
     }
     Ok(Schedule { days, ranges })
 }
 
 /// Parses a range such as `08:00-17:00` into minutes since midnight.
-fn time_range(text: &str) -> Result<(u16, u16), String> {
+fn time_range(text: &str) -> Result<(u16, u16), ValueError> {
     let minutes = |text: &str| {
         let (hours, minutes) = text.trim().split_once(':')?;
         let (hours, minutes) = (hours.parse::<u16>().ok()?, minutes.parse::<u16>().ok()?);
@@ -482,7 +474,7 @@ fn time_range(text: &str) -> Result<(u16, u16), String> {
     let range = text.split_once('-').and_then(|(create, end)| minutes(create).zip(minutes(end)));
     range
         .filter(|(create, end)| create != end && *create < 24 * 60)
-        .ok_or_else(|| format!("{text:?} is not a time range such as 08:00-17:00"))
+        .ok_or_else(|| ValueError::TimeRange(text.to_owned()))
 }
 
 #[cfg(test)]

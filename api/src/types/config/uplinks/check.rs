@@ -38,8 +38,9 @@ fn ports(
     let has_ports = matches!(protocol, UplinkProtocol::Tcp | UplinkProtocol::Udp);
     ensure(has_ports, key, "needs the protocol tcp or udp")?;
     ensure(text.split(',').count() <= 8, key, "must have at most 8 ports or ranges")?;
-    let range =
-        |text: &str| port_range(&text.replace(':', "-")).map(Some).map_err(|why| (key, why));
+    let range = |text: &str| {
+        port_range(&text.replace(':', "-")).map(Some).map_err(|why| (key, why.to_string()))
+    };
     text.split(',').map(range).collect()
 }
 
