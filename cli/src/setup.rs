@@ -1,5 +1,6 @@
 //! `bngctl setup`: from an installed package to a running gateway, or to a new member of one.
 
+pub(crate) mod error;
 pub(crate) mod host;
 mod plan;
 pub(crate) mod prompt;

@@ -1,6 +1,7 @@
 //! `bngctl group set-address`: moves a group to another core address, with all that uses the former one.
 
 use crate::error::CliError;
+use crate::setup::error::AnswerError;
 use crate::setup::host::Host;
 use crate::{config, output};
 use api::Client;
@@ -43,19 +44,16 @@ pub(crate) async fn tied_groups(client: &Client) -> Result<Vec<(String, Ipv4Net)
 }
 
 /// Parses a new core address. Without a prefix length, it must be in the network of `old`.
-pub(crate) fn parse(text: &str, old: Ipv4Net) -> Result<Ipv4Net, String> {
+pub(crate) fn parse(text: &str, old: Ipv4Net) -> Result<Ipv4Net, AnswerError> {
     let new = match (text.parse::<Ipv4Net>(), text.parse::<Ipv4Addr>()) {
         (Ok(new), _) => new,
         (_, Ok(address)) if old.contains(&address) => {
             Ipv4Net::new(address, old.prefix_len()).unwrap_or(old)
         }
         (_, Ok(_)) => {
-            return Err(format!(
-                "{text} is outside the core network {}; for another network, add its prefix length",
-                old.trunc()
-            ));
+            return Err(AnswerError::OutsideCore { text: text.to_owned(), network: old.trunc() });
         }
-        (Err(_), Err(_)) => return Err(format!("{text} is not an IPv4 address")),
+        (Err(_), Err(_)) => return Err(AnswerError::NotIpv4(text.to_owned())),
     };
     // Only a machine on the core network can tell.
     if let Ok(host) = Host::read()
@@ -75,7 +73,7 @@ pub(crate) async fn set(
     let now = running(client).await?;
     let old = now.groups.get(group).and_then(|group| group.core_address.parse::<Ipv4Net>().ok());
     let old = old.ok_or_else(|| CliError::NotFound(format!("there is no group {group}")))?;
-    let new = parse(text, old).map_err(CliError::Usage)?;
+    let new = parse(text, old).map_err(|why| CliError::Usage(why.to_string()))?;
     let mut changes =
         vec![(path(&["groups", group, "core_address"]), Value::from(new.to_string()))];
     for (name, pool) in now.pools.iter().filter(|(_, pool)| pool.group == group) {

@@ -1,5 +1,6 @@
 //! This machine's interfaces, routes and resolvers.
 
+use super::error::AnswerError;
 use super::service::tool;
 use crate::error::CliError;
 use crate::output;
@@ -140,10 +141,10 @@ impl Host {
         self.links.iter().filter(|link| link.link_type == "ether")
     }
 
-    pub(super) fn link(&self, name: &str) -> Result<&Link, String> {
+    pub(super) fn link(&self, name: &str) -> Result<&Link, AnswerError> {
         self.ethernet().find(|link| link.name == name).ok_or_else(|| {
-            let names = Vec::from_iter(self.ethernet().map(|link| &*link.name));
-            format!("there is no Ethernet interface {name}; this machine has {}", names.join(", "))
+            let names = Vec::from_iter(self.ethernet().map(|link| link.name.clone()));
+            AnswerError::UnknownInterface { name: name.to_owned(), names }
         })
     }
 
@@ -173,16 +174,14 @@ impl Host {
     }
 
     /// Returns the machine's address on an interface that can be its uplink.
-    pub(super) fn check_uplink(&self, name: &str) -> Result<Ipv4Net, String> {
+    pub(super) fn check_uplink(&self, name: &str) -> Result<Ipv4Net, AnswerError> {
         let link = self.link(name)?;
-        let route = self
-            .default_route()
-            .ok_or("this machine has no IPv4 default route; add one through the uplink")?;
+        let route = self.default_route().ok_or(AnswerError::NoDefaultRoute)?;
         if route.dev != name {
-            return Err(format!(
-                "the default route leaves by {}, not by {name}; subscribers' traffic would follow it",
-                route.dev
-            ));
+            return Err(AnswerError::NotDefaultRoute {
+                name: name.to_owned(),
+                device: route.dev.clone(),
+            });
         }
         let own = Vec::from_iter(link.addresses().filter_map(|own| match own {
             IpNet::V4(own) => Some(own),
@@ -195,39 +194,38 @@ impl Host {
             .or_else(on_link)
             .or(own.first())
             .copied()
-            .ok_or_else(|| format!("{name} has no IPv4 address"))
+            .ok_or_else(|| AnswerError::NoIpv4Address(name.to_owned()))
     }
 
     /// Refuses an interface on which the machine's own traffic depends.
-    pub(super) fn check_access(&self, name: &str, uplink: &str) -> Result<(), String> {
+    pub(super) fn check_access(&self, name: &str, uplink: &str) -> Result<(), AnswerError> {
         let link = self.link(name)?;
         if name == uplink {
-            return Err(format!(
-                "{name} is the uplink; subscribers need an interface of their own"
-            ));
+            return Err(AnswerError::AccessIsUplink(name.to_owned()));
         }
         if let Some(master) = &link.master {
-            return Err(format!("{name} is a member of {master}"));
+            return Err(AnswerError::HasMaster {
+                interface: name.to_owned(),
+                master: master.clone(),
+            });
         }
         let is_above = |other: &&Link| {
             other.link.as_deref() == Some(name) && other.linkinfo.info_kind != "veth"
         };
         for used in std::iter::once(link).chain(self.links.iter().filter(is_above)) {
-            let what = if used.name == name {
+            let interface = if used.name == name {
                 name.to_owned()
             } else {
                 format!("{}, on {name},", used.name)
             };
             if self.ssh_address.is_some_and(|address| used.has(address)) {
-                return Err(format!("{what} carries your SSH connection, which would be cut"));
+                return Err(AnswerError::CarriesSsh(interface));
             }
             if let Some(address) = used.addresses().next() {
-                return Err(format!(
-                    "{what} has the address {address}, which would no longer answer; if nothing uses it, remove it from the network configuration"
-                ));
+                return Err(AnswerError::HasAddress { interface, address });
             }
             if let Some(master) = &used.master {
-                return Err(format!("{what} is a member of {master}"));
+                return Err(AnswerError::HasMaster { interface, master: master.clone() });
             }
         }
         Ok(())
@@ -248,14 +246,12 @@ impl Host {
         self.links.iter().any(|link| link.has(address))
     }
 
-    pub(super) fn check_address(&self, address: IpAddr) -> Result<(), String> {
+    pub(super) fn check_address(&self, address: IpAddr) -> Result<(), AnswerError> {
         let is_global = |link: &Link| link.addresses().any(|own| own.addr() == address);
         if self.links.iter().any(is_global) || (address.is_loopback() && self.has(address)) {
             return Ok(());
         }
-        Err(format!(
-            "no interface of this machine has {address}; add it to the network configuration first"
-        ))
+        Err(AnswerError::AddressNotLocal(address))
     }
 
     /// Returns the address at which the operator most likely reaches this machine.
@@ -279,12 +275,12 @@ impl Host {
     }
 
     /// Refuses a prefix for subscribers that overlaps the network of an interface.
-    pub(super) fn check_unused(&self, prefix: IpNet) -> Result<(), String> {
+    pub(super) fn check_unused(&self, prefix: IpNet) -> Result<(), AnswerError> {
         let overlaps = |own: &IpNet| own.contains(&prefix) || prefix.contains(own);
         let used =
             self.ethernet().find_map(|link| Some((link.addresses().find(overlaps)?, &link.name)));
         used.map_or(Ok(()), |(own, name)| {
-            Err(format!("{prefix} overlaps {}, the network of {name}; give another, or add IPv6 to the pools later", own.trunc()))
+            Err(AnswerError::PrefixOverlaps { prefix, network: own.trunc(), name: name.clone() })
         })
     }
 
@@ -297,7 +293,7 @@ impl Host {
     }
 
     /// Refuses an address on one of this machine's links for which another host answers ARP.
-    pub(crate) fn check_spare(&self, address: Ipv4Addr) -> Result<(), String> {
+    pub(crate) fn check_spare(&self, address: Ipv4Addr) -> Result<(), AnswerError> {
         let is_on_link = self.route_to(address).is_some_and(|route| route.gateway.is_none());
         if !is_on_link || self.has(address.into()) {
             return Ok(());
@@ -311,7 +307,7 @@ impl Host {
             let found: Vec<serde_json::Value> =
                 ip(&["-json", "neighbour", "show", &address.to_string()]).unwrap_or_default();
             if let Some(mac) = found.iter().find_map(|neighbour| neighbour["lladdr"].as_str()) {
-                return Err(format!("{address} is in use by {mac}"));
+                return Err(AnswerError::AddressInUse { address, mac: mac.to_owned() });
             }
             #[expect(clippy::disallowed_methods, reason = "polls the neighbour table")]
             std::thread::sleep(ARP_POLLS.1);

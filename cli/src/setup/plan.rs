@@ -1,5 +1,6 @@
 //! Turns the answers into `bngd.toml` and the cluster's first configuration.
 
+use super::error::AnswerError;
 use super::host::Host;
 use super::prompt::{Prompt, Question, items};
 use super::{ADMIN, SetupArgs};
@@ -17,6 +18,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use rand::seq::IndexedRandom as _;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const GROUP: &str = "main";
@@ -31,7 +33,7 @@ const POOL_PREFIX_LEN: u8 = 16;
 const IPV6_PREFIX_LEN_MAX: u8 = 48;
 const DELEGATED_LEN: u8 = 56;
 
-fn refused(flag: &str) -> impl Fn(String) -> CliError {
+fn refused<E: Display>(flag: &str) -> impl Fn(E) -> CliError {
     move |why| CliError::Usage(format!("{flag}: {why}. Nothing was changed."))
 }
 
@@ -70,9 +72,7 @@ impl Ports {
             default: host.default_uplink(),
         };
         if question.default.is_none() {
-            return Err(refused("--uplink")(
-                "this machine has no IPv4 default route; add one through the uplink".to_owned(),
-            ));
+            return Err(refused("--uplink")(AnswerError::NoDefaultRoute));
         }
         let (uplink, own) =
             prompt.ask(question, |name| Ok((name.to_owned(), host.check_uplink(name)?)))?;
@@ -87,8 +87,8 @@ impl Ports {
             let names = Vec::from_iter(items(answer).map(str::to_owned));
             names.iter().try_for_each(|name| host.check_access(name, &uplink))?;
             match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
-                Some((_, name)) => Err(format!("{name} is named twice")),
-                None if names.is_empty() => Err("names no interface".to_owned()),
+                Some((_, name)) => Err(AnswerError::DuplicateInterface(name.clone())),
+                None if names.is_empty() => Err(AnswerError::NoInterface),
                 None => Ok(names),
             }
         })?;
@@ -110,9 +110,7 @@ impl NodePlan {
             .map_err(refused("--address"))?;
         let ports = match args.role {
             Some(Role::Witness) if args.uplink.is_some() || args.access.is_some() => {
-                return Err(refused("--role")(
-                    "a witness has no --uplink and no --access".to_owned(),
-                ));
+                return Err(refused("--role")("a witness has no --uplink and no --access"));
             }
             Some(Role::Witness) => None,
             Some(Role::Data) | None => Some(Ports::ask(args, host, prompt)?),
@@ -123,7 +121,7 @@ impl NodePlan {
         let address = args.address.or(towards_cluster).or(own);
         Ok(Self {
             name: args.name.clone().unwrap_or_else(|| node_name(&host.name)),
-            address: address.ok_or_else(|| refused("--address")("is needed".to_owned()))?,
+            address: address.ok_or_else(|| refused("--address")("is needed"))?,
             profile: args.profile.clone().unwrap_or_else(|| "default".to_owned()),
             group: args.group.clone().unwrap_or_else(|| GROUP.to_owned()),
             ports,
@@ -178,21 +176,19 @@ fn generate_password(groups: usize) -> Secret {
 }
 
 /// Parses `NAME`, `NAME=PASSWORD` and MAC addresses.
-pub(super) fn customers(items: &[impl AsRef<str>]) -> Result<Vec<Customer>, String> {
+pub(super) fn customers(items: &[impl AsRef<str>]) -> Result<Vec<Customer>, AnswerError> {
     let customer = |item: &str| {
         let (name, password) =
             item.split_once('=').map_or((item, None), |(name, password)| (name, Some(password)));
         if !(1..=253).contains(&name.len()) || name.contains(char::is_control) {
-            return Err("a name has 1 to 253 bytes of printable text".to_owned());
+            return Err(AnswerError::CustomerName);
         }
         if password.is_some_and(|password| !(1..=255).contains(&password.len())) {
-            return Err(format!("the password of {name} must have 1 to 255 bytes"));
+            return Err(AnswerError::CustomerPassword(name.to_owned()));
         }
         let mac = host_mac(name).filter(|_| password.is_none());
         if mac.is_none() && password.is_none() && name.matches(':').count() > 2 {
-            return Err(format!(
-                "{name} is not a MAC address; give a PPPoE customer of that name a password"
-            ));
+            return Err(AnswerError::CustomerMac(name.to_owned()));
         }
         let is_generated = mac.is_none() && password.is_none();
         let password =
@@ -207,12 +203,12 @@ pub(super) fn customers(items: &[impl AsRef<str>]) -> Result<Vec<Customer>, Stri
 }
 
 /// Refuses a core address that the router cannot reach on the uplink, or that another host has.
-fn check_core_address(host: &Host, own: Ipv4Net, address: Ipv4Addr) -> Result<(), String> {
+fn check_core_address(host: &Host, own: Ipv4Net, address: Ipv4Addr) -> Result<(), AnswerError> {
     if !own.contains(&address) {
-        return Err(format!("{address} is outside {}, the uplink's network", own.trunc()));
+        return Err(AnswerError::OutsideUplink { address, network: own.trunc() });
     }
     if own.prefix_len() < 31 && [own.network(), own.broadcast()].contains(&address) {
-        return Err(format!("{address} is the network or broadcast address of {}", own.trunc()));
+        return Err(AnswerError::NotHostAddress { address, network: own.trunc() });
     }
     host.check_spare(address)
 }
@@ -238,17 +234,15 @@ fn ask_nat(
     };
     prompt.ask(question, |answer| {
         let mut nat = NatConfig::new(answer.to_owned(), 1024);
-        let public = nat.public_range().ok_or_else(|| {
-            format!("{answer} is not an address, a network or a range first-last")
-        })?;
+        let public = nat.public_range().ok_or_else(|| AnswerError::NatRange(answer.to_owned()))?;
         if !(1..224).contains(&public.first.octets()[0])
             || public.last.octets()[0] >= 224
             || public.first.is_loopback()
         {
-            return Err(format!("{answer} is not a range of unicast addresses"));
+            return Err(AnswerError::NatNotUnicast(answer.to_owned()));
         }
         if let Some(used) = host.address_in(public).filter(|used| *used != own.addr()) {
-            return Err(format!("this machine uses {used} itself"));
+            return Err(AnswerError::NatHasLocalAddress(used));
         }
         let is_spare = given.is_none() && public.count() == 1 && own.contains(&public.first);
         if is_spare {
@@ -257,10 +251,7 @@ fn ask_nat(
         let core = if is_spare { public.first } else { given.unwrap_or(own.addr()) };
         if public != core.into() && public.overlaps(Ipv4Range::around(own.addr(), own.prefix_len()))
         {
-            return Err(format!(
-                "of the uplink's network {}, CGNAT can use only one address, the group's",
-                own.trunc()
-            ));
+            return Err(AnswerError::NatOverlapsUplink(own.trunc()));
         }
         nat.extra_blocks = 1;
         if public.contains(core) {
@@ -290,17 +281,11 @@ fn ask_dns(
     prompt.ask(question, |answer| {
         let server = |text: &str| match text.parse::<Ipv4Addr>() {
             Ok(server) if !server.is_loopback() && host.is_behind(uplink, server) => Ok(server),
-            Ok(server) => {
-                Err(format!("subscribers cannot reach {server}, since it is not behind {uplink}"))
-            }
-            Err(_) => Err(format!("{text} is not an IPv4 address")),
+            Ok(server) => Err(AnswerError::DnsUnreachable { server, uplink: uplink.to_owned() }),
+            Err(_) => Err(AnswerError::NotIpv4(text.to_owned())),
         };
         let servers: Vec<_> = items(answer).map(server).collect::<Result<_, _>>()?;
-        if (1..=4).contains(&servers.len()) {
-            Ok(servers)
-        } else {
-            Err("give one to four addresses".to_owned())
-        }
+        if (1..=4).contains(&servers.len()) { Ok(servers) } else { Err(AnswerError::DnsCount) }
     })
 }
 
@@ -312,7 +297,7 @@ fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliE
         return if fits(given) {
             Ok((Secret::new(given.as_str()), false))
         } else {
-            Err(refused("--admin-password")(LENGTH.to_owned()))
+            Err(refused("--admin-password")(LENGTH))
         };
     }
     while prompt.is_interactive() {
@@ -362,7 +347,7 @@ fn radius(
     let secret = Secret::new(match &args.radius_secret {
         Some(secret) => secret.clone(),
         None if prompt.is_interactive() => login::read_secret("secret", "RADIUS secret: ")?,
-        None => return Err(refused("--radius")("needs --radius-secret".to_owned())),
+        None => return Err(refused("--radius")("needs --radius-secret")),
     });
     (radius.login, radius.dhcp) = (LoginOrder::LocalThenRadius, DhcpLogin::Mac);
     radius.nas_address = Some(core.to_string());
@@ -414,7 +399,7 @@ impl GatewayPlan {
         prompt: Prompt,
     ) -> Result<Self, CliError> {
         let Ports { uplink, own, .. } =
-            node.ports.as_ref().ok_or_else(|| refused("--role")("needs --join".to_owned()))?;
+            node.ports.as_ref().ok_or_else(|| refused("--role")("needs --join"))?;
         let ipv6 = args.gateway.ipv6.map(|prefix| split_ipv6(host, prefix)).transpose()?;
         let (core, nat) = ask_nat(args, host, *own, prompt)?;
         let dns = ask_dns(args, host, uplink, prompt)?;

@@ -1,5 +1,6 @@
 //! Questions, each of which a flag can answer.
 
+use super::error::AnswerError;
 use crate::error::CliError;
 use crate::output;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
@@ -41,13 +42,11 @@ impl Prompt {
     pub(crate) fn ask<T>(
         self,
         Question { text, flag, given, default }: Question<'_>,
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, AnswerError>,
     ) -> Result<T, CliError> {
         let refused = |why| CliError::Usage(format!("{flag}: {why}. Nothing was changed."));
         if given.is_some() || !self.is_interactive() {
-            let answer = given
-                .or(default)
-                .ok_or_else(|| refused("is needed, since it has no default here".to_owned()))?;
+            let answer = given.or(default).ok_or_else(|| refused(AnswerError::NoDefault))?;
             return parse(answer.trim()).map_err(refused);
         }
         loop {
@@ -55,7 +54,7 @@ impl Prompt {
             write!(std::io::stderr(), "{text}{}: ", shown.unwrap_or_default())?;
             let mut line = Vec::new();
             if std::io::stdin().lock().read_until(b'\n', &mut line)? == 0 {
-                return Err(refused("got no answer".to_owned()));
+                return Err(refused(AnswerError::EndOfInput));
             }
             let line = String::from_utf8_lossy(&line);
             match Some(line.trim()).filter(|line| !line.is_empty()).or(default).map(&parse) {
