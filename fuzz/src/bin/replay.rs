@@ -3,6 +3,7 @@
 //! A failing input is written to `artifacts/<target>/`, as `cargo fuzz` does. Add it to the corpus once the bug is
 //! fixed.
 
+use anyhow::{Context as _, Result, bail};
 use fuzz::{Mutator, TARGETS, Target};
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,25 +27,23 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(error) => {
-            eprintln!("replay: {error}");
+            eprintln!("replay: {error:#}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
+fn parse(mut words: impl Iterator<Item = String>) -> Result<Args> {
     let mut args = Args { mutations: 20_000, seed: 1, targets: Vec::new() };
     while let Some(word) = words.next() {
-        let mut number = || -> Result<u64, String> {
-            let value = words.next().ok_or(USAGE)?;
-            value.parse().map_err(|e| format!("{word} {value}: {e}"))
+        let mut number = || -> Result<u64> {
+            let value = words.next().context(USAGE)?;
+            value.parse().with_context(|| format!("{word} {value}"))
         };
         match word.as_str() {
-            "--mutations" => {
-                args.mutations = u32::try_from(number()?).map_err(|e| e.to_string())?
-            }
+            "--mutations" => args.mutations = u32::try_from(number()?)?,
             "--seed" => args.seed = number()?,
-            flag if flag.starts_with('-') => return Err(USAGE.into()),
+            flag if flag.starts_with('-') => bail!(USAGE),
             target => args.targets.push(target.to_owned()),
         }
     }
@@ -52,13 +51,13 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     match args.targets.iter().find(|name| !known(name)) {
         Some(name) => {
             let all: Vec<&str> = TARGETS.iter().map(|(n, _)| *n).collect();
-            Err(format!("no target {name}; there are {}", all.join(", ")))
+            bail!("no target {name}; there are {}", all.join(", "))
         }
         None => Ok(args),
     }
 }
 
-fn run(args: &Args) -> Result<usize, String> {
+fn run(args: &Args) -> Result<usize> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut failed = 0;
     for target in TARGETS {
@@ -71,11 +70,11 @@ fn run(args: &Args) -> Result<usize, String> {
 }
 
 /// Returns the number of failed inputs. Mutation stops at the first failure.
-fn replay(target: &Target, root: &Path, args: &Args) -> Result<usize, String> {
+fn replay(target: &Target, root: &Path, args: &Args) -> Result<usize> {
     let (name, _) = target;
     let corpus = corpus(&root.join("corpus").join(name))?;
     if corpus.is_empty() {
-        return Err(format!("the corpus of {name} is empty"));
+        bail!("the corpus of {name} is empty");
     }
     let mut failed = 0;
     for (file, input) in &corpus {
@@ -107,20 +106,20 @@ fn survives((_, target): &Target, input: &[u8]) -> bool {
 }
 
 /// Reads the files of a directory, sorted by name.
-fn corpus(dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
-    let at = |e: std::io::Error| format!("{}: {e}", dir.display());
+fn corpus(dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+    let at = || dir.display().to_string();
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir).map_err(at)? {
-        let path = entry.map_err(at)?.path();
-        let input = fs::read(&path).map_err(at)?;
+    for entry in fs::read_dir(dir).with_context(at)? {
+        let path = entry.with_context(at)?.path();
+        let input = fs::read(&path).with_context(at)?;
         files.push((path, input));
     }
     files.sort();
     Ok(files)
 }
 
-fn save(dir: &Path, seed: u64, n: u32, input: &[u8]) -> Result<PathBuf, String> {
+fn save(dir: &Path, seed: u64, n: u32, input: &[u8]) -> Result<PathBuf> {
     let path = dir.join(format!("seed-{seed}-mutation-{n}"));
-    fs::create_dir_all(dir).and_then(|()| fs::write(&path, input)).map_err(|e| e.to_string())?;
+    fs::create_dir_all(dir).and_then(|()| fs::write(&path, input))?;
     Ok(path)
 }
