@@ -9,6 +9,7 @@ mod backoff;
 mod blocklist;
 mod chrony;
 mod daemon;
+mod error;
 mod files;
 mod frr;
 mod log;
@@ -23,6 +24,7 @@ mod unbound;
 pub use blocklist::{EXCEPTION, is_used, names_key, names_of};
 pub use chrony::{NtpSource, TIME, Tracking, sources, tracking};
 pub use daemon::{Daemon, has_units};
+pub use error::{CheckError, ServiceError};
 pub use frr::routing_errors;
 pub use runner::systemctl;
 pub(crate) use strongswan::socket as charon_socket;
@@ -123,7 +125,10 @@ impl Change {
             },
             Checker::Function(_) if !self.daemon.is_installed() => None,
             Checker::Function(check) => match tempfile::tempdir() {
-                Ok(dir) => check(&self.daemon.path(), &self.checked, dir.path()).await.err(),
+                Ok(dir) => check(&self.daemon.path(), &self.checked, dir.path())
+                    .await
+                    .err()
+                    .map(|error| error.to_string()),
                 Err(error) => {
                     Some(format!("cannot create a directory to check the settings in: {error}"))
                 }
@@ -265,7 +270,7 @@ impl ManagedServices {
         name: &str,
         count: usize,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, DataplaneError> {
         match self.find(name) {
             Some(service) => service.log.lines(count, is_wanted).await,
             None => Ok(Vec::new()),

@@ -1,5 +1,6 @@
 //! Describes a managed daemon: its program, paths and generated settings.
 
+use super::error::{CheckError, ServiceError};
 use super::site::Site;
 use api::ApiError;
 use api::types::Configuration;
@@ -56,7 +57,7 @@ pub(super) enum Checker {
     /// A program, with the arguments to read them from standard input.
     Program(Tool, &'static [&'static str]),
     /// A function that gets the daemon's path, the settings and an empty directory.
-    Function(for<'a> fn(&'a Path, &'a str, &'a Path) -> BoxFuture<'a, Result<(), String>>),
+    Function(for<'a> fn(&'a Path, &'a str, &'a Path) -> BoxFuture<'a, Result<(), CheckError>>),
 }
 
 /// How a daemon gets its main configuration file.
@@ -101,9 +102,9 @@ impl Daemon {
         if usual.exists() { usual } else { self.tool.path().unwrap_or(usual) }
     }
 
-    /// Returns the message for a missing package.
-    pub(super) fn missing(&self) -> String {
-        format!("{} is not installed: {}", self.program(), api::install_advice(self.tool.package))
+    /// Returns the error for a missing package.
+    pub(super) fn missing(&self) -> ServiceError {
+        ServiceError::NotInstalled { program: self.program(), package: self.tool.package }
     }
 
     /// Returns the API error for a missing package.

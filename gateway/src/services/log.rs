@@ -1,7 +1,7 @@
 //! Logs of managed services: read from the journal under systemd, otherwise from an in-memory ring buffer.
 
 use super::daemon::{Daemon, has_units};
-use dataplane::Tool;
+use dataplane::{DataplaneError, Tool};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -55,7 +55,7 @@ impl Log {
         &self,
         count: usize,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, DataplaneError> {
         let all: Vec<String> = match self {
             Self::Memory(lines) => {
                 let lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +64,7 @@ impl Log {
             Self::Journal(unit) => {
                 let newest = LINES_MAX.to_string();
                 let args = ["--quiet", "--no-pager", "-o", "cat", "-n", &newest, "-u", unit];
-                let text = JOURNALCTL.run(&args, "").await.map_err(|error| error.to_string())?;
+                let text = JOURNALCTL.run(&args, "").await?;
                 text.lines().map(str::to_owned).collect()
             }
         };

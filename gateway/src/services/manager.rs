@@ -2,6 +2,7 @@
 
 use super::backoff::Backoff;
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
+use super::error::ServiceError;
 use super::files;
 use super::frr::{LinkLoss, OSPF};
 use super::has_same_settings;
@@ -112,7 +113,7 @@ impl ServiceManager {
                 Some(plan) => self.ensure_running(plan, &context).await,
                 None => self.ensure_stopped().await,
             };
-            self.publish(enabled, result.err());
+            self.publish(enabled, result.err().map(|error| error.to_string()));
             let next_check = clock::now() + CHECK_INTERVAL;
             let next = if self.not_before > clock::now() {
                 self.not_before.min(next_check)
@@ -170,7 +171,7 @@ impl ServiceManager {
         &mut self,
         plan: Arc<Plan>,
         context: &NodeContext,
-    ) -> Result<(), String> {
+    ) -> Result<(), ServiceError> {
         self.is_stopped = false;
         if !self.daemon.is_installed() {
             return Err(self.daemon.missing());
@@ -186,9 +187,9 @@ impl ServiceManager {
             return self.last_failure();
         }
         let loads_by_reload = self.daemon.config_source == ConfigSource::Reload;
-        let files_changed = self.write_files(&plan).map_err(|error| {
-            format!("its files in {} cannot be written: {error}", self.dirs.files.display())
-        })?;
+        let files_changed = self
+            .write_files(&plan)
+            .map_err(|error| ServiceError::WriteFiles { dir: self.dirs.files.clone(), error })?;
         if is_running && !self.force_restart && self.run_commands(&plan).await {
             self.plan = Some(plan);
             return Ok(());
@@ -262,17 +263,16 @@ impl ServiceManager {
     }
 
     /// Returns the last failure, which stays reported until the daemon runs.
-    fn last_failure(&self) -> Result<(), String> {
-        self.status.borrow().problem.clone().map_or(Ok(()), Err)
+    fn last_failure(&self) -> Result<(), ServiceError> {
+        self.status.borrow().problem.clone().map(ServiceError::AwaitingRestart).map_or(Ok(()), Err)
     }
 
-    async fn ensure_stopped(&mut self) -> Result<(), String> {
+    async fn ensure_stopped(&mut self) -> Result<(), ServiceError> {
         (self.force_restart, self.not_before) = (false, Tick::ZERO);
         if self.is_stopped {
             return Ok(());
         }
-        files::withdraw(&self.dirs.files)
-            .map_err(|error| format!("its files cannot be removed: {error}"))?;
+        files::withdraw(&self.dirs.files).map_err(ServiceError::RemoveFiles)?;
         // An earlier process may have started the daemon.
         if self.plan.take().is_some() || self.runner.is_running().await {
             self.runner.stop().await?;

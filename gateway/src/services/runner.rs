@@ -1,6 +1,7 @@
 //! Runs a managed daemon: as a systemd unit if `bngd` itself runs under systemd, otherwise as a child process.
 
 use super::daemon::{ConfigSource, Daemon, Dirs, has_units};
+use super::error::ServiceError;
 use super::log::Log;
 use dataplane::{DataplaneError, Tool};
 use std::process::Stdio;
@@ -50,7 +51,7 @@ impl Runner {
     }
 
     /// Starts or restarts the daemon. Its output goes to its log.
-    pub(super) async fn start(&mut self, options: &[String]) -> Result<(), String> {
+    pub(super) async fn start(&mut self, options: &[String]) -> Result<(), ServiceError> {
         match &mut self.mode {
             Mode::Unit => systemctl(&["restart", self.daemon.unit]).await.map(drop),
             Mode::Child(process) => {
@@ -62,16 +63,16 @@ impl Runner {
     }
 
     /// Makes a running daemon reload its files.
-    pub(super) async fn reload(&self) -> Result<(), String> {
-        let (tool, arguments) = self.daemon.reload.ok_or("it does not support reloading")?;
+    pub(super) async fn reload(&self) -> Result<(), ServiceError> {
+        let (tool, arguments) = self.daemon.reload.ok_or(ServiceError::ReloadUnsupported)?;
         let arguments = arguments(self.daemon, &self.dirs);
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
-        tool.run(&arguments, "").await.map(drop).map_err(|error| error.to_string())
+        tool.run(&arguments, "").await.map(drop).map_err(ServiceError::Tool)
     }
 
     /// Stops the daemon, and starts its own package's unit if that is enabled. Its files must be gone by now, since they
     /// keep that unit from starting.
-    pub(super) async fn stop(&mut self) -> Result<(), String> {
+    pub(super) async fn stop(&mut self) -> Result<(), ServiceError> {
         match &mut self.mode {
             Mode::Unit => {
                 systemctl(&["stop", self.daemon.unit]).await?;
@@ -94,11 +95,11 @@ impl Runner {
     }
 }
 
-async fn terminate(process: Option<ChildProcess>) -> Result<(), String> {
+async fn terminate(process: Option<ChildProcess>) -> Result<(), ServiceError> {
     let Some(ChildProcess { mut child, stdin_pipe }) = process else { return Ok(()) };
     drop(stdin_pipe);
     if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-        child.kill().await.map_err(|error| error.to_string())?;
+        child.kill().await.map_err(ServiceError::Kill)?;
     }
     Ok(())
 }
@@ -107,21 +108,16 @@ async fn terminate(process: Option<ChildProcess>) -> Result<(), String> {
 ///
 /// # Errors
 /// Its error output, with a hint if access was denied.
-pub async fn systemctl(args: &[&str]) -> Result<String, String> {
+pub async fn systemctl(args: &[&str]) -> Result<String, ServiceError> {
     let args = [&["--no-ask-password"][..], args].concat();
-    SYSTEMCTL.run(&args, "").await.map_err(|error| describe_error(&error))
+    SYSTEMCTL.run(&args, "").await.map_err(systemctl_error)
 }
 
-/// Formats a `systemctl` error, adding a polkit hint if access was denied.
-fn describe_error(error: &DataplaneError) -> String {
+/// Distinguishes denied access from other failures of `systemctl`.
+fn systemctl_error(error: DataplaneError) -> ServiceError {
     let text = error.to_string();
     let is_denied = ["ccess denied", "uthentication required"].iter().any(|w| text.contains(w));
-    if !is_denied {
-        return text;
-    }
-    format!(
-        "{text}; is polkit installed (package polkitd), with /usr/share/polkit-1/rules.d/tandem.rules?"
-    )
+    if is_denied { ServiceError::AccessDenied(error) } else { ServiceError::Tool(error) }
 }
 
 fn spawn(
@@ -129,7 +125,7 @@ fn spawn(
     dirs: &Dirs,
     options: &[String],
     log: &Log,
-) -> Result<ChildProcess, String> {
+) -> Result<ChildProcess, ServiceError> {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", SCRIPT, "sh", daemon.user]).arg(&dirs.state);
     command.arg(daemon.path()).args(daemon.arguments);
@@ -143,8 +139,8 @@ fn spawn(
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .map_err(|error| format!("/bin/sh cannot be run: {error}"))?;
+        .map_err(ServiceError::Spawn)?;
     child.stdout.take().into_iter().for_each(|output| log.follow(output));
-    let stdin_pipe = child.stdin.take().ok_or("/bin/sh has no input")?;
+    let stdin_pipe = child.stdin.take().ok_or(ServiceError::NoStdin)?;
     Ok(ChildProcess { child: Box::new(child), stdin_pipe })
 }

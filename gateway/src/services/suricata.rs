@@ -5,6 +5,7 @@ mod events;
 pub(super) use events::follow as follow_events;
 
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
+use super::error::CheckError;
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{IdsAction, IdsConfig, IdsSuppressionEnd, network};
@@ -188,8 +189,8 @@ fn thresholds(ids: &IdsConfig) -> String {
 }
 
 /// Has Suricata load the operator's own rules from the section `ids`, which `text` holds as JSON.
-async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), String> {
-    let ids: IdsConfig = serde_json::from_str(text).map_err(|error| error.to_string())?;
+async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), CheckError> {
+    let ids: IdsConfig = serde_json::from_str(text)?;
     let rules = own_rules(&ids);
     if rules.is_empty() {
         return Ok(());
@@ -209,8 +210,7 @@ async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), String> {
         )
         .await?
     };
-    let output =
-        run.await.map_err(|error: io::Error| format!("Suricata cannot be run: {error}"))?;
+    let output = run.await.map_err(CheckError::RunSuricata)?;
     if output.status.success() {
         return Ok(());
     }
@@ -219,10 +219,7 @@ async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), String> {
         .lines()
         .filter_map(|line| line.strip_prefix("E: "))
         .map(|line| line.split(" from file ").next().unwrap_or(line));
-    Err(format!("Suricata refuses it: {}", errors.take(2).collect::<Vec<_>>().join(" "))
-        .chars()
-        .take(600)
-        .collect())
+    Err(CheckError::SuricataRefused(errors.take(2).collect::<Vec<_>>().join(" ")))
 }
 
 #[cfg(test)]
@@ -246,8 +243,9 @@ mod tests {
             let ids = json!({ "enabled": true, "home_net": ["10.0.0.0/8", "2001:db8::/32"], "rulesets": { "own": { "rules": [rule] } } });
             let dir = tempfile::tempdir().unwrap();
             let error = check(&IDS.path(), &ids.to_string(), dir.path()).await.err();
-            let is_right =
-                error.as_ref().map(|error| want.is_some_and(|want| error.contains(want)));
+            let is_right = error
+                .as_ref()
+                .map(|error| want.is_some_and(|want| error.to_string().contains(want)));
             assert_eq!(is_right, want.map(|_| true), "{options}: {error:?}");
         }
     }

@@ -3,6 +3,7 @@
 mod check;
 
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
+use super::error::CheckError;
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{ProxyConfig, ProxyRouterConfig};
@@ -41,8 +42,8 @@ pub static PROXY: Daemon = Daemon {
 ///
 /// # Errors
 /// Traefik's first error.
-pub async fn check_proxy(proxy: &ProxyConfig) -> Result<(), String> {
-    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+pub async fn check_proxy(proxy: &ProxyConfig) -> Result<(), CheckError> {
+    let dir = tempfile::tempdir().map_err(CheckError::TempDir)?;
     check::run(&PROXY.path(), &serde_json::to_string(proxy).unwrap_or_default(), dir.path()).await
 }
 

@@ -147,7 +147,9 @@ pub async fn validate_proxy(api: State<Arc<Api>>) -> ApiResult<ServiceList> {
     if !PROXY.is_installed() {
         return Err(PROXY.not_installed());
     }
-    check_proxy(&settings.config.proxy).await.map_err(|why| ApiError::invalid("proxy", why))?;
+    check_proxy(&settings.config.proxy)
+        .await
+        .map_err(|why| ApiError::invalid("proxy", why.to_string()))?;
     proxy_status(api, Read { level: ReadLevel::default(), query: NoQuery {} }).await
 }
 

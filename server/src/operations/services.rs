@@ -179,7 +179,7 @@ pub(super) async fn log(
     let search = query.search.unwrap_or_default().to_lowercase();
     let is_wanted = |line: &str| line.to_lowercase().contains(&search);
     let lines = member.services.log(daemon.name, count.unwrap_or(usize::MAX), is_wanted).await;
-    let lines = lines.map_err(ApiError::conflict)?;
+    let lines = lines.map_err(|error| ApiError::conflict(error.to_string()))?;
     let node = api.process.config.name.clone();
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, Meta::default()))
 }

@@ -2,6 +2,7 @@
 
 use super::{DYNAMIC, MAIN, Site, dynamic_settings, static_settings, without_templates};
 use crate::clock;
+use crate::services::CheckError;
 use api::types::config::ProxyConfig;
 use serde_json::{Value, json};
 use std::io;
@@ -103,13 +104,13 @@ async fn try_out(program: &Path, proxy: ProxyConfig, dir: &Path) -> io::Result<O
 }
 
 /// Returns Traefik's first error about the section `proxy`, which `settings` holds as JSON.
-pub(super) async fn run(program: &Path, settings: &str, dir: &Path) -> Result<(), String> {
-    let proxy = serde_json::from_str(settings).map_err(|error| error.to_string())?;
+pub(super) async fn run(program: &Path, settings: &str, dir: &Path) -> Result<(), CheckError> {
+    let proxy = serde_json::from_str(settings)?;
     match tokio::time::timeout(TIMEOUT, try_out(program, proxy, dir)).await {
         Ok(Ok(None)) => Ok(()),
-        Ok(Ok(Some(error))) => Err(format!("Traefik refuses it: {error}")),
-        Ok(Err(error)) => Err(format!("Traefik cannot be run: {error}")),
-        Err(_) => Err(format!("Traefik did not load it within {} s", TIMEOUT.as_secs())),
+        Ok(Ok(Some(error))) => Err(CheckError::TraefikRefused(error)),
+        Ok(Err(error)) => Err(CheckError::RunTraefik(error)),
+        Err(_) => Err(CheckError::TraefikTimeout(TIMEOUT.as_secs())),
     }
 }
 
@@ -155,7 +156,7 @@ mod tests {
             *settings.pointer_mut(pointer).unwrap() = value;
             let dir = tempfile::tempdir().unwrap();
             let error = run(&PROXY.path(), &settings.to_string(), dir.path()).await.err();
-            let is_right = error.as_ref().map(|error| {
+            let is_right = error.as_ref().map(ToString::to_string).map(|error| {
                 want.is_some_and(|want| error.contains(want)) && !error.contains("hidden")
             });
             assert_eq!(is_right, want.map(|_| true), "{pointer}: {error:?}");

@@ -73,7 +73,7 @@ pub async fn run(
     match started {
         Ok(_) => Ok(Some(job.map(|job| job.details).unwrap_or_default())),
         Err(why) => {
-            let why = job.filter(|job| !job.is_done).map_or(why, |job| job.details);
+            let why = job.filter(|job| !job.is_done).map_or(why.to_string(), |job| job.details);
             Err(ApiError::conflict(format!(
                 "host job failed on node {}: {why}",
                 context.config.name
