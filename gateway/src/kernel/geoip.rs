@@ -20,6 +20,21 @@ const FILE_BYTES_MAX: u64 = 512 << 20;
 /// Maximum number of networks, since a corrupt tree may be endless.
 const NETWORKS_MAX: usize = 50_000_000;
 
+/// A failure to load a database file.
+#[derive(Debug, thiserror::Error)]
+enum LoadError {
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("it is not a regular file of at most {} MiB", FILE_BYTES_MAX >> 20)]
+    FileTypeOrSize,
+    #[error("it is not in MaxMind's format, or damaged ({0})")]
+    Damaged(maxminddb::MaxMindDbError),
+    #[error("it has more than {NETWORKS_MAX} networks")]
+    TooManyNetworks,
+    #[error("it contains no countries; is it an ASN database?")]
+    NoCountries,
+}
+
 /// A loaded GeoIP database.
 pub struct Database {
     reader: Reader<Vec<u8>>,
@@ -38,24 +53,25 @@ fn network(entry: &LookupResult<'_, Vec<u8>>) -> Option<IpNet> {
 }
 
 impl Database {
-    fn read(bytes: Vec<u8>) -> Result<Self, String> {
-        let damaged = |error| format!("it is not in MaxMind's format, or damaged ({error})");
-        let reader = Reader::from_source(bytes).map_err(damaged)?;
+    fn read(bytes: Vec<u8>) -> Result<Self, LoadError> {
+        let reader = Reader::from_source(bytes).map_err(LoadError::Damaged)?;
         let mut networks = BTreeMap::<Country, Vec<IpNet>>::new();
         // Many networks share an entry.
         let mut entries = BTreeMap::new();
-        for (n, entry) in reader.networks(WithinOptions::default()).map_err(damaged)?.enumerate() {
+        for (n, entry) in
+            reader.networks(WithinOptions::default()).map_err(LoadError::Damaged)?.enumerate()
+        {
             if n == NETWORKS_MAX {
-                return Err(format!("it has more than {NETWORKS_MAX} networks"));
+                return Err(LoadError::TooManyNetworks);
             }
-            let entry = entry.map_err(damaged)?;
+            let entry = entry.map_err(LoadError::Damaged)?;
             let country = *entries.entry(entry.offset()).or_insert_with(|| country(&entry));
             if let Some((country, network)) = country.zip(network(&entry)) {
                 networks.entry(country).or_default().push(network);
             }
         }
         if networks.is_empty() {
-            return Err("it contains no countries; is it an ASN database?".to_owned());
+            return Err(LoadError::NoCountries);
         }
         networks.values_mut().for_each(|all| *all = IpNet::aggregate(all));
         Ok(Self { reader, networks })
@@ -101,12 +117,12 @@ fn cache() -> MutexGuard<'static, BTreeMap<String, CacheEntry>> {
     CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn read(file: &str) -> Result<Database, String> {
-    let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
+fn read(file: &str) -> Result<Database, LoadError> {
+    let metadata = fs::metadata(file)?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(format!("it is not a regular file of at most {} MiB", FILE_BYTES_MAX >> 20));
+        return Err(LoadError::FileTypeOrSize);
     }
-    Database::read(fs::read(file).map_err(|error| error.to_string())?)
+    Database::read(fs::read(file)?)
 }
 
 /// Loads a file unless the cached version is current.
@@ -121,7 +137,8 @@ async fn refresh(file: &str) -> CacheEntry {
         return before;
     }
     let path = file.to_owned();
-    let read = platform::spawn_blocking(move || read(&path)).await;
+    let read =
+        platform::spawn_blocking(move || read(&path).map_err(|error| error.to_string())).await;
     let now = match read.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(new) => CacheEntry { version, database: Some(Arc::new(new)), error: None },
         Err(why) => CacheEntry { version, database: before.database, error: Some(why) },

@@ -44,6 +44,23 @@ struct LoadedState {
 #[derive(Debug, Default)]
 pub(crate) struct Ipsec(Mutex<LoadedState>);
 
+/// A failure to configure or query strongSwan.
+#[derive(Debug, thiserror::Error)]
+enum IpsecError {
+    #[error("strongSwan does not answer ({0}); check `bngctl service list`")]
+    Connect(std::io::Error),
+    #[error("strongSwan does not answer in time")]
+    Timeout,
+    #[error("{name}: {error}")]
+    Request { name: &'static str, error: rsvici::Error },
+    #[error("{name}: {message}")]
+    Rejected { name: &'static str, message: String },
+    #[error(transparent)]
+    ListSas(rsvici::Error),
+    #[error(transparent)]
+    EndpointAddress(#[from] dataplane::DataplaneError),
+}
+
 struct Charon(rsvici::Client);
 
 #[derive(Deserialize)]
@@ -129,28 +146,30 @@ fn connection(id: &str, own: Ipv4Addr, tunnel: &IpsecTunnelConfig) -> Value {
 }
 
 impl Charon {
-    async fn connect(node: &str) -> Result<Self, String> {
+    async fn connect(node: &str) -> Result<Self, IpsecError> {
         let client = rsvici::unix::connect(charon_socket(node)).await;
-        client.map(Self).map_err(|error| {
-            format!("strongSwan does not answer ({error}); check `bngctl service list`")
-        })
+        client.map(Self).map_err(IpsecError::Connect)
     }
 
     async fn request<T: DeserializeOwned>(
         &mut self,
-        name: &str,
+        name: &'static str,
         arguments: Value,
-    ) -> Result<T, String> {
-        self.0.request(name, arguments).await.map_err(|error| format!("{name}: {error}"))
+    ) -> Result<T, IpsecError> {
+        self.0.request(name, arguments).await.map_err(|error| IpsecError::Request { name, error })
     }
 
-    async fn command(&mut self, name: &str, arguments: Value) -> Result<(), String> {
+    async fn command(&mut self, name: &'static str, arguments: Value) -> Result<(), IpsecError> {
         let CommandResponse { success, errmsg } = self.request(name, arguments).await?;
-        if success { Ok(()) } else { Err(format!("{name}: {}", errmsg.unwrap_or_default())) }
+        if success {
+            Ok(())
+        } else {
+            Err(IpsecError::Rejected { name, message: errmsg.unwrap_or_default() })
+        }
     }
 
     /// Loads exactly the `desired` tunnels. `loaded` tracks what was loaded, which strongSwan loses when it restarts.
-    async fn set(&mut self, desired: &TunnelMap, loaded: &mut TunnelMap) -> Result<(), String> {
+    async fn set(&mut self, desired: &TunnelMap, loaded: &mut TunnelMap) -> Result<(), IpsecError> {
         let ConnectionNames { conns } = self.request("get-conns", json!({})).await?;
         loaded.retain(|id, tunnel| conns.contains(id) && desired.get(id) == Some(tunnel));
         for id in conns.iter().filter(|id| !loaded.contains_key(*id)) {
@@ -176,13 +195,13 @@ impl Charon {
         Ok(())
     }
 
-    async fn sessions(&mut self) -> Result<Vec<BTreeMap<String, IkeSa>>, String> {
+    async fn sessions(&mut self) -> Result<Vec<BTreeMap<String, IkeSa>>, IpsecError> {
         let all = self.0.stream_request("list-sas", "list-sa", json!({ "noblock": "yes" }));
-        all.try_collect().await.map_err(|error| error.to_string())
+        all.try_collect().await.map_err(IpsecError::ListSas)
     }
 
     /// Initiates the tunnels that have no child SA. strongSwan retries after timeouts, but not after a rejection.
-    async fn initiate_missing(&mut self, desired: &TunnelMap) -> Result<(), String> {
+    async fn initiate_missing(&mut self, desired: &TunnelMap) -> Result<(), IpsecError> {
         let sessions = self.sessions().await?;
         for id in desired
             .keys()
@@ -194,9 +213,10 @@ impl Charon {
     }
 }
 
-async fn with_timeout<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let timed_out = |_| Err("strongSwan does not answer in time".to_owned());
-    tokio::time::timeout(VICI_TIMEOUT, work).await.unwrap_or_else(timed_out)
+async fn with_timeout<T>(
+    work: impl Future<Output = Result<T, IpsecError>>,
+) -> Result<T, IpsecError> {
+    tokio::time::timeout(VICI_TIMEOUT, work).await.unwrap_or(Err(IpsecError::Timeout))
 }
 
 impl Ipsec {
@@ -208,9 +228,7 @@ impl Ipsec {
         }
         let own = desired.values().next().map(|(own, _)| *own);
         let result = with_timeout(async {
-            dataplane::wireguard::set_endpoint_address(own)
-                .await
-                .map_err(|error| error.to_string())?;
+            dataplane::wireguard::set_endpoint_address(own).await?;
             let is_unchanged = loaded.tunnels == *desired;
             let mut charon = match Charon::connect(node).await {
                 // A stopped strongSwan has no tunnels.
@@ -220,7 +238,7 @@ impl Ipsec {
             charon.set(desired, &mut loaded.tunnels).await?;
             if is_unchanged { charon.initiate_missing(desired).await } else { Ok(()) }
         });
-        let problem = result.await.err();
+        let problem = result.await.err().map(|error| error.to_string());
         if let Some(why) = &problem
             && loaded.desired.values().any(|before| *before != problem)
         {
@@ -243,7 +261,7 @@ impl Ipsec {
         }
         let sessions = with_timeout(async { Charon::connect(node).await?.sessions().await }).await;
         let state = |(id, problem): (String, Option<String>)| {
-            let problem = problem.or_else(|| sessions.as_ref().err().cloned());
+            let problem = problem.or_else(|| sessions.as_ref().err().map(ToString::to_string));
             let own: Vec<_> = sessions.iter().flatten().filter_map(|one| one.get(&id)).collect();
             let state = tunnel_state(&own);
             let state = IpsecState {
