@@ -424,7 +424,7 @@ impl Daemon {
                     info!(%group, to = %moved.to, "handed over");
                 }
                 Err(error) => {
-                    warn!(%group, error, "handover failed; closing the fence, the leader will select another active node");
+                    warn!(%group, error = error.to_string(), "handover failed; closing the fence, the leader will select another active node");
                     context.lease.release(group);
                 }
             }

@@ -3,7 +3,10 @@
 //! The active node proposes, renews and ends its own holds. Every node also ends a hold that was not renewed for its
 //! whole duration. `quorum_lease` explains why this is safe.
 
+mod error;
 pub(crate) mod unheard;
+
+pub use error::HoldError;
 
 use crate::clock;
 use crate::context::NodeContext;
@@ -163,7 +166,7 @@ impl Holds {
                 (duration / RENEWALS_PER_HOLD).max(RENEW_MIN)
             }
             Err(error) => {
-                debug!(%group, error, "cannot commit a hold; retrying");
+                debug!(%group, %error, "cannot commit a hold; retrying");
                 RENEW_MIN
             }
         };
@@ -173,7 +176,7 @@ impl Holds {
     async fn end_own(&mut self, group: GroupId) {
         self.renew_at.remove(&group);
         if let Err(error) = release(&self.context, group).await {
-            debug!(%group, error, "cannot end the hold; retrying");
+            debug!(%group, %error, "cannot end the hold; retrying");
         }
     }
 
@@ -214,10 +217,9 @@ fn has_votes(context: &NodeContext, lease: &LeaseStatus) -> bool {
 
 /// Commits a command and returns its revision. It has no request ID, because a deduplicated retry would report a later
 /// revision than the one that took effect.
-async fn commit(context: &NodeContext, command: Command) -> Result<Revision, String> {
+async fn commit(context: &NodeContext, command: Command) -> Result<Revision, HoldError> {
     let proposed = tokio::time::timeout(TIMEOUT, context.store.propose(command)).await;
-    let committed = proposed.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-    Ok(committed.accepted().map_err(|refusal| refusal.to_string())?.revision)
+    Ok(proposed??.accepted()?.revision)
 }
 
 /// Hands the groups that an operator forced open back to the quorum. `is_overdue` says that all voters could promise by now.
@@ -252,12 +254,13 @@ async fn end_forced(context: &NodeContext, lease: &LeaseStatus, is_overdue: bool
 ///
 /// # Errors
 /// That node does not respond, or the end was not committed.
-pub async fn release(context: &NodeContext, group: GroupId) -> Result<(), String> {
+pub async fn release(context: &NodeContext, group: GroupId) -> Result<(), HoldError> {
     let Some(hold) = context.store.state().hold(group).copied() else { return Ok(()) };
     let request = ReleaseHold { group, revision: hold.revision };
-    let up_to = context.request(hold.request.node, &request, TIMEOUT).await.map_err(|error| {
-        format!("the active node has a hold and did not give it up ({error}); if it is down, run `bngctl group hold end`")
-    })?;
+    let up_to = context
+        .request(hold.request.node, &request, TIMEOUT)
+        .await
+        .map_err(HoldError::NotReleased)?;
     let revision = commit(context, Command::EndHold(HoldEnd { group, up_to })).await?;
     // A node that lags would otherwise end the hold again and again.
     let mut applied = context.store.applied();
@@ -270,13 +273,13 @@ pub async fn release(context: &NodeContext, group: GroupId) -> Result<(), String
 pub(crate) async fn give_up(
     context: &NodeContext,
     request: &ReleaseHold,
-) -> Result<Revision, String> {
+) -> Result<Revision, HoldError> {
     let ended = context.lease.end_hold(request.group, request.revision).await;
-    ended.ok_or_else(|| "the node is stopping".to_owned())
+    ended.ok_or(HoldError::Stopping)
 }
 
 /// Handles an [`ExtendHold`].
-pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), String> {
+pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), HoldError> {
     let ExtendHold { group, duration_s, by } = request;
     let lease = context.lease.status().borrow().clone();
     // A standby goes on believing in a dead leader for ten elections.
@@ -284,19 +287,15 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
         matches!(tokio::time::timeout(TIMEOUT, context.store.read_index()).await, Ok(Ok(_)))
     };
     if has_votes(context, &lease) && context.store.has_leader() && is_confirmed.await {
-        return Err(
-            "the cluster has a quorum, so the active node renews its hold itself".to_owned()
-        );
+        return Err(HoldError::HasQuorum);
     }
     let state = context.store.state();
-    let record = state.group(*group).ok_or("no such group")?;
+    let record = state.group(*group).ok_or(HoldError::UnknownGroup)?;
     let is_heard =
         |owner: &NodeId| context.eligibility.findings().borrow().active_peers.contains(owner);
     let owner = record.owner.filter(is_heard).and_then(|owner| state.node(owner));
     if let Some(name) = owner.filter(|_| !lease.forced.contains_key(group)).map(|node| &node.name) {
-        return Err(format!(
-            "{name} answers port probes, so it is only cut off and may be forwarding. Run this there, or stop bngd there first"
-        ));
+        return Err(HoldError::OwnerAlive(name.clone()));
     }
     let verdict = context.candidate(*group, record.revision).await;
     // A node that was serving is not refused for a passing fault, such as a link that is down.
@@ -304,11 +303,11 @@ pub(crate) async fn extend(context: &NodeContext, request: &ExtendHold) -> Resul
     let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
     let may_serve = verdict.last_resort || (was_serving && is_safe);
     if let Some(why) = verdict.refusal.filter(|_| !may_serve && *duration_s > 0) {
-        return Err(format!("the node cannot serve the group: {why}"));
+        return Err(HoldError::NotEligible(why));
     }
     let until = clock::now() + Duration::from_secs((*duration_s).into());
     if !context.lease.force_hold(*group, record.epoch, until).await {
-        return Err("another node is running and renews its lease for the group".to_owned());
+        return Err(HoldError::LeaseHeld);
     }
     if *duration_s == 0 {
         info!(event = "TANDEM-HOLD-ENDED", %group, by, "an operator ended forwarding without a quorum");

@@ -78,9 +78,15 @@ pub enum SwitchError {
     /// The Raft proposal failed or was rejected.
     #[error("the change of owner was not committed: {0}")]
     Propose(String),
-    /// The next leader got the request, and failed.
+    /// The request to the leader failed.
     #[error("{0}")]
     Forwarded(String),
+    /// There is no leader to send the request to.
+    #[error("no leader")]
+    NoLeader,
+    /// The request was sent to all other nodes, and failed with these errors.
+    #[error("no leader moved the group: {}", .0.join("; "))]
+    AllPeersFailed(Vec<String>),
 }
 
 /// Builds the command that assigns a group to a node. Omits the reason while older builds, which cannot decode it, are
@@ -386,7 +392,7 @@ impl Manager {
                     && self.transfer_towards(node).await
                 {
                     let request = request::Failover { group, to, reason, force };
-                    return self.request_switch(&request).await.map_err(SwitchError::Forwarded);
+                    return self.request_switch(&request).await;
                 }
                 return Err(no_successor(&state, to, &refusals));
             }
@@ -404,9 +410,11 @@ impl Manager {
             // Let the new leader move the group, so that owner and leader are different nodes.
             drop(guard);
             let request = request::Failover { group, to: Some(target), reason, force };
-            return self.request_switch(&request).await.map_err(SwitchError::Forwarded);
+            return self.request_switch(&request).await;
         }
-        hold::release(&self.context, group).await.map_err(SwitchError::Propose)?;
+        hold::release(&self.context, group)
+            .await
+            .map_err(|error| SwitchError::Propose(error.to_string()))?;
         let seen =
             self.context.lease.status().borrow().seen.get(&group).copied().unwrap_or_default();
         let epoch = record.epoch.max(seen).next();
@@ -449,10 +457,10 @@ impl Manager {
         &self,
         group: GroupId,
         reason: MoveReason,
-    ) -> Result<peer::Failover, String> {
+    ) -> Result<peer::Failover, SwitchError> {
         let _requesting = self.requesting.read().await;
         if self.context.store.status().borrow().leader == Some(self.context.me) {
-            return self.switch(group, None, reason).await.map_err(|e| e.to_string());
+            return self.switch(group, None, reason).await;
         }
         let request = request::Failover { group, to: None, reason, force: false };
         if self.context.store.failure().is_none() {
@@ -470,12 +478,18 @@ impl Manager {
                 Err(error) => errors.push(error.to_string()),
             }
         }
-        Err(format!("no leader moved the group: {}", errors.join("; ")))
+        Err(SwitchError::AllPeersFailed(errors))
     }
 
-    async fn request_switch(&self, request: &request::Failover) -> Result<peer::Failover, String> {
-        let leader = self.context.store.status().borrow().leader.ok_or("no leader")?;
-        self.context.request(leader, request, HANDOVER).await.map_err(|e| e.to_string())
+    async fn request_switch(
+        &self,
+        request: &request::Failover,
+    ) -> Result<peer::Failover, SwitchError> {
+        let leader = self.context.store.status().borrow().leader.ok_or(SwitchError::NoLeader)?;
+        self.context
+            .request(leader, request, HANDOVER)
+            .await
+            .map_err(|error| SwitchError::Forwarded(error.to_string()))
     }
 
     fn moving(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {

@@ -40,6 +40,17 @@ struct Peer {
     wakeup: Notify,
 }
 
+/// A failure to install a peer's NAT mappings.
+#[derive(Debug, thiserror::Error)]
+pub enum BatchError {
+    /// The batch could not be decoded.
+    #[error("malformed NAT mappings")]
+    Malformed,
+    /// The kernel rejected a mapping.
+    #[error(transparent)]
+    Dataplane(#[from] dataplane::DataplaneError),
+}
+
 /// Sends this node's NAT mappings and installs those of its peers.
 #[derive(Debug)]
 pub struct NatSync {
@@ -63,10 +74,10 @@ impl NatSync {
     ///
     /// # Errors
     /// The batch is malformed or the kernel rejected it. The sender retries.
-    pub fn on_batch(&self, context: &NodeContext, batch: &MappingBatch) -> Result<u64, String> {
-        let mappings = batch.read().ok_or("malformed NAT mappings")?;
+    pub fn on_batch(&self, context: &NodeContext, batch: &MappingBatch) -> Result<u64, BatchError> {
+        let mappings = batch.read().ok_or(BatchError::Malformed)?;
         if let Some(plane) = &context.dataplane {
-            plane.learn(&mappings).map_err(|e| e.to_string())?;
+            plane.learn(&mappings)?;
         }
         Ok(self.incarnation)
     }

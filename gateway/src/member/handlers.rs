@@ -1,5 +1,7 @@
 //! Handles requests from other nodes.
 
+mod error;
+
 use super::{ManagementHandler, Member};
 use crate::cluster::ownership::SwitchError;
 use crate::cluster::{digest, hold};
@@ -8,17 +10,16 @@ use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
 use crate::resync::RESYNC_TIMEOUT;
 use crate::subscribers::forwarding_status::ForwardingStatus;
 use crate::subscribers::pending_hosts::sync;
+use error::HandlerError::{self, Diagnostic, Management};
+use futures::TryFutureExt as _;
 use model::{MoveReason, NodeId, Revision};
 use raft_store::{FROM_LOST_MEMBER, State};
 use std::sync::Arc;
 use tracing::debug;
 
-/// The error for requests that need a data plane.
-const NO_DATAPLANE: &str = "it has no data plane";
-
 /// Encodes a response. The request is passed so that the compiler checks the response type.
-fn respond<R: PeerRequest>(_request: &R, response: &R::Response) -> Result<Vec<u8>, String> {
-    R::encode_response(response).map_err(|e| e.to_string())
+fn respond<R: PeerRequest>(_request: &R, response: &R::Response) -> Result<Vec<u8>, HandlerError> {
+    Ok(R::encode_response(response)?)
 }
 
 /// Makes the store pass peer requests to `member`.
@@ -27,14 +28,15 @@ pub(super) fn register(member: &Arc<Member>, management: ManagementHandler) {
     member.context.store.on_request(Arc::new(
         move |from: NodeId, kind: String, payload: Vec<u8>| {
             let (member, management) = (weak.upgrade(), management.clone());
-            Box::pin(async move {
-                let member = member.ok_or_else(|| "the node is stopping".to_owned())?;
-                let request = serde_json::from_slice(&payload).map_err(|e| e.to_string())?;
+            let response = async move {
+                let member = member.ok_or(HandlerError::Stopping)?;
+                let request = serde_json::from_slice(&payload)?;
                 if kind == FROM_LOST_MEMBER && !matches!(request, Request::Rejoin) {
-                    return Err(format!("node {from} is not a member"));
+                    return Err(HandlerError::NotMember(from));
                 }
                 member.handle(from, request, &management).await
-            })
+            };
+            Box::pin(response.map_err(|error| error.to_string()))
         },
     ));
 }
@@ -56,7 +58,7 @@ impl Member {
         from: NodeId,
         request: Request,
         management: &ManagementHandler,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, HandlerError> {
         let (context, history) = (&self.context, &self.line_history);
         match request {
             Request::DryRun(_)
@@ -70,15 +72,11 @@ impl Member {
             | Request::AcmeChallenges(_)
             | Request::AssignmentFiles
             | Request::AssignmentBytes(_)
-            | Request::Assignments(_) => management(self, from, request).await,
+            | Request::Assignments(_) => management(self, from, request).await.map_err(Management),
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
             Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
-            Request::ExtendHold(r) => {
-                hold::extend(context, &r).await?;
-                self.traffic.on_forced(r.group);
-                respond(&r, &())
-            }
+            Request::ExtendHold(r) => respond(&r, &self.extend_hold(&r).await?),
             Request::Hears(r) => respond(&r, &hold::unheard::hears(context, &r).await),
             Request::Digest(r) => respond(&r, &digest::respond(context, &r).await),
             Request::Status => respond(&request::Status, &context.status()),
@@ -100,11 +98,16 @@ impl Member {
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
             Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
             Request::RadiusRelay(r) => respond(&r, &self.radius.relay(&r).await),
-            Request::RadiusTest(r) => respond(&r, &self.radius.test_login(&r).await?),
-            Request::Trace(r) => {
-                respond(&r, &self.counters.tracer.poll(&r, &context.store.state())?)
+            Request::RadiusTest(r) => {
+                respond(&r, &self.radius.test_login(&r).await.map_err(Diagnostic)?)
             }
-            Request::Capture(r) => respond(&r, &self.captures.poll(context, &r).await?),
+            Request::Trace(r) => respond(
+                &r,
+                &self.counters.tracer.poll(&r, &context.store.state()).map_err(Diagnostic)?,
+            ),
+            Request::Capture(r) => {
+                respond(&r, &self.captures.poll(context, &r).await.map_err(Diagnostic)?)
+            }
             Request::PendingHosts(r) => respond(&r, &self.local_pending_hosts(r.group)?),
             Request::PendingHostsReport(r) => {
                 sync::on_report(context, &self.pending_hosts, &r);
@@ -112,8 +115,8 @@ impl Member {
             }
             Request::Mappings(r) => respond(&r, &self.nat_sync.on_batch(context, &r)?),
             Request::RuleHits => {
-                let plane = context.dataplane.as_ref().ok_or(NO_DATAPLANE)?;
-                respond(&request::RuleHits, &plane.rule_hits().await.map_err(|e| e.to_string())?)
+                let plane = context.dataplane.as_ref().ok_or(HandlerError::NoDataplane)?;
+                respond(&request::RuleHits, &plane.rule_hits().await?)
             }
             Request::LoggedPackets(r) => respond(&r, &self.firewall_log.newest(r.limit)),
             Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
@@ -126,27 +129,33 @@ impl Member {
         }
     }
 
+    async fn extend_hold(&self, request: &request::ExtendHold) -> Result<(), hold::HoldError> {
+        hold::extend(&self.context, request).await?;
+        self.traffic.on_forced(request.group);
+        Ok(())
+    }
+
     async fn switch_for(
         &self,
         from: NodeId,
         request: &request::Failover,
-    ) -> Result<peer::Failover, String> {
+    ) -> Result<peer::Failover, SwitchError> {
         let request::Failover { group, to, reason, .. } = *request;
         // A node with a failed store does not learn that its group has moved, and may ask again.
         let owner = self.context.store.state().group(group).and_then(|g| g.owner);
         if reason == MoveReason::BetterFound && to.is_none() && owner != Some(from) {
-            return Err(SwitchError::Superseded.to_string());
+            return Err(SwitchError::Superseded);
         }
         debug!(%from, %group, ?to, "planned switchover requested");
-        self.manager.perform(request.clone()).await.map_err(|e| e.to_string())
+        self.manager.perform(request.clone()).await
     }
 
-    fn cluster_ca(&self) -> Result<(String, String), String> {
-        let ca = self.ca.get().ok_or("this node does not hold the cluster CA")?;
+    fn cluster_ca(&self) -> Result<(String, String), HandlerError> {
+        let ca = self.ca.get().ok_or(HandlerError::NoClusterCa)?;
         Ok((ca.cert_pem.clone(), ca.key_pem.expose().to_owned()))
     }
 
-    async fn handle_uplinks(&self, query: UplinkQuery) -> Result<Vec<u8>, String> {
+    async fn handle_uplinks(&self, query: UplinkQuery) -> Result<Vec<u8>, HandlerError> {
         let (uplinks, context) = (&self.uplinks, &self.context);
         let encoded = match query {
             UplinkQuery::Status => request::UplinkStatus::encode_response(&uplinks.status(context)),
@@ -163,21 +172,21 @@ impl Member {
                 request::UplinkFlows::encode_response(&uplinks.flows(context, preview).await?)
             }
         };
-        encoded.map_err(|e| e.to_string())
+        Ok(encoded?)
     }
 
     /// Resyncs this node's kernel with the replicated state.
     ///
     /// # Errors
     /// The node has no data plane, or the resync failed or timed out.
-    pub async fn resync_kernel(&self) -> Result<(), String> {
+    pub async fn resync_kernel(&self) -> Result<(), HandlerError> {
         if self.context.programmed.is_none() {
-            return Err(NO_DATAPLANE.to_owned());
+            return Err(HandlerError::NoDataplane);
         }
         if self.resync.request(RESYNC_TIMEOUT).await {
             return Ok(());
         }
         let why = self.context.eligibility.refusal();
-        Err(why.unwrap_or_else(|| format!("not done within {} s", RESYNC_TIMEOUT.as_secs())))
+        Err(why.map_or(HandlerError::ResyncTimeout, HandlerError::NotEligible))
     }
 }

@@ -11,6 +11,8 @@ mod probe;
 mod rules;
 mod selection;
 
+pub use flows::FlowError;
+
 use crate::clock;
 use crate::context::NodeContext;
 use crate::routing::interfaces::next_deletion;

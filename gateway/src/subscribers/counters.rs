@@ -12,6 +12,7 @@
 //! If every node loses its memory, the next owner continues from the checkpoints in the Raft log ([`checkpoint`]).
 
 pub mod checkpoint;
+pub mod error;
 pub mod last;
 pub mod ledger;
 pub mod outbox;
@@ -24,6 +25,7 @@ use crate::subscribers::line_history::LineHistory;
 use api::ReadLevel;
 use checkpoint::{Inherited, checkpoint_of, is_behind};
 use dataplane::{Counters, Dataplane};
+use error::CounterError;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use last::LastCounts;
@@ -468,13 +470,12 @@ impl Traffic {
     ///
     /// # Errors
     /// The frame is invalid or this node lags behind it. The sender retries.
-    pub async fn on_frame(&self, from: NodeId, frame: &Frame) -> Result<Ack, String> {
+    pub async fn on_frame(&self, from: NodeId, frame: &Frame) -> Result<Ack, CounterError> {
         let mut followed = self.followed.subscribe();
         let caught_up = followed.wait_for(|at| *at >= frame.revision);
         tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up)
             .await
-            .map_err(|_| format!("revision {} is not applied here yet", frame.revision))?
-            .map_err(|e| e.to_string())?;
+            .map_err(|_| CounterError::RevisionNotApplied(frame.revision))??;
         // Read the state under the lock, so that a session that ends concurrently is removed afterwards.
         let ack = {
             let mut ledger = self.ledger();
@@ -511,13 +512,13 @@ impl Traffic {
                     let request = request::Traffic { session: session.id };
                     let timeout = CONFIRM_TIMEOUT + CONFIRM_TIMEOUT / 2;
                     let record = self.context.request(other, &request, timeout).await;
-                    record.map(|r| r.read().1).map_err(|e| e.to_string())
+                    record.map(|r| r.read().1).map_err(CounterError::Request)
                 }
-                None => Err("the group has no owner".to_owned()),
+                None => Err(CounterError::NoOwner),
             };
             match answer {
                 Ok(total) => return total,
-                Err(error) => debug!(session = %session.id, error, "no counters from the owner"),
+                Err(error) => debug!(session = %session.id, %error, "no counters from the owner"),
             }
             clock::until(Some(clock::now() + READ_RETRY_DELAY)).await;
         }
@@ -527,14 +528,14 @@ impl Traffic {
     ///
     /// # Errors
     /// This node is not the owner, the session has ended, or no quorum confirmed. The caller looks up the owner again.
-    pub async fn confirmed(&self, id: SessionId) -> Result<Counters, String> {
+    pub async fn confirmed(&self, id: SessionId) -> Result<Counters, CounterError> {
         for _ in 0..CONFIRM_ATTEMPTS {
             let state = self.context.store.state();
-            let session = state.session(id).ok_or("the session has ended")?;
+            let session = state.session(id).ok_or(CounterError::SessionEnded)?;
             let open = self.context.lease.status().borrow().open.get(&session.group).copied();
-            let epoch = open.ok_or("this node does not own the group")?;
+            let epoch = open.ok_or(CounterError::NotOwner)?;
             if !self.start_counting(session.group, epoch) {
-                return Err("the change of owner is not applied here yet".to_owned());
+                return Err(CounterError::OwnerNotApplied);
             }
             self.resume(&state, session.group, epoch, &[id]);
             let total = {
@@ -557,11 +558,11 @@ impl Traffic {
                 return Ok(total);
             }
         }
-        Err("peers keep reporting higher counters".to_owned())
+        Err(CounterError::PeersAhead)
     }
 
     /// Sends a frame to a quorum. Returns false if a peer had higher counters, which are merged.
-    async fn replicate_to_quorum(&self, frame: &Frame) -> Result<bool, String> {
+    async fn replicate_to_quorum(&self, frame: &Frame) -> Result<bool, CounterError> {
         let voters = crate::lease::membership(&self.context.store.status().borrow().membership);
         let mut agreed = BTreeSet::from([self.context.me]);
         let mut peer_had_more = false;
@@ -571,8 +572,8 @@ impl Traffic {
         let deadline = Some(clock::now() + CONFIRM_TIMEOUT);
         while !voters.has_quorum(|n| agreed.contains(&n)) {
             let answer = tokio::select! {
-                answer = answers.next() => answer.ok_or("no quorum confirmed the counters")?,
-                () = clock::until(deadline) => return Err("no quorum in time".to_owned()),
+                answer = answers.next() => answer.ok_or(CounterError::NoQuorum)?,
+                () = clock::until(deadline) => return Err(CounterError::QuorumTimeout),
             };
             match answer {
                 (to, Ok(Ack::Kept { before, above, .. })) => {
@@ -581,7 +582,7 @@ impl Traffic {
                     self.merge_ack(&before, &above);
                 }
                 (to, Ok(Ack::Stale { epoch })) => {
-                    return Err(format!("node {to} knows of epoch {epoch}"));
+                    return Err(CounterError::StaleEpoch { node: to, epoch });
                 }
                 (to, Err(error)) => debug!(%to, %error, "counters not confirmed"),
             }

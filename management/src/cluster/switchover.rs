@@ -54,7 +54,9 @@ async fn perform(member: &Member, request: request::Failover) -> Result<peer::Fa
             SwitchError::Busy
             | SwitchError::Superseded
             | SwitchError::Propose(_)
-            | SwitchError::Forwarded(_) => ApiError::conflict(e.to_string()),
+            | SwitchError::Forwarded(_)
+            | SwitchError::NoLeader
+            | SwitchError::AllPeersFailed(_) => ApiError::conflict(e.to_string()),
         });
     }
     member

@@ -239,7 +239,7 @@ pub async fn reload(
     let pending = journal.begin(&(&caller).into(), AuditEvent::new("kernel.reload", "nodes")).await;
     let one = async |node: &Node| {
         let done: Result<(), String> = if node.id == context.me {
-            member.resync_kernel().await
+            member.resync_kernel().await.map_err(|e| e.to_string())
         } else {
             context
                 .request(node.id, &request::Resync, RESYNC_TIMEOUT + RESPONSE_MARGIN)

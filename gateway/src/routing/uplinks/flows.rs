@@ -7,11 +7,12 @@ use crate::settings::running;
 use api::types::config::DEFAULT_INSTANCE;
 use api::types::status::protocol_name;
 use api::types::uplinks::{FlowWay, PreviewRequest, UplinkFlow, UplinkFlowList};
-use dataplane::Flow;
+use dataplane::{DataplaneError, Flow};
 use model::StaticRoute;
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use tokio::task::JoinError;
 
 /// Maximum number of flows examined.
 const EXAMINED_MAX: usize = 20_000;
@@ -53,6 +54,23 @@ impl Tables {
     }
 }
 
+/// A failure to list or migrate flows.
+#[derive(Debug, thiserror::Error)]
+pub enum FlowError {
+    /// The conntrack table could not be read or changed.
+    #[error(transparent)]
+    Dataplane(#[from] DataplaneError),
+    /// The conntrack table exceeds the limit of a migration.
+    #[error(
+        "the node has more than {MIGRATION_FLOWS_MAX} flows, so none was restarted; \
+         try again when there is less traffic"
+    )]
+    TooManyFlows,
+    /// A blocking task panicked or was cancelled.
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
+
 impl Uplinks {
     /// Lists the flows of this node's subscribers. With `preview`, lists only those whose gateways or table would
     /// change.
@@ -63,9 +81,9 @@ impl Uplinks {
         &self,
         context: &NodeContext,
         preview: Option<PreviewRequest>,
-    ) -> Result<UplinkFlowList, String> {
+    ) -> Result<UplinkFlowList, FlowError> {
         let Some(plane) = &context.dataplane else { return Ok(UplinkFlowList::default()) };
-        let flows = plane.flows(0, EXAMINED_MAX).await.map_err(|error| error.to_string())?;
+        let flows = plane.flows(0, EXAMINED_MAX).await?;
         let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
         let work = move || {
             let (state, examined) = (context.store.state(), flows.len());
@@ -74,7 +92,7 @@ impl Uplinks {
             let is_partial = examined == EXAMINED_MAX || flows.len() == LISTED_MAX;
             UplinkFlowList { count: flows.len(), flows, is_partial }
         };
-        platform::spawn_blocking(work).await.map_err(|error| error.to_string())
+        platform::spawn_blocking(work).await.map_err(FlowError::Task)
     }
 
     /// Forgets the flows of each subscriber that has one which `policy` routes, so that source NAT chooses the address
@@ -82,15 +100,11 @@ impl Uplinks {
     ///
     /// # Errors
     /// The conntrack table cannot be read, or the node has too many flows.
-    pub async fn migrate(&self, context: &NodeContext, policy: &str) -> Result<usize, String> {
+    pub async fn migrate(&self, context: &NodeContext, policy: &str) -> Result<usize, FlowError> {
         let Some(plane) = &context.dataplane else { return Ok(0) };
-        let flows =
-            plane.flows(0, MIGRATION_FLOWS_MAX + 1).await.map_err(|error| error.to_string())?;
+        let flows = plane.flows(0, MIGRATION_FLOWS_MAX + 1).await?;
         if flows.len() > MIGRATION_FLOWS_MAX {
-            return Err(format!(
-                "the node has more than {MIGRATION_FLOWS_MAX} flows, so none was restarted; \
-                 try again when there is less traffic"
-            ));
+            return Err(FlowError::TooManyFlows);
         }
         let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
         let origin = Some(format!("policies.{policy}"));
@@ -103,11 +117,11 @@ impl Uplinks {
             let sessions = routed.filter_map(|flow| state.session_by_address(flow.source.0?));
             sessions.map(|session| session.id).collect::<Vec<_>>()
         };
-        let sessions = platform::spawn_blocking(work).await.map_err(|error| error.to_string())?;
+        let sessions = platform::spawn_blocking(work).await?;
         let count = sessions.len();
         if count > 0 {
             let sessions = BTreeSet::from_iter(sessions);
-            plane.forget_flows(sessions).await.map_err(|error| error.to_string())?;
+            plane.forget_flows(sessions).await?;
         }
         Ok(count)
     }

@@ -8,6 +8,7 @@
 //! values at the start of the owner's *run* (its consecutive epochs). A node that restarts during a run loses them, and
 //! the owner then accepts only those of its values that exceed the owner's total.
 
+use super::error::CounterError;
 use crate::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
 use dataplane::Counters;
 use model::{Epoch, GroupId, NodeId, SessionId};
@@ -314,14 +315,14 @@ impl Ledger {
         frame: &Frame,
         index: &impl SessionIndex,
         plane: &impl Plane,
-    ) -> Result<Ack, String> {
+    ) -> Result<Ack, CounterError> {
         if frame.records.len() > RECORDS_MAX {
-            return Err(format!("{} records, at most {RECORDS_MAX}", frame.records.len()));
+            return Err(CounterError::TooManyRecords(frame.records.len()));
         }
         let Some(&GroupState { current, ref ended, run, counting, .. }) =
             self.groups.get(&frame.group)
         else {
-            return Err(format!("group {} has no owner", frame.group));
+            return Err(CounterError::FrameWithoutOwner(frame.group));
         };
         let sent = Ownership { owner: from, epoch: frame.epoch };
         if sent != current && !(frame.last && ended.contains(&sent)) {

@@ -304,7 +304,7 @@ impl Radius {
                 }
                 match this.traffic.confirmed(session.id).await {
                     Ok(total) => this.send_interim(&session, attributes::usage(total), slot),
-                    Err(error) => debug!(error, session = %session.id, "no interim update"),
+                    Err(error) => debug!(%error, session = %session.id, "no interim update"),
                 }
             }
         })
