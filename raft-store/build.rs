@@ -15,5 +15,8 @@ fn main() -> Result<()> {
     // Sort so that the generated code does not depend on the file system's directory order.
     files.sort();
     let descriptors = protox::compile(&files, ["proto"]).map_err(Error::other)?;
-    tonic_prost_build::configure().emit_rerun_if_changed(false).compile_fds(descriptors)
+    tonic_prost_build::configure()
+        .boxed(".tandem.store.v1.AgentIds.tunnel")
+        .emit_rerun_if_changed(false)
+        .compile_fds(descriptors)
 }

@@ -10,6 +10,7 @@ mod events;
 mod firewall;
 mod ids;
 mod interfaces;
+mod l2tp;
 mod local_users;
 mod mail;
 mod network;

@@ -25,6 +25,7 @@ pub mod import;
 mod init;
 mod instant;
 pub mod interface;
+pub mod l2tp;
 pub mod local_user;
 pub mod machine;
 pub mod mail;

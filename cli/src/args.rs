@@ -13,6 +13,7 @@ use crate::global::Global;
 use crate::group::GroupCommand;
 use crate::ids::IdsCommand;
 use crate::key::KeyCommand;
+use crate::l2tp::L2tpCommand;
 use crate::lease::LeaseCommand;
 use crate::login::LoginArgs;
 use crate::machine::MachineCommand;
@@ -114,6 +115,9 @@ pub(crate) enum Command {
     /// DHCP leases.
     #[command(subcommand)]
     Lease(LeaseCommand),
+    /// L2TP tunnels.
+    #[command(subcommand)]
+    L2tp(L2tpCommand),
     /// Address pools.
     #[command(subcommand)]
     Pool(PoolCommand),

@@ -4,25 +4,11 @@ use crate::error::CliError;
 use crate::format::bytes;
 use crate::global::Global;
 use crate::output;
-use crate::session::parse_id;
-use api::model::{GroupService, SessionId};
+use crate::session::{Service, parse_id};
+use api::model::SessionId;
+use api::types::TypeFilter;
 use api::types::event::{EventId, EventQuery, StreamItem, SubscriberEvent};
-use clap::{Args, Subcommand, ValueEnum};
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Service {
-    Pppoe,
-    Dhcp,
-}
-
-impl From<Service> for GroupService {
-    fn from(service: Service) -> Self {
-        match service {
-            Service::Pppoe => Self::Pppoe,
-            Service::Dhcp => Self::Dhcp,
-        }
-    }
-}
+use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub(crate) enum EventsCommand {
@@ -69,7 +55,7 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
     let kinds: Vec<_> = args.events.iter().map(|kind| kind.label()).collect();
     let query = EventQuery {
         events: (!kinds.is_empty()).then(|| kinds.join(",")),
-        service: args.service.map(GroupService::from),
+        service: args.service.map(TypeFilter::from),
         username: args.user,
         group: args.group,
         session: args.session,

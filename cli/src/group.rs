@@ -232,7 +232,7 @@ fn fence(fence: Option<Fence>) -> &'static str {
 
 /// Formats one row per group; also used by `cluster status` and `top`.
 pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
-    let mut table = output::table(&[
+    let mut titles = vec![
         "GROUP",
         "VRID",
         "VIRTUAL MAC",
@@ -242,15 +242,18 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
         "PPPOE",
         "DHCP",
         "STANDBY",
-    ])
-    .csv_title("ACTIVE", "OWNER");
+    ];
+    // It comes last, so that the other columns keep their positions.
+    let has_l2tp = groups.iter().any(|g| g.sessions.l2tp > 0);
+    titles.extend(has_l2tp.then_some("L2TP"));
+    let mut table = output::table(&titles).csv_title("ACTIVE", "OWNER");
     for g in groups {
         let standby: Vec<_> = (g.nodes.iter())
             .filter(|n| n.eligible && g.owner.as_ref() != Some(&n.name))
             .map(|n| n.name.as_str())
             .collect();
         let standby = if standby.is_empty() { "none".to_owned() } else { standby.join(",") };
-        table.add_row([
+        let cells = [
             g.name.clone(),
             g.vrid.to_string(),
             g.virtual_mac.to_string(),
@@ -260,7 +263,8 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
             g.sessions.pppoe.to_string(),
             g.sessions.dhcp.to_string(),
             standby,
-        ]);
+        ];
+        table.add_row(cells.into_iter().chain(has_l2tp.then(|| g.sessions.l2tp.to_string())));
     }
     let mut text = output::rows(&table);
     for g in groups.iter().filter(|_| !output::is_csv()) {
@@ -283,6 +287,8 @@ fn quorum_notice(g: &GroupStatus) -> String {
 }
 
 fn show(g: &GroupStatus) -> String {
+    let l2tp =
+        if g.sessions.l2tp > 0 { format!(", {} L2TP", g.sessions.l2tp) } else { String::new() };
     let head = output::pairs(&[
         ("group", g.name.clone()),
         ("vrid", g.vrid.to_string()),
@@ -291,7 +297,7 @@ fn show(g: &GroupStatus) -> String {
         ("epoch", g.epoch.to_string()),
         ("fence", fence(g.fence).to_owned()),
         ("revision", g.revision.to_string()),
-        ("sessions", format!("{} PPPoE, {} DHCP", g.sessions.pppoe, g.sessions.dhcp)),
+        ("sessions", format!("{} PPPoE, {} DHCP{l2tp}", g.sessions.pppoe, g.sessions.dhcp)),
     ]);
     let mut table = output::table(&["NODE", "PROGRAMMED", "ELIGIBLE", "FENCE", "REASON"])
         .csv_title("REASON", "WHY NOT");

@@ -18,6 +18,7 @@ mod global;
 mod group;
 mod ids;
 mod key;
+mod l2tp;
 mod lease;
 mod login;
 mod machine;
@@ -99,6 +100,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Group(command) => group::run(&cli.global, command).await,
         Command::Session(command) => session::run(&cli.global, command).await,
         Command::Subscriber(command) => subscriber::run(&cli.global, command).await,
+        Command::L2tp(command) => l2tp::run(&cli.global, command).await,
         Command::Lease(command) => lease::run(&cli.global, command).await,
         Command::Plan(command) => plan::run(&cli.global, command).await,
         Command::Pool(command) => pool::run(&cli.global, command).await,

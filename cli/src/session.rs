@@ -18,8 +18,9 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Service {
+pub(crate) enum Service {
     Pppoe,
+    L2tp,
     Dhcp,
     Static,
 }
@@ -28,6 +29,7 @@ impl From<Service> for TypeFilter {
     fn from(service: Service) -> Self {
         match service {
             Service::Pppoe => Self::Pppoe,
+            Service::L2tp => Self::L2tp,
             Service::Dhcp => Self::Dhcp,
             Service::Static => Self::Static,
         }
@@ -448,13 +450,13 @@ fn show(s: &SubscriberDetail) -> String {
         ("since", time(s.started_at)),
         ("accounting id", s.acct_session_id.clone()),
     ];
+    if let Some(call) = &s.l2tp {
+        all.retain(|(name, _)| !["mac", "vlans"].contains(name));
+        all.extend(crate::l2tp::call_rows(call));
+    }
     all.extend(s.pppoe_session_id.map(|sid| ("pppoe session", sid.to_string())));
-    if let Some(at) = s.lease_expires_at {
-        all.push(("lease until", time(at)));
-    }
-    if let Some(name) = &s.hostname {
-        all.push(("host name", name.clone()));
-    }
+    all.extend(s.lease_expires_at.map(|at| ("lease until", time(at))));
+    all.extend(s.hostname.clone().map(|name| ("host name", name)));
     let quota = s.over_quota.then(|| "used up".to_owned());
     let rate_source = s.sources.as_ref().map(|sources| sources.rates());
     let plan_source = s.sources.as_ref().and_then(|sources| sources.plan.clone());

@@ -168,8 +168,7 @@ fn rate(before: Option<u64>, now: Option<u64>, elapsed: Duration) -> String {
 
 fn frame(before: &Sample, now: &Sample) -> String {
     let s = &now.status;
-    let sessions: u64 =
-        s.groups.iter().map(|g| g.sessions.pppoe + g.sessions.dhcp + g.sessions.statics).sum();
+    let sessions: u64 = s.groups.iter().map(|g| g.sessions.total()).sum();
     let leader = or_dash(s.leader.as_ref());
     let head = format!(
         "cluster {}  leader {leader}  term {}  revision {}  sessions {sessions}",

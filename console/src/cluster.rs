@@ -117,7 +117,7 @@ fn group_node(group: &GroupStatus, node: &GroupNodeStatus, denied: Option<&Strin
 }
 
 fn group(group: &GroupStatus, denied: Option<&String>) -> Group {
-    let sessions = group.sessions.pppoe + group.sessions.dhcp + group.sessions.statics;
+    let sessions = group.sessions.total();
     let sessions = text::plural(sessions, "session");
     let (state, class) = match (&group.owner, group.fence) {
         (Some(owner), Some(Fence::Open)) => (format!("active on {owner}, {sessions}"), "good"),

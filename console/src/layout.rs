@@ -45,6 +45,7 @@ const MENU: &[(&str, &[Entry])] = &[
         ("/settings?at=groups", "Groups", &[Permission::BackupRead]),
         ("/settings?at=bgp", "BGP", &[Permission::BackupRead]),
         ("/settings?at=ospf", "OSPF", &[Permission::BackupRead]),
+        ("/l2tp", "L2TP", &[Permission::SubscribersRead]),
         ("/access", "Firewall", &[Permission::PolicyRead, Permission::RulesRead, Permission::NatRead]),
     ]),
     ("System", &[

@@ -18,6 +18,7 @@ mod firewall;
 mod form;
 mod graphs;
 mod ip_lookup;
+mod l2tp;
 mod layout;
 mod live;
 mod login;
@@ -53,6 +54,7 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(settings::routes())
         .merge(outages::routes())
         .merge(cluster::routes())
+        .merge(l2tp::routes())
         .merge(capacity::routes())
         .merge(audit_log::routes())
         .merge(configuration::routes())

@@ -44,7 +44,7 @@ pub(crate) fn query_params<const N: usize>(values: [(&str, &str); N]) -> String 
 struct Params {
     #[serde(default)]
     search: String,
-    /// `pppoe`, `dhcp`, `static`, or empty for all.
+    /// `pppoe`, `l2tp`, `dhcp`, `static`, or empty for all.
     #[serde(default)]
     kind: String,
     #[serde(skip)]
@@ -55,7 +55,7 @@ struct Params {
 
 /// Options of the session type filter.
 const KINDS: &[(&str, &str)] =
-    &[("", "All"), ("pppoe", "PPPoE"), ("dhcp", "DHCP"), ("static", "Static")];
+    &[("", "All"), ("pppoe", "PPPoE"), ("l2tp", "L2TP"), ("dhcp", "DHCP"), ("static", "Static")];
 
 impl Params {
     fn form(&self) -> FormData {
@@ -103,7 +103,12 @@ struct Page {
 
 /// Summarises the online sessions by type.
 fn online(totals: &SubscriberTotals) -> String {
-    let kinds = [(totals.pppoe, "PPPoE"), (totals.dhcp, "DHCP"), (totals.statics, "static")];
+    let kinds = [
+        (totals.pppoe, "PPPoE"),
+        (totals.l2tp, "L2TP"),
+        (totals.dhcp, "DHCP"),
+        (totals.statics, "static"),
+    ];
     let kinds =
         kinds.iter().filter(|(n, _)| *n > 0).map(|(n, kind)| format!("{} {kind}", count(*n)));
     let kinds: Vec<_> = kinds.collect();
@@ -195,7 +200,7 @@ mod tests {
 
     #[test]
     fn the_summary_counts_online_sessions_and_recent_refusals() {
-        let totals = SubscriberTotals { total: 8412, pppoe: 8001, dhcp: 411, statics: 0 };
+        let totals = SubscriberTotals { total: 8412, pppoe: 8001, l2tp: 0, dhcp: 411, statics: 0 };
         assert_eq!(
             online(&totals),
             "8\u{202f}412 subscribers online: 8\u{202f}001 PPPoE, 411 DHCP."

@@ -134,7 +134,7 @@ static __always_inline int drop_unknown(struct up_key *key, __u32 slot, __u16 ty
 	bool is_assigned = bpf_map_lookup_elem(&sessions_down, &source);
 
 	count_drop(is_assigned ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION);
-	if (!fence_open(slot))
+	if (!key->port || !fence_open(slot))
 		return XDP_DROP;
 	if (key->sid)
 		return may_report(REPORT_SESSIONS) ? XDP_PASS : XDP_DROP;
@@ -185,7 +185,7 @@ static __noinline int police_unqueued(struct packet *packet, struct counters *co
 }
 
 /* Forwards a decapsulated packet or passes it to the stack. Bills it unless a rule or a queue may yet drop it. */
-static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, struct counters *counters, bool is_steered)
+static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, struct counters *counters, struct arrival by)
 {
 	struct cached_up *cached = &packet->cached.up;
 	bool is_ipv6 = packet->type == ETH_P_IPV6;
@@ -216,7 +216,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (!(mark & MARK_UNBILLED))
 		count_packet(&counters->up, packet->bytes);
 	if (core && verdict == XDP_REDIRECT)
-		return forward_up(ctx, cached, is_ipv6, core, mark, is_steered);
+		return forward_up(ctx, cached, is_ipv6, core, mark, by);
 	eth = (void *)(long)ctx->data;
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return drop_xdp(DROP_MALFORMED);
@@ -246,7 +246,7 @@ static __always_inline void note_heard(__u32 index, __u64 now)
 }
 
 /* Polices, decapsulates and forwards a packet that passed anti-spoofing. */
-static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet, bool is_steered)
+static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet, struct arrival by)
 {
 	struct up_path *session = &packet->cached.up.session;
 	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
@@ -257,7 +257,8 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 
 	if (!fence_open_at(session->slot, now)) {
 		/* A standby cannot ask a PPPoE subscriber, but a switch that has lost the active node floods its traffic. */
-		note_heard(session->port, now);
+		if (!by.from_core)
+			note_heard(session->port, now);
 		return drop_xdp(DROP_FENCE_SHUT);
 	}
 	if (session->flags & F_BLOCK)
@@ -279,7 +280,7 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 	eth->h_proto = bpf_htons(packet->type);
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
-	return send_up(ctx, packet, counters, is_steered);
+	return send_up(ctx, packet, counters, by);
 }
 
 /* Finds the session of a packet. */
@@ -381,24 +382,25 @@ static __always_inline bool fits_frame(struct xdp_md *ctx, const struct packet *
 	return sizeof(struct ethhdr) + packet->strip + packet->bytes <= bpf_xdp_get_buff_len(ctx);
 }
 
-/* Validates a frame and returns its session, or NULL with packet->verdict set. */
-static __noinline struct up_value *identify(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
+/* Validates a frame and returns its session, or NULL with packet->verdict set. `lns` is set for one from a tunnel. */
+static __noinline struct up_value *identify(struct xdp_md *ctx, const struct parsed *p, struct packet *packet,
+					    const struct lns *lns)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
 	__u32 offset = offset_of(p);
 	__u32 max_len = ~0u; /* payload length according to the PPPoE header */
 	struct ethhdr *eth = data;
-	struct up_key key = {};
+	struct up_key key = { .sid = lns ? SID_L2TP : 0 };
+	struct port port = { .slot = lns ? lns->slot : 0 };
 	struct group *group;
 	struct pppoe *pppoe;
-	struct port port;
 	struct iphdr *ip;
 
 	packet->source = packet->control_port = 0;
 	if ((void *)(eth + 1) > end)
 		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
-	if (!find_port(ctx->ingress_ifindex, p->outer, &port))
+	if (!lns && !find_port(ctx->ingress_ifindex, p->outer, &port))
 		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
 	group = group_at(port.slot);
 	if (!group)
@@ -478,6 +480,23 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	if (!key.sid)
 		key.address = packet->source;
 	return session_of(&key, port.slot, packet);
+}
+
+/* Completes `packet` with its session, from the flow cache or by identify(); false if it has none. */
+static __always_inline bool find_session(struct xdp_md *ctx, const struct parsed *p, struct packet *packet,
+					 const struct lns *lns)
+{
+	struct up_value *session;
+
+	packet->cache = cache_get_up(ctx, p, packet);
+	if (packet->cache == CACHE_HIT)
+		return true;
+	session = identify(ctx, p, packet, lns);
+	if (!session)
+		return false;
+	packet->cached.up.session = session->path;
+	packet->block = session->block;
+	return true;
 }
 
 #endif

@@ -47,6 +47,7 @@
 #define HANDOFF_STACK bpf_htons(0x5554) /* to be routed by the IP stack */
 #define HANDOFF_QUEUE bpf_htons(0x5551) /* routed already; to be queued on an access port */
 #define HANDOFF_DROP bpf_htons(0x5544)	/* counted as dropped; see steering.h */
+#define HANDOFF_TUNNEL bpf_htons(0x554c) /* from an L2TP session, by way of an access port; see l2tp_skb.h */
 #define HANDOFF_CORE 0x5560		/* likewise on a core port, whose number is added; in host order */
 
 struct handoff {
@@ -60,6 +61,7 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 
 #define IP_FRAGMENT_OFFSET 0x1fff
 #define IP_MORE_FRAGMENTS 0x2000
+#define OUTER_TTL 64
 #define PADDING_MAX 32 /* after the shortest UDP packet, with room for tags and a frame checksum */
 #define TCP_LEN_MIN 20
 #define TCP_FLAGS_AT 13
@@ -132,6 +134,7 @@ struct vmac_key {
 	__u8 pad[2];
 };
 
+/* An L2TP session has port 0, its LAC's address in place of the VLAN IDs, SID_L2TP, and a MAC address made of its IDs. */
 struct up_key {
 	__u16 port;
 	__u16 outer;
@@ -141,6 +144,8 @@ struct up_key {
 	__u16 pad;
 	__be32 address; /* 0 for PPPoE, where the session id is unique */
 };
+
+#define SID_L2TP 0xffff /* reserved in PPPoE */
 
 /* A session ID and its CGNAT port blocks; size is 0 without NAT. */
 struct block {
@@ -161,7 +166,7 @@ struct up_path {
 	__u16 port;
 	__u8 slot;
 	__u8 flags;
-	__u16 mtu; /* of a PPPoE session, in bytes; otherwise 0 */
+	__u16 mtu; /* of a PPP session, in bytes; otherwise 0 */
 	__u16 peak; /* the rate of a burst, in 256ths of rate_bps; 0 for none */
 };
 
@@ -184,7 +189,7 @@ struct down_path {
 	__u16 mtu; /* in bytes */
 	__u16 peak;
 	__u32 device; /* egress ifindex if XDP can redirect there; otherwise 0 */
-	__u32 pad2;
+	__be32 lac; /* of an L2TP session, whose `outer`, `inner` and `sid` are the LAC's tunnel ID, session ID and UDP port */
 };
 
 struct down_value {
@@ -298,6 +303,21 @@ struct {
 	__type(key, __u32);
 	__type(value, struct runtime);
 } runtime SEC(".maps");
+
+/* The endpoint of L2TP tunnels. */
+struct lns {
+	__be32 address; /* 0 for none */
+	__u16 port;	/* the access port to which the IP stack attributes their subscribers */
+	__u16 slot;
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __u32);
+	__type(value, struct lns);
+} lns_endpoint SEC(".maps");
 
 /* Interface index -> access port. */
 struct {

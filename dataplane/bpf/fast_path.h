@@ -10,6 +10,7 @@
 #define TANDEM_FAST_PATH_H
 
 #include "cache_refresh.h"
+#include "capture.h"
 #include "classifier.h"
 #include "meter.h"
 #include "nat.h"
@@ -79,13 +80,19 @@ static __always_inline int hand_off(struct ethhdr *eth, __be16 step, __u32 value
 	return XDP_PASS;
 }
 
-/* Whether this CPU may redirect a frame. `is_steered` says that it came through a CPUMAP (steering.h). */
-static __always_inline bool may_redirect(bool is_up, bool is_steered)
+/* How a frame has reached the program. */
+struct arrival {
+	bool from_core;
+	bool is_steered; /* through a CPUMAP (steering.h) */
+};
+
+/* Whether this CPU may redirect a frame. */
+static __always_inline bool may_redirect(struct arrival by, bool to_core)
 {
 	struct runtime *now = only_entry(&runtime);
 
-	return now && (!is_steered || (now->flags & (is_up ? ACCESS_NATIVE : CORE_NATIVE))) &&
-	       bpf_get_smp_processor_id() < (is_up ? now->cpus_to_core : now->cpus_to_access);
+	return now && (!by.is_steered || (now->flags & (by.from_core ? CORE_NATIVE : ACCESS_NATIVE))) &&
+	       bpf_get_smp_processor_id() < (to_core ? now->cpus_to_core : now->cpus_to_access);
 }
 
 /* Returns the mark for a session's upstream packets. */
@@ -244,11 +251,11 @@ static __always_inline bool rewrite_packet(struct xdp_md *ctx, bool is_ipv6, con
 }
 
 /*
- * Sends a packet to the core by its cache entry. If its session has a queue, or it cannot be redirected, access_ingress
- * passes it on with this mark.
+ * Sends a packet to the core by its cache entry. If its session has a queue, or it cannot be redirected, the tc ingress
+ * program passes it on with this mark.
  */
 static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6, struct core *core,
-				      __u32 mark, bool is_steered)
+				      __u32 mark, struct arrival by)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
 
@@ -257,7 +264,7 @@ static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cach
 	copy_mac(eth->h_source, eth->h_dest); /* the virtual MAC */
 	copy_mac(eth->h_dest, cached->hop.mac);
 	count_fast(FAST_UP);
-	if (!(cached->session.flags & F_REDIRECT) || !may_redirect(true, is_steered))
+	if (!(cached->session.flags & F_REDIRECT) || !may_redirect(by, true))
 		return hand_off(eth, bpf_htons(HANDOFF_CORE + cached->hop.port), mark);
 	return bpf_redirect(core->devices[cached->hop.port % CORE_PORTS_MAX], 0);
 }
@@ -384,6 +391,41 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	return found == FLOW_KNOWN || found == FLOW_UNKNOWN ? admit_down(ctx, cached, session, p, found) : XDP_PASS;
 }
 
+/* Encapsulates a packet for its LAC. Returns the egress ifindex, or 0. */
+static __noinline __u32 enter_tunnel(struct xdp_md *ctx, const struct down_path *session, const struct next_hop *hop,
+				     bool is_ipv6, __u32 bytes)
+{
+	struct group *group = group_at(session->slot);
+	struct core *core = settings();
+	struct ethhdr *eth;
+
+	if (!group || !core || bpf_xdp_adjust_head(ctx, -(int)TUNNEL_LEN) ||
+	    !put_tunnel((void *)(long)ctx->data, (void *)(long)ctx->data_end, session, group, is_ipv6, bytes))
+		return 0;
+	if (is_capturing())
+		capture_xdp(ctx, true);
+	eth = (void *)(long)ctx->data;
+	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
+		return 0;
+	copy_mac(eth->h_dest, hop->mac);
+	return core->devices[hop->port % CORE_PORTS_MAX];
+}
+
+/* The same for an access port. */
+static __always_inline __u32 enter_line(struct xdp_md *ctx, const struct down_path *session, const struct group *group,
+					bool is_ipv6, __u32 bytes)
+{
+	__u32 grow = encap_len(session);
+
+	if ((grow && bpf_xdp_adjust_head(ctx, -(int)grow)) ||
+	    !put_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, session, group,
+		       bpf_htons(is_ipv6 ? ETH_P_IPV6 : ETH_P_IP), bytes))
+		return 0;
+	if (is_capturing())
+		capture_xdp(ctx, true);
+	return session->device;
+}
+
 /*
  * Sends a packet to its subscriber by its cache entry, after the checks of access_egress. If its session has a queue, or
  * it cannot be redirected, that program gets it from core_ingress.
@@ -394,14 +436,20 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 	struct down_path *session = &cached->session;
 	struct group *group = group_at(session->slot);
 	struct ethhdr *eth = (void *)(long)ctx->data;
+	struct next_hop *hop = NULL;
 	struct counters *counters;
-	__u32 grow;
+	__u32 device = session->device;
 	int result;
 
 	if (!group || (void *)(eth + 1) > (void *)(long)ctx->data_end || !same_mac(eth->h_dest, group->vmac) ||
 	    bytes > session->mtu)
 		return XDP_PASS;
-	if (!session->device || !may_redirect(false, is_steered)) {
+	if (is_l2tp(session)) {
+		hop = route_to_lac(ctx, session->lac);
+		if (!hop || TUNNEL_LEN + bytes > hop->mtu)
+			device = 0;
+	}
+	if (!device || !may_redirect((struct arrival){ true, is_steered }, hop)) {
 		if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 			return drop_xdp(DROP_MALFORMED);
 		count_fast(FAST_DOWN);
@@ -419,14 +467,12 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 		mark_congestion(ctx);
 	if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 		return drop_xdp(DROP_MALFORMED);
-	grow = encap_len(session);
-	if ((grow && bpf_xdp_adjust_head(ctx, -(int)grow)) ||
-	    !put_frame((void *)(long)ctx->data, (void *)(long)ctx->data_end, session, group,
-		       bpf_htons(is_ipv6 ? ETH_P_IPV6 : ETH_P_IP), bytes))
+	device = hop ? enter_tunnel(ctx, session, hop, is_ipv6, bytes) : enter_line(ctx, session, group, is_ipv6, bytes);
+	if (!device)
 		return drop_xdp(DROP_NO_ROOM);
 	count_packet(&counters->down, bytes);
 	count_fast(FAST_DOWN);
-	return bpf_redirect(session->device, 0);
+	return bpf_redirect(device, 0);
 }
 
 /* Handles a frame from the core that is addressed to a virtual MAC. */

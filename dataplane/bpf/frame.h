@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Encapsulation towards subscribers: Ethernet, up to two VLAN tags, PPPoE. */
+/* Encapsulation towards subscribers: Ethernet, up to two VLAN tags and PPPoE; or L2TP. */
 #ifndef TANDEM_FRAME_H
 #define TANDEM_FRAME_H
 
@@ -16,6 +16,26 @@
 #define PPPOE_MTU 1492 /* over standard Ethernet */
 #define FRAME_LEN_MAX (sizeof(struct ethhdr) + 2 * TAG_LEN + PPPOE_LEN)
 
+#define PORT_L2TP 1701
+#define L2TP_VERSION 2
+#define PPP_PREFIX 0xff03 /* HDLC's address and control fields */
+#define TUNNEL_LEN (sizeof(struct iphdr) + sizeof(struct udphdr) + sizeof(struct l2tp_data))
+
+/* The shortest header of a data packet, RFC 2661 section 3.1, and PPP's. */
+struct l2tp_data {
+	__be16 flags;
+	__be16 tunnel;
+	__be16 session;
+	__be16 prefix;
+	__be16 protocol;
+};
+
+static __always_inline bool is_l2tp(const struct down_path *session)
+{
+	return session->lac;
+}
+
+/* Only for a session on an access port. */
 static __always_inline bool is_pppoe(const struct down_path *session)
 {
 	return session->sid;
@@ -24,7 +44,7 @@ static __always_inline bool is_pppoe(const struct down_path *session)
 /* Whether the subscriber speaks PPP, so that its hosts may not know the session's MTU. */
 static __always_inline bool is_ppp(const struct down_path *session)
 {
-	return is_pppoe(session);
+	return is_l2tp(session) || is_pppoe(session);
 }
 
 /* Returns the bytes that a session's encapsulation adds to an Ethernet header. */
@@ -62,6 +82,52 @@ static __always_inline bool put_frame(void *data, void *end, const struct down_p
 	*at++ = bpf_htons(session->sid);
 	*at++ = bpf_htons(bytes + TYPE_LEN);
 	*at = bpf_htons(type == bpf_htons(ETH_P_IPV6) ? PPP_IPV6 : PPP_IPV4);
+	return true;
+}
+
+/* Completes a new IPv4 header without options. */
+static __always_inline void set_checksum(struct iphdr *ip)
+{
+	__u32 sum = 0;
+
+	for (__u32 i = 0; i < sizeof(*ip) / 2; i++)
+		sum += ((mac_word *)ip)[i];
+	sum = (sum & 0xffff) + (sum >> 16);
+	ip->check = ~(sum + (sum >> 16));
+}
+
+/*
+ * Like put_frame(), for L2TP. The destination is the session's MAC address, by which a capture finds the frame. Routers may
+ * fragment the packet, since their ICMP errors could not be passed on.
+ */
+static __always_inline bool put_tunnel(void *data, void *end, const struct down_path *session, const struct group *group,
+				       bool is_ipv6, __u32 bytes)
+{
+	struct lns *lns = only_entry(&lns_endpoint);
+	struct ethhdr *eth = data;
+	struct iphdr *ip = (void *)(eth + 1);
+	struct udphdr *udp = (void *)(ip + 1);
+	struct l2tp_data *l2tp = (void *)(udp + 1);
+
+	if (!lns || (void *)(l2tp + 1) > end)
+		return false;
+	copy_mac(eth->h_dest, session->mac);
+	copy_mac(eth->h_source, group->vmac);
+	eth->h_proto = bpf_htons(ETH_P_IP);
+	*ip = (struct iphdr){
+		.version = 4,
+		.ihl = 5,
+		.tot_len = bpf_htons(TUNNEL_LEN + bytes),
+		.id = bpf_get_prandom_u32(),
+		.ttl = OUTER_TTL,
+		.protocol = IPPROTO_UDP,
+		.saddr = lns->address,
+		.daddr = session->lac,
+	};
+	set_checksum(ip);
+	*udp = (struct udphdr){ bpf_htons(PORT_L2TP), bpf_htons(session->sid), bpf_htons(TUNNEL_LEN - sizeof(*ip) + bytes), 0 };
+	*l2tp = (struct l2tp_data){ bpf_htons(L2TP_VERSION), bpf_htons(session->outer), bpf_htons(session->inner),
+				    bpf_htons(PPP_PREFIX), bpf_htons(is_ipv6 ? PPP_IPV6 : PPP_IPV4) };
 	return true;
 }
 

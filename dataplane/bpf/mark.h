@@ -33,6 +33,8 @@
 #define MARK_REJECT 0xc0000000u
 /* A frame from the daemon's probe socket, which may leave an access port from the port's own address. */
 #define MARK_PROBE 0xc0000001u
+/* Set by nftables: a LAC's packet for the daemon, which the operator's rules do not judge. */
+#define MARK_L2TP 0xc0000002u
 
 /*
  * Signature of a subscriber's packet that has passed all checks and waits in a port's qdisc. The mark has the session

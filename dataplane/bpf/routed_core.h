@@ -13,7 +13,6 @@
 #include "fast_path.h"
 
 #define GROUP_NETWORKS_MAX 8192
-#define RELAY_TTL 64
 #define IP_DONT_FRAGMENT 0x4000
 
 struct group_network {
@@ -79,7 +78,7 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 	struct relay *tunnel = bpf_map_lookup_elem(&relays, &slot);
 	struct ethhdr *eth, *old;
 	struct iphdr *ip;
-	__u32 sum = 0, bytes = bpf_xdp_get_buff_len(ctx) - sizeof(*eth) + sizeof(*ip);
+	__u32 bytes = bpf_xdp_get_buff_len(ctx) - sizeof(*eth) + sizeof(*ip);
 	__u8 protocol;
 	void *end;
 
@@ -105,15 +104,12 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 		.ihl = 5,
 		.tot_len = bpf_htons(bpf_xdp_get_buff_len(ctx) - sizeof(*eth)),
 		.frag_off = bpf_htons(IP_DONT_FRAGMENT),
-		.ttl = RELAY_TTL,
+		.ttl = OUTER_TTL,
 		.protocol = protocol,
 		.saddr = tunnel->source,
 		.daddr = tunnel->peer,
 	};
-	for (__u32 i = 0; i < sizeof(*ip) / 2; i++)
-		sum += ((mac_word *)ip)[i];
-	sum = (sum & 0xffff) + (sum >> 16);
-	ip->check = ~(sum + (sum >> 16));
+	set_checksum(ip);
 	count_fast(RELAYED);
 	return XDP_TX;
 }

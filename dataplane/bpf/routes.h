@@ -249,6 +249,43 @@ static __always_inline void route_up(struct xdp_md *ctx, struct cached_up *cache
 		route_up4(ctx, cached);
 }
 
+/* Looks up the route to a LAC, in XDP or tc. A result other than success or NO_NEIGH means that there is none. */
+static __always_inline long lookup_lac(void *ctx, __be32 lac, struct bpf_fib_lookup *fib)
+{
+	struct lns *lns = only_entry(&lns_endpoint);
+	struct core *core = settings();
+
+	if (!lns || !lns->address || !core)
+		return BPF_FIB_LKUP_RET_UNREACHABLE;
+	fib->family = FAMILY_IPV4;
+	fib->ifindex = core->devices[0];
+	fib->ipv4_src = lns->address;
+	fib->ipv4_dst = lac;
+	return bpf_fib_lookup(ctx, fib, sizeof(*fib), 0);
+}
+
+/* Returns the next hop towards a LAC. Its MTU is 0 if tc must send the packet. Its entry has no ingress device. */
+static __noinline struct next_hop *route_to_lac(struct xdp_md *ctx, __be32 lac)
+{
+	struct route4 *route = route_entry(false, ~lac);
+	struct next_hop now = no_hop(), *hop;
+
+	if (!route)
+		return NULL;
+	hop = &route->route.hop;
+	if (route->to != lac || route->route.device || hop->generation != now.generation || hop->period != now.period) {
+		struct bpf_fib_lookup fib = {};
+
+		*route = (struct route4){ .route.hop = now, .to = lac };
+		if (lookup_lac(ctx, lac, &fib) == BPF_FIB_LKUP_RET_SUCCESS)
+			hop->port = core_port(fib.ifindex);
+		if (hop->port < CORE_PORTS_MAX)
+			hop->mtu = fib.mtu_result;
+		copy_mac(hop->mac, fib.dmac);
+	}
+	return hop;
+}
+
 /* Whether the kernel routes an address to this access port. A network routed to a session may cover other routes. */
 static __noinline bool is_routed_to(struct xdp_md *ctx, __be32 address, __u32 port)
 {

@@ -6,7 +6,7 @@
  *
  * The two XDP programs forward eligible packets directly to the other port (fast_path.h). access_xdp may first move a
  * frame to another CPU (steering.h), and core_xdp may relay one to another node (routed_core.h). With firewall or NAT
- * rules, all programs use the flow table (flow_table.h).
+ * rules, all programs use the flow table (flow_table.h). Subscribers in L2TP tunnels arrive on the core ports (l2tp.h).
  *
  * The programs check a group's fence before passing its traffic, and drop banned packets. access_xdp polices
  * the control frames that go to the daemon (policing.h).
@@ -22,6 +22,7 @@
 #include "core.h"
 #include "fast_path.h"
 #include "flow_skb.h"
+#include "l2tp_skb.h"
 #include "policing.h"
 #include "queues.h"
 #include "routed_core.h"
@@ -74,23 +75,18 @@ static __always_inline int from_access(struct xdp_md *ctx, bool is_steered, bool
 	/* Pass LACP and other slow protocols, or the bond would lose its members. */
 	if (eth->h_proto == bpf_htons(ETH_P_SLOW))
 		return XDP_PASS;
-	if (parse_tags(data, end, &p) || (eth->h_source[0] & MAC_GROUP_BIT))
+	if (eth->h_source[0] & MAC_GROUP_BIT)
+		return *(mac_word *)eth->h_source == HANDOFF_TUNNEL ? XDP_PASS : drop_xdp(DROP_MALFORMED);
+	if (parse_tags(data, end, &p))
 		return drop_xdp(DROP_MALFORMED);
 	if (!is_steered && steer(ctx, &p, is_linear))
 		return XDP_REDIRECT;
 	packet = only_entry(&packet_scratch);
 	if (!packet)
 		return drop_xdp(DROP_NO_ROOM);
-	packet->cache = cache_get_up(ctx, &p, packet);
-	if (packet->cache != CACHE_HIT) {
-		struct up_value *session = identify(ctx, &p, packet);
-
-		if (!session)
-			return to_daemon(ctx, &p, packet);
-		packet->cached.up.session = session->path;
-		packet->block = session->block;
-	}
-	return accept_packet(ctx, packet, is_steered);
+	if (!find_session(ctx, &p, packet, NULL))
+		return to_daemon(ctx, &p, packet);
+	return accept_packet(ctx, packet, (struct arrival){ false, is_steered });
 }
 
 #define XDP_PROGRAM(name, linear_name, target, body) \
@@ -120,6 +116,24 @@ static __always_inline bool address_to_core(struct __sk_buff *skb, const struct 
 	return !bpf_skb_store_bytes(skb, ETH_ALEN, group->vmac, ETH_ALEN, 0);
 }
 
+static __always_inline bool is_for_core(const struct handoff *handoff)
+{
+	return (bpf_ntohs(handoff->step) & ~(CORE_PORTS_MAX - 1)) == HANDOFF_CORE;
+}
+
+/* Sends a packet that XDP has routed and could not redirect. */
+static __noinline int send_to_core(struct __sk_buff *skb, const struct handoff *handoff)
+{
+	struct group *group = group_at(slot_of(handoff->value));
+	struct core *core = settings();
+	__u32 device;
+
+	if (!group || !core)
+		return drop_tc(DROP_NO_GROUP);
+	device = core->devices[bpf_ntohs(handoff->step) % CORE_PORTS_MAX];
+	return address_to_core(skb, group, device, handoff->value) ? bpf_redirect(device, 0) : drop_tc(DROP_NO_ROOM);
+}
+
 /*
  * Admits packets that access_xdp accepted. Everything else was meant for the packet sockets, which have seen it by
  * now, and must not reach the stack.
@@ -133,19 +147,11 @@ int access_ingress(struct __sk_buff *skb)
 	if ((void *)(eth + 1) > (void *)(long)skb->data_end)
 		return TC_ACT_SHOT;
 	copy_mac((__u8 *)&handoff, eth->h_source);
-	if ((bpf_ntohs(handoff.step) & ~(CORE_PORTS_MAX - 1)) == HANDOFF_CORE) {
-		struct group *group = group_at(slot_of(handoff.value));
-		struct core *core = settings();
-		__u32 device;
-
-		if (!group || !core)
-			return drop_tc(DROP_NO_GROUP);
-		device = core->devices[bpf_ntohs(handoff.step) % CORE_PORTS_MAX];
-		if (!address_to_core(skb, group, device, handoff.value))
-			return drop_tc(DROP_NO_ROOM);
-		return bpf_redirect(device, 0);
-	}
-	if (handoff.step != HANDOFF_STACK)
+	if (is_for_core(&handoff))
+		return send_to_core(skb, &handoff);
+	if (handoff.step == HANDOFF_TUNNEL && (!skb->mark || skb->mark != handoff.value))
+		return drop_tc(DROP_MALFORMED);
+	if (handoff.step != HANDOFF_STACK && handoff.step != HANDOFF_TUNNEL)
 		return handoff.step == HANDOFF_DROP ? TC_ACT_SHOT : discard(eth);
 	if (cluster_traffic(skb, eth->h_proto) & (CLUSTER_PORT | CLUSTER_PORT_UNKNOWN))
 		return drop_tc(DROP_CLUSTER_PORT);
@@ -232,8 +238,10 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 		return drop_tc(DROP_POLICED);
 	if (verdict == METER_CONGESTED)
 		bpf_skb_ecn_set_ce(skb);
-	if (wrap(skb, session, group, type, bytes) != TC_ACT_OK)
-		return TC_ACT_SHOT;
+	verdict = is_l2tp(session) ? send_to_lac(skb, session, group, type == bpf_htons(ETH_P_IPV6), bytes) :
+				     wrap(skb, session, group, type, bytes);
+	if (verdict == TC_ACT_SHOT)
+		return verdict;
 	bill_sender(skb->mark, bytes);
 	/* tc_index cannot hold the length of a larger packet, which only the node itself sends. */
 	if (is_billed_later(session->flags) && bytes <= 0xffff)
@@ -242,7 +250,7 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 		count_packet(&counters->down, bytes);
 	enqueue(skb, device, mark | (session->flags & F_CLASS ? MARK_CLASS : 0), bytes);
 	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
-	return device != skb->ifindex ? bpf_redirect(device, 0) : TC_ACT_OK;
+	return verdict == TC_ACT_OK && device != skb->ifindex ? bpf_redirect(device, 0) : verdict;
 }
 
 /*
@@ -254,7 +262,7 @@ static __always_inline int to_access(struct __sk_buff *skb)
 	__u32 mark = skb->mark, port, *device;
 	struct down_value *receiver;
 	struct down_path *session;
-	struct ethhdr eth;
+	struct ethhdr eth __attribute__((aligned(2)));
 	__u64 now;
 
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
@@ -271,6 +279,8 @@ static __always_inline int to_access(struct __sk_buff *skb)
 	}
 	if (mark == MARK_PROBE)
 		return TC_ACT_OK;
+	if (*(mac_word *)eth.h_source == HANDOFF_TUNNEL)
+		return accept_reassembled(skb, &eth);
 	receiver = receiver_of(skb, eth.h_proto);
 	if (!receiver)
 		return TC_ACT_SHOT;
@@ -310,6 +320,21 @@ int access_egress(struct __sk_buff *skb)
 	return verdict;
 }
 
+/* Takes the step that core_xdp has left for a packet. */
+static __noinline int follow_core_xdp(struct __sk_buff *skb, const struct handoff *handoff)
+{
+	__u32 value = handoff->value, *device;
+
+	if (handoff->step == HANDOFF_STACK)
+		return tunnel_to_stack(skb, value);
+	if (is_for_core(handoff))
+		return send_to_core(skb, handoff);
+	if (handoff->step != HANDOFF_QUEUE)
+		return handoff->step == HANDOFF_DROP ? TC_ACT_SHOT : drop_tc(DROP_MALFORMED);
+	device = bpf_map_lookup_elem(&port_devices, &value);
+	return device ? bpf_redirect(*device, 0) : drop_tc(DROP_NO_SESSION);
+}
+
 /*
  * Admits frames for a virtual MAC while its fence is open. The daemon's socket has already seen ARP, neighbour
  * solicitations and return probes. Bans also apply to traffic for the node itself, unless it comes from a member. Only members reach
@@ -335,13 +360,8 @@ int core_ingress(struct __sk_buff *skb)
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
 		return TC_ACT_OK;
 	copy_mac((__u8 *)&handoff, eth.h_source);
-	if (handoff.step == HANDOFF_DROP && is_set(CORE_XDP))
-		return TC_ACT_SHOT;
-	if (handoff.step == HANDOFF_QUEUE && is_set(CORE_XDP)) {
-		__u32 port = handoff.value, *device = bpf_map_lookup_elem(&port_devices, &port);
-
-		return device ? bpf_redirect(*device, 0) : drop_tc(DROP_NO_SESSION);
-	}
+	if ((eth.h_source[0] & MAC_GROUP_BIT) && is_set(CORE_XDP))
+		return follow_core_xdp(skb, &handoff);
 	if (is_return_probe(skb))
 		return TC_ACT_SHOT;
 	cluster = cluster_traffic(skb, eth.h_proto);
@@ -406,7 +426,7 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 
 /*
  * Sends subscriber packets with the virtual MAC while the fence is open. The daemon's frames and those of the fast path
- * already have the virtual MAC and are fenced too. The node's own traffic is not fenced.
+ * already have the virtual MAC and are fenced too. The node's own traffic is not fenced, except L2TP.
  */
 SEC("classifier")
 int core_egress(struct __sk_buff *skb)
@@ -415,6 +435,7 @@ int core_egress(struct __sk_buff *skb)
 	struct vmac_key key = {};
 	struct ethhdr eth;
 	__u32 *by_mac;
+	int verdict;
 
 	if (bpf_skb_load_bytes(skb, 0, &eth, sizeof(eth)))
 		return TC_ACT_OK;
@@ -426,8 +447,7 @@ int core_egress(struct __sk_buff *skb)
 	if (banned_skb(skb, &eth) && !(cluster_traffic(skb, eth.h_proto) & CLUSTER_INTERNAL))
 		return drop_tc(DROP_BANNED);
 	if (mark == MARK_FRAGMENT) {
-		int verdict = hairpin(skb);
-
+		verdict = hairpin(skb);
 		return verdict == TC_ACT_OK ? drop_tc(DROP_NO_MAPPING) : verdict;
 	}
 	if (is_hairpin_hop(eth.h_dest))
@@ -436,6 +456,9 @@ int core_egress(struct __sk_buff *skb)
 	by_mac = bpf_map_lookup_elem(&vmacs, &key);
 	if (by_mac)
 		return pass_fenced(skb, *by_mac);
+	verdict = eth.h_proto == bpf_htons(ETH_P_IP) ? fence_lns(skb) : TC_ACT_UNSPEC;
+	if (verdict != TC_ACT_UNSPEC)
+		return verdict;
 	if (flow_egress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;
 	return eth.h_proto == bpf_htons(ETH_P_IP) ? nat_egress(skb, false) : TC_ACT_OK;
@@ -445,21 +468,25 @@ int core_egress(struct __sk_buff *skb)
  * Forwards eligible downstream packets on the fast path and drops unsolicited ones. Everything else passes
  * unchanged.
  */
-static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool is_steered)
+static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool is_steered, bool is_linear)
 {
 	int verdict = is_set(ROUTED) ? from_routed_core(ctx, is_relayed) : XDP_PASS;
+	struct lns *lns = only_entry(&lns_endpoint);
 	struct ethhdr *eth = (void *)(long)ctx->data;
 
 	if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return verdict;
+	if (lns && is_for_lns(ctx, lns)) {
+		struct tunnel_packet *tunnel = parse_tunnel(ctx);
+
+		return tunnel ? from_tunnel(ctx, lns, tunnel, is_steered, is_linear) : XDP_PASS;
+	}
 	if (!is_set(FAST) || !(is_virtual(eth->h_dest) || (is_set(SHARES) && address_to_group(ctx))))
 		return XDP_PASS;
 	if (eth->h_proto == bpf_htons(ETH_P_IP))
 		verdict = fast_down(ctx, false, is_steered);
 	else if (eth->h_proto == bpf_htons(ETH_P_IPV6))
 		verdict = fast_down(ctx, true, is_steered);
-	if (verdict == XDP_REDIRECT && is_capturing())
-		capture_xdp(ctx, true);
 	return verdict;
 }
 
@@ -473,13 +500,13 @@ static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 	if (eth->h_source[0] & MAC_GROUP_BIT)
 		return drop_xdp(DROP_MALFORMED);
 	is_relayed = is_set(ROUTED) && end_relay(ctx);
-	return is_relayed && steer_relayed(ctx, is_linear) ? XDP_REDIRECT : from_core(ctx, is_relayed, false);
+	return is_relayed && steer_relayed(ctx, is_linear) ? XDP_REDIRECT : from_core(ctx, is_relayed, false, is_linear);
 }
 
-/* Continues with a relayed packet that core_xdp has steered to this CPU. */
-static __always_inline int continue_core(struct xdp_md *ctx, bool is_linear __attribute__((unused)))
+/* Continues with a relayed or tunnelled packet that core_xdp has steered to this CPU. */
+static __always_inline int continue_core(struct xdp_md *ctx, bool is_linear)
 {
-	return steered_action(ctx, from_core(ctx, true, true), CORE_NATIVE);
+	return steered_action(ctx, from_core(ctx, true, true, is_linear), CORE_NATIVE);
 }
 
 XDP_PROGRAM(core_xdp, core_xdp_linear, "", receive_core)

@@ -12,7 +12,7 @@ use model::{
     Session, SessionId, SessionKind, VlanSet,
 };
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
 
 /// A management interface. Subscribers cannot reach its network.
@@ -241,6 +241,15 @@ pub enum Encapsulation {
         /// SESSION_ID, which is never 0.
         sid: u16,
     },
+    /// IPv4, UDP, L2TP and PPP, on a core port. The attachment is that of the call.
+    L2tp {
+        /// The LAC.
+        lac: SocketAddrV4,
+        /// The LAC's ID for the tunnel.
+        tunnel: u16,
+        /// The LAC's ID for the session.
+        session: u16,
+    },
 }
 
 impl Encapsulation {
@@ -248,7 +257,27 @@ impl Encapsulation {
     pub(crate) fn is_ppp(self) -> bool {
         match self {
             Self::Ipoe => false,
-            Self::Pppoe { .. } => true,
+            Self::Pppoe { .. } | Self::L2tp { .. } => true,
+        }
+    }
+
+    /// Returns the shaper that its sessions get. Both directions of a tunnel use the core port, where a session can have
+    /// only one class.
+    pub(crate) fn shaper(self, configured: Shaper) -> Shaper {
+        if self.is_tunnel() { Shaper::Policer } else { configured }
+    }
+
+    pub(crate) fn is_tunnel(self) -> bool {
+        matches!(self, Self::L2tp { .. })
+    }
+
+    fn of(ppp: &model::PppSession) -> Self {
+        match ppp.transport {
+            model::PppTransport::Pppoe { sid } => Self::Pppoe { sid },
+            // The state machine gives every call its line.
+            model::PppTransport::L2tp(_) => ppp.agent.tunnel.as_ref().map_or(Self::Ipoe, |line| {
+                Self::L2tp { lac: line.lac, tunnel: line.peer_tunnel, session: line.peer_session }
+            }),
         }
     }
 }
@@ -267,9 +296,7 @@ impl From<&Session> for SessionEntry {
     /// Assumes that QinQ uses an 802.1ad S-tag as the outer tag; [`AccessPort::service_tag`] overrides this.
     fn from(session: &Session) -> Self {
         let (encapsulation, mtu) = match &session.kind {
-            SessionKind::Ppp(ppp) => match ppp.transport {
-                model::PppTransport::Pppoe { sid } => (Encapsulation::Pppoe { sid }, Some(ppp.mtu)),
-            },
+            SessionKind::Ppp(ppp) => (Encapsulation::of(ppp), Some(ppp.mtu)),
             SessionKind::Dhcp(_) | SessionKind::Static(_) => (Encapsulation::Ipoe, None),
         };
         Self {
@@ -413,6 +440,8 @@ pub struct Services {
     pub nas: Option<NasAddress>,
     /// The reverse proxy's address and ports, while it runs.
     pub proxy: Option<ProxyEndpoint>,
+    /// The endpoint of L2TP tunnels, if any.
+    pub lns: Option<LnsEndpoint>,
     /// Subscriber networks whose forwarded packets are copied to [`Services::INSPECTION_GROUP`].
     pub inspected: BTreeSet<ipnet::IpNet>,
 }
@@ -432,6 +461,23 @@ impl Services {
         };
         own.any(|own| self.inspected.iter().filter_map(as_ipv6).any(|net| net.overlaps(own)))
     }
+}
+
+/// The address of the L2TP network server. Every data node has it, and uses it only while the group's fence is open.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LnsEndpoint {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The group that it follows.
+    pub group: GroupId,
+    /// The networks of the allowed LACs.
+    pub lacs: BTreeSet<IpNet>,
+}
+
+impl LnsEndpoint {
+    /// The source of a frame with a subscriber's packet that has arrived at the UDP socket. Sent on an access port to the MAC
+    /// address of its call, it is checked, billed and routed. Mirrors `HANDOFF_TUNNEL`.
+    pub const INJECTED: MacAddr = MacAddr([0x55, 0x4c, 0, 0, 0, 0]);
 }
 
 /// The address of the reverse proxy. Every data node has it, and the core sends its packets to a group's active node.

@@ -9,6 +9,7 @@ mod firewall;
 pub(crate) mod flow_state;
 mod host_routes;
 pub(crate) mod hotplug;
+mod lns;
 pub(crate) mod losses;
 mod maps_guard;
 mod nic_audit;
@@ -380,7 +381,10 @@ impl Kernel {
     }
 
     /// Completes an entry with the configured or learned outer TPID of its port, and with whether it is inspected.
-    fn completed(&self, entry: SessionEntry) -> SessionEntry {
+    fn completed(&self, mut entry: SessionEntry) -> SessionEntry {
+        if entry.encapsulation.is_tunnel() {
+            entry.attachment.port = self.tunnel_port(entry.group).unwrap_or_default();
+        }
         let port = entry.attachment.port;
         let access = self.cfg.access.iter().find(|access| access.port == port);
         // The learned TPID applies only to QinQ sessions, which default to an S-tag.
@@ -527,7 +531,9 @@ impl Kernel {
         lock(&self.groups).clear();
         self.put_hairpin_routes().await;
         results.push(self.routes.set_nas_stand_in(false).await);
-        results.push(self.routes.set_proxy_address(None).await);
+        for service in ["proxy", "l2tp"] {
+            results.push(self.routes.set_service_address(service, None).await);
+        }
         results.push(self.set_routed_groups(&RoutedGroups::default()).await);
         results.push(self.nft.purge().await);
         let mut script = String::new();

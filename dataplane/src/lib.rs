@@ -26,9 +26,9 @@ pub use config::core::{Core, Relay, RoutedGroups};
 pub use config::limit::Limit;
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
-    AccessPort, Config, Counters, Drift, Encapsulation, GroupConfig, Ipv6Route, Management,
-    NasAddress, Networks6, PoolRoute, ProxyEndpoint, RemoteSubscribers, Services, SessionChange,
-    SessionEntry, Shaper, VpnEndpoint, WalledGarden, XdpMode,
+    AccessPort, Config, Counters, Drift, Encapsulation, GroupConfig, Ipv6Route, LnsEndpoint,
+    Management, NasAddress, Networks6, PoolRoute, ProxyEndpoint, RemoteSubscribers, Services,
+    SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden, XdpMode,
 };
 pub use ebpf::capture::{CaptureHost, CapturedFrame};
 pub use ebpf::fence_view::FenceView;
@@ -59,6 +59,7 @@ pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;
 pub use sys::packet::{
     PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, Received, VrrpListener,
+    enlarge_buffers,
 };
 pub use sys::priority::raise_thread_priority;
 pub use sys::rtnl::STATIC_ROUTE_PROTOCOL;

@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod conntrack;
 pub(crate) mod conntrack_limits;
 pub(crate) mod firewall;
+mod lns;
 mod nas_address;
 pub(crate) mod nft;
 pub(crate) mod ruleset;

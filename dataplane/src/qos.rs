@@ -207,7 +207,9 @@ impl Ports<'_> {
         [access, self.core]
             .into_iter()
             .zip(entry.limits())
-            .filter(move |&(_, limit)| has_class(self.shaper, index, limit.rate_bps))
+            .filter(move |&(_, limit)| {
+                has_class(entry.encapsulation.shaper(self.shaper), index, limit.rate_bps)
+            })
             .filter_map(move |(interface, limit)| {
                 let (interface, trees) = self.trees.get_key_value(interface?)?;
                 Some((

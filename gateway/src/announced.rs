@@ -95,6 +95,7 @@ impl Announced {
         );
         for (address, group) in [
             (config.vpn.address, &config.vpn.group),
+            (config.l2tp.address, &config.l2tp.group),
             (config.proxy.served_address(), &config.proxy.group),
         ] {
             all.extend(address.map(host).zip(group.as_deref().map_or(first, named)));

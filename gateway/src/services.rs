@@ -83,7 +83,12 @@ fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
     let routing = |of: &Configuration| {
         let router_ids =
             of.nodes.iter().filter_map(|(name, node)| Some((name.clone(), node.router_id?)));
-        (Vec::from_iter(router_ids), of.radius.nas_address())
+        (
+            Vec::from_iter(router_ids),
+            of.radius.nas_address(),
+            of.l2tp.address,
+            of.l2tp.group.clone(),
+        )
     };
     (&a.time, &a.dns, &a.ddns.forward_zone) == (&b.time, &b.dns, &b.ddns.forward_zone)
         && (&a.bgp, &a.ospf, &a.bfd) == (&b.bgp, &b.ospf, &b.bfd)

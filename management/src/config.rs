@@ -16,6 +16,7 @@ mod delta;
 mod direct;
 mod firewall;
 mod interfaces;
+mod l2tp;
 mod levels;
 mod pending;
 mod permissions;

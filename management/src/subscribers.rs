@@ -8,4 +8,5 @@ pub(crate) mod plans;
 pub mod policy;
 pub mod radius;
 pub mod troubleshooting;
+pub mod tunnels;
 pub mod webhook;

@@ -1,5 +1,6 @@
 //! Core domain types: nodes, redundancy groups, pools and sessions.
 
+use crate::l2tp::{CallId, TunnelLine};
 use crate::placement::Placement;
 use crate::{
     Authorisation, Epoch, ExtraBlock, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock,
@@ -287,6 +288,9 @@ pub struct Attachment {
 
 impl fmt::Display for Attachment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.l2tp_call().is_some() {
+            return f.write_str(&self.line_name());
+        }
         write!(f, "port{}.{}/{}", self.port.0, self.vlans, self.mac)
     }
 }
@@ -302,6 +306,9 @@ pub struct AgentIds {
     /// The line's characteristics, as sub-options.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub line: Vec<u8>,
+    /// The L2TP tunnel through which the line arrives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Box<TunnelLine>>,
 }
 
 impl AgentIds {
@@ -318,7 +325,7 @@ impl AgentIds {
             let is_short = text.len() <= Self::TEXT_MAX;
             if is_short { text } else { crate::octets_text(&id[..id.len().min(Self::OCTETS_MAX)]) }
         };
-        Self { circuit_id: text(circuit_id), remote_id: text(remote_id), line: Vec::new() }
+        Self { circuit_id: text(circuit_id), remote_id: text(remote_id), ..Self::default() }
     }
 
     /// Whether both have a circuit ID and the two differ.
@@ -344,6 +351,8 @@ pub enum PppTransport {
         /// SESSION_ID.
         sid: u16,
     },
+    /// In an L2TP call. [`AgentIds::tunnel`] has its LAC.
+    L2tp(CallId),
 }
 
 /// The replicated state of a PPP session, needed to resume it on another node.
@@ -410,7 +419,10 @@ impl SessionKind {
     /// Returns the SESSION_ID of a PPPoE session.
     #[must_use]
     pub fn pppoe_sid(&self) -> Option<u16> {
-        self.ppp_transport().map(|PppTransport::Pppoe { sid }| sid)
+        match self.ppp_transport()? {
+            PppTransport::Pppoe { sid } => Some(sid),
+            PppTransport::L2tp(_) => None,
+        }
     }
 
     /// Returns the service whose pools supply the address. Static subscribers use DHCP pools.
@@ -480,9 +492,7 @@ impl Session {
     /// Returns the name of its access line, such as `port1.100`.
     #[must_use]
     pub fn line_name(&self) -> String {
-        match self.kind.ppp_transport() {
-            Some(PppTransport::Pppoe { .. }) | None => self.attachment.line().to_string(),
-        }
+        self.attachment.line_name()
     }
 
     /// Returns all its CGNAT port blocks, each with the time at which it got it.
@@ -500,6 +510,8 @@ impl Session {
 pub struct SessionCounts {
     /// PPPoE sessions.
     pub pppoe: u64,
+    /// L2TP sessions.
+    pub l2tp: u64,
     /// DHCP leases.
     pub dhcp: u64,
     /// Static subscribers.
@@ -513,6 +525,7 @@ impl SessionCounts {
             SessionKind::Ppp(PppSession { transport: PppTransport::Pppoe { .. }, .. }) => {
                 &mut self.pppoe
             }
+            SessionKind::Ppp(PppSession { transport: PppTransport::L2tp(_), .. }) => &mut self.l2tp,
             SessionKind::Dhcp(_) => &mut self.dhcp,
             SessionKind::Static(_) => &mut self.statics,
         }

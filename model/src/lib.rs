@@ -11,6 +11,7 @@ pub mod firewall;
 mod host;
 mod id;
 mod ipv6;
+pub mod l2tp;
 mod line_rate;
 mod nat;
 mod net6;

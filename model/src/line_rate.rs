@@ -57,6 +57,16 @@ impl AgentIds {
         self
     }
 
+    /// Adds the line's actual rates, except one that is 0.
+    pub(crate) fn with_actual_rates(mut self, down_bps: u32, up_bps: u32) -> Self {
+        for (code, kbps) in [(ACTUAL_UP, up_bps / 1000), (ACTUAL_DOWN, down_bps / 1000)] {
+            if kbps > 0 {
+                self.line.extend([code, 4].into_iter().chain(kbps.to_be_bytes()));
+            }
+        }
+        self
+    }
+
     /// Returns each characteristic's code and value.
     pub fn characteristics(&self) -> impl Iterator<Item = (u8, &[u8])> {
         sub_options(&self.line)

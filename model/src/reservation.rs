@@ -40,7 +40,8 @@ impl Session {
         let same_circuit_id =
             !agent.circuit_id.is_empty() && agent.circuit_id == own_ids.circuit_id;
         let has_own_vlan = at.vlans.inner != 0 && !own_ids.is_other_line(agent);
-        self.attachment.line() == at.line() && (same_circuit_id || has_own_vlan)
+        self.attachment.line() == at.line()
+            && (same_circuit_id || has_own_vlan || own_ids.is_same_caller(agent))
     }
 }
 

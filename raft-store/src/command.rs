@@ -12,6 +12,7 @@ mod field;
 mod history;
 mod hold;
 mod ipv6;
+mod l2tp;
 mod level;
 mod limits;
 mod patch;
@@ -25,7 +26,7 @@ mod reservation;
 mod session_op;
 mod session_start;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use model::{
     ApiUser, BanScope, ClusterId, DownReason, Epoch, Group, GroupId, Ipv4Net, MoveReason, Node,
@@ -43,6 +44,7 @@ pub use error::CommandError;
 pub use history::GapNote;
 pub use hold::{HoldEnd, HoldRequest};
 pub use ipv6::{HostUp, LeaseIpv6};
+pub use l2tp::{EndTunnel, TunnelChange};
 pub use level::*;
 pub use limits::SessionLimits;
 pub use patch::Part;
@@ -152,6 +154,8 @@ pub enum Command {
     Hold(HoldRequest),
     /// Ends a hold. Propose it only if the owner can no longer use the hold.
     EndHold(HoldEnd),
+    /// Asks the active node to drain or close an L2TP tunnel.
+    EndTunnel(EndTunnel),
     /// Session operations proposed by a group's owner.
     Sessions(SessionBatch),
     /// Gives a session that has run out of CGNAT ports a further block.
@@ -286,6 +290,7 @@ impl Command {
             Self::NoteGap(_) => "note_gap",
             Self::Hold(_) => "hold",
             Self::EndHold(_) => "end_hold",
+            Self::EndTunnel(_) => "end_tunnel",
             Self::Sessions(_) => "sessions",
             Self::AddPortBlock(_) => "add_port_block",
             Self::PutPlans(_) => "put_plans",
@@ -314,6 +319,7 @@ impl Command {
     /// Returns the minimum cluster level for this command. The leader refuses it below that level, because a member
     /// that cannot decode an entry stops.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "a table of commands and levels")]
     pub fn level(&self) -> u32 {
         match self {
             Self::Bootstrap(_)
@@ -333,6 +339,7 @@ impl Command {
             Self::Place { .. } => LEVEL_PREFERRED,
             Self::NoteGap(_) => LEVEL_HISTORY,
             Self::Hold(_) | Self::EndHold(_) => LEVEL_HOLDS,
+            Self::EndTunnel(_) => LEVEL_L2TP,
             Self::PutGroup(group) if group.placement.is_plain() => 0,
             Self::PutGroup(_) => LEVEL_PREFERRED,
             Self::PutPlans(set) if set.plans.iter().any(|plan| plan.line_share.is_some()) => {

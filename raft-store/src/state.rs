@@ -39,6 +39,7 @@ mod subscribers;
 mod takeovers;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 mod usage;
 
 use accounting::Accounting;
@@ -80,6 +81,7 @@ pub use past_sessions::PastSession;
 pub use pool::PoolUsage;
 pub use snapshot::{Section, SnapshotError};
 pub use takeovers::Takeover;
+pub use tunnels::Tunnel;
 pub use usage::{DayUsage, UsageMark};
 
 /// The highest PPPoE SESSION_ID: 0 and 0xffff are reserved. RFC 2516 §4.
@@ -152,6 +154,7 @@ pub struct State {
     /// Last epochs of removed groups, so that the epoch keeps growing if a group is recreated.
     removed_groups: OrdMap<GroupId, Epoch>,
     holds: OrdMap<GroupId, Hold>,
+    tunnels: OrdMap<(GroupId, u16), Tunnel>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
     customer_spellings: Spellings,
     api_users: OrdMap<String, Arc<ApiUser>>,
@@ -188,7 +191,7 @@ pub struct State {
     by_address: OrdMap<Ipv4Addr, SessionId>,
     /// Sessions by the first address of each IPv6 prefix they hold.
     by_ipv6: OrdMap<Ipv6Addr, SessionId>,
-    by_sid: OrdMap<(GroupId, u16), SessionId>,
+    by_link: OrdMap<(GroupId, PppTransport), SessionId>,
     by_attachment: OrdSet<(GroupId, Attachment, SessionId)>,
     /// PPPoE sessions by PPP user name.
     by_user: OrdSet<(String, SessionId)>,
@@ -287,12 +290,13 @@ impl State {
         self.by_attachment.insert((group, attachment, id));
         match &session.kind {
             SessionKind::Ppp(ppp) => {
-                let PppTransport::Pppoe { sid } = ppp.transport;
-                self.by_sid.insert((group, sid), id);
+                self.by_link.insert((group, ppp.transport), id);
                 self.by_user.insert((session.username.clone(), id));
                 self.index_account(&session);
                 self.index_spellings(&session);
-                if let Some(free) = self.free_sids.get_mut(&group) {
+                if let Some((free, sid)) =
+                    self.free_sids.get_mut(&group).zip(session.kind.pppoe_sid())
+                {
                     free.remove(sid.into());
                 }
             }
@@ -331,12 +335,13 @@ impl State {
         self.by_attachment.remove(&(group, attachment, id));
         match &session.kind {
             SessionKind::Ppp(ppp) => {
-                let PppTransport::Pppoe { sid } = ppp.transport;
-                self.by_sid.remove(&(group, sid));
+                self.by_link.remove(&(group, ppp.transport));
                 self.by_user.remove(&(session.username.clone(), id));
                 self.unindex_account(&session);
                 self.index_spellings(&session);
-                if let Some(free) = self.free_sids.get_mut(&group) {
+                if let Some((free, sid)) =
+                    self.free_sids.get_mut(&group).zip(session.kind.pppoe_sid())
+                {
                     free.insert(sid.into());
                 }
             }

@@ -21,6 +21,7 @@ pub mod history;
 pub mod ids;
 pub mod interfaces;
 mod items;
+pub mod l2tp;
 pub mod live;
 pub mod machine;
 pub mod mail;
@@ -55,6 +56,7 @@ pub(crate) fn ordinary() -> Routes {
     let all = [
         auth::routes(),
         subscribers::routes(),
+        l2tp::routes(),
         users::routes(),
         troubleshooting::routes(),
         events::routes(),

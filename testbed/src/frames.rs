@@ -1,7 +1,8 @@
 //! Test traffic: subscribers, their flows, and frames of the minimum size.
 
 use anyhow::{Context as _, Result, ensure};
-use ether::{Frame, Ipv4, Ipv6, checksum, ethertype};
+use ether::{Frame, Ipv4, Ipv6, Udp4, checksum, ethertype};
+use model::l2tp::PORT;
 use model::{Ipv6Net, MacAddr, NatBlock, Vlans};
 use rand::SeedableRng as _;
 use rand::seq::SliceRandom as _;
@@ -12,6 +13,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 pub(crate) const VMAC: MacAddr = MacAddr::virtual_router(51);
 /// The core router.
 pub const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xfe]);
+/// The ends of the L2TP tunnel, and its ID at both.
+pub(crate) const LAC: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+pub(crate) const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+pub(crate) const TUNNEL: u16 = 7;
 /// Number of flows in the single-subscriber case.
 const FLOWS_ALONE: usize = 64;
 /// Number of remote addresses in the many-subscriber case.
@@ -76,7 +81,8 @@ impl Subscriber {
         Ipv6Net::around(self.address6(), 64)
     }
 
-    pub(crate) fn pppoe_sid(self) -> u16 {
+    /// Returns its session ID in PPPoE or L2TP.
+    pub(crate) fn link_id(self) -> u16 {
         self.0 + 1
     }
 
@@ -100,11 +106,22 @@ pub enum Mix {
     NewFlows,
 }
 
+/// The access type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// IP over Ethernet.
+    Ipoe,
+    /// PPP over Ethernet.
+    Pppoe,
+    /// PPP in one tunnel, from the core.
+    L2tp,
+}
+
 /// Encapsulation, NAT mode and traffic of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// PPPoE, or else IPoE.
-    pub pppoe: bool,
+    /// The headers around their packets.
+    pub framing: Framing,
     /// Whether there are subscribers behind NAT.
     pub nat: bool,
     /// The traffic.
@@ -156,13 +173,22 @@ impl Flow {
     pub fn up(&self, at: usize, access: Access) -> Vec<u8> {
         let flags = if access.mix == Mix::NewFlows { SYN } else { ACK };
         let packet = self.packet(at, self.inside, self.far, flags);
-        if !access.pppoe {
-            return self.frame(self.subscriber.mac(), &packet);
-        }
         let protocol = if self.far.is_ipv6() { PPP_IPV6 } else { PPP_IPV4 };
-        let payload =
-            pppoe::emit_session(self.subscriber.pppoe_sid(), &[&protocol[..], &packet].concat());
-        frame(self.subscriber.mac(), ethertype::PPPOE_SESSION, &payload)
+        let (session, ppp) = (self.subscriber.link_id(), &[&protocol[..], &packet].concat());
+        match access.framing {
+            Framing::Ipoe => self.frame(self.subscriber.mac(), &packet),
+            Framing::Pppoe => frame(
+                self.subscriber.mac(),
+                ethertype::PPPOE_SESSION,
+                &pppoe::emit_session(session, ppp),
+            ),
+            Framing::L2tp => {
+                let payload = &l2tp::wire::Packet::Data { tunnel: TUNNEL, session, ppp }.emit();
+                let udp =
+                    Udp4 { src: LAC, dst: LNS, src_port: PORT, dst_port: PORT, ttl: TTL, payload };
+                frame(ROUTER_MAC, ethertype::IPV4, &udp.emit())
+            }
+        }
     }
 
     /// Returns a downstream frame, addressed to the flow's public endpoint `outside`.
@@ -220,7 +246,11 @@ impl Flow {
     /// # Errors
     /// Fails if an address, a port or the PPPoE session is wrong.
     pub(crate) fn came_down(&self, packet: &Arrival, access: Access) -> Result<()> {
-        let wanted = (self.far, self.inside, access.pppoe.then(|| self.subscriber.pppoe_sid()));
+        let wanted = (
+            self.far,
+            self.inside,
+            (access.framing != Framing::Ipoe).then(|| self.subscriber.link_id()),
+        );
         ensure!((packet.from, packet.to, packet.sid) == wanted, "{self:?} got {packet:?}");
         Ok(())
     }
@@ -299,6 +329,19 @@ pub(crate) struct Arrival {
     sid: Option<u16>,
 }
 
+/// Returns the IP packet and the session ID in a data packet for the LAC.
+fn in_tunnel(packet: &[u8]) -> Option<(&[u8], Option<u16>)> {
+    let udp = Udp4::parse(packet)
+        .ok()?
+        .filter(|udp| (udp.src, udp.dst, udp.dst_port) == (LNS, LAC, PORT))?;
+    let Ok(l2tp::wire::Packet::Data { tunnel: TUNNEL, session, ppp }) =
+        l2tp::wire::Packet::parse(udp.payload)
+    else {
+        return None;
+    };
+    Some((ppp.get(PPP_IPV4.len()..)?, Some(session)))
+}
+
 /// Parses a forwarded frame; `None` for other traffic.
 ///
 /// # Errors
@@ -306,7 +349,9 @@ pub(crate) struct Arrival {
 pub(crate) fn read(bytes: &[u8]) -> Result<Option<Arrival>> {
     let frame = Frame::parse(bytes)?;
     let (packet, sid) = match frame.ethertype {
-        ethertype::IPV4 | ethertype::IPV6 => (frame.payload, None),
+        ethertype::IPV4 | ethertype::IPV6 => {
+            in_tunnel(frame.payload).unwrap_or((frame.payload, None))
+        }
         ethertype::PPPOE_SESSION => {
             let (sid, ppp) = pppoe::parse_session(frame.payload)?;
             (ppp.get(PPP_IPV4.len()..).context("an empty PPP frame")?, Some(sid))
@@ -335,7 +380,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Option<Arrival>> {
 mod tests {
     use super::*;
 
-    const NAT: Access = Access { pppoe: false, nat: true, mix: Mix::Udp };
+    const NAT: Access = Access { framing: Framing::Ipoe, nat: true, mix: Mix::Udp };
 
     #[test]
     fn no_two_subscribers_share_a_port_block() {
@@ -355,14 +400,18 @@ mod tests {
         for (pppoe, mix) in
             [(false, Mix::Udp), (true, Mix::Udp), (true, Mix::Provider), (false, Mix::NewFlows)]
         {
-            let access = Access { pppoe, nat: false, mix };
+            let access = Access {
+                framing: if pppoe { Framing::Pppoe } else { Framing::Ipoe },
+                nat: false,
+                mix,
+            };
             for flow in flows(1, 1, access).into_iter().chain(flows(300, 1, access)) {
                 let frame = flow.up(77, access);
                 assert!(flow.far.is_ipv6() || frame.len() == if pppoe { 68 } else { 60 });
                 let Arrival { at, from, sid, .. } = read(&frame).unwrap().unwrap();
                 assert_eq!(
                     (at, from, sid),
-                    (77, flow.inside, pppoe.then(|| flow.subscriber.pppoe_sid()))
+                    (77, flow.inside, pppoe.then(|| flow.subscriber.link_id()))
                 );
             }
         }

@@ -2,14 +2,15 @@
 
 use crate::drops::Drops;
 use crate::frames::{
-    Access, BLOCK_PORTS, Flow, Mix, NETWORK6, NETWORKS, PUBLIC, ROUTER_MAC, Subscriber, VMAC, flows,
+    Access, BLOCK_PORTS, Flow, Framing, LAC, LNS, Mix, NETWORK6, NETWORKS, PUBLIC, ROUTER_MAC,
+    Subscriber, TUNNEL, VMAC, flows,
 };
 use crate::netns::{NAMES, enter, hide, ip_batch, run, sysctl};
 use crate::offloads::{self, GRO, SEGMENTATION};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::{
-    AccessPort, Config, Dataplane, Encapsulation, GroupConfig, Ipv6Route, Overhead, PoolRoute,
-    RemoteSubscribers, SessionEntry, Shaper, XdpMode, boottime_now,
+    AccessPort, Config, Dataplane, Encapsulation, GroupConfig, Ipv6Route, LnsEndpoint, Overhead,
+    PoolRoute, RemoteSubscribers, Services, SessionEntry, Shaper, XdpMode, boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
 use model::{
@@ -17,7 +18,7 @@ use model::{
 };
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -176,6 +177,9 @@ impl Gateway {
     /// Returns the ingress and egress side for `direction`.
     pub fn sides(&self, direction: Direction) -> (&Side, &Side) {
         match direction {
+            Direction::Up | Direction::Down if self.variant.access.framing == Framing::L2tp => {
+                (&self.core, &self.core)
+            }
             Direction::Up => (&self.access, &self.core),
             Direction::Down => (&self.core, &self.access),
         }
@@ -230,6 +234,9 @@ impl Gateway {
         };
         plane.set_firewall(&rules, &ClusterAccess::default(), UnixMs::default()).await?;
         plane.set_groups(&[self.group()], RemoteSubscribers::default()).await?;
+        let lns = LnsEndpoint { address: LNS, group: GROUP, lacs: Default::default() };
+        let lns = (access.framing == Framing::L2tp).then_some(lns);
+        plane.set_services(&Services { lns, ..Services::default() }).await?;
         let sessions: Vec<SessionEntry> = self.subscribers().map(|s| self.session(s)).collect();
         plane.reconcile(&sessions).await?;
         plane.set_fence(GROUP, boottime_now() + FENCE)?;
@@ -237,7 +244,7 @@ impl Gateway {
     }
 
     fn group(&self) -> GroupConfig {
-        let Access { pppoe, nat, mix } = self.variant.access;
+        let Access { framing, nat, mix } = self.variant.access;
         let public = Ipv4Range { first: PUBLIC[0], last: PUBLIC[1] };
         let nat = nat.then_some(NatPool {
             public,
@@ -245,7 +252,7 @@ impl Gateway {
             extra_blocks: 0,
             last_port: None,
         });
-        let mtu = if pppoe { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+        let mtu = if framing == Framing::Ipoe { MTU_IPOE } else { PoolRoute::MTU_PPPOE };
         let pool = |(network, nat)| PoolRoute { network, prefix_len: 16, port: PORT, mtu, nat };
         let router = Ipv6Addr::from(u128::from(NETWORK6) + 1);
         let network6 = Ipv6Net::around(NETWORK6, 48).filter(|_| mix == Mix::Provider);
@@ -268,18 +275,30 @@ impl Gateway {
 
     /// Returns a subscriber's session.
     pub fn session(&self, subscriber: Subscriber) -> SessionEntry {
-        let access @ Access { pppoe, mix, .. } = self.variant.access;
+        let access @ Access { framing, mix, .. } = self.variant.access;
         let bps = if mix == Mix::Udp && self.variant.kind != Kind::Cake { 0 } else { RATE_BPS };
+        let (host, session) = (
+            Attachment { port: PORT, vlans: Vlans::NONE, mac: subscriber.mac() },
+            subscriber.link_id(),
+        );
+        let (attachment, encapsulation) = match framing {
+            Framing::Ipoe => (host, Encapsulation::Ipoe),
+            Framing::Pppoe => (host, Encapsulation::Pppoe { sid: session }),
+            Framing::L2tp => {
+                let (lac, tunnel) = (SocketAddrV4::new(LAC, model::l2tp::PORT), TUNNEL);
+                (
+                    l2tp::CallId { tunnel, session }.attachment(),
+                    Encapsulation::L2tp { lac, tunnel, session },
+                )
+            }
+        };
         SessionEntry {
             id: SessionId(u64::from(subscriber.0) + 1),
             group: GROUP,
-            attachment: Attachment { port: PORT, vlans: Vlans::NONE, mac: subscriber.mac() },
+            attachment,
             address: subscriber.address(access),
             networks6: subscriber.link().filter(|_| mix == Mix::Provider).into_iter().collect(),
-            encapsulation: match pppoe {
-                true => Encapsulation::Pppoe { sid: subscriber.pppoe_sid() },
-                false => Encapsulation::Ipoe,
-            },
+            encapsulation,
             mtu: None,
             s_tag: false,
             is_inspected: false,

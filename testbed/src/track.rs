@@ -6,7 +6,7 @@
 //! core also frees them.
 
 use crate::drops::Drops;
-use crate::frames::{Access, Arrival, End, Flow, Mix, read};
+use crate::frames::{Access, Arrival, End, Flow, Framing, Mix, read};
 use crate::gateway::{Direction, ENDS, Gateway, Kind, has_native_xdp};
 use crate::netns::{enter, run};
 use crate::offloads::{self, GRO};
@@ -79,12 +79,15 @@ impl Track {
             false => (gateway.namespace.clone(), from.inside.clone()),
         };
         let new_flows = (access.mix == Mix::NewFlows).then(|| (gateway.flows.clone(), access));
-        let pppoe = gateway.variant.access.pppoe && direction == Direction::Up;
+        let pppoe = access.framing == Framing::Pppoe && direction == Direction::Up;
         let track =
             Self { direction, native, pppoe, frames, measured: 0, new_flows, sender, threads, end };
         if gateway.forwards() {
             track.try_all(gateway, outside)?;
-            track.install_sink(gateway, drops)?;
+            // A tunnel's tracks share their sink, and the second has yet to be verified.
+            if (access.framing, direction) != (Framing::L2tp, Direction::Up) {
+                track.install_sink(gateway, drops)?;
+            }
         } else if direction == Direction::Up {
             *outside = gateway.flows.iter().map(Flow::inside).collect();
         }

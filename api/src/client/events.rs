@@ -165,17 +165,9 @@ impl EventFollower {
     }
 
     async fn connect_to(&self, base: &Url) -> Result<OpenStream, ClientError> {
-        let EventQuery { events, service, username, group, session, last_event_id: _ } =
-            &self.query;
+        let query = EventQuery { last_event_id: None, ..self.query.clone() };
         let path = ["api", "v1", "events", "subscribers"];
-        let mut call = Call::new(Method::GET, &path);
-        call.query = query_string(&[
-            ("events", events.clone()),
-            ("type", service.map(|service| service.label().to_owned())),
-            ("username", username.clone()),
-            ("group", group.clone()),
-            ("session", session.map(|id| id.to_string())),
-        ]);
+        let call = Call::new(Method::GET, &path).query(&query);
         let mut request = self.client.request(base, &call).timeout(STREAM_TIMEOUT);
         if let Some(position) = self.position {
             request = request.header("Last-Event-ID", position.to_string());

@@ -298,11 +298,23 @@ pub struct NodeStatus {
 pub struct SessionCounts {
     /// PPPoE sessions.
     pub pppoe: u64,
+    /// L2TP sessions.
+    #[serde(default)]
+    pub l2tp: u64,
     /// IPoE sessions with a DHCP lease.
     pub dhcp: u64,
     /// Static IPoE sessions.
     #[serde(rename = "static", default)]
     pub statics: u64,
+}
+
+impl SessionCounts {
+    /// Returns the number of sessions of all types.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        let Self { pppoe, l2tp, dhcp, statics } = self;
+        pppoe + l2tp + dhcp + statics
+    }
 }
 
 /// Status of one redundancy group.

@@ -13,6 +13,7 @@ mod dns;
 mod ids;
 mod ipsec;
 mod ipv6;
+mod l2tp;
 mod lenient;
 mod mail;
 mod node;
@@ -67,6 +68,7 @@ pub use ids::{
 };
 pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
+pub use l2tp::{L2tpConfig, LacConfig};
 pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
@@ -155,6 +157,9 @@ pub struct Configuration {
     /// PPPoE and PPP settings for all groups.
     #[serde(skip_serializing_if = "is_default")]
     pub pppoe: PppoeConfig,
+    /// L2TP network server (LNS) for wholesale lines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub l2tp: L2tpConfig,
     /// DHCPv4 server settings and options.
     #[serde(skip_serializing_if = "is_default")]
     pub dhcp: DhcpConfig,

@@ -5,6 +5,7 @@
 
 mod accel_ppp;
 mod daemon;
+mod l2tp;
 mod nat;
 mod notes;
 mod pools;
@@ -102,7 +103,7 @@ pub struct Conversion {
 /// Converts a file into changes of `candidate`.
 ///
 /// # Errors
-/// [`ApiError::Invalid`] if an option is wrong, or the file has no PPPoE or IPoE server or exceeds a limit.
+/// [`ApiError::Invalid`] if an option is wrong, or the file has no PPPoE, L2TP or IPoE server or exceeds a limit.
 pub fn convert(
     bytes: &[u8],
     query: &ConvertQuery,
@@ -125,7 +126,7 @@ pub fn convert(
         Err(unknown_format())
     }?;
     if site.services.is_empty() {
-        return Err(file_error("has no enabled PPPoE, IPoE or DHCP server"));
+        return Err(file_error("has no enabled PPPoE, L2TP, IPoE or DHCP server"));
     }
     let mut conversion = site.finish(query.group.as_deref(), candidate)?;
     (conversion.report.format, conversion.report.dry_run) = (format.to_owned(), query.dry_run);
@@ -134,7 +135,7 @@ pub fn convert(
 
 fn unknown_format() -> ApiError {
     file_error(
-        "is not an accel-ppp.conf with its [modules], a VyOS configuration with a PPPoE or IPoE server, or a RouterOS \
-         export. For Tandem's own JSON, use `bngctl config load`",
+        "is not an accel-ppp.conf with its [modules], a VyOS configuration with a PPPoE, IPoE or L2TP server (without \
+         IPsec), or a RouterOS export. For Tandem's own JSON, use `bngctl config load`",
     )
 }

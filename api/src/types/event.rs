@@ -1,7 +1,7 @@
 //! Subscriber session events, for the event stream and for webhooks.
 
-use super::SessionType;
-use model::{GroupService, Revision, SessionId};
+use super::{SessionType, TypeFilter};
+use model::{Revision, SessionId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -160,7 +160,7 @@ pub struct EventData {
     /// Session ID, unique in the cluster.
     #[schema(value_type = u64)]
     pub id: SessionId,
-    /// `PPPoE` or `DHCP`.
+    /// `PPPoE`, `L2TP`, `DHCP` or `Static`.
     #[serde(rename = "type")]
     pub session_type: SessionType,
     /// PPP user, or the MAC address for DHCP.
@@ -168,7 +168,7 @@ pub struct EventData {
     /// The subscriber's address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Access port and VLAN tags.
+    /// Access port and VLAN tags, or `l2tp.TUNNEL.SESSION`.
     #[schema(example = "port1.200.20")]
     pub interface: String,
     /// Redundancy group.
@@ -217,10 +217,10 @@ pub struct EventQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "session.up,session.down")]
     pub events: Option<String>,
-    /// Only sessions of this kind: `pppoe` or `dhcp`.
+    /// Only sessions of this kind: `pppoe`, `l2tp`, `dhcp` or `static`.
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>, example = "pppoe")]
-    pub service: Option<GroupService>,
+    pub service: Option<TypeFilter>,
     /// Only sessions of this user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,

@@ -166,7 +166,7 @@ pub struct ShapedSession {
     /// Unique ID.
     #[schema(value_type = u64)]
     pub id: SessionId,
-    /// `PPPoE` or `DHCP`.
+    /// `PPPoE`, `L2TP`, `DHCP` or `Static`.
     #[serde(rename = "type")]
     pub session_type: SessionType,
     /// PPP user, or the MAC address for DHCP.

@@ -58,7 +58,7 @@ pub struct PastSession {
     /// MAC address of the subscriber.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// Access port and VLAN tags.
+    /// Access port and VLAN tags, or `l2tp.TUNNEL.SESSION`.
     #[schema(example = "port1.200.20")]
     pub interface: String,
     /// Agent Circuit ID.
@@ -93,6 +93,7 @@ pub struct DisturbanceQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Disturbance {
     /// Access port and outer VLAN tag; the port alone where several VLANs have lost a few subscribers each.
+    /// For L2TP, `l2tp.TUNNEL`, or `l2tp` for several tunnels.
     #[schema(example = "port1.100")]
     pub interface: String,
     /// Time of the first loss (Unix seconds).

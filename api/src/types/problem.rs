@@ -27,6 +27,8 @@ pub enum HealthCheck {
     Radius,
     /// The routes to the Internet, and the BGP and OSPF neighbours.
     Routing,
+    /// The L2TP tunnels, and the core ports that carry them.
+    L2tp,
     /// Free addresses, port blocks and sessions.
     Pools,
     /// The nodes' clocks.
@@ -59,6 +61,7 @@ impl HealthCheck {
             Self::Replicas => "replicas",
             Self::Radius => "radius",
             Self::Routing => "routing",
+            Self::L2tp => "l2tp",
             Self::Pools => "pools",
             Self::Clock => "clock",
             Self::Backups => "backups",

@@ -19,6 +19,17 @@ pub enum SessionType {
     Dhcp,
     /// IPoE with a static address.
     Static,
+    /// PPP in an L2TP tunnel.
+    #[serde(rename = "L2TP")]
+    L2tp,
+}
+
+impl SessionType {
+    /// Whether the session runs PPP.
+    #[must_use]
+    pub fn is_ppp(self) -> bool {
+        matches!(self, Self::Pppoe | Self::L2tp)
+    }
 }
 
 impl From<&SessionKind> for SessionType {
@@ -26,6 +37,7 @@ impl From<&SessionKind> for SessionType {
         match kind {
             SessionKind::Ppp(ppp) => match ppp.transport {
                 model::PppTransport::Pppoe { .. } => Self::Pppoe,
+                model::PppTransport::L2tp(_) => Self::L2tp,
             },
             SessionKind::Dhcp(_) => Self::Dhcp,
             SessionKind::Static(_) => Self::Static,
@@ -48,6 +60,7 @@ impl fmt::Display for SessionType {
             Self::Pppoe => "PPPoE",
             Self::Dhcp => "DHCP",
             Self::Static => "Static",
+            Self::L2tp => "L2TP",
         })
     }
 }
@@ -57,7 +70,7 @@ impl fmt::Display for SessionType {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriberQuery {
-    /// Only sessions of this kind: `pppoe`, `dhcp` or `static`.
+    /// Only sessions of this kind: `pppoe`, `l2tp`, `dhcp` or `static`.
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>, example = "pppoe")]
     pub service: Option<TypeFilter>,
@@ -85,7 +98,7 @@ pub struct SubscriberQuery {
     #[param(value_type = Option<String>, example = "02:00:00:00:00:01")]
     pub mac: Option<MacAddr>,
     /// Free-form search: a session ID, an address with an optional public port, a network, a MAC address in any
-    /// notation, a username prefix, or part of a circuit ID.
+    /// notation, a username prefix, an interface such as `l2tp.7`, or part of a circuit ID or calling number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "203.0.113.17:40123")]
     pub search: Option<String>,
@@ -115,6 +128,8 @@ pub enum TypeFilter {
     Dhcp,
     /// IPoE with a static address.
     Static,
+    /// PPP in an L2TP tunnel.
+    L2tp,
 }
 
 impl From<TypeFilter> for SessionType {
@@ -123,6 +138,7 @@ impl From<TypeFilter> for SessionType {
             TypeFilter::Pppoe => Self::Pppoe,
             TypeFilter::Dhcp => Self::Dhcp,
             TypeFilter::Static => Self::Static,
+            TypeFilter::L2tp => Self::L2tp,
         }
     }
 }
@@ -164,7 +180,7 @@ pub struct SubscriberSummary {
     /// Session ID, unique in the cluster.
     #[schema(value_type = u64)]
     pub id: SessionId,
-    /// `PPPoE`, `DHCP` or `Static`.
+    /// `PPPoE`, `L2TP`, `DHCP` or `Static`.
     #[serde(rename = "type")]
     pub session_type: SessionType,
     /// PPP user, the MAC address for DHCP, the IP address of a static subscriber.
@@ -172,10 +188,11 @@ pub struct SubscriberSummary {
     /// The subscriber's address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// The subscriber's MAC address; all zeros for a static subscriber that is `unseen`.
+    /// The subscriber's MAC address; all zeros for a static subscriber that is `unseen`. For L2TP, it is derived from
+    /// the tunnel and session IDs.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// Access port and VLAN tags.
+    /// Access port and VLAN tags, or `l2tp.TUNNEL.SESSION`.
     #[schema(example = "port1.200.20")]
     pub interface: String,
     /// Redundancy group.
@@ -224,6 +241,9 @@ pub struct SubscriberTotals {
     pub total: u64,
     /// PPPoE.
     pub pppoe: u64,
+    /// L2TP.
+    #[serde(default)]
+    pub l2tp: u64,
     /// IPoE with a DHCP lease.
     pub dhcp: u64,
     /// IPoE with a static address.
@@ -263,7 +283,7 @@ pub struct Ipv6Info {
     pub delegated: Option<Ipv6Net>,
     /// Expiry time of the DHCPv6 lease (Unix seconds).
     pub lease_expires_at: Option<u64>,
-    /// Link-local address of a PPPoE subscriber, while IPV6CP is open.
+    /// Link-local address of a PPP subscriber, while IPV6CP is open.
     #[schema(value_type = Option<String>, format = Ipv6)]
     pub link_local: Option<Ipv6Addr>,
 }
@@ -305,14 +325,15 @@ pub struct SubscriberDetail {
     /// Session ID, unique in the cluster.
     #[schema(value_type = u64)]
     pub id: SessionId,
-    /// `PPPoE`, `DHCP` or `Static`.
+    /// `PPPoE`, `L2TP`, `DHCP` or `Static`.
     pub session_type: SessionType,
     /// `active` while traffic is forwarded. An IPoE subscriber may be `disallowed`; a static one is `unseen` until it
     /// sends traffic.
     pub state: String,
     /// PPP user, the MAC address for DHCP, the IP address of a static subscriber.
     pub username: String,
-    /// The subscriber's MAC address; all zeros for a static subscriber that is `unseen`.
+    /// The subscriber's MAC address; all zeros for a static subscriber that is `unseen`. For L2TP, it is derived from
+    /// the tunnel and session IDs.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
     /// The subscriber's address.
@@ -321,7 +342,7 @@ pub struct SubscriberDetail {
     /// Gateway address.
     #[schema(value_type = Option<String>, format = Ipv4)]
     pub gateway: Option<Ipv4Addr>,
-    /// Access port and VLAN tags.
+    /// Access port and VLAN tags, or `l2tp.TUNNEL.SESSION`.
     #[schema(example = "port1.200.20")]
     pub access_interface: String,
     /// Always null: sessions have no network device of their own.
@@ -380,6 +401,9 @@ pub struct SubscriberDetail {
     pub vlan_inner: u16,
     /// PPPoE session id.
     pub pppoe_session_id: Option<u16>,
+    /// Tunnel and call of an L2TP session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub l2tp: Option<super::l2tp::L2tpCall>,
     /// Expiry time of the DHCP lease (Unix seconds).
     pub lease_expires_at: Option<u64>,
     /// Host name sent by the DHCP client.

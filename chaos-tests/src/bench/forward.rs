@@ -13,7 +13,7 @@ use dataplane::XdpMode;
 use report::Report;
 use std::collections::BTreeMap;
 use testbed::drops::Drops;
-use testbed::frames::{Access, Mix, Subscriber};
+use testbed::frames::{Access, Framing, Mix, Subscriber};
 use testbed::gateway::{self, Direction, Gateway, Kind, Variant};
 use testbed::netns::sysctl;
 use testbed::track::{self, Track};
@@ -50,10 +50,10 @@ pub struct ForwardArgs {
     pub json: bool,
 }
 
-const IPOE: Access = Access { pppoe: false, nat: false, mix: Mix::Udp };
-const IPOE_NAT: Access = Access { pppoe: false, nat: true, mix: Mix::Udp };
-const PPPOE: Access = Access { pppoe: true, nat: false, mix: Mix::Udp };
-const PPPOE_NAT: Access = Access { pppoe: true, nat: true, mix: Mix::Udp };
+const IPOE: Access = Access { framing: Framing::Ipoe, nat: false, mix: Mix::Udp };
+const IPOE_NAT: Access = Access { framing: Framing::Ipoe, nat: true, mix: Mix::Udp };
+const PPPOE: Access = Access { framing: Framing::Pppoe, nat: false, mix: Mix::Udp };
+const PPPOE_NAT: Access = Access { framing: Framing::Pppoe, nat: true, mix: Mix::Udp };
 
 // Names of the variants that serve as baselines or appear in the report.
 const DROP_PACKETS: &str = "received only, by the stack";
@@ -64,6 +64,7 @@ const NFT_NAT: &str = "kernel, port blocks in nftables";
 const TANDEM_PPPOE: &str = "Tandem, PPPoE";
 const TANDEM_PPPOE_NAT: &str = "Tandem, PPPoE, NAT";
 const TANDEM_IPOE_NAT: &str = "Tandem, IPoE, NAT";
+const TANDEM_L2TP_NAT: &str = "Tandem, L2TP, NAT";
 const CAKE: &str = "Tandem, PPPoE, NAT, cake";
 const PROVIDER_PLAIN: &str = "plain kernel routing, provider";
 const PROVIDER: &str = "Tandem, provider";
@@ -87,6 +88,7 @@ fn variants(
         (TANDEM_IPOE_NAT, tandem, IPOE_NAT, 1),
         (TANDEM_PPPOE, tandem, PPPOE, 1),
         (TANDEM_PPPOE_NAT, tandem, PPPOE_NAT, 1),
+        (TANDEM_L2TP_NAT, tandem, Access { framing: Framing::L2tp, ..PPPOE_NAT }, 1),
         ("Tandem, PPPoE, NAT, generic XDP", Kind::Tandem(XdpMode::Generic), PPPOE_NAT, 1),
         ("plain kernel routing, many", Kind::Kernel, IPOE, many),
         ("kernel, port blocks, many", Kind::Kernel, IPOE_NAT, many),

@@ -305,3 +305,35 @@ No problems found.",
     let (code, out, _) = site.run(&["doctor"]);
     assert_eq!((code, out.as_str()), (1, "warning: No answer\n  Look.\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn l2tp_tunnels_are_listed_drained_and_closed() {
+    let tunnel = |state: &str| {
+        json!({
+            "id": 7, "peer_id": 70, "lac": "dsl", "peer_address": "198.51.100.7", "peer_port": 1701, "host_name": "lac1",
+            "local_address": "192.0.2.9", "group": "south", "state": state, "sessions": 2, "calls": 3, "since": SAMPLE_TIME
+        })
+    };
+    let (site, _) = MockServer::start([
+        (
+            "GET l2tp/tunnels",
+            json!({ "address": "192.0.2.9", "tunnels": [tunnel("established")], "count": 1 }),
+        ),
+        ("GET l2tp/tunnels/7", tunnel("established")),
+        ("POST l2tp/tunnels/7/drain", tunnel("draining")),
+        ("POST l2tp/tunnels/7/close", tunnel("closing")),
+    ])
+    .await;
+    let list = site.ok(&["l2tp", "list"]);
+    assert!(
+        list.contains("7   dsl  198.51.100.7:1701  lac1       70       established  2"),
+        "{list}"
+    );
+    for (verb, want) in
+        [("show", "calls          3"), ("drain", "7 is draining"), ("close", "7 is closing")]
+    {
+        assert!(site.ok(&["l2tp", verb, "7"]).contains(want), "{verb}");
+        let body: Value = serde_json::from_str(&site.ok(&["l2tp", verb, "7", "--json"])).unwrap();
+        assert_eq!(body["data"]["id"], 7, "{verb}");
+    }
+}

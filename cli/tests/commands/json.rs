@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Commands not run here: they print a script, or need an outside server, Suricata, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 27] = [
+const SKIPPED: [&str; 30] = [
     "acme publish",
     "acme renew",
     "acme test",
@@ -25,6 +25,10 @@ const SKIPPED: [&str; 27] = [
     "ids analyze",
     "ids reload",
     "ids review",
+    // These three need a tunnel, and are tested in `answers`.
+    "l2tp close",
+    "l2tp drain",
+    "l2tp show",
     "machine reboot",
     "mail test",
     "node rejoin",
@@ -44,7 +48,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 170] = [
+const COMMANDS: [(&str, &str); 171] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -94,6 +98,7 @@ const COMMANDS: [(&str, &str); 170] = [
     ("session past", "user0@dev"),
     ("session line", "user0@dev"),
     ("session disturbances", ""),
+    ("l2tp list", ""),
     ("session trace", "user0@dev --seconds 1"),
     ("session capture", "user0@dev --seconds 1 -w DIR/user0.pcapng"),
     ("subscriber list", ""),

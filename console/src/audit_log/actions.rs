@@ -46,6 +46,7 @@ const WITH_OBJECT: &[(&str, &str)] = &[
     ("group.end_hold", "ended the hold on"),
     ("group.failover", "failed over"),
     ("ids.review", "reviewed"),
+    ("l2tp.close", "closed"),
     ("member.promote", "promoted"),
     ("session.disconnect", "disconnected"),
     ("session.rate", "changed the rate of"),

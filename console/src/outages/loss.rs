@@ -124,7 +124,11 @@ pub(super) fn losses(disturbances: Vec<Disturbance>, ended: Vec<PastSession>) ->
     losses.extend(isolated);
     for loss in &mut losses {
         let mut seen = BTreeSet::new();
-        loss.sessions.retain(|one| seen.insert((one.interface.clone(), one.mac_address)));
+        // Each L2TP call has another interface and MAC address.
+        loss.sessions.retain(|one| match one.interface.starts_with("l2tp.") {
+            true => seen.insert((one.username.clone(), None)),
+            false => seen.insert((one.interface.clone(), Some(one.mac_address))),
+        });
     }
     losses.sort_by_key(|loss| match &loss.mass {
         Some(outage) => (false, Reverse(outage.started_at)),

@@ -2,7 +2,7 @@
 
 use super::Snapshot;
 use super::details::rates;
-use api::types::{AuditEntry, SessionType};
+use api::types::AuditEntry;
 use model::Ipv4Net;
 use serde_json::Value;
 
@@ -24,9 +24,9 @@ fn is_about(entry: &AuditEntry, snapshot: &Snapshot) -> bool {
             .as_array()
             .is_some_and(|names| names.iter().any(|name| *name == *snapshot.name)),
         "local_user" | "radius_user" => id == snapshot.name,
-        // Skip PPPoE sessions: their address may have belonged to another subscriber earlier.
+        // Skip PPP sessions: their address may have belonged to another subscriber earlier.
         "subscriber" => session.is_some_and(|session| {
-            session.session_type != SessionType::Pppoe && id == session.ip_address.to_string()
+            !session.session_type.is_ppp() && id == session.ip_address.to_string()
         }),
         "ban" => session.is_some_and(|s| id == Ipv4Net::host(s.ip_address).to_string()),
         _ => false,

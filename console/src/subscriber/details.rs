@@ -49,12 +49,20 @@ pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
     let node = session.node.as_deref().unwrap_or("no node");
     let line_bps =
         session.sources.as_ref().and_then(|line| line.line_down_bps.zip(line.line_up_bps));
+    let call = session.l2tp.as_ref();
+    let ids = |ours: u16, theirs: u16| format!("{ours} ({theirs} at the LAC)");
     details([
+        ("Calling number", call.and_then(|call| call.calling_number.clone())),
+        ("Called number", call.and_then(|call| call.called_number.clone())),
         ("Circuit ID", session.circuit_id.clone()),
         ("Line rate", line_bps.map(|(down, up)| rates(down, up))),
         ("Remote ID", session.remote_id.clone()),
         ("Interface", Some(session.access_interface.clone())),
-        ("MAC address", Some(session.mac_address.to_string())),
+        ("LAC", call.and_then(|call| call.lac.clone())),
+        ("LAC host", call.map(|call| format!("{} ({})", call.host_name, call.peer_address))),
+        ("L2TP tunnel", call.map(|call| ids(call.tunnel_id, call.peer_tunnel_id))),
+        ("L2TP session", call.map(|call| ids(call.session_id, call.peer_session_id))),
+        ("MAC address", call.is_none().then(|| session.mac_address.to_string())),
         ("Router MAC address", to_text(session.router_mac)),
         ("Hostname", session.hostname.clone()),
         ("Type", Some(session.session_type.to_string())),

@@ -72,6 +72,8 @@ pub(crate) const MARK_RESTRICTED: u32 = 0x0004_0000;
 pub(crate) const MARK_GARDEN: u32 = 0x0002_0000;
 /// Mark of packets that CGNAT cannot translate, which get an ICMP error.
 pub(crate) const MARK_REJECT: u32 = 0xc000_0000;
+/// A LAC's packet for the daemon.
+pub(crate) const MARK_L2TP: u32 = 0xc000_0002;
 
 /// Mapping flag: the preferred port was taken, so the mapping uses another one.
 pub(crate) const M_MOVED: u8 = 0x01;
@@ -163,6 +165,10 @@ layout!(
     GroupNetworkValue, 4, { slot: u16, is_pool: u16 }
 );
 layout!(
+    /// `struct lns`.
+    LnsValue, 8, { address: [u8; 4], port: u16, slot: u16 }
+);
+layout!(
     /// `struct relay`.
     RelayValue, 8, { source: [u8; 4], peer: [u8; 4] }
 );
@@ -191,7 +197,7 @@ layout!(
         session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
         nat_extra: [u16; 3], nat_count: u16,
         rate_bps: u64, burst_ns: u64, index: u32, port: u16, outer: u16, inner: u16,
-        sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, peak: u16, device: u32, pad2: u32,
+        sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, peak: u16, device: u32, lac: [u8; 4],
     }
 );
 layout!(
@@ -255,6 +261,8 @@ layout!(
     PolicedValue, 16, { frames: u64, mac: [u8; 6], pad: u16 }
 );
 
+const SID_L2TP: u16 = 0xffff;
+
 /// `struct rule_bits`: one bit for each rule.
 pub(crate) type RuleBits = [u64; RULE_WORDS];
 
@@ -299,6 +307,11 @@ pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
 /// Returns the `sessions_up` key that matches frames of `entry`.
 pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
     let Attachment { port, vlans, mac } = entry.attachment;
+    if let Encapsulation::L2tp { lac, .. } = entry.encapsulation {
+        let [a, b, c, d] = lac.ip().octets();
+        let [outer, inner] = [[a, b], [c, d]].map(u16::from_be_bytes);
+        return UpKey { outer, inner, sid: SID_L2TP, mac: mac.0, ..UpKey::default() };
+    }
     UpKey {
         port: port.0,
         outer: vlans.outer,
@@ -314,11 +327,12 @@ pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
 pub(crate) fn records(
     placed: &IndexedSession,
     slot: u8,
-    [up_shaper, down_shaper]: [Shaper; 2],
+    shapers: [Shaper; 2],
     fast_ports: &FastPathPorts,
 ) -> SessionRecords {
     let IndexedSession { entry, index } = *placed;
-    let Attachment { port, vlans, mac } = entry.attachment;
+    let (port, [up_shaper, down_shaper]) =
+        (entry.attachment.port, shapers.map(|s| entry.encapsulation.shaper(s)));
     let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
     let block = if entry.allowed { 0 } else { F_BLOCK }
         | if entry.is_restricted { F_RESTRICT } else { 0 }
@@ -332,10 +346,9 @@ pub(crate) fn records(
     let up_flags = rate_flags(up_shaper, index, entry.rate.up_bps);
     let down_flags = rate_flags(down_shaper, index, entry.rate.down_bps);
     // An XDP redirect would bypass the HTB class.
-    let redirect =
-        if up_flags != F_CLASS && fast_ports.up.contains(&port.0) { F_REDIRECT } else { 0 };
-    let device =
-        fast_ports.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
+    let (redirects_up, device) = fast_ports.of_session(&entry);
+    let redirect = if up_flags != F_CLASS && redirects_up { F_REDIRECT } else { 0 };
+    let device = device.filter(|_| down_flags != F_CLASS).unwrap_or(0);
     let mtu = if entry.encapsulation.is_ppp() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
     let mtu = entry.mtu.unwrap_or(mtu);
     SessionRecords {
@@ -364,10 +377,6 @@ pub(crate) fn records(
             burst_ns: down_depth_ns,
             index,
             port: port.0,
-            outer: vlans.outer,
-            inner: vlans.inner,
-            sid: sid_field(entry.encapsulation),
-            mac: mac.0,
             slot,
             flags: down_flags | s_tag | block,
             nat_public,
@@ -378,8 +387,25 @@ pub(crate) fn records(
             mtu,
             peak: down_limit.peak_256ths(),
             device,
-            ..DownValue::default()
+            ..headers(&entry)
         },
+    }
+}
+
+/// Returns the fields from which a session's downstream headers are made.
+fn headers(entry: &SessionEntry) -> DownValue {
+    let Attachment { vlans, mac, .. } = entry.attachment;
+    let (outer, inner, lac) = match entry.encapsulation {
+        Encapsulation::L2tp { lac, tunnel, session } => (tunnel, session, lac.ip().octets()),
+        Encapsulation::Ipoe | Encapsulation::Pppoe { .. } => (vlans.outer, vlans.inner, [0; 4]),
+    };
+    DownValue {
+        outer,
+        inner,
+        sid: sid_field(entry.encapsulation),
+        mac: mac.0,
+        lac,
+        ..DownValue::default()
     }
 }
 
@@ -391,20 +417,22 @@ fn ports(block: &NatBlock) -> u16 {
 /// Rebuilds a session from the `sessions_down` entry that a previous process wrote. The upstream rate, IPv6 prefixes
 /// and MTU are stored elsewhere and left empty.
 pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> IndexedSession {
+    let DownValue { outer, inner, sid, lac, .. } = *down;
+    let (encapsulation, vlans) = match (lac, sid) {
+        ([0, 0, 0, 0], 0) => (Encapsulation::Ipoe, Vlans { outer, inner }),
+        ([0, 0, 0, 0], sid) => (Encapsulation::Pppoe { sid }, Vlans { outer, inner }),
+        (address, port) => {
+            let lac = std::net::SocketAddrV4::new(address.into(), port);
+            (Encapsulation::L2tp { lac, tunnel: outer, session: inner }, Vlans::NONE)
+        }
+    };
     let entry = SessionEntry {
         id: SessionId(down.session),
         group,
-        attachment: Attachment {
-            port: PortId(down.port),
-            vlans: Vlans { outer: down.outer, inner: down.inner },
-            mac: MacAddr(down.mac),
-        },
+        attachment: Attachment { port: PortId(down.port), vlans, mac: MacAddr(down.mac) },
         address: Ipv4Addr::from(address),
         networks6: Networks6::default(),
-        encapsulation: match down.sid {
-            0 => Encapsulation::Ipoe,
-            sid => Encapsulation::Pppoe { sid },
-        },
+        encapsulation,
         mtu: None,
         s_tag: down.flags & F_S_TAG != 0,
         rate: Rate { down_bps: down.rate_bps, up_bps: 0 },
@@ -426,6 +454,7 @@ fn sid_field(encapsulation: Encapsulation) -> u16 {
     match encapsulation {
         Encapsulation::Ipoe => 0,
         Encapsulation::Pppoe { sid } => sid,
+        Encapsulation::L2tp { lac, .. } => lac.port(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
-    GroupNetworkValue, GroupValue, MappingValue, OverShareValue, PortValue, PortVlanKey,
+    GroupNetworkValue, GroupValue, LnsValue, MappingValue, OverShareValue, PortValue, PortVlanKey,
     RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
@@ -75,6 +75,7 @@ pub(crate) struct Maps {
     /// The networks that a routed core sends to each group.
     pub(crate) group_networks: LpmTrie<MapData, [u8; 16], GroupNetworkValue>,
     pub(crate) relays: Array<MapData, RelayValue>,
+    pub(crate) lns: Array<MapData, LnsValue>,
     /// Private networks that must be translated. The value is unused.
     pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
     /// Public CGNAT networks, with the slot of their group.
@@ -199,6 +200,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         runtime: take(&mut ebpf, "runtime")?,
         group_networks: take(&mut ebpf, "group_networks")?,
         relays: take(&mut ebpf, "relays")?,
+        lns: take(&mut ebpf, "lns_endpoint")?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
         shared_public: take(&mut ebpf, "shared_public")?,

@@ -16,10 +16,10 @@ impl Programs {
         self.ebpf.map_mut(map).ok_or_else(missing)
     }
 
-    /// Steers frames to these CPUs for as long as the programs stay attached. Only a routed core has a relay.
-    pub(crate) fn steer(&mut self, cpus: &[u32], has_relay: bool) -> Result<(), DataplaneError> {
+    /// Steers frames to these CPUs for as long as the programs stay attached. The core needs that only for a relay or L2TP.
+    pub(crate) fn steer(&mut self, cpus: &[u32], with_core: bool) -> Result<(), DataplaneError> {
         for program in BTreeSet::from_iter(self.used.values().copied()) {
-            if has_relay || program.side == Side::Access {
+            if with_core || program.side == Side::Access {
                 self.start_queues(program.names(), cpus)?;
             }
         }

@@ -1,5 +1,6 @@
 //! Determines between which ports XDP can redirect frames, from its modes and the drivers' support.
 
+use crate::config::SessionEntry;
 use crate::config::core::Core;
 use crate::interfaces::devices::{Devices, driver_of};
 use crate::sys::netlink::{attribute, find};
@@ -109,9 +110,20 @@ pub(crate) struct FastPathPorts {
     pub(crate) up: BTreeSet<u16>,
     /// Downstream ports, with their egress ifindex.
     pub(crate) down: BTreeMap<u16, u32>,
+    /// A core port's ifindex, if XDP can redirect from core to core.
+    pub(crate) tunnels: Option<u32>,
 }
 
 impl FastPathPorts {
+    /// Returns whether XDP can redirect a session's upstream packets, and to where its downstream packets.
+    pub(crate) fn of_session(&self, entry: &SessionEntry) -> (bool, Option<u32>) {
+        let port = entry.attachment.port.0;
+        match entry.encapsulation.is_tunnel() {
+            true => (self.tunnels.is_some(), self.tunnels),
+            false => (self.up.contains(&port), self.down.get(&port).copied()),
+        }
+    }
+
     /// Finds these ports. Native XDP can redirect only to drivers that support it; generic XDP to any interface.
     pub(crate) fn of(
         devices: &Devices,
@@ -123,7 +135,10 @@ impl FastPathPorts {
         if cores().next().is_none() {
             return Self::default();
         }
-        let mut fast_ports = Self::default();
+        let can_return =
+            cores().all(|core| attached.is_generic(core)) || cores().all(&supports_redirect);
+        let mut fast_ports =
+            Self { tunnels: cores().next().filter(|_| can_return), ..Self::default() };
         for (port, device) in &devices.ports {
             let mut ingress = devices.of_port(*port).filter(|i| devices.ingress.contains_key(i));
             if ingress.all(|index| attached.is_generic(index)) || cores().all(&supports_redirect) {
@@ -211,7 +226,7 @@ mod tests {
             let mut attached = Attached::default();
             generic.iter().for_each(|index| attached.add(("", *index), XdpAttachment::Configured));
             native.iter().for_each(|index| attached.add(("", *index), XdpAttachment::Native));
-            let FastPathPorts { up, down } =
+            let FastPathPorts { up, down, .. } =
                 FastPathPorts::of(&devices, &Core::Shared("core".into()), &attached, |index| {
                     redirect_targets.contains(&index)
                 });

@@ -227,6 +227,9 @@ impl Kernel {
 
     pub(crate) async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
         let working = self.work.lock().await;
+        if services.lns.is_none() {
+            self.put_lns(None).await?;
+        }
         if *lock(&self.services) == *services {
             return Ok(());
         }
@@ -290,7 +293,13 @@ impl Kernel {
             isolate_nat: self.firewall_settings().is_some_and(|settings| settings.isolate_nat),
         };
         self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
-        self.routes.set_proxy_address(services.proxy.as_ref().map(|proxy| proxy.address)).await?;
+        self.routes
+            .set_service_address("proxy", services.proxy.as_ref().map(|proxy| proxy.address))
+            .await?;
+        // The previous process's endpoint stays until the services are set.
+        if services.lns.is_some() {
+            self.put_lns(services.lns.as_ref()).await?;
+        }
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);
         if let Some(table) = table {

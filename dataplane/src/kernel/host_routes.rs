@@ -111,6 +111,7 @@ impl Kernel {
                     .mtu
                     .unwrap_or(PoolRoute::MTU_PPPOE)
                     .min(pppoe_mtu(link, entry.attachment.vlans)),
+                Encapsulation::L2tp { .. } => entry.mtu.unwrap_or(PoolRoute::MTU_PPPOE),
                 Encapsulation::Ipoe => entry.mtu.unwrap_or(ETHERNET_MTU),
             };
             for Destination { net, source, pool_mtu } in destinations {

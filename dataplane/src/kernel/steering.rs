@@ -35,14 +35,15 @@ impl Dataplane {
         }
     }
 
-    /// Spreads PPPoE and QinQ frames across these CPUs by session, and relayed packets by their addresses.
+    /// Spreads PPPoE, QinQ and L2TP frames across these CPUs by session, and relayed packets by their addresses.
     ///
     /// # Errors
     /// [`DataplaneError`] if the kernel refuses. Frames then go where they went before.
     pub fn steer(&self, cpus: &[u32]) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
         let mut steered = lock(&kernel.steered_cpus);
-        lock(&kernel.programs).steer(cpus, kernel.cfg.core.is_routed())?;
+        let steers_core = kernel.steers_core();
+        lock(&kernel.programs).steer(cpus, steers_core)?;
         if *steered != cpus {
             *steered = cpus.to_vec();
             info!(?cpus, "spreading PPPoE and QinQ sessions across CPUs");

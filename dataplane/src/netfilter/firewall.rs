@@ -224,9 +224,10 @@ impl Site {
         let mut lines = vec![format!("iifname != {} accept", self.ports())];
         if with_replies {
             lines.push("ct state established,related accept".to_owned());
-            // The built-in table admits only these to the NAS address and to the walled garden's redirect.
+            // The built-in table admits only these to the NAS address, the walled garden's redirect and L2TP.
             lines.push(format!("ip daddr {} accept", crate::config::NasAddress::LOCAL));
             lines.push(format!("{} ct status dnat accept", super::walled_garden::restricted()));
+            lines.push(format!("meta mark {:#x} accept", crate::ebpf::abi::MARK_L2TP));
         }
         lines.extend(accept_lines(&self.endpoints, self.core_set().as_deref()));
         let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();

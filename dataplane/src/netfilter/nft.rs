@@ -240,7 +240,7 @@ impl Nft {
     }
 }
 
-/// Adds the rules that must precede the exemptions from conntrack: the NAS address, the walled garden, MSS
+/// Adds the rules that must precede the exemptions from conntrack: the NAS address, L2TP, the walled garden, MSS
 /// clamping, the reverse proxy and the intrusion detection.
 fn first_rules(
     s: &mut String,
@@ -251,6 +251,9 @@ fn first_rules(
 ) {
     let nas = services.nas.as_ref().zip(interface_set(cfg.core.interfaces()));
     let nas = nas.map(|(nas, core)| super::nas_address::commands(t, nas, &core, groups.values()));
+    let lns = services.lns.as_ref().zip(interface_set(cfg.core.interfaces()));
+    let lns = lns
+        .and_then(|(lns, core)| Some(super::lns::commands(t, lns, &core, groups.get(&lns.group)?)));
     let garden = |access: String| {
         let mut lines =
             super::walled_garden::commands(t, &services.walled_garden, &access, groups.values());
@@ -262,7 +265,9 @@ fn first_rules(
     };
     let others =
         [services.proxy.as_ref().map(|proxy| proxy_rules(t, proxy)), Some(inspection(t, services))];
-    for line in [nas, access_set(cfg).map(garden)].into_iter().chain(others).flatten().flatten() {
+    for line in
+        [nas, lns, access_set(cfg).map(garden)].into_iter().chain(others).flatten().flatten()
+    {
         let _ = writeln!(s, "{line}");
     }
 }

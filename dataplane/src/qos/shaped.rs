@@ -25,7 +25,9 @@ impl Shaped {
         if rate_bps == 0 {
             return None;
         }
-        let Some(htb) = htb.filter(|_| has_class(shaper, *index, rate_bps)) else {
+        let Some(htb) =
+            htb.filter(|_| has_class(entry.encapsulation.shaper(shaper), *index, rate_bps))
+        else {
             return Some(Self::POLICED);
         };
         let by = if htb.leaves.leaf(*index) == Leaf::Cake { "cake" } else { "htb" };

@@ -198,13 +198,14 @@ impl Routes {
             .map_err(|e| failed(format!("add address {}", NasAddress::LOCAL), &e))
     }
 
-    /// Gives the loopback interface the reverse proxy's address, and removes any former one, which its label identifies.
-    pub(crate) async fn set_proxy_address(
+    /// Gives the loopback interface the address of a service, and removes any former one, which its label identifies.
+    pub(crate) async fn set_service_address(
         &self,
+        service: &str,
         wanted: Option<Ipv4Addr>,
     ) -> Result<(), DataplaneError> {
-        let label = AddressAttribute::Label("lo:proxy".to_owned());
-        let error = |e| failed("set the reverse proxy's address".to_owned(), &e);
+        let label = AddressAttribute::Label(format!("lo:{service}"));
+        let error = |e| failed(format!("set the {service} address"), &e);
         let query = self.handle.address().get().set_link_index_filter(self.loopback);
         let all: Vec<_> = query.execute().try_collect().await.map_err(error)?;
         let local = wanted.map(|address| AddressAttribute::Local(address.into()));

@@ -430,5 +430,14 @@ const ACCESS_FILTER: [CbpfInsn; 50] = [
     (RET, 0, 0, WHOLE),
 ];
 
+/// Sets the size of a socket's buffers, beyond the system's limits if the process may.
+///
+/// # Errors
+/// Fails on a kernel error.
+pub fn enlarge_buffers(socket: &OwnedFd, bytes: i32) -> io::Result<()> {
+    let options = [PacketOption::ReceiveBuffer(bytes), PacketOption::SendBuffer(bytes)];
+    options.into_iter().try_for_each(|option| syscall::set_packet_option(socket, option))
+}
+
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,7 @@ mod interface_recreated;
 mod interfaces;
 mod ipsec;
 mod ipv6;
+mod l2tp;
 mod lab;
 mod loaded_latency;
 mod losses;

@@ -284,6 +284,7 @@ impl<P: Plane> Programmer<P> {
                 tcp_ports: config.proxy.ports(false),
                 udp_ports: config.proxy.ports(true),
             }),
+            lns: crate::subscribers::access::lns_endpoint(state),
             inspected: config.ids.inspected(),
         };
         self.dataplane.set_services(&services).await?;

@@ -83,7 +83,7 @@ pub(super) fn to_subscriber(
         (session.attachment, own_mac.unwrap_or(group.virtual_mac()));
     let (ethertype, payload) = match &session.kind {
         SessionKind::Ppp(link) if own_mac.is_none() => {
-            let model::PppTransport::Pppoe { sid } = link.transport;
+            let sid = session.kind.pppoe_sid()?;
             let magic = link.local_magic.to_be_bytes();
             let echo = wire::frame(protocol::LCP, code::ECHO_REQUEST, 0, &magic);
             (ethertype::PPPOE_SESSION, pppoe::emit_session(sid, &echo))

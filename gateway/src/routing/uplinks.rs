@@ -89,7 +89,14 @@ fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
     }
     let endpoint = crate::vpn::wireguard::endpoint(&config.vpn, state);
     exempt.extend(endpoint.into_iter().flat_map(|endpoint| endpoint.protected).map(IpNet::V4));
-    exempt.extend(config.proxy.served_address().map(|address| IpNet::V4(address.into())));
+    exempt.extend(
+        config
+            .proxy
+            .served_address()
+            .into_iter()
+            .chain(config.l2tp.address)
+            .map(|address| IpNet::V4(address.into())),
+    );
     let routes =
         config.static_routes().into_iter().filter(|route| route.table == StaticRoute::MAIN);
     exempt.extend(routes.map(|route| route.destination));

@@ -5,6 +5,7 @@ mod arp;
 mod carrier;
 mod dhcp;
 mod engine;
+mod engine_settings;
 mod events;
 mod exhausted;
 mod fair_queue;
@@ -14,6 +15,7 @@ mod in_flight;
 mod intake;
 mod ipv6;
 mod kernel_wait;
+mod l2tp;
 mod login;
 mod policing;
 mod ppp;
@@ -23,40 +25,42 @@ mod renewal_requests;
 mod socket;
 mod statics;
 mod tags;
+mod tunnel_port;
 
-pub use engine::{Engine, Output, Pending, Shared};
+pub use engine::{Engine, Output, Pending, Shared, TunnelOutput};
 pub use events::EventCounters;
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};
+pub(crate) use l2tp::endpoint as lns_endpoint;
 pub use login::{Grant, LoginId, LoginOutcome, LoginRequest};
 pub use policing::LimitedLines;
 pub use refused::{Refused, RefusedList};
-pub use socket::FrameSocket;
+pub use socket::{FrameSocket, TunnelSocket};
 pub use tags::LearnedTpids;
 pub(crate) use tags::follow as follow_tags;
 
 use crate::clock;
 use crate::context::NodeContext;
 use crate::lease::LeaseStatus;
-use crate::settings::{RUNNING, settings};
 use crate::subscribers::announce::{Announcer, Frames, TaggedVlans};
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::Proposer;
 use crate::subscribers::radius::{Radius, nas_group, nas_source};
-use api::types::config::{Configuration, DhcpConfig, PppoeConfig, RadiusConfig};
 use api::types::trace::Direction;
 use dataplane::UnknownSource;
 use engine::ClientState;
+use engine_settings::EngineSettings;
 use in_flight::{InFlight, Outcome};
 use intake::{AcceptedQueues, Fence, Intake, ReceivedFrame};
 use kernel_wait::KernelWait;
-use model::{Collection, Epoch, Group, GroupId, MacAddr, Pool, PortId, Tick, VlanSet};
-use raft_store::{Change, ChangeBatch, State};
+use model::{Epoch, Group, GroupId, MacAddr, PortId, Tick, VlanSet};
+use raft_store::{ChangeBatch, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{debug, info, warn};
+use tunnel_port::{Datagram, TunnelPort};
 
 /// Proposal queue level, in percent, at which new subscribers are ignored because the Raft log cannot keep up.
 const BUSY_PERCENT: usize = 50;
@@ -88,6 +92,8 @@ pub struct Ports {
     pub vlans: BTreeMap<PortId, VlanSet>,
     /// The core port.
     pub core: Option<Arc<dyn FrameSocket>>,
+    /// Replaces the UDP socket of the L2TP endpoint, in the simulation.
+    pub tunnels: Option<Arc<dyn TunnelSocket>>,
     /// Notified when the group must be announced to the switches again.
     pub moved: watch::Sender<()>,
 }
@@ -188,6 +194,7 @@ pub struct Access {
     kernel_wait: KernelWait,
     intake: Intake,
     core_intake: Intake,
+    tunnel_port: TunnelPort,
     announcing: AbortHandle,
     policing: AbortHandle,
     /// The epoch and virtual MAC last announced in the VLANs.
@@ -240,6 +247,12 @@ impl Access {
             crate::supervisor::spawn_vital(policing::run(context.clone(), group, counters.clone()));
         Self {
             kernel_wait: KernelWait::new(&context, counters.clone()),
+            tunnel_port: TunnelPort::new(
+                context.clone(),
+                group,
+                counters.clone(),
+                ports.tunnels.clone(),
+            ),
             context,
             group,
             ports,
@@ -273,6 +286,7 @@ impl Access {
             if !lease.borrow().open.contains_key(&self.group) {
                 self.intake.clear();
                 self.core_intake.clear();
+                self.tunnel_port.close();
             }
         }
     }
@@ -346,6 +360,7 @@ impl Access {
                 () = self.intake.next(accepted, epoch, &mut received), if restart_at.is_none() => {
                     self.on_frames(&mut engine, &mut received);
                 }
+                datagrams = self.tunnel_port.next(), if restart_at.is_none() => self.on_datagrams(&mut engine, datagrams),
                 () = clock::until(wake) => {}
             }
             let (state, now) = (self.context.store.state(), clock::now());
@@ -370,6 +385,7 @@ impl Access {
     }
 
     fn engine(&mut self, group: &Group, state: &State) -> Engine {
+        self.tunnel_port.follow(state);
         let mut engine = Engine::new(group, state, self.shared(), clock::now());
         engine.set_clients(std::mem::take(&mut self.clients), state, clock::now());
         engine
@@ -470,10 +486,20 @@ impl Access {
                 self.counters.tracer.on_drop(port, &frame, reason);
             }
         }
+        // Busy access ports must not starve the tunnels.
+        self.on_datagrams(engine, self.tunnel_port.take());
+    }
+
+    fn on_datagrams(&self, engine: &mut Engine, datagrams: Vec<Datagram>) {
+        let (state, now) = (self.context.store.state(), clock::now());
+        for (from, datagram) in datagrams {
+            engine.on_datagram(from, &datagram, &state, now);
+        }
     }
 
     /// Passes the kernel's unknown sources to the engine, and whether its proposals can commit.
-    fn poll(&self, engine: &mut Engine, state: &State, now: Tick) {
+    fn poll(&mut self, engine: &mut Engine, state: &State, now: Tick) {
+        self.tunnel_port.follow(state);
         let store = &self.context.store;
         engine.on_quorum(store.has_leader(), now, store.now());
         engine.on_unknown(&self.take_unknown(), state, now, clock::wall());
@@ -494,6 +520,19 @@ impl Access {
                 Output::Send { port, frame } => {
                     self.counters.tracer.on_frame(Direction::Out, port, &frame);
                     frames.push((port, frame));
+                }
+                Output::Tunnel(TunnelOutput::Datagram(to, datagram)) => {
+                    self.tunnel_port.send(&datagram, to)
+                }
+                Output::Tunnel(TunnelOutput::Inject(frame)) => {
+                    if !self
+                        .ports
+                        .access
+                        .values()
+                        .any(|port| port.send_batch(&[&frame]).is_ok_and(|sent| sent == 1))
+                    {
+                        self.counters.add("l2tp_drop", "not_forwarded");
+                    }
                 }
                 Output::Propose { pending, mut op } => {
                     self.radius.add_usage(&mut op);
@@ -517,7 +556,8 @@ impl Access {
         let nas = nas_source(&crate::settings::running(&state).config.radius);
         let nas =
             nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
-        let mut addresses = Vec::from_iter(nas.into_iter().chain([group.core_address]));
+        let lns = lns_endpoint(&state).filter(|lns| lns.group == group.id).map(|lns| lns.address);
+        let mut addresses = Vec::from_iter(nas.into_iter().chain(lns).chain([group.core_address]));
         addresses.retain(|address| !self.context.has_core_address(*address));
         let reply = arp::arp_reply(group, &addresses, frame)
             .or_else(|| ipv6::core_reply(group, frame, clock::now()));
@@ -526,48 +566,5 @@ impl Access {
         {
             debug!(%error, "cannot send an ARP or ND reply to the core");
         }
-    }
-}
-
-/// The settings that an engine reads once, at creation.
-#[derive(PartialEq)]
-struct EngineSettings {
-    pools: Vec<Pool>,
-    pppoe: PppoeConfig,
-    dhcp: DhcpConfig,
-    radius: RadiusConfig,
-}
-
-impl EngineSettings {
-    fn of(group: GroupId, state: &State) -> Self {
-        let Configuration { pppoe, dhcp, radius, .. } = settings(state);
-        let pools = state.pools().filter(|pool| pool.group == group).cloned().collect();
-        Self { pools, pppoe, dhcp, radius }
-    }
-
-    /// Returns whether the engine must be recreated. That loses only incomplete session setups, which clients retry.
-    fn are_outdated(&self, batch: &ChangeBatch, group: GroupId, state: &State) -> bool {
-        let mut changes = batch.changes.iter();
-        changes.clone().any(|c| matches!(c, Change::GroupChanged(id) if *id == group))
-            || changes.any(may_affect_settings) && *self != Self::of(group, state)
-    }
-}
-
-fn may_affect_settings(change: &Change) -> bool {
-    match change {
-        Change::PoolChanged(_) => true,
-        Change::DocumentPut { collection, key } | Change::DocumentDeleted { collection, key } => {
-            *collection == Collection::Config && **key == *RUNNING
-        }
-        Change::GroupChanged(_)
-        | Change::SessionUp(_)
-        | Change::SessionChanged(_)
-        | Change::SessionDown { .. }
-        | Change::OwnerChanged { .. }
-        | Change::NodeChanged(_)
-        | Change::SubscriberChanged(_)
-        | Change::ApiUserChanged(_)
-        | Change::ClusterChanged
-        | Change::BanChanged(_) => false,
     }
 }

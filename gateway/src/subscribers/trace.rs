@@ -182,6 +182,23 @@ impl Tracer {
         }
     }
 
+    /// Records a PPP frame of an L2TP call, in the form that PPPoE would give it.
+    pub(crate) fn on_call_frame(
+        &self,
+        direction: Direction,
+        call: model::l2tp::CallId,
+        ppp: &[u8],
+    ) {
+        if self.is_active.load(Ordering::Relaxed) {
+            let Attachment { port, vlans, mac } = call.attachment();
+            let (ethertype, payload) =
+                (ether::ethertype::PPPOE_SESSION, &pppoe::emit_session(1, ppp));
+            let frame =
+                ether::Frame { dst: mac, src: mac, vlans, s_tag: false, ethertype, payload };
+            self.on_frame(direction, port, &frame.emit());
+        }
+    }
+
     /// Records why a received frame was ignored.
     pub(crate) fn on_drop(&self, port: PortId, bytes: &[u8], reason: &str) {
         if self.is_active.load(Ordering::Relaxed)

@@ -30,7 +30,7 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about RADIUS, bursts, NAT and retention that the running configuration does not have.
+/// Returns the warnings about RADIUS, bursts, NAT, L2TP and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let Compiled { config, after, .. } = compiled;
     let all = |state: &State, config: &Configuration| {
@@ -41,6 +41,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
             nas_warnings(state, config),
             on_link_warnings(state),
             filter_warnings(config),
+            super::l2tp::warnings(state, &config.l2tp),
         ]
         .concat()
     };
@@ -48,7 +49,8 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let known = all(state, running);
     let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
-    new.chain(deletion).chain(core_warnings(state, after)).collect()
+    let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
+    new.chain(deletion).chain(core_warnings(state, after)).chain(tunnels).collect()
 }
 
 fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {

@@ -44,6 +44,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("firewall.max_states", &[P::SettingsWrite]),
     ("groups", &[]),
     ("ids", &[P::IdsWrite]),
+    ("l2tp", &[]),
     ("mail", &[]),
     ("nodes", &[]),
     // An identity provider can log anybody in with any role.

@@ -5,6 +5,7 @@
 
 mod cluster;
 pub mod doctor;
+mod l2tp;
 mod node;
 mod stored;
 
@@ -40,6 +41,7 @@ pub(crate) fn problems(
     all.extend(mixed_profiles(&state, statuses));
     all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
+    all.extend(l2tp::idle_lacs(&state));
     all.sort_by_key(|problem| (problem.severity, problem.check));
     all
 }
@@ -99,6 +101,7 @@ async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
         context.health.report("node", node::problems(&own));
         context.health.report("logins", logins.problems(&own));
         drop(own);
+        context.health.report("l2tp", l2tp::core_problems(context).await);
         let Some(all) = check_cluster(member, context).await else { return };
         context.health.set_cluster_problems(all);
     }

@@ -1,5 +1,6 @@
 //! Prometheus exposition for `/metrics`. There are no per-session labels.
 
+mod l2tp;
 mod routing;
 mod store;
 
@@ -43,6 +44,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         drops(&mut text, member);
         services(&mut text, member);
         routing::write(&mut text, member);
+        l2tp::write(&mut text, &member.context.store.state());
     }
     text.0
 }
@@ -241,8 +243,8 @@ fn groups(text: &mut Text, member: &Member) {
     let state = member.context.store.state();
     for group in state.groups() {
         let label = format!("group=\"{}\"", group.name);
-        let model::SessionCounts { pppoe, dhcp, statics } = state.session_counts(group.id);
-        for (n, kind) in [(pppoe, "pppoe"), (dhcp, "dhcp"), (statics, "static")] {
+        let model::SessionCounts { pppoe, l2tp, dhcp, statics } = state.session_counts(group.id);
+        for (n, kind) in [(pppoe, "pppoe"), (l2tp, "l2tp"), (dhcp, "dhcp"), (statics, "static")] {
             sessions.push((format!("{{{label},type=\"{kind}\"}}"), n));
         }
         fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));

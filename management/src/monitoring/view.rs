@@ -75,7 +75,9 @@ pub fn subscribers(
         };
         first.into_iter().map(|s| summary(state, member, s)).collect()
     };
-    if let (Some(name), Some(TypeFilter::Pppoe)) = (&query.username, query.service) {
+    if let (Some(name), Some(TypeFilter::Pppoe | TypeFilter::L2tp)) =
+        (&query.username, query.service)
+    {
         return summaries(
             &mut state.pppoe_in_any_spelling(name).into_iter().filter_map(|id| state.session(id)),
         );
@@ -105,9 +107,9 @@ pub fn totals(state: &State) -> SubscriberTotals {
     let sum = |of: fn(model::SessionCounts) -> u64| {
         state.groups().map(|g| of(state.session_counts(g.id))).sum()
     };
-    let (pppoe, dhcp, statics): (u64, u64, u64) =
-        (sum(|n| n.pppoe), sum(|n| n.dhcp), sum(|n| n.statics));
-    SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
+    let (pppoe, l2tp, dhcp, statics): (u64, u64, u64, u64) =
+        (sum(|n| n.pppoe), sum(|n| n.l2tp), sum(|n| n.dhcp), sum(|n| n.statics));
+    SubscriberTotals { total: pppoe + l2tp + dhcp + statics, pppoe, l2tp, dhcp, statics }
 }
 
 /// Returns the name of a session's group, or its ID if the group is unknown.
@@ -210,6 +212,7 @@ pub fn subscriber(
         warnings: terms::warnings(state, s),
         vlan_inner: s.attachment.vlans.inner,
         pppoe_session_id: sid,
+        l2tp: crate::subscribers::tunnels::call(state, s),
         lease_expires_at: lease,
         hostname,
         circuit_id,
@@ -383,7 +386,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         statuses.iter().find(|(_, s)| s.holds.contains_key(&g.id) && s.open.contains_key(&g.id));
     let owner = forced.map(|(id, _)| *id).or(g.owner);
     let owner_status = owner.and_then(|owner| statuses.get(&owner));
-    let model::SessionCounts { pppoe, dhcp, statics } = state.session_counts(g.id);
+    let model::SessionCounts { pppoe, l2tp, dhcp, statics } = state.session_counts(g.id);
     GroupStatus {
         id: g.id,
         name: g.name.clone(),
@@ -393,7 +396,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         epoch: g.epoch,
         fence: owner.and_then(fence_of),
         revision: g.revision,
-        sessions: SessionCounts { pppoe, dhcp, statics },
+        sessions: SessionCounts { pppoe, l2tp, dhcp, statics },
         strangers: member.vrid_conflicts.of(g),
         hold: hold(member, state, g, statuses),
         no_quorum_since: owner_status.and_then(|s| s.no_quorum_since).map(UnixMs::as_secs),

@@ -71,7 +71,7 @@ pub fn check_lease_binding<T: Copy + PartialEq + Display>(
     }
 }
 
-/// Converts an IPoE session to API form; `None` for a PPPoE session.
+/// Converts an IPoE session to API form; `None` for a PPP session.
 #[must_use]
 pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeSubscriber> {
     let attachment = session.attachment;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
 use testbed::drops::Drops;
-use testbed::frames::{Access, Mix};
+use testbed::frames::{Access, Framing, Mix};
 use testbed::gateway::{self, Direction, Gateway, Kind, Variant};
 use testbed::track::{self, Track, median};
 
@@ -70,7 +70,7 @@ pub(super) fn run(subscribers: usize) -> Result<Forwarding> {
     let variant = Variant {
         name: "selftest",
         kind: Kind::Tandem(XdpMode::Auto),
-        access: Access { pppoe: true, nat: true, mix: Mix::Provider },
+        access: Access { framing: Framing::Pppoe, nat: true, mix: Mix::Provider },
         subscribers,
         flows_each: 1,
         logins_per_s: 0,

@@ -14,6 +14,7 @@ mod guide;
 mod history;
 mod hostile;
 mod interfaces;
+mod l2tp;
 mod local_users;
 mod network;
 mod policy;

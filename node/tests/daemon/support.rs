@@ -3,6 +3,7 @@
 pub(crate) mod accounting;
 pub(crate) mod acme;
 pub(crate) mod call;
+pub(crate) mod l2tp;
 pub(crate) mod mock;
 pub(crate) mod operations;
 pub(crate) mod ports;

@@ -14,9 +14,11 @@ const EARLY_OCTETS_MAX: usize = 1500;
 /// since a LAC that ignores duplicates repeats a lost acknowledgement only in its next message.
 const RETRY_S: [u64; 11] = [1, 2, 4, 8, 8, 8, 8, 8, 8, 8, 8];
 /// If a commit takes longer, messages are acknowledged without it, or the LAC would close the tunnel.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(4);
 /// After a failover, this many copies of a message show that the LAC has no earlier one to retransmit.
 const COPIES_TO_SKIP: u8 = 3;
+/// So do two copies this far apart. The LAC has backed off then, and may give up before a third.
+const BACKED_OFF: Duration = Duration::from_secs(3);
 /// A message that arrives this soon after a failover may be one that the former node has acknowledged.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
@@ -36,6 +38,7 @@ pub(crate) struct Incoming {
     pub(crate) session: u16,
     pub(crate) body: Vec<u8>,
     copies: u8,
+    first_at: Tick,
 }
 
 /// How far the channel has come, in numbers of messages.
@@ -101,7 +104,7 @@ impl Channel {
     }
 
     /// Takes a packet's acknowledgement, and keeps its message for [`Self::next_message`].
-    pub(crate) fn receive(&mut self, control: &Control<'_>) -> Result<(), DropReason> {
+    pub(crate) fn receive(&mut self, control: &Control<'_>, now: Tick) -> Result<(), DropReason> {
         let Progress { received, acknowledged, .. } = self.progress;
         if let Some(number) = number_of(control.nr, acknowledged).filter(|n| *n > acknowledged) {
             if number > self.committed.queued {
@@ -122,9 +125,15 @@ impl Channel {
         if is_too_far || (number > received && control.body.len() > EARLY_OCTETS_MAX) {
             return Err(DropReason::OutOfWindow);
         }
-        let new = || Incoming { session: control.session, body: control.body.to_vec(), copies: 0 };
+        let new = || Incoming {
+            session: control.session,
+            body: control.body.to_vec(),
+            copies: 0,
+            first_at: now,
+        };
         let message = self.incoming.entry(number).or_insert_with(new);
-        message.copies = message.copies.saturating_add(1);
+        message.copies =
+            message.copies.saturating_add(1 + u8::from(now.since(message.first_at) >= BACKED_OFF));
         if self.incoming.len() > WINDOW.into() {
             self.incoming.pop_last();
         }
@@ -184,7 +193,13 @@ impl Channel {
 
     /// Returns the datagrams that are due.
     pub(crate) fn transmit(&mut self, head: &Head, now: Tick) -> Vec<Vec<u8>> {
-        let safe = if self.is_stalled() { self.progress } else { self.committed }.received;
+        // Before its SCCCN is stored, a tunnel has no sessions to keep, and the next node needs the LAC to repeat.
+        let safe = if self.is_stalled() && self.committed.received >= 2 {
+            self.progress
+        } else {
+            self.committed
+        }
+        .received;
         let is_ack_due = std::mem::take(&mut self.is_ack_due) || safe > self.confirmed;
         self.confirmed = self.confirmed.max(safe);
         let (tunnel, nr) = (head.peer_id, on_wire(self.confirmed));
@@ -211,5 +226,26 @@ impl Channel {
             .into_iter()
             .chain(self.committing.and_then(|(_, overdue_at)| overdue_at))
             .min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_after_a_failover_is_skipped_before_the_lac_gives_up() {
+        // The copies that one node sees, of a LAC that sends at 0, 1, 3, 7, 15 and 23 s.
+        for copies_s in [&[0, 1, 3][..], &[1, 3, 7], &[3, 7], &[15, 23]] {
+            let mut channel = Channel::resume(5, 0, BTreeMap::new(), Tick::ZERO);
+            let skipped_at = copies_s.iter().find(|&&at_s| {
+                let now = Tick::from_ms(at_s * 1000);
+                channel
+                    .receive(&Control { tunnel: 1, session: 0, ns: 8, nr: 0, body: &[0] }, now)
+                    .unwrap();
+                channel.next_message(now).is_some_and(|(_, skipped)| skipped == 3)
+            });
+            assert_eq!(skipped_at, copies_s.last());
+        }
     }
 }

@@ -3,7 +3,7 @@
 use crate::avp::{Message, attribute, kind};
 use crate::tunnel::{Tunnel, free_id};
 use crate::wire::{Control, Packet};
-use crate::{CallInfo, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
+use crate::{Call, CallId, CallInfo, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -14,15 +14,6 @@ const TUNNELS_MAX: usize = 4096;
 const DEFAULT_WINDOW: u16 = 4;
 /// A larger window is not used, since a timeout repeats all of it.
 const PEER_WINDOW_MAX: u16 = 256;
-
-/// Our IDs of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CallId {
-    /// Tunnel ID.
-    pub tunnel: u16,
-    /// Session ID.
-    pub session: u16,
-}
 
 /// Why a call or a tunnel has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +31,32 @@ pub enum EndReason {
     Replaced,
     /// The LAC has sent something unacceptable.
     Refused(DropReason),
+}
+
+impl EndReason {
+    /// Returns the name of its counter.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Peer { .. } => "closed_by_lac",
+            Self::Local => "closed",
+            Self::Timeout => "timeout",
+            Self::Replaced => "replaced",
+            Self::Refused(_) => "refused",
+        }
+    }
+}
+
+impl std::fmt::Display for EndReason {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Peer { result } => write!(f, "closed by the LAC with result code {result}"),
+            Self::Local => f.write_str("closed by an operator or a change of the configuration"),
+            Self::Timeout => f.write_str("the LAC does not answer"),
+            Self::Replaced => f.write_str("the LAC has reused its ID"),
+            Self::Refused(why) => why.fmt(f),
+        }
+    }
 }
 
 /// An action or event for the driver. Tunnels and calls are reported when their change is committed.
@@ -123,9 +140,37 @@ impl Lns {
     pub fn resume(saved: BTreeMap<u16, Saved>, now: Tick) -> Self {
         let mut lns = Self::default();
         for (id, saved) in saved {
-            lns.insert(id, Tunnel::resume(id, saved, now));
+            lns.reload(id, Some(saved), now);
         }
         lns
+    }
+
+    /// Replaces a tunnel by its stored state, or forgets it. A commit under way must not be reported afterwards.
+    pub fn reload(&mut self, id: u16, saved: Option<Saved>, now: Tick) {
+        self.remove(id);
+        if let Some(saved) = saved {
+            self.insert(id, Tunnel::resume(id, saved, now));
+        }
+    }
+
+    /// Returns a call and its tunnel.
+    #[must_use]
+    pub fn call(&self, id: CallId) -> Option<(&Head, &Call)> {
+        let tunnel = self.tunnels.get(&id.tunnel)?;
+        Some((&tunnel.head, tunnel.calls.get(&id.session)?))
+    }
+
+    /// Returns the LAC and the phase of a tunnel.
+    #[must_use]
+    pub fn head(&self, id: u16) -> Option<&Head> {
+        self.tunnels.get(&id).map(|tunnel| &tunnel.head)
+    }
+
+    fn remove(&mut self, id: u16) {
+        if let Some(tunnel) = self.tunnels.remove(&id) {
+            self.by_address.remove(&(tunnel.head.peer.ip(), id));
+            self.schedule(id, None);
+        }
     }
 
     fn insert(&mut self, id: u16, tunnel: Tunnel) {
@@ -238,8 +283,14 @@ impl Lns {
         if (message.kind, control.ns, control.nr) != (kind::SCCRQ, 0, 0) {
             return Err(DropReason::UnknownTunnel);
         }
+        // Closed tunnels, and one that this replaces, count only towards a wider limit.
+        let stays = |head: &Head| {
+            head.phase != Phase::Closed && (head.peer, head.peer_id) != (peer, peer_id)
+        };
+        let limit = usize::from(lac.tunnels_max);
         if self.tunnels.len() >= TUNNELS_MAX
-            || self.tunnels_of(peer.ip()).count() >= lac.tunnels_max.into()
+            || self.tunnels_of(peer.ip()).filter(|(_, head)| stays(head)).count() >= limit
+            || self.tunnels_of(peer.ip()).count() >= 2 * limit
         {
             return Err(DropReason::TunnelLimit);
         }
@@ -260,11 +311,8 @@ impl Lns {
 
     /// Reports that a tunnel's [`Action::Commit`] is stored.
     pub fn on_committed(&mut self, id: u16) {
-        if self.change(id, Tunnel::on_committed) == Some(true)
-            && let Some(tunnel) = self.tunnels.remove(&id)
-        {
-            self.by_address.remove(&(tunnel.head.peer.ip(), id));
-            self.schedule(id, None);
+        if self.change(id, Tunnel::on_committed) == Some(true) {
+            self.remove(id);
         }
     }
 

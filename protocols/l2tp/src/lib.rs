@@ -10,12 +10,13 @@ mod channel;
 mod config;
 mod error;
 mod fsm;
-mod saved;
+pub mod lac;
 mod tunnel;
 pub mod wire;
 
-pub use call::{CallInfo, Proxy, ProxyAuth};
 pub use config::{Config, Lac};
 pub use error::DropReason;
-pub use fsm::{Action, CallId, EndReason, Lns};
-pub use saved::{Call, Head, Outgoing, Phase, Saved, Update};
+pub use fsm::{Action, EndReason, Lns};
+pub use model::l2tp::{
+    Call, CallId, CallInfo, Head, Outgoing, Phase, Proxy, ProxyAuth, Saved, Update,
+};

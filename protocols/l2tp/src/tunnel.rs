@@ -1,11 +1,11 @@
 //! One tunnel and its calls. RFC 2661 §7.2 and §7.4.2.
 
 use crate::avp::{self, Message, attribute, challenge_response, kind};
+use crate::call::{read_info, read_proxy};
 use crate::channel::{Channel, Progress, WINDOW};
 use crate::wire::Control;
 use crate::{
-    Action, Call, CallId, CallInfo, Config, DropReason, EndReason, Head, Lac, Phase, Proxy, Saved,
-    Update,
+    Action, Call, CallId, CallInfo, Config, DropReason, EndReason, Head, Lac, Phase, Saved, Update,
 };
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,8 +98,8 @@ impl Tunnel {
         let mut tunnel = Self {
             setups: unconnected.map(|(session, _)| (*session, now + WAIT)).collect(),
             by_peer_id: calls.iter().map(|(session, call)| (call.peer_id, *session)).collect(),
-            calls,
-            channel: Channel::resume(received, acknowledged, messages, now),
+            calls: calls.into_iter().collect(),
+            channel: Channel::resume(received, acknowledged, messages.into_iter().collect(), now),
             ..Self::new(id, head, now)
         };
         // Its acknowledgement tells which of the stored messages have arrived.
@@ -125,7 +125,7 @@ impl Tunnel {
         cfg: &Config,
         out: &mut Vec<Action>,
     ) {
-        if let Err(why) = self.channel.receive(control) {
+        if let Err(why) = self.channel.receive(control, now) {
             return out.push(Action::Drop(why));
         }
         if self.is_open() {
@@ -259,7 +259,7 @@ impl Tunnel {
         if let Some(&stale) = self.by_peer_id.get(&peer_id) {
             self.end_call(stale, EndReason::Replaced);
         }
-        if self.channel.is_stalled() || self.channel.backlog() >= BACKLOG_MAX {
+        if self.channel.backlog() >= BACKLOG_MAX {
             return Err(DropReason::Backlog);
         }
         let session =
@@ -268,6 +268,7 @@ impl Tunnel {
         let refusals = [
             request.flaw,
             (request.kind != kind::ICRQ).then_some(DropReason::Unexpected(request.kind)),
+            self.channel.is_stalled().then_some(DropReason::Backlog),
             (self.head.phase == Phase::Draining).then_some(DropReason::Draining),
             (self.calls.len() >= lac.sessions_max.into()).then_some(DropReason::SessionLimit),
         ];
@@ -276,7 +277,7 @@ impl Tunnel {
             return Err(why);
         }
         let mut info = CallInfo::default();
-        info.read(request);
+        read_info(&mut info, request);
         self.calls.insert(session, Call { peer_id, is_connected: false, info });
         self.by_peer_id.insert(peer_id, session);
         self.setups.insert(session, now + WAIT);
@@ -295,9 +296,9 @@ impl Tunnel {
         }
         self.setups.remove(&session).ok_or(DropReason::Unexpected(kind::ICCN))?;
         call.is_connected = true;
-        call.info.read(message);
+        read_info(&mut call.info, message);
         self.changed_calls.insert(session);
-        let (info, proxy) = (Box::new(call.info.clone()), Proxy::read(message).map(Box::new));
+        let (info, proxy) = (Box::new(call.info.clone()), read_proxy(message).map(Box::new));
         self.after_next_commit.push(Action::Connected {
             call: CallId { tunnel: self.id, session },
             info,
@@ -415,23 +416,28 @@ impl Tunnel {
     }
 
     fn begin_commit(&mut self, now: Tick) -> Update {
-        let messages = self.channel.begin_commit(now);
+        let messages = self.channel.begin_commit(now).into_iter().collect();
         self.after_commit = std::mem::take(&mut self.after_next_commit);
         self.is_phase_changed = false;
         if self.removal == Removal::Due {
             self.removal = Removal::Committing;
             return Update::Remove;
         }
-        let (mut calls, mut ended) = (BTreeMap::new(), Vec::new());
+        let (mut calls, mut ended) = (Vec::new(), Vec::new());
         for session in std::mem::take(&mut self.changed_calls) {
             match self.calls.get(&session) {
-                Some(call) => drop(calls.insert(session, call.clone())),
+                Some(call) => calls.push((session, call.clone())),
                 None => ended.push(session),
             }
         }
         let Progress { received, acknowledged, .. } = self.channel.progress;
-        let changed =
-            Box::new(Saved { head: self.head.clone(), received, acknowledged, messages, calls });
+        let changed = Box::new(Saved {
+            head: self.head.clone(),
+            received,
+            acknowledged,
+            messages,
+            calls: calls.into(),
+        });
         Update::Put { changed, ended }
     }
 

@@ -273,6 +273,24 @@ impl Authenticator {
         }
     }
 
+    /// Instead of [`Self::begin`]: takes the credentials that a LAC has collected. Returns them if they can be checked.
+    pub(crate) fn adopt(&mut self, given: &model::l2tp::ProxyAuth) -> Option<Credentials> {
+        let (username, id) = (name(&given.name).ok()?, given.id);
+        let (protocol, credentials) = match given.challenge.clone() {
+            Some(challenge) => {
+                let response = given.response.expose().try_into().ok()?;
+                (AuthProtocol::ChapMd5, Credentials::Chap { username, id, challenge, response })
+            }
+            None => {
+                (AuthProtocol::Pap, Credentials::Pap { username, password: given.response.clone() })
+            }
+        };
+        (self.stage, self.protocol, self.id, self.check_pending) =
+            (Stage::Waiting, protocol, id, true);
+        credentials.username().clone_into(&mut self.username);
+        Some(credentials)
+    }
+
     fn challenge_peer(&mut self, name: &str, now: Tick, p: &Policy<'_>) -> Option<Output> {
         if self.attempts_left == 0 {
             self.deadline = None;

@@ -3,7 +3,8 @@
 use crate::WireError;
 use crate::automaton::{Negotiation, Next, Reply, Verdict, evaluate_each};
 use crate::config::{AuthProtocol, Policy};
-use crate::wire::{self, ConfigOption, MRU_MIN_OCTETS, Packet, code, protocol};
+use crate::wire::{self, ConfigOption, ConfigOptions, MRU_MIN_OCTETS, Packet, code, protocol};
+use model::l2tp::Proxy;
 
 const MRU: u8 = 1;
 const AUTH_PROTOCOL: u8 = 3;
@@ -80,6 +81,24 @@ impl LcpOptions {
     /// The options of a link that was negotiated by another node.
     pub(crate) fn agreed(auth: Auth, mru: u16, magic: u32, peer_mru: u16, peer_magic: u32) -> Self {
         Self { magic, peer_mru, peer_magic, ..Self::new(auth, mru, magic, 0) }
+    }
+
+    /// Returns the options that a LAC has negotiated, if we could have agreed to the same.
+    pub(crate) fn of_proxy(&self, proxy: &Proxy, p: &Policy<'_>) -> Option<Self> {
+        let (mut auth, mut mru, mut magic) = (None, MRU_DEFAULT_OCTETS, 0);
+        for option in ConfigOptions::new(&proxy.sent_options) {
+            match option.map(|o| (o.kind, o.data)).ok()? {
+                (MRU, &[high, low]) => mru = u16::from_be_bytes([high, low]),
+                (AUTH_PROTOCOL, data) => auth = AuthProtocol::from_option(data),
+                (MAGIC_NUMBER, &[a, b, c, d]) => magic = u32::from_be_bytes([a, b, c, d]),
+                (_, _) => return None,
+            }
+        }
+        let auth = Auth::Required(auth.filter(|auth| p.auth.contains(auth))?);
+        let mut options = Self { auth, mru, magic, ..*self };
+        let is_acceptable = (MRU_MIN_OCTETS..=p.mru_octets).contains(&mru)
+            && options.evaluate(&proxy.received_options, false, p).ok()? == Reply::Ack;
+        is_acceptable.then_some(options)
     }
 
     /// Sets the options to request.

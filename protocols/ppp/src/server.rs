@@ -16,6 +16,7 @@ use std::time::Duration;
 mod auth;
 mod event;
 mod network;
+mod proxy;
 
 pub use event::{Action, AuthOutcome, Event, LinkParameters, SessionOutcome};
 use network::Ipv6;
@@ -173,6 +174,7 @@ impl Server {
         let mut run = Run { now, cfg, policy, actions: Vec::new() };
         match event {
             Event::Start => self.start(&mut run),
+            Event::Connected(proxy) => self.connected(proxy, &mut run),
             Event::Frame(frame) => {
                 if let Err(error) = self.frame(frame, &mut run) {
                     self.dropped.record(error);

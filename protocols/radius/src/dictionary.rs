@@ -131,6 +131,11 @@ dictionary! {
         CHAP_CHALLENGE 60 "CHAP-Challenge" Octets
         NAS_PORT_TYPE 61 "NAS-Port-Type" Integer
         PORT_LIMIT 62 "Port-Limit" Integer
+        TUNNEL_TYPE 64 "Tunnel-Type" Integer
+        TUNNEL_MEDIUM_TYPE 65 "Tunnel-Medium-Type" Integer
+        TUNNEL_CLIENT_ENDPOINT 66 "Tunnel-Client-Endpoint" Text
+        TUNNEL_SERVER_ENDPOINT 67 "Tunnel-Server-Endpoint" Text
+        ACCT_TUNNEL_CONNECTION 68 "Acct-Tunnel-Connection" Text
         CONNECT_INFO 77 "Connect-Info" Text
         EAP_MESSAGE 79 "EAP-Message" Octets
         MESSAGE_AUTHENTICATOR 80 "Message-Authenticator" Octets
@@ -138,6 +143,7 @@ dictionary! {
         NAS_PORT_ID 87 "NAS-Port-Id" Text
         FRAMED_POOL 88 "Framed-Pool" Text
         CHARGEABLE_USER_IDENTITY 89 "Chargeable-User-Identity" Octets
+        TUNNEL_CLIENT_AUTH_ID 90 "Tunnel-Client-Auth-Id" Text
         NAS_IPV6_ADDRESS 95 "NAS-IPv6-Address" Ipv6
         FRAMED_INTERFACE_ID 96 "Framed-Interface-Id" Octets
         FRAMED_IPV6_PREFIX 97 "Framed-IPv6-Prefix" Ipv6Prefix

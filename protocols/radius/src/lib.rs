@@ -30,6 +30,7 @@
 //! let mut client = Client::new(Config::authentication(vec![server]));
 //! let identity = Identity {
 //!     has_accel_ids: false,
+//!     tunnel: None,
 //!     line: Vec::new(),
 //!     nas: Nas { identifier: "bng".into(), ..Nas::default() },
 //!     username: "user1@isp".into(),

@@ -2,6 +2,7 @@
 
 use crate::attributes::{AttributeId, Attributes};
 use crate::dictionary::{attr, vendor};
+use model::l2tp::TunnelLine;
 use model::{Ipv6Net, NatBlock};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -10,6 +11,10 @@ pub(crate) const SERVICE_FRAMED: u32 = 2;
 
 /// Framed-Protocol: PPP. RFC 2865 §5.7.
 pub(crate) const PROTOCOL_PPP: u32 = 1;
+
+// Tunnel-Type and Tunnel-Medium-Type. RFC 2868 §3.1 and §3.2.
+const TUNNEL_L2TP: u32 = 3;
+const MEDIUM_IPV4: u32 = 1;
 
 /// The first attribute with an extended type. RFC 6929 §3.1.
 const EXTENDED_TYPE_1: AttributeId = AttributeId { vendor: 0, number: 241 };
@@ -35,6 +40,8 @@ pub struct Nas {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum PortType {
+    /// L2TP.
+    Virtual = 5,
     /// IPoE.
     Ethernet = 15,
     /// PPPoE without VLAN.
@@ -76,6 +83,24 @@ pub struct Identity {
     pub has_accel_ids: bool,
     /// The access line's characteristics, by their attribute numbers in RFC 4679.
     pub line: Vec<(u8, Vec<u8>)>,
+    /// The L2TP tunnel through which the subscriber arrives.
+    pub tunnel: Option<Box<TunnelLine>>,
+}
+
+/// Adds a call's speeds, and the attributes of RFC 2867 and RFC 2868, without tags.
+fn push_tunnel(line: &TunnelLine, attributes: &mut Attributes) {
+    attributes.push(attr::TUNNEL_TYPE, &TUNNEL_L2TP);
+    attributes.push(attr::TUNNEL_MEDIUM_TYPE, &MEDIUM_IPV4);
+    attributes.push(attr::TUNNEL_CLIENT_ENDPOINT, &line.lac.ip().to_string());
+    attributes.push(attr::TUNNEL_SERVER_ENDPOINT, &line.lns.to_string());
+    // A leading control character would be read as a tag.
+    let name = line.lac_name.iter().copied().skip_while(u8::is_ascii_control);
+    attributes.push(attr::TUNNEL_CLIENT_AUTH_ID, &Vec::from_iter(name));
+    attributes.push(attr::ACCT_TUNNEL_CONNECTION, &line.info.serial_number.to_string());
+    if line.info.down_bps > 0 {
+        attributes
+            .push(attr::CONNECT_INFO, &format!("{}/{}", line.info.down_bps, line.info.up_bps));
+    }
 }
 
 impl Identity {
@@ -98,6 +123,9 @@ impl Identity {
         attributes.push(attr::ADSL_AGENT_REMOTE_ID, &self.remote_id);
         for (number, value) in &self.line {
             attributes.push(AttributeId { vendor: vendor::ADSL_FORUM, number: *number }, value);
+        }
+        if let Some(line) = &self.tunnel {
+            push_tunnel(line, attributes);
         }
         if self.has_accel_ids {
             attributes.push(attr::ACCEL_CIRCUIT_ID, &self.circuit_id);

@@ -118,6 +118,7 @@ impl From<&Command> for proto::Command {
             Command::NoteGap(note) => Kind::NoteGap(note.into()),
             Command::Hold(request) => Kind::Hold(request.into()),
             Command::EndHold(end) => Kind::EndHold(end.into()),
+            Command::EndTunnel(end) => Kind::EndTunnel(end.into()),
             Command::AddPortBlock(session) => Kind::AddPortBlock(session.0),
             Command::PutPlans(plans) => Kind::PutPlans(plans.into()),
             Command::Sessions(batch) => Kind::Sessions(batch.into()),
@@ -209,6 +210,7 @@ impl TryFrom<proto::Command> for Command {
             Kind::NoteGap(note) => Self::NoteGap(note.try_into()?),
             Kind::Hold(request) => Self::Hold(request.try_into()?),
             Kind::EndHold(end) => Self::EndHold(end.try_into()?),
+            Kind::EndTunnel(end) => Self::EndTunnel(end.try_into()?),
             Kind::AddPortBlock(session) => Self::AddPortBlock(SessionId(session)),
             Kind::PutPlans(plans) => Self::PutPlans(plans.try_into()?),
             Kind::Sessions(batch) => Self::Sessions(batch.try_into()?),
@@ -285,4 +287,5 @@ one_of!(SessionOp = session_op, "session_op" {
     SourceUp "source_up" { address, attachment, authorisation },
     SetRelayInfo "set_relay_info" { session, relay_info },
     MarkRejected "mark_rejected" { address },
+    Tunnel(change),
 });

@@ -3,6 +3,7 @@
 use super::field::{Field, message, nested_message, required};
 use super::{CommandError, proto};
 use crate::state::{JoinToken, NatRecord};
+use model::l2tp::CallId;
 use model::{
     ApiRole, ApiUser, Attachment, DhcpSession, ExtraBlock, Group, Ipv4Range, NatBlock, NatPool,
     Node, NodeRole, Placement, Pool, PppSession, PppTransport, Rate, Session, SessionKind,
@@ -237,11 +238,16 @@ impl TryFrom<proto::JoinToken> for (Vec<u8>, NodeRole, UnixMs) {
 
 impl Field<u32> for PppTransport {
     fn to_wire(&self) -> u32 {
-        let Self::Pppoe { sid } = *self;
-        sid.into()
+        match *self {
+            Self::Pppoe { sid } => sid.into(),
+            Self::L2tp(CallId { tunnel, session }) => u32::from(tunnel) << 16 | u32::from(session),
+        }
     }
 
     fn read(wire: u32, field: &'static str) -> Result<Self, CommandError> {
-        Ok(Self::Pppoe { sid: Field::read(wire, field)? })
+        Ok(match (u16::read(wire >> 16, field)?, u16::read(wire & 0xffff, field)?) {
+            (0, sid) => Self::Pppoe { sid },
+            (tunnel, session) => Self::L2tp(CallId { tunnel, session }),
+        })
     }
 }

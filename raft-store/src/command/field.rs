@@ -1,6 +1,7 @@
 //! Conversions between domain values and protobuf fields. The macros generate both directions from one field list.
 
 use super::CommandError;
+use model::l2tp::TunnelEnd;
 use model::{
     Arrival, BanScope, ClusterId, DownReason, EarlyId, Epoch, GroupId, GroupService, LoginResult,
     MacAddr, MoveReason, NodeId, NodeRole, PortId, Restriction, Revision, Secret, SessionId,
@@ -223,6 +224,7 @@ enumeration! {
         Operator, NoOwner, OwnerLost, GivenUp, Drained, Stopping, BetterFound, Preferred
     }
     NodeRole { Data, Witness }
+    TunnelEnd { Drain, Close }
     LoginResult { Accepted, Rejected, Unanswered, Unusable }
     Restriction { Reject, Customer, Filter, Plan, Pool, Quota, Unusable }
 }
@@ -297,7 +299,7 @@ impl Field<Vec<u8>> for Ipv6Addr {
     }
 }
 
-impl Field<Vec<u8>> for [u8; 32] {
+impl<const N: usize> Field<Vec<u8>> for [u8; N] {
     fn to_wire(&self) -> Vec<u8> {
         self.to_vec()
     }

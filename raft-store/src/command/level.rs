@@ -5,7 +5,7 @@
 //! The first release starts at level 7, so code outside this crate need not check for a lower one.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 11;
+pub const LEVEL_SUPPORTED: u32 = 12;
 
 /// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;
@@ -117,3 +117,6 @@ pub const LEVEL_SOURCES: u32 = 11;
 
 /// Level at which sessions follow their pool to other public addresses, and members can change their addresses.
 pub const LEVEL_RENUMBERING: u32 = 11;
+
+/// Level that adds L2TP tunnels and their sessions.
+pub const LEVEL_L2TP: u32 = 12;

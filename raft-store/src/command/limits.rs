@@ -54,16 +54,18 @@ impl Field<Option<proto::SessionLimits>> for SessionLimits {
 impl Field<Option<proto::AgentIds>> for AgentIds {
     /// Omits empty identifiers so that the encoding matches older builds.
     fn to_wire(&self) -> Option<proto::AgentIds> {
-        let Self { circuit_id, remote_id, line } = self;
+        let Self { circuit_id, remote_id, line, tunnel } = self;
         (*self != Self::default()).then(|| proto::AgentIds {
             circuit_id: circuit_id.clone(),
             remote_id: remote_id.clone(),
             line: line.clone(),
+            tunnel: tunnel.as_deref().map(|line| Box::new(line.into())),
         })
     }
 
     fn read(message: Option<proto::AgentIds>, _field: &'static str) -> Result<Self, CommandError> {
-        let proto::AgentIds { circuit_id, remote_id, line } = message.unwrap_or_default();
-        Ok(Self { circuit_id, remote_id, line })
+        let proto::AgentIds { circuit_id, remote_id, line, tunnel } = message.unwrap_or_default();
+        let tunnel = tunnel.map(|line| (*line).try_into().map(Box::new)).transpose()?;
+        Ok(Self { circuit_id, remote_id, line, tunnel })
     }
 }

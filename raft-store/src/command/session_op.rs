@@ -1,7 +1,7 @@
 //! The operations that a group's owner proposes for its sessions.
 
 use super::level::*;
-use super::{HostUp, LeaseGrant, LeaseIpv6, PppoeUp, SessionLimits};
+use super::{HostUp, LeaseGrant, LeaseIpv6, PppoeUp, SessionLimits, TunnelChange};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId,
 };
@@ -26,8 +26,13 @@ impl SessionBatch {
 
     /// Returns the minimum cluster level for this batch. Operations that need a level are only created once the cluster
     /// has reached it, so they never hold up the rest of a batch.
+    #[expect(clippy::too_many_lines, reason = "a table of operations and levels")]
     pub(super) fn level(&self) -> u32 {
         let op_level = |op: &SessionOp| match op {
+            SessionOp::Tunnel(_)
+            | SessionOp::PppoeUp(PppoeUp { agent: AgentIds { tunnel: Some(_), .. }, .. }) => {
+                LEVEL_L2TP
+            }
             SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
             | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
             | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
@@ -101,7 +106,7 @@ impl SessionBatch {
 /// An operation on one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionOp {
-    /// Starts a session for an authenticated PPPoE client and allocates its address.
+    /// Starts a session for an authenticated PPP client and allocates its address.
     PppoeUp(PppoeUp),
     /// Grants a DHCP lease to a new or returning client.
     LeaseGrant(LeaseGrant),
@@ -190,6 +195,8 @@ pub enum SessionOp {
         /// The option's value.
         relay_info: Vec<u8>,
     },
+    /// Changes an L2TP tunnel, and ends the sessions of its ended calls.
+    Tunnel(TunnelChange),
 }
 
 impl SessionOp {
@@ -212,6 +219,7 @@ impl SessionOp {
             Self::SourceUp { .. } => "source_up",
             Self::SetRelayInfo { .. } => "set_relay_info",
             Self::MarkRejected { .. } => "mark_rejected",
+            Self::Tunnel(_) => "tunnel",
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use super::SessionLimits;
 use super::field::message;
-use model::{AgentIds, Attachment, Authorisation, Ipv6Request, MacAddr, Rate};
+use model::{AgentIds, Attachment, Authorisation, Ipv6Request, MacAddr, PppTransport, Rate};
 use std::net::Ipv4Addr;
 
-/// Request for a session for an authenticated PPPoE client.
+/// Request for a session for an authenticated PPP client, over PPPoE or L2TP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PppoeUp {
     /// The client's port, VLANs and MAC address.
     pub attachment: Attachment,
-    /// The SESSION_ID sent in the PADS, unique within the group.
+    /// The SESSION_ID sent in the PADS, unique within the group; 0 for L2TP.
     pub sid: u16,
     /// PPP user name.
     pub username: String,
@@ -42,6 +42,13 @@ pub struct PppoeUp {
 }
 
 impl PppoeUp {
+    /// Returns the link's transport.
+    #[must_use]
+    pub fn transport(&self) -> PppTransport {
+        let call = self.attachment.l2tp_call().filter(|_| self.agent.tunnel.is_some());
+        call.map_or(PppTransport::Pppoe { sid: self.sid }, PppTransport::L2tp)
+    }
+
     /// Returns a request with default values and an MTU of 1492, for simulations and tests.
     #[must_use]
     pub fn new(attachment: Attachment, sid: u16, username: impl Into<String>) -> Self {

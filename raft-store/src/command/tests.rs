@@ -13,6 +13,7 @@ mod accounting;
 mod history;
 mod hold;
 mod ipv6;
+pub(crate) mod l2tp;
 mod malformed;
 mod plan;
 mod policy;
@@ -243,7 +244,7 @@ fn commands() -> Vec<Command> {
     ];
     commands.extend(ops().into_iter().map(batch));
     commands.extend(documents().into_iter().chain(history::commands()));
-    commands.extend(hold::commands().into_iter().chain(plan::commands()));
+    commands.extend(hold::commands().into_iter().chain(plan::commands()).chain(l2tp::commands()));
     commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);
     commands
 }
@@ -344,6 +345,7 @@ fn variant_index(command: &Command) -> usize {
             SessionOp::SourceUp { .. } => 54,
             SessionOp::SetRelayInfo { .. } => 55,
             SessionOp::MarkRejected { .. } => 56,
+            SessionOp::Tunnel(_) => 57,
         },
         Command::Documents(batch) => match batch.ops[0] {
             DocumentOp::Put { .. } => 23,
@@ -369,6 +371,7 @@ fn variant_index(command: &Command) -> usize {
         Command::EndHold(_) => 49,
         Command::AddPortBlock(_) => 50,
         Command::PutPlans(_) => 51,
+        Command::EndTunnel(_) => 58,
     }
 }
 
@@ -497,7 +500,7 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..57).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..59).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

@@ -132,6 +132,7 @@ impl State {
             Command::NoteGap(note) => self.note_gap(note),
             Command::Hold(request) => self.put_hold(*request, effects.revision)?,
             Command::EndHold(end) => self.end_hold(*end)?,
+            Command::EndTunnel(end) => self.end_tunnel(*end)?,
             Command::Sessions(batch) => return self.session_batch(batch, effects),
             Command::AddPortBlock(session) => self.add_port_block(*session, effects)?,
             Command::PutPlans(plans) => self.put_plans(plans, effects)?,

@@ -218,6 +218,7 @@ impl State {
         self.removed_groups.insert(id, group.epoch);
         self.groups.remove(&id);
         self.free_sids.remove(&id);
+        self.remove_tunnels(id);
         effects.push(Change::GroupChanged(id));
         Ok(())
     }

@@ -90,9 +90,9 @@ impl State {
             self.per_session(|s| s.port_blocks().map(|(b, _)| (b.public, b.first_port)));
         check_map("by_nat", &self.by_nat, first_ports)?;
         check_map(
-            "by_sid",
-            &self.by_sid,
-            self.per_session(|s| Some((s.group, s.kind.pppoe_sid()?))),
+            "by_link",
+            &self.by_link,
+            self.per_session(|s| Some((s.group, s.kind.ppp_transport()?))),
         )?;
         let is_static = |s: &Session| matches!(s.kind, SessionKind::Static(_));
         check_map(
@@ -103,9 +103,9 @@ impl State {
 
         check_set("by_group", &self.by_group, self.per_session(|s| [s.group]))?;
         check_set("by_end", &self.by_end, self.per_session(Session::ends_at))?;
-        let users = self.per_session(|s| s.kind.pppoe_sid().map(|_| s.username.clone()));
+        let users = self.per_session(|s| s.kind.ppp_transport().map(|_| s.username.clone()));
         check_set("by_user", &self.by_user, users)?;
-        let accounts = self.per_session(|s| s.kind.pppoe_sid().map(|_| s.account().to_owned()));
+        let accounts = self.per_session(|s| s.kind.ppp_transport().map(|_| s.account().to_owned()));
         check_set("by_account", &self.by_account, accounts)?;
         check_set("by_client", &self.by_client, self.per_session(client_key))?;
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));

@@ -49,7 +49,8 @@ impl State {
         let mut replaced = over_limit(limits.per_host, at_host, &[], &|_| false);
         // A reconnecting host must not be locked out by its own stale session.
         let own = |session: &Arc<Session>| {
-            session.group == group && session.attachment == *host && is_host(session)
+            (session.group == group && session.attachment == *host && is_host(session))
+                || matches!(&session.kind, SessionKind::Ppp(ppp) if ppp.agent.is_same_caller(agent))
         };
         let first = |session: &Arc<Session>| limits.deny && own(session);
         if limits.per_line > 0 {

@@ -192,25 +192,13 @@ impl State {
     /// Returns the session with a PPPoE SESSION_ID.
     #[must_use]
     pub fn session_by_pppoe(&self, group: GroupId, sid: u16) -> Option<&Arc<Session>> {
-        self.session(*self.by_sid.get(&(group, sid))?)
-    }
-
-    /// Returns a group's PPPoE sessions with a SESSION_ID above `after`.
-    pub fn pppoe_after(
-        &self,
-        group: GroupId,
-        after: u16,
-    ) -> impl Iterator<Item = &Arc<Session>> + '_ {
-        let from = (Bound::Excluded((group, after)), Bound::Included((group, u16::MAX)));
-        self.by_sid.range(from).filter_map(|(_, id)| self.sessions.get(id))
+        self.session_by_link(group, PppTransport::Pppoe { sid })
     }
 
     /// Returns the session of a PPP link.
     #[must_use]
     pub fn session_by_link(&self, group: GroupId, link: PppTransport) -> Option<&Arc<Session>> {
-        match link {
-            PppTransport::Pppoe { sid } => self.session_by_pppoe(group, sid),
-        }
+        self.session(*self.by_link.get(&(group, link))?)
     }
 
     /// Returns a group's PPP sessions in the order of their links, from the first or after this one.
@@ -219,7 +207,12 @@ impl State {
         group: GroupId,
         after: Option<PppTransport>,
     ) -> impl Iterator<Item = &Arc<Session>> {
-        self.pppoe_after(group, after.map_or(0, |PppTransport::Pppoe { sid }| sid))
+        let after = Bound::Excluded((group, after.unwrap_or(PppTransport::Pppoe { sid: 0 })));
+        let links = self
+            .by_link
+            .range((after, Bound::Unbounded))
+            .take_while(move |((of, _), _)| *of == group);
+        links.filter_map(|(_, id)| self.sessions.get(id))
     }
 
     /// Returns a group's number of PPPoE, DHCP and static sessions, without scanning them.
@@ -430,7 +423,7 @@ impl State {
     /// Returns the access ports on which a group has sessions.
     pub fn ports_in_use(&self, group: GroupId) -> impl Iterator<Item = PortId> + '_ {
         let from = move |port| self.ports_from(group, PortId(port)).next();
-        std::iter::successors(from(0), move |port| from(port.0.checked_add(1)?))
+        std::iter::successors(from(1), move |port| from(port.0.checked_add(1)?))
     }
 
     /// Counts a group's sessions on an access port, in time proportional to their number.

@@ -140,6 +140,7 @@ impl State {
             SessionOp::SourceUp { address, attachment, authorisation } => {
                 self.source_up((group, id), (*address, attachment), authorisation, effects)
             }
+            SessionOp::Tunnel(change) => self.change_tunnel(group, change, effects),
             SessionOp::MarkRejected { address } => self.mark_rejected(group, *address, effects),
             SessionOp::SetRelayInfo { session, relay_info } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
@@ -169,11 +170,18 @@ impl State {
         up: &PppoeUp,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let PppoeUp { attachment, sid, username, rate, address, agent, authorisation, .. } = up;
+        let PppoeUp { attachment, username, rate, address, agent, authorisation, .. } = up;
         check_name(username, "the user name")?;
         check_authorisation(authorisation.as_deref())?;
-        if !(1..=SID_MAX).contains(sid) {
-            return Err(Refusal::Invalid(format!("{sid} is no PPPoE session id")));
+        let transport = up.transport();
+        match transport {
+            PppTransport::Pppoe { sid } if !(1..=SID_MAX).contains(&sid) => {
+                return Err(Refusal::Invalid(format!("{sid} is no PPPoE session id")));
+            }
+            PppTransport::L2tp(call) if !self.has_call(group, call) => {
+                return Err(Refusal::Invalid("the L2TP call has ended".to_owned()));
+            }
+            PppTransport::Pppoe { .. } | PppTransport::L2tp(_) => {}
         }
         if agent.circuit_id.len().max(agent.remote_id.len()).max(agent.line.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("a line's name has at most {OPTION_MAX} octets")));
@@ -183,7 +191,7 @@ impl State {
         let is_new = |stale: &&Arc<Session>| replaced.iter().all(|other| other.id != stale.id);
         let stale: Option<_> = stale.filter(is_new).map(Arc::clone);
         replaced.extend(stale);
-        if let Some(holder) = self.session_by_pppoe(group, *sid)
+        if let Some(holder) = self.session_by_link(group, transport)
             && !replaced.iter().any(|session| session.id == holder.id)
         {
             return Err(Refusal::SessionIdTaken);
@@ -193,7 +201,7 @@ impl State {
             group,
             attachment,
             kind: SessionKind::Ppp(PppSession {
-                transport: PppTransport::Pppoe { sid: *sid },
+                transport,
                 local_magic: up.local_magic,
                 peer_magic: up.peer_magic,
                 mtu: up.mtu,

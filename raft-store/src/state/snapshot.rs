@@ -49,6 +49,7 @@ const HOLDS: u32 = 190;
 const PLANS: u32 = 191;
 const LOST_MEMBERS: u32 = 192;
 const KEPT_LEASES: u32 = 193;
+const TUNNELS: u32 = 200;
 
 /// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,6 +168,12 @@ impl State {
             (HOLDS, records(self.holds(), Into::<proto::SnapshotHold>::into)),
             (PLANS, records(plans.into_iter(), proto::PlanSet::from)),
             (KEPT_LEASES, records(self.kept_leases(), proto::SnapshotKeptLease::from)),
+            (
+                TUNNELS,
+                records(self.tunnels().flat_map(super::Tunnel::records), |record| {
+                    proto::SnapshotTunnel::from(&record)
+                }),
+            ),
         ]
         .into_iter()
         .peekable();
@@ -286,6 +293,10 @@ impl State {
         let free = match &session.kind {
             SessionKind::Ppp(ppp) => match ppp.transport {
                 PppTransport::Pppoe { sid } => self.sid_free(session.group, sid),
+                PppTransport::L2tp(call) => {
+                    self.has_call(session.group, call)
+                        && self.session_by_link(session.group, ppp.transport).is_none()
+                }
             },
             SessionKind::Dhcp(lease) => {
                 let client_id = &lease.client_id;
@@ -476,8 +487,7 @@ impl Loader {
                 nodes.insert(node.id, Arc::new(node));
             }
             RETIRED_NODES => {
-                let node: proto::RetiredNode = read_message(kind, bytes)?;
-                state.retired.insert(NodeId(node.id));
+                state.retired.insert(NodeId(read_message::<proto::RetiredNode>(kind, bytes)?.id));
             }
             JOIN_TOKENS => {
                 let (hash, role, expires_at) = read::<proto::JoinToken, _>(kind, bytes)?;
@@ -528,6 +538,7 @@ impl Loader {
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
             HOLDS => state.load_hold(read::<proto::SnapshotHold, _>(kind, bytes)?),
+            TUNNELS => state.load_tunnel(read::<proto::SnapshotTunnel, _>(kind, bytes)?),
             PLANS => state.plans = Arc::new(read::<proto::PlanSet, _>(kind, bytes)?),
             KEPT_LEASES => {
                 state.kept_leases.insert(read::<proto::SnapshotKeptLease, _>(kind, bytes)?)

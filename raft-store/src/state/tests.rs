@@ -27,4 +27,5 @@ mod sessions;
 mod snapshots;
 mod sources;
 mod takeovers;
+mod tunnels;
 mod usage;

@@ -117,7 +117,7 @@ pub async fn list_vlans(
         access.map_or_else(|| format!("port{port}"), |a| a.interface.clone())
     };
     let mut vlans: BTreeMap<_, VlanInterface> = BTreeMap::new();
-    for session in state.sessions() {
+    for session in state.sessions().filter(|session| session.attachment.l2tp_call().is_none()) {
         let at = session.attachment;
         let entry = vlans.entry((at.port.0, at.vlans.outer, at.vlans.inner, session.group));
         let vlan = entry.or_insert_with(|| VlanInterface {
@@ -376,7 +376,7 @@ pub async fn system_health(
 
 /// Disconnect all sessions of an interface
 ///
-/// The interface is a port, or a VLAN on a port including its inner VLANs.
+/// The interface is a port, a VLAN on a port including its inner VLANs, or an L2TP tunnel such as `l2tp.7`.
 #[utoipa::path(
     post, path = "/api/v1/subscribers/disconnect-by-interface", tag = "subscribers",
     request_body = DisconnectByInterface,

@@ -311,7 +311,7 @@ pub async fn unbind_line(
 /// Set the rate limits of the session with an address
 ///
 /// Applies to any session type. The rates of a reserved DHCP address persist across leases; those of other DHCP and
-/// PPPoE sessions end with the session.
+/// PPP sessions end with the session.
 #[utoipa::path(
     put, path = "/api/v1/policy/subscribers/{address}/rate", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),

@@ -99,6 +99,7 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.assignment_log.errors());
     errors.extend(config.time.errors());
     errors.extend(config.dns.errors());
+    errors.extend(config.l2tp_errors(&pools));
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors(&config.acme));
     errors.extend(config.acme.errors());

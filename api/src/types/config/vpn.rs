@@ -306,6 +306,10 @@ impl Configuration {
                 "is missing: peers connect to it, and the core routes it to the group's core address",
             );
         }
+        used.extend(self.l2tp.address.map(|address| UsedNetwork {
+            network: IpAddr::from(address).into(),
+            used_by: "l2tp.address".to_owned(),
+        }));
         if vpn.group.as_ref().is_some_and(|name| !self.groups.contains_key(name)) {
             report(&["group"], "is not a redundancy group");
         }

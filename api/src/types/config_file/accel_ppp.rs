@@ -1,21 +1,24 @@
 //! Reads `accel-ppp.conf`.
 
 use super::daemon::{Coa, Daemon, Server};
+use super::l2tp::{Lns, OLD_ENDPOINT};
 use super::pools::{Prefixes, range};
 use super::radius::{ACCOUNTING_PORT, AUTHENTICATION_PORT, NO_ADDRESS, OLD_ADDRESS, RadiusServer};
 use super::site::{
     INVALID, OTHER_SUBJECT, Origin, PORT, Reason, SCRIPT, Site, TUNNEL, UNSUPPORTED, keyword, parse,
 };
 use crate::error::ApiError;
-use crate::types::config::{AttributeMeaning, ServiceName};
+use crate::types::config::{AttributeMeaning, L2tpConfig, ServiceName};
 use ipnet::Ipv4Net;
 use model::Rate;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-const TUNNELS: [&str; 3] = ["l2tp", "pptp", "sstp"];
+const TUNNELS: [&str; 2] = ["pptp", "sstp"];
 /// The sections that have an effect only with a module, and its name.
-const MODULES: [(&str, &str); 8] = [
+const MODULES: [(&str, &str); 10] = [
+    ("l2tp", "l2tp"),
+    ("client-ip-range", "l2tp"),
     ("pppoe", "pppoe"),
     ("ipoe", "ipoe"),
     ("radius", "radius"),
@@ -26,8 +29,7 @@ const MODULES: [(&str, &str); 8] = [
     ("connlimit", "connlimit"),
 ];
 /// The sections that are reported as a whole.
-const OTHER_SECTIONS: [&str; 7] =
-    ["core", "log", "log-pgsql", "cli", "snmp", "metrics", "client-ip-range"];
+const OTHER_SECTIONS: [&str; 6] = ["core", "log", "log-pgsql", "cli", "snmp", "metrics"];
 
 /// A line of a section.
 struct Line<'a> {
@@ -73,7 +75,7 @@ impl Reader<'_> {
         self.daemon
             .servers
             .get_mut(&service)
-            .ok_or("applies only to PPPoE, whose module is not loaded")
+            .ok_or("applies only to PPPoE and L2TP, whose modules are not loaded")
     }
 
     fn module(&mut self, name: &str) -> Result<(), Reason> {
@@ -92,7 +94,17 @@ impl Reader<'_> {
     fn ppp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
         self.server(ServiceName::Pppoe)?;
         match key {
-            "mtu" | "mru" | "max-mtu" => self.daemon.ppp.mtu(&self.origin, value)?,
+            "mtu" | "mru" | "max-mtu" => {
+                if self.modules.contains("pppoe") {
+                    self.daemon.ppp.mtu(&self.origin, value)?;
+                }
+                // A larger one needs `ppp-max-mtu`, since it does not fit a tunnel on Ethernet.
+                if let Some(lns) = &mut self.daemon.lns
+                    && parse::<u16>(value)? <= L2tpConfig::default().mtu
+                {
+                    lns.mtu(&self.origin, value)?;
+                }
+            }
             "lcp-echo-interval" => {
                 self.site.set_number(&self.origin, &["pppoe", "lcp_echo_interval"], value)?
             }
@@ -153,6 +165,36 @@ impl Reader<'_> {
                 return Err("is in another file, so nobody is filtered: see `pppoe.hosts`");
             }
             _ => self.access(ServiceName::Pppoe, key, value)?,
+        }
+        Ok(())
+    }
+
+    fn l2tp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let (origin, has_pppoe) = (&self.origin, self.modules.contains("pppoe"));
+        let lns = self.daemon.lns.get_or_insert_default();
+        match key {
+            "bind" => return Err(OLD_ENDPOINT),
+            "port" if parse(value) == Ok(model::l2tp::PORT) => {}
+            "port" => return Err("the port is always 1701"),
+            "secret" => lns.secret = Some((origin.clone(), value.to_owned())),
+            "host-name" => self.site.set(origin, &["l2tp", "host_name"], value),
+            "hello-interval" => self.site.set_number(origin, &["l2tp", "hello_interval"], value)?,
+            "ppp-max-mtu" => lns.mtu(origin, value)?,
+            "dataseq" => return Err("calls that require data sequencing are refused"),
+            "ip-pool" if has_pppoe => lns.own_pool = Some(value.to_owned()),
+            "ipv6-pool" | "ipv6-pool-delegate" if has_pppoe => {
+                return Err("set the `ipv6` of L2TP's pool");
+            }
+            _ => self.access(ServiceName::Pppoe, key, value)?,
+        }
+        Ok(())
+    }
+
+    fn client_ip_range(&mut self, text: &str) -> Result<(), Reason> {
+        let lns = self.daemon.lns.get_or_insert_default();
+        match text {
+            "disable" => lns.allow_all(&self.origin),
+            _ => lns.allow(&self.origin, text)?,
         }
         Ok(())
     }
@@ -366,6 +408,8 @@ impl Reader<'_> {
             ("modules", _) => self.module(text),
             ("ppp" | "common", _) => self.ppp(key, value),
             ("pppoe", _) => self.pppoe(key, value),
+            ("l2tp", _) => self.l2tp(key, value),
+            ("client-ip-range", _) => self.client_ip_range(text),
             ("ipoe", _) => self.ipoe(key, value),
             ("radius", _) => self.radius(key, value),
             ("chap-secrets", _) => self.chap_secrets(key, value),
@@ -393,8 +437,13 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
         has_local_users: modules.contains("chap-secrets"),
         ..Daemon::default()
     };
-    for (module, service) in [("pppoe", ServiceName::Pppoe), ("ipoe", ServiceName::Dhcp)] {
+    for (module, service) in
+        [("pppoe", ServiceName::Pppoe), ("l2tp", ServiceName::Pppoe), ("ipoe", ServiceName::Dhcp)]
+    {
         daemon.servers.extend(modules.contains(module).then(|| (service, Server::default())));
+    }
+    if modules.contains("l2tp") {
+        daemon.lns.insert(Lns::default()).own_pool = modules.contains("pppoe").then(String::new);
     }
     if daemon.has_local_users {
         site.note("The customers are in chap-secrets. After the commit, import that with `bngctl subscriber import`.");
@@ -403,6 +452,10 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
     for line in lines(text) {
         let result = reader.line(&line);
         reader.site.or_skip(&reader.origin, result);
+    }
+    if let Some(mut lns) = reader.daemon.lns.take() {
+        lns.own_pool.take_if(|pool| reader.daemon.uses(ServiceName::Pppoe, pool));
+        reader.daemon.lns = Some(lns);
     }
     reader.daemon.finish(reader.site);
     Ok(())

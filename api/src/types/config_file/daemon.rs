@@ -1,5 +1,6 @@
 //! The settings of one accel-ppp daemon. VyOS runs one for each of its servers.
 
+use super::l2tp::Lns;
 use super::pools::{Pool, Prefixes, whole};
 use super::ppp::Ppp;
 use super::radius::{CoaSender, RadiusServer};
@@ -55,7 +56,7 @@ pub(super) struct Daemon {
     /// Whether IPoE admits every client.
     pub(super) is_open: bool,
     pub(super) pools: BTreeMap<String, NamedPool>,
-    /// The pools of L2TP, PPTP and SSTP.
+    /// The pools of PPTP and SSTP.
     pub(super) tunnel_pools: BTreeSet<String>,
     pub(super) gateway: Option<Ipv4Addr>,
     /// The gateways of IPoE, with their prefix lengths.
@@ -72,6 +73,8 @@ pub(super) struct Daemon {
     pub(super) coa: Option<Coa>,
     pub(super) shaper: Shaper,
     pub(super) ppp: Ppp,
+    /// Its PPP settings and pools are those of the PPPoE server.
+    pub(super) lns: Option<Lns>,
 }
 
 impl Shaper {
@@ -134,7 +137,7 @@ impl Daemon {
     }
 
     /// Whether a server takes its addresses from this pool, at first or when others are full.
-    fn uses(&self, service: ServiceName, name: &str) -> bool {
+    pub(super) fn uses(&self, service: ServiceName, name: &str) -> bool {
         let first = self.servers.get(&service).map(|server| &server.pool);
         let chain = std::iter::successors(first, |name| self.pools.get(*name)?.next.as_ref());
         chain.take(super::pools::POOLS_MAX).any(|used| used == name)
@@ -167,8 +170,11 @@ impl Daemon {
     fn convert(&self, name: &str, theirs: &NamedPool) -> Result<Pool, Reason> {
         let [for_pppoe, for_ipoe] =
             [ServiceName::Pppoe, ServiceName::Dhcp].map(|service| self.uses(service, name));
+        let is_for_l2tp =
+            !for_ipoe && self.lns.as_ref().is_some_and(|lns| lns.own_pool.as_deref() == Some(name));
+        let for_pppoe = for_pppoe || is_for_l2tp;
         if !for_pppoe && !for_ipoe && self.tunnel_pools.contains(name) {
-            return Err("is the pool of L2TP, PPTP or SSTP");
+            return Err("is the pool of PPTP or SSTP");
         }
         let has = |service| self.servers.contains_key(&service);
         let may_be_ipoe =
@@ -180,11 +186,13 @@ impl Daemon {
             }
             None => return Err("no gateway of the IPoE server is in its network"),
         };
-        let is_first = self.servers.get(&service).is_some_and(|server| server.pool == name);
+        let is_first =
+            is_for_l2tp || self.servers.get(&service).is_some_and(|server| server.pool == name);
         Ok(Pool {
             ranges: theirs.ranges.clone(),
             gateway,
             is_default: is_first && (service == ServiceName::Pppoe || self.admits_unknown_hosts()),
+            is_for_l2tp,
             is_shared: service == ServiceName::Dhcp && for_pppoe,
             next: theirs.next.clone(),
             ..self.new_pool(&theirs.origin, if name.is_empty() { UNNAMED } else { name }, service)
@@ -232,7 +240,7 @@ impl Daemon {
                         &server.ipv6_pool
                     };
                     let first = if server.pool.is_empty() { UNNAMED } else { &server.pool };
-                    own == name && (pool.is_default || pool.name == first)
+                    own == name && ((pool.is_default && !pool.is_for_l2tp) || pool.name == first)
                 })
             };
             let known = &pools[..pools.len().min(super::pools::POOLS_MAX)];
@@ -293,6 +301,10 @@ impl Daemon {
         }
         self.add_networks(&mut pools);
         self.add_prefixes(site, &mut pools);
+        if let Some(mut lns) = self.lns.take() {
+            lns.own_pool.take_if(|_| pools.iter().all(|pool| !pool.is_for_l2tp));
+            site.lns = Some(lns);
+        }
         site.pools.append(&mut pools);
         if self.has_radius {
             self.add_radius(site);

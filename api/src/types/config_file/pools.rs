@@ -30,6 +30,8 @@ pub(super) struct Pool {
     pub(super) vlans: BTreeSet<u16>,
     /// Whether PPPoE subscribers use this DHCP pool too.
     pub(super) is_shared: bool,
+    /// Whether it is the default only for L2TP.
+    pub(super) is_for_l2tp: bool,
     pub(super) is_restricted: bool,
     pub(super) next: Option<String>,
     pub(super) dns: Vec<IpAddr>,
@@ -126,6 +128,7 @@ impl Pool {
             is_default: false,
             vlans: BTreeSet::new(),
             is_shared: false,
+            is_for_l2tp: false,
             is_restricted: false,
             next: None,
             dns: Vec::new(),
@@ -146,7 +149,7 @@ impl Pool {
     }
 
     pub(super) fn is_default_everywhere(&self) -> bool {
-        self.is_default && self.vlans.is_empty()
+        self.is_default && self.vlans.is_empty() && !self.is_for_l2tp
     }
 
     /// Removes from the ranges what cannot be assigned: gateways, other pools' addresses, and what is outside the network.
@@ -289,6 +292,7 @@ impl Pool {
         let terms = [
             ("on_request", (!self.is_default).then_some(json!(true))),
             ("vlans", (self.is_default && !vlans.is_empty()).then(|| json!(vlans))),
+            ("service_names", self.is_for_l2tp.then(|| json!([super::l2tp::SERVICE_NAME]))),
             ("pppoe", self.is_shared.then_some(json!(true))),
             ("restricted", self.is_restricted.then_some(json!(true))),
             ("rate_down", rates.as_ref().map(|rates| json!(rates[0]))),
@@ -330,7 +334,7 @@ impl Pool {
 pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
     let (mut theirs, mut pools) = (std::mem::take(&mut site.pools), Vec::<Pool>::new());
     // Where ranges overlap, the default pools keep theirs.
-    theirs.sort_by_key(|pool| !pool.is_default);
+    theirs.sort_by_key(|pool| (!pool.is_default, pool.is_for_l2tp));
     for pool in theirs.split_off(theirs.len().min(POOLS_MAX)) {
         site.skip(&pool.origin, TOO_MANY);
     }

@@ -1,5 +1,6 @@
 //! A file's settings in terms that all formats share, and the lines that are left out.
 
+use super::l2tp::Lns;
 use super::nat::SourceNat;
 use super::pools::Pool;
 use super::radius::{CoaSender, RadiusServer};
@@ -34,7 +35,7 @@ pub(super) const OTHER_SUBJECT: Reason = "is not a setting of subscriber access"
 pub(super) const ROUTING: Reason = "set up routing again, under `routes`, `bgp` and `ospf`";
 pub(super) const FIREWALL: Reason =
     "rules are not converted, and may no longer block anybody: see `firewall` and `walled_garden`";
-pub(super) const TUNNEL: Reason = "there is no server for this protocol";
+pub(super) const TUNNEL: Reason = "VPN servers are not converted";
 pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside a server that checks its clients, would give free access on \
     all ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
 pub(super) const SCRIPT: Reason = "scripts are not run: use webhooks";
@@ -70,6 +71,7 @@ pub(super) struct Site {
     pub(super) services: BTreeSet<ServiceName>,
     pub(super) ac_name: Option<(Origin, String)>,
     pub(super) pools: Vec<Pool>,
+    pub(super) lns: Option<Lns>,
     pub(super) nat: Vec<SourceNat>,
     pub(super) servers: Vec<RadiusServer>,
     pub(super) senders: Vec<CoaSender>,
@@ -165,7 +167,8 @@ impl Site {
         candidate: &'a Configuration,
     ) -> Result<(&'a String, &'a GroupConfig), ApiError> {
         let groups = &candidate.groups;
-        let needs_name = groups.len() > 1 && (!self.pools.is_empty() || self.ac_name.is_some());
+        let needs_name = groups.len() > 1
+            && (!self.pools.is_empty() || self.ac_name.is_some() || self.lns.is_some());
         let group = match name.filter(|name| !name.is_empty()) {
             Some(name) => groups.get_key_value(name),
             None => groups.first_key_value().filter(|_| !needs_name),
@@ -236,10 +239,17 @@ impl Site {
         let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
         let masqueraded = super::nat::add(&mut self, &pools, shared, &candidate.pools);
         let nas_address = super::radius::add(&mut self, group, candidate);
+        let has_lns = self.lns.is_some();
+        if let Some(lns) = self.lns.take() {
+            lns.finish(&mut self, name, candidate);
+        }
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),
         );
         super::radius::remove_earlier(&mut self, candidate);
+        if has_lns {
+            super::l2tp::remove_earlier(&mut self, candidate);
+        }
         super::notes::add(&mut self, &pools, &masqueraded, name, candidate);
         let mut skipped = Vec::from_iter(self.skipped.into_values());
         for setting in &mut skipped {

@@ -1,3 +1,4 @@
+mod l2tp;
 mod rules;
 
 use super::*;
@@ -103,7 +104,7 @@ fn accel_ppp_gives_pools_radius_and_ppp_settings() {
     let skipped = [
         ("[radius] server", "host name"),
         ("[radius] timeout", "must be at most 10"),
-        ("[ip-pool]", "L2TP"),
+        ("[ip-pool]", "PPTP"),
         ("[ipv6-pool] delegate", "one IPv6 network"),
         ("[chap-secrets]", "not loaded"),
     ];
@@ -451,7 +452,7 @@ fn of_several_groups_one_must_be_named() {
 fn other_and_oversized_files_are_refused_with_the_cause() {
     assert!(refusal("{\"pools\": {}}").contains("bngctl config load"));
     assert!(refusal("\0\0\0\0binary").contains("is not an accel-ppp.conf"));
-    assert!(refusal("[modules]\nl2tp\n").contains("no enabled PPPoE"));
+    assert!(refusal("[modules]\npptp\n").contains("no enabled PPPoE"));
     assert!(
         refusal(&format!("[modules]\npppoe\n{}", "a\n".repeat(200_000)))
             .contains("more than 200000 settings")

@@ -6,7 +6,7 @@ mod server;
 use super::site::{FIREWALL, OTHER_SUBJECT, Origin, PORT, ROUTING, Reason, Site, TUNNEL, keyword};
 use crate::error::ApiError;
 use crate::types::config::ServiceName;
-use crate::types::syntax::vyos::{Statement, statements, user};
+use crate::types::syntax::vyos::{LNS, Statement, statements, user};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
@@ -16,7 +16,9 @@ fn words(path: &[String]) -> Vec<&str> {
 
 /// Returns the origin of a statement whose first `keys` words are the names of settings. Later ones may be values.
 fn origin(statement: &Statement, keys: usize) -> Origin {
-    let names = Vec::from_iter(statement.path.iter().take(keys).map(|word| keyword(word)));
+    let names = Vec::from_iter(
+        statement.path.iter().take(keys).map(|word| if word == LNS { LNS } else { keyword(word) }),
+    );
     Origin { line: statement.line, setting: names.join(" ") }
 }
 
@@ -28,7 +30,8 @@ fn other(path: &[&str]) -> (usize, Reason) {
         ["protocols" | "policy" | "vrf", ..] => (1, ROUTING),
         ["firewall" | "zone-policy", ..] => (1, FIREWALL),
         ["nat" | "nat66", ..] => (2, "only source NAT is converted: see `firewall.nat`"),
-        ["vpn", "l2tp" | "pptp" | "sstp", ..] => (2, TUNNEL),
+        ["vpn", "l2tp", ..] => (2, "L2TP over IPsec is not supported"),
+        ["vpn", "pptp" | "sstp", ..] => (2, TUNNEL),
         ["dhcp-server" | "dhcpv6-server", ..] => {
             (1, "is not the IPoE server: add a pool if it serves subscribers")
         }
@@ -38,7 +41,7 @@ fn other(path: &[&str]) -> (usize, Reason) {
 
 pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
     let (mut pppoe, mut ipoe, mut nat) = (Vec::new(), Vec::new(), Vec::new());
-    let mut customers = BTreeSet::new();
+    let (mut lns, mut customers) = (Vec::new(), BTreeSet::new());
     for statement in statements(text) {
         let statement = statement?;
         let path = words(&statement.path);
@@ -51,6 +54,7 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
         }
         let list = match path[..] {
             ["pppoe-server", ..] => &mut pppoe,
+            [LNS, ..] => &mut lns,
             ["ipoe-server", ..] => &mut ipoe,
             ["nat", "source" | "cgnat", ..] => &mut nat,
             _ => {
@@ -64,6 +68,7 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
     }
     site.customers = customers.len();
     server::read(site, ServiceName::Pppoe, &pppoe);
+    server::read(site, ServiceName::Pppoe, &lns);
     server::read(site, ServiceName::Dhcp, &ipoe);
     nat::read(site, &nat);
     Ok(())

@@ -1,4 +1,4 @@
-//! The local users of VyOS's PPPoE server and the hosts of its IPoE server, as `set` commands or as a tree.
+//! The local users of VyOS's PPPoE and L2TP servers and the hosts of its IPoE server, as `set` commands or as a tree.
 
 use super::sheet::{ByUser, Sheet};
 use super::{Field, file_error};
@@ -70,7 +70,7 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
         )?;
     }
     if sheet.rows.is_empty() {
-        return Err(file_error("has no local users of a PPPoE or IPoE server"));
+        return Err(file_error("has no local users of a PPPoE, L2TP or IPoE server"));
     }
     Ok(sheet)
 }

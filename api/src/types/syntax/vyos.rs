@@ -5,6 +5,8 @@ use crate::error::ApiError;
 use crate::table::ROWS_MAX;
 
 const SERVERS: [&str; 2] = ["pppoe-server", "ipoe-server"];
+/// The path of the L2TP server. If that is an LNS, its statements have this as their first word.
+pub(crate) const LNS: &str = "vpn l2tp remote-access";
 /// Maximum length of the path to a node of the tree.
 const PATH_BYTES_MAX: usize = 512;
 /// Maximum number of words in that path.
@@ -17,18 +19,26 @@ pub(crate) struct Statement {
     pub(crate) path: Vec<String>,
 }
 
-/// Returns whether the text configures a PPPoE or IPoE server.
+/// Returns whether the text has an L2TP server without IPsec. With IPsec it is a VPN, whose users are not customers.
+fn has_lns(text: &str) -> bool {
+    let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '/']));
+    let is_server =
+        |line: &str| line == "l2tp {" || line.starts_with("set vpn l2tp remote-access ");
+    lines().any(is_server) && !lines().any(|line| line.contains("ipsec-settings"))
+}
+
+/// Returns whether the text configures a PPPoE or IPoE server, or an LNS.
 pub(crate) fn has_server(text: &str) -> bool {
     text.lines().map(str::trim).any(|line| {
         let server = line.strip_prefix("set service ").or_else(|| line.strip_suffix(" {"));
         server.is_some_and(|server| SERVERS.iter().any(|name| server.starts_with(name)))
-    })
+    }) || has_lns(text)
 }
 
 /// Returns the name of a local user or host and the rest of the path, if the path is that of one.
 pub(crate) fn user<'a, 'b>(path: &'b [&'a str]) -> Option<(&'a str, &'b [&'a str])> {
     match path {
-        ["pppoe-server", "authentication", "local-users", "username", name, rest @ ..]
+        ["pppoe-server" | LNS, "authentication", "local-users", "username", name, rest @ ..]
         | [
             "ipoe-server",
             "authentication",
@@ -49,6 +59,7 @@ struct Reader {
     /// The line of the innermost node, while it has no member.
     empty_since: Option<u64>,
     count: usize,
+    has_lns: bool,
 }
 
 impl Reader {
@@ -57,6 +68,10 @@ impl Reader {
         if path.first().is_some_and(|key| key == "service") {
             path.remove(0);
         }
+        if self.has_lns && path.iter().take(3).map(String::as_str).eq(LNS.split(' ')) {
+            path.drain(..2);
+            LNS.clone_into(&mut path[0]);
+        }
         Statement { line, path }
     }
 
@@ -64,7 +79,8 @@ impl Reader {
         if text.is_empty() || text.starts_with(['#', '/']) {
             return Ok(None);
         }
-        if text.starts_with("delete ") && text.contains("-server authentication ") {
+        let is_of_lns = self.has_lns && text.contains(LNS);
+        if text.starts_with("delete ") && (is_of_lns || text.contains("-server authentication ")) {
             return Err(invalid_line(
                 line,
                 "changes an earlier line: import the output of `show configuration commands`",
@@ -83,7 +99,12 @@ impl Reader {
             (None, true) if node.is_none() => Some(Vec::new()),
             _ => words(node.unwrap_or(text)),
         };
-        let is_in_server = self.open.iter().flatten().any(|key| SERVERS.contains(&&**key));
+        let is_in_server = is_of_lns
+            || self
+                .open
+                .iter()
+                .flatten()
+                .any(|key| SERVERS.contains(&&**key) || (self.has_lns && key == "l2tp"));
         let own = match own {
             Some(own) => own,
             None if is_in_server || SERVERS.iter().any(|name| text.contains(name)) => {
@@ -115,7 +136,7 @@ impl Reader {
 
 /// Returns the statements, one by one.
 pub(crate) fn statements(text: &str) -> impl Iterator<Item = Result<Statement, ApiError>> {
-    let mut reader = Reader::default();
+    let mut reader = Reader { has_lns: has_lns(text), ..Reader::default() };
     let lines = (1..).zip(text.lines());
     lines.filter_map(move |(line, text)| reader.read(line, text.trim()).transpose())
 }

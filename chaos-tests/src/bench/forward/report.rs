@@ -2,14 +2,14 @@
 
 use super::{
     BUSY, BUSY_PLAIN, CAKE, Costs, NEW_FLOWS, NFT_NAT, NFT_NEW_FLOWS, PLAIN, PROVIDER,
-    PROVIDER_PLAIN, TANDEM_IPOE_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
+    PROVIDER_PLAIN, TANDEM_IPOE_NAT, TANDEM_L2TP_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
 use testbed::gateway::Direction::{self, Down, Up};
 
 /// Rows by the start of their keys.
-const ROWS: [(&str, &str); 10] = [
+const ROWS: [(&str, &str); 11] = [
     ("plain_", PLAIN),
     ("nft_nat_", NFT_NAT),
     ("pppoe_", TANDEM_PPPOE),
@@ -19,14 +19,16 @@ const ROWS: [(&str, &str); 10] = [
     ("provider_plain_", PROVIDER_PLAIN),
     ("busy_", BUSY),
     ("busy_plain_", BUSY_PLAIN),
+    ("l2tp_nat_", TANDEM_L2TP_NAT),
     ("cake_", CAKE),
 ];
 /// Rows without a downstream direction, by their keys.
 const UPSTREAM_ROWS: [(&str, &str); 2] =
     [("new_flow", NEW_FLOWS), ("nft_nat_new_flow", NFT_NEW_FLOWS)];
 /// The start of a ratio's keys, its row, and the row that routes the same flows.
-const RATIOS: [(&str, &str, &str); 3] = [
+const RATIOS: [(&str, &str, &str); 4] = [
     ("", TANDEM_PPPOE_NAT, PLAIN),
+    ("l2tp_", TANDEM_L2TP_NAT, PLAIN),
     ("provider_", PROVIDER, PROVIDER_PLAIN),
     ("busy_", BUSY, BUSY_PLAIN),
 ];

@@ -155,7 +155,10 @@ fn describer<'a>(
         let (from, to) = flow.source.0.zip(flow.destination.0)?;
         let session = state.session_by_address(from)?;
         state.group(session.group).filter(|group| group.owner == Some(context.me))?;
-        let interface = ports.get(&session.attachment.port.0)?;
+        // The IP stack sees L2TP subscribers on an access port too.
+        let for_tunnels =
+            ports.values().next().filter(|_| session.attachment.l2tp_call().is_some());
+        let interface = ports.get(&session.attachment.port.0).or(for_tunnels)?;
         let ends = [(from, flow.source.1), (to, flow.destination.1)];
         let ends @ [src, dst] =
             ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));

@@ -2,6 +2,7 @@
 
 use super::engine::Wire;
 use ether::ethertype;
+use model::l2tp::CallId;
 use model::{Attachment, PppTransport, Session};
 
 /// Identifies a PPP link in its group.
@@ -16,9 +17,13 @@ pub(super) enum Carrier {
         s_tag: bool,
         sid: u16,
     },
+    L2tp(CallId),
     /// PPP frames without any header.
     #[cfg(test)]
-    Bare { to: Attachment, link: LinkId },
+    Bare {
+        to: Attachment,
+        link: LinkId,
+    },
 }
 
 /// The names under which a carrier's links are counted.
@@ -35,20 +40,23 @@ impl Carrier {
             PppTransport::Pppoe { sid } => {
                 Self::Pppoe { to, s_tag: s_tag.unwrap_or(to.vlans.has_service_tag()), sid }
             }
+            PppTransport::L2tp(call) => Self::L2tp(call),
         })
     }
 
     pub(super) fn link(self) -> LinkId {
         match self {
             Self::Pppoe { sid, .. } => LinkId::Pppoe { sid },
+            Self::L2tp(call) => LinkId::L2tp(call),
             #[cfg(test)]
             Self::Bare { link, .. } => link,
         }
     }
 
-    pub(super) fn attachment(&self) -> &Attachment {
+    pub(super) fn attachment(self) -> Attachment {
         match self {
             Self::Pppoe { to, .. } => to,
+            Self::L2tp(call) => call.attachment(),
             #[cfg(test)]
             Self::Bare { to, .. } => to,
         }
@@ -57,6 +65,7 @@ impl Carrier {
     pub(super) fn counter_names(self) -> CounterNames {
         match self.link() {
             LinkId::Pppoe { .. } => CounterNames { up: "pppoe_up", down: "pppoe_down" },
+            LinkId::L2tp(_) => CounterNames { up: "l2tp_up", down: "l2tp_down" },
         }
     }
 }
@@ -69,6 +78,7 @@ impl Wire {
                 let payload = pppoe::emit_session(sid, ppp);
                 self.send(to, s_tag, to.mac, ethertype::PPPOE_SESSION, &payload);
             }
+            Carrier::L2tp(call) => self.call_frames.push((call, ppp.to_vec())),
             #[cfg(test)]
             Carrier::Bare { to, .. } => {
                 self.output.push(super::Output::Send { port: to.port, frame: ppp.to_vec() });

@@ -1,25 +1,28 @@
-//! The sans-I/O access engine of one group: dispatches frames to PPPoE, DHCP, IPv6 and static access.
+//! The sans-I/O access engine of one group: dispatches frames to PPPoE, L2TP, DHCP, IPv6 and static access.
 
 mod ipv6_events;
 mod no_quorum;
+mod output;
 mod transports;
 
+pub use output::{Output, Pending, TunnelOutput};
+
 use super::arp::{arp_reply, proxy_arp_target};
-use super::carrier::LinkId;
 use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
 use super::events::EventCounters;
 use super::first_packet::{self, FirstPacketAccess};
 use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
-use super::login::{LoginId, LoginOutcome, LoginRequest, Requester, log_withheld_routes};
+use super::login::{LoginId, LoginOutcome, Requester, log_withheld_routes};
 use super::ppp::UnconfirmedLogins;
 use super::statics::StaticAccess;
 use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::UnknownSource;
 use ether::{Arp, ArpOperation, Frame, Udp4, ethertype};
+use model::l2tp::CallId;
 use model::{
-    Attachment, DownReason, Group, GroupId, GroupService, MacAddr, Pool, PortId, Session,
-    SessionId, Tick, UnixMs,
+    Attachment, DownReason, Group, GroupId, GroupService, MacAddr, Pool, PortId, SessionId, Tick,
+    UnixMs,
 };
 use no_quorum::Quorum;
 use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
@@ -29,104 +32,6 @@ use transports::PppAccess;
 
 /// The drop reason of a request that needs a commit while there is no quorum.
 pub(super) const NO_QUORUM: &str = "no_quorum";
-
-/// An action for the driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "short-lived; a box would add an allocation to each proposal"
-)]
-pub enum Output {
-    /// Send a frame on an access port.
-    Send {
-        /// The port.
-        port: PortId,
-        /// Whole Ethernet frame.
-        frame: Vec<u8>,
-    },
-    /// Propose a session change. Its outcome is returned with `pending`.
-    Propose {
-        /// Identifies the waiting operation.
-        pending: Pending,
-        /// The change.
-        op: SessionOp,
-    },
-    /// Send a RADIUS Access-Request. Its outcome is returned with `id`.
-    Login {
-        /// Identifies the request.
-        id: LoginId,
-        /// The request.
-        request: Box<LoginRequest>,
-    },
-    /// Cancel a RADIUS request.
-    CancelLogin(LoginId),
-}
-
-/// The operation that waits for a session change to commit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Pending {
-    /// A PPP link that needs its address.
-    PppUp {
-        /// The link.
-        link: LinkId,
-    },
-    /// A DHCP request.
-    Dhcp {
-        /// The pool whose server made the request.
-        pool: String,
-        /// Its token.
-        token: ::dhcp::Token,
-        /// Whether the client's outer tag is an S-tag.
-        s_tag: bool,
-    },
-    /// A DHCPv6 request.
-    Dhcpv6 {
-        /// The requesting session.
-        session: SessionId,
-        /// Its IPv6 pool.
-        pool: String,
-        /// Its token.
-        token: ::dhcp::Token,
-        /// Whether the client's outer tag is an S-tag.
-        s_tag: bool,
-    },
-    /// A learned attachment of a static subscriber.
-    StaticSeen {
-        /// Its address.
-        address: Ipv4Addr,
-    },
-    /// The session of a host that has logged in at its first packet.
-    Source {
-        /// Its attachment and address.
-        source: (Attachment, Ipv4Addr),
-        /// Its name.
-        username: String,
-    },
-    /// The session of an IPv6-only host.
-    Host {
-        /// The host's attachment.
-        at: Attachment,
-        /// Its ended session, whose DHCPv6 lease it still uses.
-        previous: Option<Arc<Session>>,
-    },
-    /// The end of a PPP session whose link is gone.
-    Down {
-        /// The session.
-        session: SessionId,
-    },
-    /// The server's new answer for a PPP session.
-    Reauthorised {
-        /// The session.
-        session: SessionId,
-    },
-    /// The successor of an IPoE session that an operator or a RADIUS server disconnected.
-    Reconnect {
-        /// The disconnected session.
-        previous: Arc<Session>,
-    },
-    /// Nothing waits for the outcome.
-    Nothing,
-}
 
 /// The state that the engine shares with its driver.
 #[derive(Clone)]
@@ -156,6 +61,8 @@ pub(super) struct Wire {
     pub(super) group: GroupId,
     pub(super) vmac: MacAddr,
     pub(super) output: Vec<Output>,
+    /// PPP frames that have yet to be put into their tunnels.
+    pub(super) call_frames: Vec<(CallId, Vec<u8>)>,
     pub(super) quorum: Quorum,
     pub(super) unconfirmed: UnconfirmedLogins,
 }
@@ -229,6 +136,7 @@ impl Engine {
                 group: group.id,
                 vmac: group.virtual_mac(),
                 output: Vec::new(),
+                call_frames: Vec::new(),
                 quorum: Quorum::default(),
                 unconfirmed,
             },
@@ -288,10 +196,10 @@ impl Engine {
             return self.extend_ipv6_hosts(state, now);
         }
         match frame.ethertype {
-            ethertype::PPPOE_DISCOVERY => self.with_ppp(|PppAccess { links, pppoe }, wire| {
+            ethertype::PPPOE_DISCOVERY => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
                 pppoe.on_discovery(links, wire, from, &frame, state, Timestamps { now, wall });
             }),
-            ethertype::PPPOE_SESSION => self.with_ppp(|PppAccess { links, pppoe }, wire| {
+            ethertype::PPPOE_SESSION => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
                 pppoe.on_session(links, wire, from, &frame, state, now);
             }),
             ethertype::ARP => {
@@ -429,6 +337,9 @@ impl Engine {
                     ppp.links.repeat_rechallenge(session, state, now);
                 }
             }
+            Pending::Tunnel { id, version } => {
+                self.with_l2tp(|l2tp, _, _| l2tp.on_outcome(id, version, outcome, now))
+            }
             Pending::Nothing => {}
         }
     }
@@ -502,6 +413,7 @@ impl Engine {
 
     /// Handles due timers. Call it before [`Engine::take_output`]. Early and repeated calls are harmless.
     pub fn on_time(&mut self, state: &State, now: Tick) {
+        self.with_l2tp(|l2tp, _, wire| l2tp.on_time(wire, state, now));
         self.with_ppp(|ppp, wire| {
             ppp.pppoe.on_time(wire, now);
             ppp.links.on_time(wire, state, now);
@@ -518,6 +430,7 @@ impl Engine {
             let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };
             self.wire.propose(Pending::Down { session }, op);
         }
+        self.poll_tunnels(None, state, now);
         self.withhold_proposals(state, now);
     }
 

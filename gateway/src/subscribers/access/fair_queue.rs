@@ -1,27 +1,27 @@
-//! A bounded queue that is shared fairly between access lines.
+//! A bounded queue that is shared fairly between access lines, or other senders.
 
 use model::Line;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 /// One FIFO queue per line, served round-robin, with a common capacity.
-pub(super) struct FairQueue<T> {
+pub(super) struct FairQueue<T, L = Line> {
     /// The queues that are not empty.
-    lines: BTreeMap<Line, VecDeque<T>>,
-    by_len: BTreeSet<(usize, Line)>,
-    last_served: Bound<Line>,
+    lines: BTreeMap<L, VecDeque<T>>,
+    by_len: BTreeSet<(usize, L)>,
+    last_served: Bound<L>,
     len: usize,
     capacity: usize,
 }
 
-impl<T> FairQueue<T> {
+impl<T, L: Copy + Ord> FairQueue<T, L> {
     pub(super) fn new(capacity: usize) -> Self {
         let (lines, by_len) = (BTreeMap::new(), BTreeSet::new());
         Self { lines, by_len, last_served: Bound::Unbounded, len: 0, capacity }
     }
 
     /// Appends an item. If that exceeds the capacity, removes and returns the oldest item of the longest queue.
-    pub(super) fn push(&mut self, line: Line, item: T) -> Option<T> {
+    pub(super) fn push(&mut self, line: L, item: T) -> Option<T> {
         let queue = self.lines.entry(line).or_default();
         self.by_len.remove(&(queue.len(), line));
         queue.push_back(item);
@@ -42,7 +42,7 @@ impl<T> FairQueue<T> {
         self.pop_from(line)
     }
 
-    fn pop_from(&mut self, line: Line) -> Option<T> {
+    fn pop_from(&mut self, line: L) -> Option<T> {
         let queue = self.lines.get_mut(&line)?;
         self.by_len.remove(&(queue.len(), line));
         let item = queue.pop_front()?;

@@ -67,6 +67,16 @@ pub(super) struct SubscriberPacket<'a> {
 }
 
 impl<'a> SubscriberPacket<'a> {
+    /// Returns a packet from a PPP link, if its session has IPv6.
+    pub(super) fn of_link(session: &'a Session, packet: &'a [u8]) -> Option<Self> {
+        session.ipv6.as_ref().map(|_| Self {
+            session,
+            from: session.attachment,
+            s_tag: false,
+            packet,
+        })
+    }
+
     /// Extracts the IPv6 packet from a frame. Returns `None` for other frames, or if the sender has no IPv6 session.
     pub(super) fn of(
         frame: &Frame<'a>,

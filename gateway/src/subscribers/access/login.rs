@@ -230,9 +230,13 @@ impl Login {
         let is_rejected = granted.authorisation.terms.result == LoginResult::Rejected;
         let mut names =
             state.pools_of(group, GroupService::Pppoe).flat_map(|pool| &pool.options.service_names);
-        let LinkId::Pppoe { sid } = carrier.link();
+        let (sid, limits) = match carrier.link() {
+            LinkId::Pppoe { sid } => (sid, limits),
+            // Each call is a host and a line of its own.
+            LinkId::L2tp(_) => (0, SessionLimits { per_host: 1, per_line: 0, ..limits }),
+        };
         SessionOp::PppoeUp(PppoeUp {
-            attachment: *carrier.attachment(),
+            attachment: carrier.attachment(),
             sid,
             service_name: names
                 .find(|name| name.eq_ignore_ascii_case(&self.service_name))
@@ -282,7 +286,7 @@ pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
         .filter(|pool| session.ipv6.as_ref().is_none_or(|ipv6| ipv6.pool != **pool));
     if !lacks.is_empty() || pool.is_some() {
         let (user, mac, address) = (&session.username, session.attachment.mac, session.address);
-        let (line, lacks) = (session.attachment.line(), lacks.join(" "));
+        let (line, lacks) = (session.line_name(), lacks.join(" "));
         warn!(event = "TANDEM-IPV6-UNFIT", user, %mac, %line, %address, lacks, pool, "the login's IPv6 attributes do not match its pool; the session continues without them");
     }
 }

@@ -14,6 +14,7 @@ use super::login::{HostLine, LineLimits, Login, LoginChecker, log_ipv6_mismatch}
 use crate::peer::counters::Echo;
 use crate::subscribers::proposer::OpOutcome;
 use authentication::{random_seed, rechallenge_at};
+use model::l2tp::Proxy;
 use model::{AgentIds, DownReason, Group, Session, SessionId, Tick};
 use ppp::{Action, Event, InterfaceIds, Networks, SessionOutcome};
 use raft_store::{OpReply, Refusal, SessionLimits, SessionOp, State};
@@ -37,6 +38,8 @@ pub(super) struct NewLink {
     pub(super) login: Login,
     /// The largest MRU that it can carry; by default the configured one.
     pub(super) mru: Option<u16>,
+    /// The negotiation that a LAC has done.
+    pub(super) proxy: Option<Box<Proxy>>,
 }
 
 struct Link {
@@ -130,13 +133,17 @@ impl PppLinks {
         &mut self,
         wire: &mut Wire,
         carrier: Carrier,
-        NewLink { agent, login, mru }: NewLink,
+        NewLink { agent, login, mru, proxy }: NewLink,
         state: &State,
         now: Tick,
     ) {
         let ppp = ppp::Server::new(random_seed()).with_mru(mru.unwrap_or(self.ppp_cfg.mru_octets));
         self.links.insert(carrier.link(), Link { login, ..Link::new(carrier, ppp, agent) });
-        self.step(wire, carrier.link(), Event::Start, state, now);
+        let start = match carrier.link() {
+            LinkId::Pppoe { .. } => Event::Start,
+            LinkId::L2tp(_) => Event::Connected(proxy.as_deref()),
+        };
+        self.step(wire, carrier.link(), start, state, now);
     }
 
     /// Whether the link that a frame names exists, and belongs to its sender.
@@ -161,7 +168,7 @@ impl PppLinks {
         }
         if !self.links.contains_key(&id)
             && let Some(session) = state.session_by_link(wire.group, id)
-            && session.attachment == *from.attachment()
+            && session.attachment == from.attachment()
         {
             self.resume(session, from, state, now);
         }
@@ -179,7 +186,7 @@ impl PppLinks {
             return self.remove(wire, from.link(), reason).is_some();
         }
         if let Some(session) = state.session_by_link(wire.group, from.link())
-            && session.attachment == *from.attachment()
+            && session.attachment == from.attachment()
         {
             let session = session.id;
             wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
@@ -240,6 +247,12 @@ impl PppLinks {
         self.notices.extend(carrier.map(Notice::Closed));
     }
 
+    /// Removes a link whose session, if it had one, has ended with its carrier.
+    pub(super) fn forget(&mut self, wire: &mut Wire, id: LinkId, reason: DownReason) {
+        self.links.entry(id).and_modify(|link| link.session = None);
+        self.remove(wire, id, reason);
+    }
+
     /// Removes a link and proposes the end of its session.
     pub(super) fn remove(
         &mut self,
@@ -275,7 +288,7 @@ impl PppLinks {
                 let ours = self
                     .links
                     .get_mut(&id)
-                    .filter(|l| *l.carrier.attachment() == session.attachment);
+                    .filter(|l| l.carrier.attachment() == session.attachment);
                 let (Some(link), Some(networks)) = (ours, networks) else {
                     // The peer disconnected while the session was being committed.
                     let (session, reason) = (session.id, DownReason::UserRequest);
@@ -312,9 +325,9 @@ impl PppLinks {
     fn log_refusal(&self, id: LinkId, refusal: &Refusal, state: &State) {
         let Some(link) = self.links.get(&id) else { return };
         let Some(user) = link.login.user.as_deref() else { return };
-        let (host, agent) = (link.carrier.attachment(), &link.agent);
+        let (host, agent) = (&link.carrier.attachment(), &link.agent);
         if self.checker.refuse(user, HostLine { host, agent }, &refusal.to_string(), state) {
-            let (mac, line, circuit) = (host.mac, host.line(), &agent.circuit_id);
+            let (mac, line, circuit) = (host.mac, host.line_name(), &agent.circuit_id);
             let address = link.login.address.map(|address| address.to_string());
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, circuit, address, %refusal, "no session for an authenticated subscriber");
         }

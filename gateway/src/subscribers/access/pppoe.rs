@@ -147,7 +147,7 @@ impl PppoeAccess {
         self.setups.begin(sid, from, is_prompt, now);
         let (login, mru) = (Login::for_service(&request.service), self.discovery.mru(request));
         let carrier = Carrier::Pppoe { to: from, s_tag, sid };
-        links.open(wire, carrier, NewLink { agent, login, mru }, state, now);
+        links.open(wire, carrier, NewLink { agent, login, mru, proxy: None }, state, now);
     }
 
     /// Closes the unfinished links that a host's new one replaces, except those on other lines or within its session limit.

@@ -48,7 +48,7 @@ impl Refused {
             times: 1,
             username: username.to_owned(),
             mac: host.mac,
-            interface: host.line().to_string(),
+            interface: host.line_name(),
             circuit_id: agent.circuit_id.clone(),
             reason: reason.into(),
         }
@@ -56,6 +56,10 @@ impl Refused {
 
     /// Returns the fields that identify a repeated refusal.
     fn key(&self) -> (MacAddr, &str, &str, &str) {
+        // Each L2TP call has other IDs.
+        if self.interface.starts_with("l2tp.") {
+            return (MacAddr([0; 6]), &self.circuit_id, &self.username, &self.reason);
+        }
         (self.mac, &self.interface, &self.username, &self.reason)
     }
 }

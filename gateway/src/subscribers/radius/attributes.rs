@@ -28,6 +28,7 @@ pub(super) fn identity(
     });
     let Vlans { outer, inner } = attachment.vlans;
     let port_type = match (service, outer, inner) {
+        (GroupService::Pppoe, _, _) if agent.tunnel.is_some() => PortType::Virtual,
         (GroupService::Dhcp, _, _) => PortType::Ethernet,
         (GroupService::Pppoe, 0, _) => PortType::Pppoe,
         (GroupService::Pppoe, _, 0) => PortType::PppoeVlan,
@@ -43,6 +44,10 @@ pub(super) fn identity(
     };
     let model::StationIds { port_id, calling, called } =
         authorisation.station_ids.as_deref().cloned().unwrap_or_default();
+    let (own_calling, own_called) = match &agent.tunnel {
+        Some(line) => line.info.numbers(),
+        None => (attachment.mac.to_string(), String::new()),
+    };
     Identity {
         nas: Nas {
             address: authorisation.nas_address,
@@ -52,10 +57,11 @@ pub(super) fn identity(
         username,
         session_id,
         port: Some(authorisation.nas_port.unwrap_or(legacy_port)),
-        port_id: if port_id.is_empty() { attachment.line().to_string() } else { port_id },
+        port_id: if port_id.is_empty() { attachment.line_name() } else { port_id },
         port_type,
-        calling_station: if calling.is_empty() { attachment.mac.to_string() } else { calling },
-        called_station: called,
+        calling_station: if calling.is_empty() { own_calling } else { calling },
+        called_station: if called.is_empty() { own_called } else { called },
+        tunnel: agent.tunnel.clone(),
         has_accel_ids: false,
         line: agent
             .characteristics()

@@ -172,3 +172,18 @@ fn a_mapping_that_hides_the_filters_of_the_walled_garden_gets_a_warning() {
         assert_eq!(warnings.iter().any(|warning| warning.path == "radius.attributes.x"), want);
     }
 }
+
+#[test]
+fn the_l2tp_endpoint_needs_lacs_and_an_address_that_no_member_has() {
+    let check = |address: &str, lacs: Value| {
+        let mut tree = tree();
+        tree["l2tp"] = json!({ "address": address, "group": "south", "lacs": lacs });
+        let (warnings, errors) = validate(&tree.into(), &cluster());
+        [warnings, errors].map(|all| Vec::from_iter(all.into_iter().map(|one| one.path)).join(" "))
+    };
+    assert_eq!(check("10.0.0.9", json!({ "a": { "address": "192.0.2.7" } })), ["", ""]);
+    assert_eq!(check("10.0.0.9", json!({})), ["l2tp.lacs", ""]);
+    assert_eq!(check("10.255.0.2", json!({})), ["", "l2tp.address"]);
+    let unknown = json!({ "a": { "address": "192.0.2.7", "service_name": "dsl" } });
+    assert_eq!(check("10.0.0.9", unknown), ["l2tp.lacs.a.service_name", ""]);
+}

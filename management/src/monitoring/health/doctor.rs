@@ -1,6 +1,6 @@
 //! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
-use super::node;
+use super::{l2tp, node};
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
 use api::ApiError;
@@ -160,6 +160,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     let _ = join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, announced))
         .await;
     context.health.report("node", node::problems(member));
+    context.health.report("l2tp", l2tp::core_problems(context).await);
     let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
     for found in join_all(active.map(|check| check.run(member, true))).await {
         all.notes.extend(found.notes);

@@ -93,10 +93,11 @@ fn matches_text(session: &Session, text: &str) -> bool {
     names(session).any(|name| name.to_lowercase().starts_with(text)) || matches_line(session, text)
 }
 
-/// Returns whether `text` is part of the circuit or remote ID, or is the port or VLAN.
+/// Returns whether `text` is part of the circuit ID, remote ID or calling number, or is the port, VLAN or tunnel.
 fn matches_line(session: &Session, text: &str) -> bool {
     let line = session.agent_ids();
-    [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
+    let (calling, _) = line.tunnel.as_ref().map(|call| call.info.numbers()).unwrap_or_default();
+    [&line.circuit_id, &line.remote_id, &calling].iter().any(|id| id.to_lowercase().contains(text))
         || (session.line_name().strip_prefix(text))
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

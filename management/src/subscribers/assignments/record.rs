@@ -124,7 +124,11 @@ impl Record {
         at: UnixMs,
         revision: Revision,
     ) -> Self {
-        let agent = session.agent_ids();
+        let mut agent = session.agent_ids();
+        // Tunnel and session IDs are reused, so they do not identify a line.
+        if let Some(call) = agent.tunnel.as_ref().filter(|_| agent.circuit_id.is_empty()) {
+            (agent.circuit_id, _) = call.info.numbers();
+        }
         Self {
             kind: Kind::Assign,
             at,

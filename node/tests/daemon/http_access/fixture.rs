@@ -1,5 +1,6 @@
 //! A node with test data, and a valid path and body for each of its operations.
 
+use crate::support::l2tp::open_tunnel;
 use crate::support::operations::{Operation, operations};
 use crate::support::site::{Reply, Site};
 use crate::support::snapshot::StateSnapshot;
@@ -108,6 +109,7 @@ impl Fixture {
         ];
         let site = Site::start(&settings).await;
         let token = site.token("admin", "tandem-dev").await;
+        open_tunnel(site.daemon.member.get().unwrap(), 1, 0).await;
         let letter = json!({ "webhook": "a1b2c3d4", "attempts": 10, "error": "x", "event": null });
         site.put_document(Collection::WebhookDeadLetter, "7-1", &letter).await;
         let alert = json!({

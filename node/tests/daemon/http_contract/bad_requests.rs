@@ -25,7 +25,7 @@ const MALFORMED: [Row; 25] = [
     ("GET", "subscribers/x", "", 400, "bad_request", "Cannot parse"),
     ("GET", "subscribers/-1", "", 400, "bad_request", "Cannot parse"),
     ("GET", "subscribers/99999999999999999999", "", 400, "bad_request", "Cannot parse"),
-    ("GET", "subscribers?type=l2tp", "", 400, "bad_request", "l2tp"),
+    ("GET", "subscribers?type=pptp", "", 400, "bad_request", "pptp"),
     ("GET", "subscribers?limit=0", "", 400, "bad_request", "limit must be 1 to 1000"),
     ("GET", "subscribers?limit=1001", "", 400, "bad_request", "limit must be"),
     ("GET", "subscribers?user=x", "", 400, "bad_request", "unknown field `user`"),

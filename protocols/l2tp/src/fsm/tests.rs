@@ -111,6 +111,14 @@ impl Fixture {
 const ZLB: u16 = 0;
 
 #[test]
+fn a_restarted_lac_at_its_limit_can_replace_its_tunnel() {
+    let mut f = Fixture::with_call();
+    f.cfg.lacs[0].tunnels_max = 1;
+    let open = Control { body: &sccrq(&[]), ..Fixture::new().next };
+    assert_eq!(f.deliver(PEER, Packet::Control(open))[0][0], SCCRP);
+}
+
+#[test]
 fn a_stray_packet_gets_no_answer_and_changes_nothing() {
     let mut f = Fixture::with_call();
     f.cfg.lacs[0].tunnels_max = 1;
@@ -123,7 +131,7 @@ fn a_stray_packet_gets_no_answer_and_changes_nothing() {
         ["198.51.100.1:1701", "192.0.2.2:40000"].map(|text| text.parse().unwrap());
     for (from, packet, why) in [
         (stranger, open, DropReason::UnknownLac),
-        (PEER, open, DropReason::TunnelLimit),
+        (SocketAddr::new(PEER.ip(), 40_001), open, DropReason::TunnelLimit),
         (neighbour, Packet::Control(stop), DropReason::WrongPeer),
         (neighbour, data(1), DropReason::WrongPeer),
         (PEER, data(2), DropReason::UnknownSession),

@@ -5,12 +5,15 @@ use crate::config::{AuthProtocol, Seed};
 use crate::ipcp::Addresses;
 use crate::networks::{Networks, OpenNetworks};
 use model::DownReason;
+use model::l2tp::Proxy;
 
 /// An input to the server engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// The PPPoE session exists and its PADS is being sent.
     Start,
+    /// Instead of `Start`: an L2TP call is connected. The LAC's negotiation is adopted if there is an acceptable one.
+    Connected(Option<&'a Proxy>),
     /// A received frame, from the two-octet PPP protocol field on.
     Frame(&'a [u8]),
     /// [`crate::Server::deadline`] was reached.

@@ -190,6 +190,7 @@ fn selector_matches_only_if_all_attributes_match() {
         circuit_id: vec![],
         remote_id: vec![],
         has_accel_ids: false,
+        tunnel: None,
         line: Vec::new(),
     };
     let addresses = Addresses { ipv4: Some(Ipv4Addr::new(192, 0, 2, 11)), ..Addresses::default() };

@@ -33,6 +33,7 @@ fn identity() -> Identity {
         circuit_id: vec![],
         remote_id: vec![],
         has_accel_ids: false,
+        tunnel: None,
         line: Vec::new(),
     }
 }

@@ -88,6 +88,7 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::SourceUp { .. }
             | SessionOp::SetRelayInfo { .. }
             | SessionOp::MarkRejected { .. }
+            | SessionOp::Tunnel(_)
             | SessionOp::StaticSeen { .. } => continue,
         }
         let command = batch(op);

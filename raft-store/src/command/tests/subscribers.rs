@@ -23,6 +23,7 @@ fn the_bytes_of_pppoe_up_with_circuit_id_and_limits_are_frozen() {
     let mut op = ops().remove(0);
     let agent_ids = |circuit_id: &str| AgentIds {
         line: Vec::new(),
+        tunnel: None,
         circuit_id: circuit_id.to_owned(),
         remote_id: "contract 17".to_owned(),
     };

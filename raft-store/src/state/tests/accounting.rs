@@ -43,6 +43,7 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::SourceUp { .. }
         | SessionOp::SetRelayInfo { .. }
         | SessionOp::MarkRejected { .. }
+        | SessionOp::Tunnel(_)
         | SessionOp::StaticSeen { .. } => panic!("{op:?} does not start a session"),
     }
     op

@@ -256,10 +256,9 @@ pub(super) fn check(state: &State) {
         assert!(state.by_attachment.contains(&(group, attachment, id)), "attachment index");
         match &session.kind {
             SessionKind::Ppp(ppp) => {
-                let model::PppTransport::Pppoe { sid } = ppp.transport;
                 sids += 1;
-                assert_eq!(state.session_by_pppoe(group, sid).map(|s| s.id), Some(id));
-                assert!(!state.sid_free(group, sid), "sid {sid} is free");
+                assert_eq!(state.session_by_link(group, ppp.transport).map(|s| s.id), Some(id));
+                assert!(session.kind.pppoe_sid().is_none_or(|sid| !state.sid_free(group, sid)));
             }
             SessionKind::Dhcp(lease) => {
                 leases += 1;
@@ -299,7 +298,7 @@ pub(super) fn check(state: &State) {
         assert!(public < next || last < first, "blocks overlap: {pair:?}");
     }
     assert_eq!((state.by_group.len(), state.by_attachment.len()), (count, count));
-    assert_eq!((state.by_sid.len(), state.by_user.len()), (sids, sids));
+    assert_eq!((state.by_link.len(), state.by_user.len()), (sids, sids));
     assert_eq!(state.by_account.len(), sids);
     assert_eq!(state.statics().count(), statics);
     assert_eq!((state.by_client.len(), state.by_end.len()), (leases, ends));
@@ -402,7 +401,11 @@ fn check_pools(state: &State) {
         assert_eq!(usage.map(|usage| usage.used), usage.map(|_| used.count() as u64), "blocks");
     }
     for group in state.groups() {
-        let used = state.by_sid.keys().filter(|(id, _)| *id == group.id).count();
+        let used = state
+            .by_link
+            .keys()
+            .filter(|key| matches!(key, (id, model::PppTransport::Pppoe { .. }) if *id == group.id))
+            .count();
         assert_eq!(state.pppoe_count(group.id), used);
         let of_kind = |is: fn(&SessionKind) -> bool| {
             state.sessions_of(group.id).filter(|s| is(&s.kind)).count() as u64
@@ -411,11 +414,15 @@ fn check_pools(state: &State) {
             of_kind(|k| matches!(k, SessionKind::Dhcp(_))),
             of_kind(|k| matches!(k, SessionKind::Static(_))),
         );
+        let l2tp = (state.links_after(group.id, None).count() - used) as u64;
         assert_eq!(
             state.session_counts(group.id),
-            model::SessionCounts { pppoe: used as u64, dhcp, statics }
+            model::SessionCounts { pppoe: used as u64, l2tp, dhcp, statics }
         );
-        assert_eq!(state.pppoe_after(group.id, 0).count(), used);
+        assert_eq!(
+            state.links_after(group.id, None).filter_map(|s| s.kind.pppoe_sid()).count(),
+            used
+        );
         let lines: BTreeSet<_> = state.sessions_of(group.id).map(|s| s.attachment.line()).collect();
         assert!(state.lines_of(group.id).eq(lines), "lines of {}", group.name);
     }

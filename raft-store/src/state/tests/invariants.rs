@@ -77,7 +77,7 @@ fn an_index_that_does_not_match_the_sessions_is_detected() {
         ("by_address", |state| state.sessions.clear()),
         ("by_ipv6", |state| state.by_ipv6.clear()),
         ("by_nat", |state| state.by_nat.clear()),
-        ("by_sid", |state| state.by_sid.clear()),
+        ("by_link", |state| state.by_link.clear()),
         ("statics", |state| state.statics.clear()),
         ("by_group", |state| state.by_group.clear()),
         ("by_end", |state| state.by_end.clear()),

@@ -57,7 +57,7 @@ fn to_info((username, past): (&str, &raft_store::PastSession)) -> PastSession {
         bytes_out: if_counted(past.octets_down),
         ip_address: past.address,
         mac_address: past.attachment.mac,
-        interface: view::interface(past.attachment.line()),
+        interface: past.attachment.line_name(),
         circuit_id: Some(past.circuit_id.to_string()).filter(|name| !name.is_empty()),
     }
 }
@@ -141,37 +141,61 @@ fn is_lost(reason: DownReason) -> bool {
     }
 }
 
-/// Groups session losses into outages, by port and outer VLAN.
+/// The identity of a subscriber across its sessions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Subscriber<'a> {
+    Host(Attachment),
+    /// For L2TP, where each call has another attachment.
+    Account(&'a str),
+}
+
+/// The time, place and account of a lost session.
+type Loss<'a> = (UnixMs, Attachment, &'a str);
+
+/// Returns the name of an attachment's outer VLAN or tunnel, or else of its port.
+fn location(attachment: &Attachment, is_narrow: bool) -> String {
+    match attachment.l2tp_call() {
+        Some(call) if is_narrow => format!("l2tp.{}", call.tunnel),
+        Some(_) => "l2tp".to_owned(),
+        None => {
+            let outer = if is_narrow { attachment.vlans.outer } else { 0 };
+            view::interface(Line { port: attachment.port, vlans: Vlans { outer, inner: 0 } })
+        }
+    }
+}
+
+/// Groups session losses into outages, by port and outer VLAN, or by tunnel.
 fn find_outages(
-    mut lost: Vec<(UnixMs, Attachment)>,
-    is_back: impl Fn(&Attachment) -> bool,
+    mut lost: Vec<Loss<'_>>,
+    is_back: impl Fn(Subscriber<'_>) -> bool,
 ) -> Vec<Disturbance> {
     let mut found = Vec::new();
     // A second pass groups by port only: a few losses in each VLAN may add up to an outage.
-    for by_vlan in [true, false] {
-        let location = |attachment: &Attachment| {
-            let outer = if by_vlan { attachment.vlans.outer } else { 0 };
-            Line { port: attachment.port, vlans: Vlans { outer, inner: 0 } }
-        };
-        let mut all: Vec<_> = lost
-            .drain(..)
-            .map(|(at, attachment)| (location(&attachment), at, attachment))
-            .collect();
+    for is_narrow in [true, false] {
+        let mut all: Vec<_> =
+            lost.drain(..).map(|loss| (location(&loss.1, is_narrow), loss)).collect();
         all.sort_unstable();
-        for burst in all.chunk_by(|a, b| a.0 == b.0 && b.1.0 - a.1.0 <= GAP_MAX_MS) {
-            let affected: BTreeSet<Attachment> =
-                burst.iter().map(|(.., attachment)| *attachment).collect();
+        let bursts = all.chunk_by(|(here, (earlier, ..)), (there, (later, ..))| {
+            here == there && later.0 - earlier.0 <= GAP_MAX_MS
+        });
+        for burst in bursts {
+            let affected =
+                BTreeSet::from_iter(burst.iter().map(|&(_, (_, attachment, account))| {
+                    attachment
+                        .l2tp_call()
+                        .map_or(Subscriber::Host(attachment), |_| Subscriber::Account(account))
+                }));
             if affected.len() < LOST_MIN {
-                lost.extend(burst.iter().map(|(_, at, attachment)| (*at, *attachment)));
+                lost.extend(burst.iter().map(|(_, loss)| *loss));
                 continue;
             }
-            let [(line, first, _), .., (_, last, _)] = burst else { continue };
+            let [(interface, (first, ..)), .., (_, (last, ..))] = burst else { continue };
             found.push(Disturbance {
-                interface: view::interface(*line),
+                interface: interface.clone(),
                 started_at: first.as_secs(),
                 seconds: (last.0 - first.0).div_ceil(1000),
                 lost: affected.len(),
-                back: affected.iter().filter(|attachment| is_back(attachment)).count(),
+                back: affected.iter().filter(|subscriber| is_back(**subscriber)).count(),
             });
         }
     }
@@ -181,7 +205,7 @@ fn find_outages(
 
 /// List outages
 ///
-/// Ports or VLANs on which many subscribers were lost at once, for example because an access node failed, and how many
+/// Ports, VLANs or L2TP tunnels on which many subscribers were lost at once, for example because an access node failed, and how many
 /// of them are back. Derived from the ended sessions; newest first.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/disturbances", tag = "subscribers", params(DisturbanceQuery),
@@ -195,12 +219,14 @@ pub async fn disturbances(
     let state = api.read(level).await?;
     let (meta, since) = (Meta::at(state.applied()), start_time(&api, query.since));
     let disturbances = scan(move || {
-        let all = state.past_sessions(None).map(|(_, past)| past);
-        let lost =
-            all.take_while(|past| past.ended_at >= since).filter(|past| is_lost(past.reason));
-        let lost = lost.map(|past| (past.ended_at, past.attachment)).collect();
-        let has_session = |attachment: &Attachment| {
-            state.groups().any(|g| state.sessions_by_attachment(g.id, attachment).next().is_some())
+        let recent = state.past_sessions(None).take_while(|(_, past)| past.ended_at >= since);
+        let lost = recent.filter(|(_, past)| is_lost(past.reason));
+        let lost = lost.map(|(account, past)| (past.ended_at, past.attachment, account)).collect();
+        let has_session = |subscriber: Subscriber<'_>| match subscriber {
+            Subscriber::Host(host) => {
+                state.groups().any(|g| state.sessions_by_attachment(g.id, &host).next().is_some())
+            }
+            Subscriber::Account(name) => !state.pppoe_in_any_spelling(name).is_empty(),
         };
         find_outages(lost, has_session)
     });
@@ -223,14 +249,15 @@ mod tests {
     }
 
     /// Returns consecutive session losses in one VLAN.
-    fn lost(outer: u16, count: u8, first_s: u64, pause_s: u64) -> Vec<(UnixMs, Attachment)> {
+    fn lost(outer: u16, count: u8, first_s: u64, pause_s: u64) -> Vec<Loss<'static>> {
         let at = |n: u8| UnixMs((first_s + u64::from(n) * pause_s) * 1000);
-        (0..count).map(|n| (at(n), subscriber(outer, n))).collect()
+        (0..count).map(|n| (at(n), subscriber(outer, n), "")).collect()
     }
 
     #[test]
     fn losses_close_in_place_and_time_form_an_outage() {
-        let is_back = |attachment: &Attachment| attachment.mac.0[5] > 1;
+        let is_back =
+            |one: Subscriber<'_>| matches!(one, Subscriber::Host(host) if host.mac.0[5] > 1);
         let found = |lost: &[Vec<_>]| -> Vec<(String, u64, u64, usize, usize)> {
             let row = |d: Disturbance| (d.interface, d.started_at, d.seconds, d.lost, d.back);
             find_outages(lost.concat(), is_back).into_iter().map(row).collect()
@@ -248,6 +275,13 @@ mod tests {
         let vlans = [lost(100, 3, 50, 1), lost(200, 3, 51, 1), lost(300, 8, 50, 0)];
         let want = [row("port1.300", 50, 0, 8, 6), row("port1", 50, 3, 6, 2)];
         assert_eq!(found(&vlans), want, "a few in each of several VLANs");
+    }
+
+    #[test]
+    fn one_l2tp_subscriber_who_redials_is_no_outage() {
+        let call = |session| model::l2tp::CallId { tunnel: 7, session }.attachment();
+        let lost = (1..=9).map(|session| (UnixMs(0), call(session), "ann")).collect();
+        assert_eq!(find_outages(lost, |_| false), []);
     }
 
     #[test]

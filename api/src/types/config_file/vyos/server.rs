@@ -1,6 +1,7 @@
-//! VyOS's PPPoE and IPoE servers.
+//! VyOS's PPPoE, L2TP and IPoE servers.
 
 use super::super::daemon::{Coa, Daemon, Server};
+use super::super::l2tp::{Lns, OLD_ENDPOINT};
 use super::super::pools::{Prefixes, range};
 use super::super::ppp::one_session;
 use super::super::radius::{
@@ -10,16 +11,16 @@ use super::super::site::{
     DISABLED, INVALID, Origin, PORT, Reason, SCRIPT, Site, UNSUPPORTED, parse,
 };
 use super::{origin, words};
-use crate::types::config::{AttributeMeaning, ServiceName};
+use crate::types::config::{AttributeMeaning, LoginOrder, ServiceName};
 use crate::types::syntax::is_masked;
-use crate::types::syntax::vyos::Statement;
+use crate::types::syntax::vyos::{LNS, Statement};
 use model::Ipv4Range;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// The nodes whose members are named by keywords, not by the operator.
-const SECTIONS: [&str; 5] =
-    ["authentication", "radius", "radius-settings", "ppp-options", "limits"];
+const SECTIONS: [&str; 6] =
+    ["authentication", "radius", "radius-settings", "ppp-options", "limits", "lns"];
 
 struct Reader<'a> {
     site: &'a mut Site,
@@ -196,6 +197,21 @@ impl Reader<'_> {
         Ok(())
     }
 
+    fn l2tp(&mut self, path: &[&str]) -> Result<(), Reason> {
+        let (origin, lns) = (&self.origin, self.daemon.lns.get_or_insert_default());
+        match *path {
+            ["outside-address", _] => return Err(OLD_ENDPOINT),
+            ["lns", "shared-secret", secret] => {
+                lns.secret = Some((origin.clone(), secret.to_owned()))
+            }
+            ["lns", "host-name", name] => self.site.set(origin, &["l2tp", "host_name"], name),
+            ["mtu", bytes] | ["ppp-options", "mru", bytes] => lns.mtu(origin, bytes)?,
+            ["authentication", "require", name] => self.daemon.ppp.protocol(origin, name)?,
+            _ => self.pppoe(path)?,
+        }
+        Ok(())
+    }
+
     fn statement(&mut self, path: &[&str]) -> Result<(), Reason> {
         let (origin, is_pppoe) = (self.origin.clone(), self.service == ServiceName::Pppoe);
         match *path {
@@ -233,6 +249,7 @@ impl Reader<'_> {
             }
             ["interface", ..] => return Err(PORT),
             ["extended-scripts" | "lua-file", ..] => return Err(SCRIPT),
+            _ if self.daemon.lns.is_some() => self.l2tp(path)?,
             _ if is_pppoe => self.pppoe(path)?,
             _ => return Err(UNSUPPORTED),
         }
@@ -257,7 +274,9 @@ impl Reader<'_> {
             self.site.skip(&coa.origin, "has no secret: use `show configuration commands`");
         }
         // VyOS's defaults differ from ours.
-        if self.service == ServiceName::Pppoe && !self.has_session_control {
+        let is_beside_pppoe =
+            self.daemon.lns.is_some() && self.site.services.contains(&ServiceName::Pppoe);
+        if self.service == ServiceName::Pppoe && !self.has_session_control && !is_beside_pppoe {
             let result = one_session(self.site, first, "replace");
             self.site.or_skip(first, result);
         }
@@ -269,8 +288,17 @@ impl Reader<'_> {
         {
             self.server.pool = name;
         }
+        if let Some(lns) = &mut self.daemon.lns {
+            lns.allow_all(first);
+            lns.own_pool = is_beside_pppoe.then(|| self.server.pool.clone());
+        }
+        let has_both_logins =
+            is_beside_pppoe && self.daemon.has_radius != self.site.has(&["radius", "login"]);
         self.daemon.servers.insert(self.service, self.server);
         self.daemon.finish(self.site);
+        if has_both_logins {
+            self.site.require(&["radius", "login"], LoginOrder::LocalThenRadius);
+        }
     }
 }
 
@@ -288,6 +316,7 @@ pub(super) fn read(site: &mut Site, service: ServiceName, statements: &[Statemen
         daemon: Daemon {
             has_radius: mode == "radius",
             is_open: mode == "noauth",
+            lns: (first.path[0] == LNS).then(Lns::default),
             ..Daemon::default()
         },
         server: Server { has_ipv6: service == ServiceName::Dhcp, ..Server::default() },

@@ -3,9 +3,10 @@
 
 use super::*;
 use crate::subscribers::access::Grant;
+use crate::subscribers::access::LoginRequest;
 use model::{
     ClusterId, DownReason, Epoch, Ipv4Range, Node, NodeId, NodeRole, Placement, Pool, Rate,
-    Revision, Secret, SessionKind, Subscriber, Vlans,
+    Revision, Secret, Session, SessionKind, Subscriber, Vlans,
 };
 use raft_store::{Bootstrap, Command, Entry, Reply, SessionBatch};
 use std::sync::Arc;
@@ -206,6 +207,7 @@ impl Fixture {
                     Output::Send { frame, .. } => frames.push(frame),
                     Output::Login { id, request } => self.logins.push((id, *request)),
                     Output::CancelLogin(id) => self.cancelled.push(id),
+                    Output::Tunnel(output) => panic!("L2TP is not enabled: {output:?}"),
                     Output::Propose { pending, op } => {
                         let batch =
                             SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![op] };

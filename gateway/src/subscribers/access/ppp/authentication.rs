@@ -113,7 +113,7 @@ impl PppLinks {
         let Some(link) = self.links.get_mut(&link_id) else { return };
         let session = link.session.and_then(|id| state.session(id));
         let known = session.and_then(|session| session.authorisation.as_deref());
-        let from = HostLine { host: link.carrier.attachment(), agent: &link.agent };
+        let from = HostLine { host: &link.carrier.attachment(), agent: &link.agent };
         match self.checker.receive(&mut link.login, link_id, from, known, credentials, state) {
             Step::Decided(outcome) => self.step(wire, link_id, Event::Auth(outcome), state, now),
             Step::Radius(id, request) => wire.output.push(Output::Login { id, request }),
@@ -135,8 +135,8 @@ impl PppLinks {
         let refused =
             link.login.pending_username().filter(|_| is_refused && link.session.is_none());
         let refused = refused
-            .map(|username| (*link.carrier.attachment(), link.agent.clone(), username.to_owned()));
-        let from = HostLine { host: link.carrier.attachment(), agent: &link.agent };
+            .map(|username| (link.carrier.attachment(), link.agent.clone(), username.to_owned()));
+        let from = HostLine { host: &link.carrier.attachment(), agent: &link.agent };
         if let Some(event) = self.checker.answer(&mut link.login, from, id, outcome, state) {
             if let Some(session) = link.session.and_then(|id| state.session(id)) {
                 let event = reauthorise(wire, session, event, link.login.take_grant(), state);

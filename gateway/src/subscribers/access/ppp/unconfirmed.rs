@@ -49,7 +49,7 @@ impl UnconfirmedLogins {
     /// Records `op` if it starts a PPP session.
     pub(in crate::subscribers::access) fn on_proposal(&mut self, op: &SessionOp) {
         if let SessionOp::PppoeUp(up) = op {
-            self.proposed.insert(LinkId::Pppoe { sid: up.sid }, up.local_magic);
+            self.proposed.insert(up.transport(), up.local_magic);
         }
     }
 

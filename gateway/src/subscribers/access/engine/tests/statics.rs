@@ -206,7 +206,10 @@ fn uncommitted_attachment_is_proposed_again() {
             .into_iter()
             .filter_map(|output| match output {
                 Output::Propose { pending, .. } => Some(pending),
-                Output::Send { .. } | Output::Login { .. } | Output::CancelLogin(_) => None,
+                Output::Send { .. }
+                | Output::Tunnel(_)
+                | Output::Login { .. }
+                | Output::CancelLogin(_) => None,
             })
             .collect();
         assert_eq!(proposals, [Pending::StaticSeen { address: ADDRESS }]);

@@ -16,7 +16,9 @@ fn propose_login_of(client: &mut PppoeClient, fixture: &mut Fixture) -> (Pending
             match output {
                 Output::Send { frame, .. } => frames.extend(client.on_frame(&frame, fixture.now)),
                 Output::Propose { pending, op } => return (pending, op),
-                Output::Login { .. } | Output::CancelLogin(_) => panic!("the user is local"),
+                Output::Tunnel(_) | Output::Login { .. } | Output::CancelLogin(_) => {
+                    panic!("the user is local")
+                }
             }
         }
     }

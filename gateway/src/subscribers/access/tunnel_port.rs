@@ -1,0 +1,219 @@
+//! The UDP port of the L2TP endpoint, with its receive queue. It is open only on the active node.
+
+use super::events::EventCounters;
+use super::fair_queue::FairQueue;
+use super::l2tp::endpoint;
+use super::socket::TunnelSocket;
+use crate::context::NodeContext;
+use api::types::problem::HealthCheck;
+use l2tp::wire::Packet;
+use model::GroupId;
+use model::l2tp::PORT;
+use raft_store::{State, Store};
+use socket2::{Domain, Socket, Type};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+
+const DATAGRAMS_MAX: usize = 16_384;
+/// Datagrams that the engine handles at a time.
+const BATCH: usize = 64;
+/// Room for a reassembled data packet, or a control message with all AVPs.
+const DATAGRAM_BYTES: usize = 4096;
+const SOCKET_BUFFER_BYTES: i32 = 8 << 20;
+
+pub(super) type Datagram = (SocketAddr, Vec<u8>);
+
+/// The senders that share the queue fairly. A flood cannot create further ones, except by its source addresses.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sender {
+    /// The control messages of a tunnel.
+    Control(u16),
+    /// Its subscribers' control protocols.
+    Ppp(u16),
+    /// Their IP packets.
+    Ip(u16),
+    /// Anything else, by the last byte of its address.
+    Other(u8),
+}
+
+impl Sender {
+    fn of((from, bytes): &Datagram, group: GroupId, state: &State) -> Self {
+        let is_own =
+            |id| state.tunnel(group, id).is_some_and(|tunnel| tunnel.saved.head.peer == *from);
+        match (Packet::parse(bytes), from) {
+            (Ok(Packet::Control(control)), _) if is_own(control.tunnel) => {
+                Self::Control(control.tunnel)
+            }
+            (Ok(Packet::Data { tunnel, ppp: [0, ..], .. }), _) if is_own(tunnel) => {
+                Self::Ip(tunnel)
+            }
+            (Ok(Packet::Data { tunnel, .. }), _) if is_own(tunnel) => Self::Ppp(tunnel),
+            (_, SocketAddr::V4(from)) => Self::Other(from.ip().octets()[3]),
+            (_, SocketAddr::V6(_)) => Self::Other(0),
+        }
+    }
+}
+
+struct Queue {
+    datagrams: Mutex<FairQueue<Datagram, Sender>>,
+    arrived: Notify,
+}
+
+impl Queue {
+    fn lock(&self) -> MutexGuard<'_, FairQueue<Datagram, Sender>> {
+        self.datagrams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct Open {
+    address: Ipv4Addr,
+    socket: Arc<dyn TunnelSocket>,
+    queue: Arc<Queue>,
+    reader: AbortHandle,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+pub(super) struct TunnelPort {
+    context: NodeContext,
+    group: GroupId,
+    counters: Arc<EventCounters>,
+    /// Used instead of a UDP socket.
+    simulated: Option<Arc<dyn TunnelSocket>>,
+    open: Option<Open>,
+    has_problem: bool,
+}
+
+fn bind(address: Ipv4Addr) -> io::Result<Arc<dyn TunnelSocket>> {
+    let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
+    // The data plane may not have added the address yet.
+    socket.set_freebind_v4(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SocketAddr::from((address, PORT)).into())?;
+    let socket = std::os::fd::OwnedFd::from(socket);
+    dataplane::enlarge_buffers(&socket, SOCKET_BUFFER_BYTES)?;
+    Ok(Arc::new(tokio::net::UdpSocket::from_std(socket.into())?))
+}
+
+async fn read(
+    socket: Arc<dyn TunnelSocket>,
+    queue: Arc<Queue>,
+    store: Store,
+    group: GroupId,
+    counters: Arc<EventCounters>,
+) {
+    let mut buf = vec![0; DATAGRAM_BYTES];
+    loop {
+        match socket.receive(&mut buf).await {
+            Ok((len, from)) if len < buf.len() => {
+                let datagram = (from, buf[..len].to_vec());
+                let sender = Sender::of(&datagram, group, &store.state());
+                if queue.lock().push(sender, datagram).is_some() {
+                    counters.add("l2tp_drop", "shed");
+                }
+                queue.arrived.notify_one();
+            }
+            Ok(_) => counters.add("l2tp_drop", "too_big"),
+            Err(_) => counters.add("l2tp_drop", "receive_failed"),
+        }
+    }
+}
+
+impl TunnelPort {
+    pub(super) fn new(
+        context: NodeContext,
+        group: GroupId,
+        counters: Arc<EventCounters>,
+        simulated: Option<Arc<dyn TunnelSocket>>,
+    ) -> Self {
+        Self { context, group, counters, simulated, open: None, has_problem: false }
+    }
+
+    /// Opens, moves or closes the port as configured. A failure is reported, and the next call tries again.
+    pub(super) fn follow(&mut self, state: &State) {
+        let can_open = self.context.has_kernel() || self.simulated.is_some();
+        let Some(lns) = endpoint(state).filter(|lns| can_open && lns.group == self.group) else {
+            return self.close();
+        };
+        if self.open.as_ref().is_some_and(|open| open.address == lns.address) {
+            return;
+        }
+        self.open = None;
+        let opened = self.simulated.clone().map_or_else(|| bind(lns.address), Ok).map(|socket| {
+            let queue = Arc::new(Queue {
+                datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)),
+                arrived: Notify::new(),
+            });
+            let reader = read(
+                socket.clone(),
+                queue.clone(),
+                self.context.store.clone(),
+                self.group,
+                self.counters.clone(),
+            );
+            self.open = Some(Open {
+                address: lns.address,
+                socket,
+                queue,
+                reader: crate::supervisor::spawn_vital(reader),
+            });
+        });
+        self.report(opened.err());
+    }
+
+    pub(super) fn close(&mut self) {
+        self.open = None;
+        self.report(None);
+    }
+
+    fn report(&mut self, error: Option<io::Error>) {
+        // Another group's problem must stay.
+        if std::mem::replace(&mut self.has_problem, error.is_some()) || self.has_problem {
+            let problem = error.map(|error| {
+                let cause =
+                    format!("{} cannot open UDP port {PORT} for L2TP", self.context.config.name);
+                HealthCheck::L2tp
+                    .warning(
+                        cause,
+                        format!("{error}. Stop any other L2TP server on it, such as xl2tpd."),
+                    )
+                    .critical_if(true)
+            });
+            self.context.health.report("L2TP port", problem);
+        }
+    }
+
+    pub(super) fn send(&self, datagram: &[u8], to: SocketAddr) {
+        if self.open.as_ref().is_none_or(|open| open.socket.transmit(datagram, to).is_err()) {
+            self.counters.add("l2tp_drop", "send_failed");
+        }
+    }
+
+    /// Waits for datagrams. Cancel-safe.
+    pub(super) async fn next(&self) -> Vec<Datagram> {
+        let Some(Open { queue, .. }) = &self.open else { return std::future::pending().await };
+        tokio::task::coop::consume_budget().await;
+        loop {
+            let batch = self.take();
+            if !batch.is_empty() {
+                return batch;
+            }
+            queue.arrived.notified().await;
+        }
+    }
+
+    /// Returns some datagrams, without waiting.
+    pub(super) fn take(&self) -> Vec<Datagram> {
+        let Some(mut datagrams) = self.open.as_ref().map(|open| open.queue.lock()) else {
+            return Vec::new();
+        };
+        std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! The commit checks of the L2TP section that need the cluster's state.
+
+use crate::subscribers::tunnels::{open_tunnels, session_count};
+use api::types::config::{L2tpConfig, path};
+use api::types::{Configuration, FieldError};
+use gateway::settings::{cluster_access, running};
+use raft_store::{State, Tunnel};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// Refuses an endpoint address that a member has.
+pub(super) fn address_error(config: &Configuration, state: &State) -> Option<FieldError> {
+    let address = IpAddr::V4(config.l2tp.address?);
+    // A member that took the address later must not block every commit.
+    let is_new = config.l2tp.address != running(state).config.l2tp.address;
+    let links = config.nodes.keys().flat_map(|node| config.links_of(node));
+    let is_taken = links.flat_map(|link| link.addresses).any(|own| own.addr() == address)
+        || (is_new && cluster_access(state).addresses.contains(&address));
+    let why = "is the address of a cluster member: L2TP needs an address of its own";
+    is_taken.then(|| FieldError::new("l2tp.address", why))
+}
+
+/// Names the settings that have no effect.
+pub(super) fn warnings(state: &State, config: &L2tpConfig) -> Vec<FieldError> {
+    let mut all = Vec::new();
+    if config.address.is_some() && config.lacs.is_empty() {
+        all.push(FieldError::new("l2tp.lacs", "is empty, so every tunnel is refused"));
+    }
+    for (name, lac) in &config.lacs {
+        if let Some(service) = &lac.service_name
+            && state.pools().all(|pool| !pool.options.service_names.contains(service))
+        {
+            let why = "is in the service_names of no pool, so the default pools are used";
+            all.push(FieldError::new(path(&["l2tp", "lacs", name, "service_name"]), why));
+        }
+    }
+    all
+}
+
+/// Returns the changed key that matters most to a tunnel, and its effect.
+fn effect(
+    tunnel: &Tunnel,
+    old: &L2tpConfig,
+    new: &L2tpConfig,
+    after: &State,
+) -> Option<(String, &'static str)> {
+    const ENDS: &str = "ends tunnels and disconnects their subscribers";
+    let peer = tunnel.saved.head.peer.ip();
+    let (name, lac) = old.lac(peer).filter(|_| old.address == Some(tunnel.address))?;
+    let group =
+        after.groups().find(|group| new.group.as_ref().is_none_or(|name| *name == group.name));
+    if new.address != old.address {
+        return Some(("l2tp.address".to_owned(), ENDS));
+    }
+    if group.is_none_or(|group| group.id != tunnel.group) {
+        return Some(("l2tp.group".to_owned(), ENDS));
+    }
+    match new.lac(peer) {
+        None => Some((path(&["l2tp", "lacs", name]), ENDS)),
+        Some((name, now)) if now.secret != lac.secret => Some((
+            path(&["l2tp", "lacs", name, "secret"]),
+            "keeps open tunnels, but their hidden AVPs need the new secret at once",
+        )),
+        Some(_) => (new.mtu != old.mtu).then(|| {
+            ("l2tp.mtu".to_owned(), "applies only to new calls, and sessions keep their MTU")
+        }),
+    }
+}
+
+/// Says how a change affects the open tunnels.
+pub(super) fn tunnel_warnings(before: &State, after: &State, new: &L2tpConfig) -> Vec<FieldError> {
+    let old = &running(before).config.l2tp;
+    let mut counts = BTreeMap::<_, (u64, u64)>::new();
+    for tunnel in open_tunnels(before) {
+        if let Some(effect) = effect(tunnel, old, new, after) {
+            let (tunnels, sessions) = counts.entry(effect).or_default();
+            *tunnels += 1;
+            *sessions += session_count(before, tunnel);
+        }
+    }
+    let warnings = counts.into_iter().map(|((key, effect), (tunnels, sessions))| {
+        FieldError::new(
+            key,
+            format!("the change {effect} (tunnels: {tunnels}, sessions: {sessions})"),
+        )
+    });
+    warnings.collect()
+}

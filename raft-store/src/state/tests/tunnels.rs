@@ -1,0 +1,72 @@
+//! L2TP tunnels and their sessions.
+
+use super::fixture::*;
+use crate::command::tests::l2tp::{change, line};
+use crate::{Command, LEVEL_L2TP, OpReply, PppoeUp, Refusal, SessionOp, State, TunnelChange};
+use model::l2tp::{CallId, Update};
+
+fn login(session: u16) -> SessionOp {
+    let at = CallId { tunnel: 7, session }.attachment();
+    SessionOp::PppoeUp(PppoeUp { agent: line().into(), ..PppoeUp::new(at, 0, "ann") })
+}
+
+/// Returns a cluster whose tunnel has version 10 and 20 calls.
+fn with_tunnel() -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.done(Command::RaiseLevel { level: LEVEL_L2TP });
+    assert_eq!(cluster.op(SessionOp::Tunnel(change(0, 10, 20, &[]))), OpReply::Done);
+    cluster
+}
+
+#[test]
+fn a_session_lasts_only_as_long_as_its_call() {
+    let mut cluster = with_tunnel();
+    let [first, second] = [1, 20].map(|session| cluster.up(login(session)));
+    assert_eq!(first.line_name(), "l2tp.7.1");
+    assert_eq!(
+        (cluster.state.ports_in_use(EAST).count(), cluster.state.check_invariants().is_ok()),
+        (0, true)
+    );
+    let restored = State::from_sections(cluster.state.write_sections().into_iter().rev()).unwrap();
+    assert!(
+        restored.tunnels().eq(cluster.state.tunnels())
+            && restored.sessions().eq(cluster.state.sessions())
+    );
+    cluster.op(SessionOp::Tunnel(change(10, 11, 0, &[1])));
+    assert!(cluster.state.sessions().eq([&second]));
+    cluster.op_refused(login(1));
+    cluster
+        .op(SessionOp::Tunnel(TunnelChange { update: Update::Remove, ..change(11, 12, 0, &[]) }));
+    assert_eq!((cluster.state.sessions().count(), cluster.state.tunnels().count()), (0, 0));
+    assert_eq!(
+        cluster.op_refused(SessionOp::Tunnel(change(10, 11, 1, &[]))),
+        Refusal::UnknownSession
+    );
+}
+
+#[test]
+fn a_repeated_change_is_confirmed_and_a_late_one_is_refused() {
+    let mut cluster = with_tunnel();
+    for _ in 0..2 {
+        assert_eq!(cluster.op(SessionOp::Tunnel(change(10, 15, 0, &[1]))), OpReply::Done);
+    }
+    for late in [change(0, 10, 20, &[]), change(10, 17, 20, &[])] {
+        cluster.op_refused(SessionOp::Tunnel(late));
+    }
+    assert_eq!(cluster.state.tunnel(EAST, 7).unwrap().saved.calls.len(), 19);
+}
+
+#[test]
+fn a_lines_own_stale_session_does_not_lock_it_out() {
+    let mut cluster = with_tunnel();
+    let limited = |session, number: &str| {
+        let SessionOp::PppoeUp(mut up) = login(session) else { unreachable!() };
+        (up.limits.per_user, up.limits.deny) = (1, true);
+        up.agent.tunnel.as_mut().unwrap().info.calling_number = number.into();
+        SessionOp::PppoeUp(up)
+    };
+    cluster.up(limited(1, "100"));
+    assert_eq!(cluster.op_refused(limited(2, "200")), Refusal::TooManySessions);
+    let new = cluster.up(limited(3, "100"));
+    assert!(cluster.state.sessions().eq([&new]));
+}

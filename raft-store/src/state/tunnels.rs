@@ -1,0 +1,137 @@
+//! L2TP tunnels. A session exists only while its call does.
+
+use super::State;
+use super::apply::Effects;
+use crate::command::{EndTunnel, OpReply, Refusal, TunnelChange};
+use model::l2tp::{CallId, Phase, Saved, TunnelEnd, Update};
+use model::{DownReason, GroupId, PppTransport, UnixMs};
+use std::net::Ipv4Addr;
+
+/// Calls in one record of a snapshot.
+const CALLS_PER_RECORD: usize = 8;
+
+/// A stored L2TP tunnel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tunnel {
+    /// The group that serves it.
+    pub group: GroupId,
+    /// Our tunnel ID.
+    pub id: u16,
+    /// Our address.
+    pub address: Ipv4Addr,
+    /// Grows with each [`TunnelChange`].
+    pub version: u64,
+    /// When the LAC opened it.
+    pub since: UnixMs,
+    /// An operator's request to end it.
+    pub end: Option<TunnelEnd>,
+    /// Its LAC, phase, control channel and calls.
+    pub saved: Saved,
+}
+
+impl Tunnel {
+    /// Splits it into records of bounded size. The first has the messages, and the others the calls.
+    pub(super) fn records(&self) -> impl Iterator<Item = Self> {
+        let mut calls = self.saved.calls.clone().into_iter().peekable();
+        let mut first = self.clone();
+        first.saved.calls.clear();
+        std::iter::successors(Some(first), move |previous| {
+            calls.peek()?;
+            let mut next = previous.clone();
+            next.saved.messages.clear();
+            next.saved.calls = calls.by_ref().take(CALLS_PER_RECORD).collect();
+            Some(next)
+        })
+    }
+}
+
+impl State {
+    /// Returns the tunnels of all groups.
+    pub fn tunnels(&self) -> impl Iterator<Item = &Tunnel> {
+        self.tunnels.values()
+    }
+
+    /// Returns a group's tunnels.
+    pub fn tunnels_of(&self, group: GroupId) -> impl Iterator<Item = &Tunnel> {
+        self.tunnels.range((group, 0)..=(group, u16::MAX)).map(|(_, tunnel)| tunnel)
+    }
+
+    /// Returns a tunnel by our ID.
+    #[must_use]
+    pub fn tunnel(&self, group: GroupId, id: u16) -> Option<&Tunnel> {
+        self.tunnels.get(&(group, id))
+    }
+
+    pub(super) fn has_call(&self, group: GroupId, call: CallId) -> bool {
+        self.tunnel(group, call.tunnel)
+            .is_some_and(|tunnel| tunnel.saved.calls.contains_key(&call.session))
+    }
+
+    /// Adds one of [`Tunnel::records`].
+    pub(super) fn load_tunnel(&mut self, record: Tunnel) {
+        let tunnel =
+            self.tunnels.entry((record.group, record.id)).or_insert_with(|| record.clone());
+        tunnel.saved.messages.extend(record.saved.messages);
+        tunnel.saved.calls.extend(record.saved.calls);
+    }
+
+    pub(super) fn change_tunnel(
+        &mut self,
+        group: GroupId,
+        change: &TunnelChange,
+        effects: &mut Effects,
+    ) -> Result<OpReply, Refusal> {
+        let TunnelChange { id, address, after, version, .. } = *change;
+        let old = self.tunnel(group, id).cloned();
+        match old.as_ref().map_or(0, |old| old.version) {
+            stored if stored == after => {}
+            stored if stored == version => return Ok(OpReply::Done),
+            0 if change.update == Update::Remove => return Ok(OpReply::Done),
+            0 => return Err(Refusal::UnknownSession),
+            _other => return Err(Refusal::Invalid(format!("tunnel {id} has changed meanwhile"))),
+        }
+        let (address, since, end) = old
+            .as_ref()
+            .map_or((address, self.time, None), |old| (old.address, old.since, old.end));
+        let (ended, is_open) = match &change.update {
+            Update::Put { changed, ended } => (ended.clone(), changed.head.phase != Phase::Closed),
+            Update::Remove => {
+                (old.iter().flat_map(|old| old.saved.calls.keys().copied()).collect(), false)
+            }
+        };
+        let reason = match end {
+            Some(TunnelEnd::Close) => DownReason::AdminReset,
+            Some(TunnelEnd::Drain) | None if is_open => DownReason::UserRequest,
+            Some(TunnelEnd::Drain) | None => DownReason::LostCarrier,
+        };
+        for session in ended {
+            let link = PppTransport::L2tp(CallId { tunnel: id, session });
+            if let Some(&session) = self.by_link.get(&(group, link)) {
+                self.take_down(session, reason, effects);
+            }
+        }
+        match change.update.clone().applied_to(old.map(|old| old.saved)) {
+            Some(saved) => self
+                .tunnels
+                .insert((group, id), Tunnel { group, id, address, version, since, end, saved }),
+            None => self.tunnels.remove(&(group, id)),
+        };
+        Ok(OpReply::Done)
+    }
+
+    pub(super) fn end_tunnel(
+        &mut self,
+        EndTunnel { group, id, how }: EndTunnel,
+    ) -> Result<(), Refusal> {
+        let unknown = || Refusal::Invalid(format!("there is no tunnel {id}"));
+        let tunnel = self.tunnels.get_mut(&(group, id)).ok_or_else(unknown)?;
+        tunnel.end = tunnel.end.max(Some(how));
+        Ok(())
+    }
+
+    pub(super) fn remove_tunnels(&mut self, group: GroupId) {
+        for id in Vec::from_iter(self.tunnels_of(group).map(|tunnel| tunnel.id)) {
+            self.tunnels.remove(&(group, id));
+        }
+    }
+}
