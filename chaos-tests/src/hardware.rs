@@ -14,6 +14,7 @@ mod forwarding;
 mod ledger;
 mod machine;
 mod site;
+mod tunnel;
 mod wire;
 
 use crate::access::checks::Checks;

@@ -32,6 +32,7 @@ pub mod subscribers;
 pub mod topology;
 pub(crate) mod vpn;
 pub mod wall_clock;
+pub(crate) mod wholesale;
 pub mod wire;
 
 pub use cluster::{Cluster, NodeName};

@@ -1,4 +1,6 @@
-//! Interoperability test: Debian's pppd with kernel PPPoE in a virtual machine, across a failover.
+//! Interoperability test: Debian's pppd with kernel PPPoE and with xl2tpd in a virtual machine, across a failover.
+
+pub(crate) mod lac;
 
 use crate::access::checks::Checks;
 use crate::access::ipv6;
@@ -25,8 +27,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// LCP echo replies required from the new active node. pppd reconnects after three missed ones.
 const ECHOES: usize = 3;
-/// Log prefixes of the IPv4 and IPv6 pings in the guest.
-const PINGS: [&str; 2] = ["ping", "ping6-"];
+/// Log prefixes of the guest's IPv4 and IPv6 pings: full-size ones, and small ones that a tunnel does not fragment.
+const PINGS: [&str; 4] = ["ping", "ping6-", "small-ping", "small-ping6-"];
+/// The device of the subscriber in the tunnel. Its interface has this name too, followed by its IDs.
+const L2TP: &str = "l2tp";
 
 /// Command-line options of the scenario; `cargo xtask vm` makes the two files.
 #[derive(Clone, Debug, clap::Args)]
@@ -52,7 +56,13 @@ struct Line {
     agreed: &'static str,
 }
 
-const LINES: [Line; 3] = [
+impl Line {
+    fn pings(&self) -> &'static [&'static str] {
+        if self.device == L2TP { &PINGS } else { &PINGS[..2] }
+    }
+}
+
+const LINES: [Line; 4] = [
     Line { device: "vlan100", interface: "port1.100", auth: "chap", agreed: "<auth chap MD5>" },
     Line {
         device: "vlan200.11",
@@ -61,6 +71,7 @@ const LINES: [Line; 3] = [
         agreed: "<auth chap MS-v2>",
     },
     Line { device: "eth0", interface: "port1", auth: "pap", agreed: "<auth pap>" },
+    Line { device: L2TP, interface: L2TP, auth: "chap", agreed: "<auth chap MD5>" },
 ];
 
 /// Runs the scenario on the lab network.
@@ -84,6 +95,7 @@ async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
         .map(|(i, line)| format!("{},{},{}", user_name(i), line.device, line.auth))
         .collect();
     lab.cluster.topology().add_tap("acc", TAP)?;
+    lac::prepare(&lab.cluster).await?;
     let guest = boot(args, &lines.join(";")).await?;
     checks.note("guest", "it boots", Ok(format!("with {}", guest.accelerator)));
     let mut site = Site { lab, guest };
@@ -94,19 +106,24 @@ async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
     outcome
 }
 
-/// Boots the guest on the access switch. `lines` is the subscriber list for `guest.sh`.
+/// Boots the guest on the access switch and behind the core router. `lines` is the subscriber list for `guest.sh`.
 async fn boot(args: &VmArgs, lines: &str) -> Result<Guest> {
-    let tap = format!("tap,id=n0,ifname={TAP},script=no,downscript=no");
-    // Disable offloads, so that frames look as they would on a wire.
-    let nic = "virtio-net-pci,netdev=n0,csum=off,gso=off,guest_csum=off,mac=02:76:00:00:00:01";
-    let options = ["-smp", "2", "-m", "512", "-netdev", &tap, "-device", nic].map(str::to_owned);
+    let mut options = ["-smp", "2", "-m", "512"].map(str::to_owned).to_vec();
+    for (n, tap) in (1..).zip([TAP, lac::TAP]) {
+        let tap = format!("tap,id=n{n},ifname={tap},script=no,downscript=no");
+        // Disable offloads, so that frames look as they would on a wire.
+        let offloads = "csum=off,gso=off,guest_csum=off";
+        let nic = format!("virtio-net-pci,netdev=n{n},romfile=,{offloads},mac=02:76:00:00:00:0{n}");
+        options.extend(["-netdev".to_owned(), tap, "-device".to_owned(), nic]);
+    }
     Guest::start(&Boot {
         qemu: Path::new("qemu-system-x86_64"),
         options: &options,
         kernel: &args.kernel,
         initrd: &args.initrd,
         parameters: &format!(
-            "PASSWORD={PASSWORD} TARGET={TARGET} TARGET6={TARGET6} SUBSCRIBERS={lines}"
+            "PASSWORD={PASSWORD} TARGET={TARGET} TARGET6={TARGET6} SUBSCRIBERS={lines} {}",
+            lac::parameters()
         ),
         ready: "subscribers dial",
     })
@@ -131,12 +148,22 @@ impl Site {
             let up = self.connected(i).await;
             checks.note("pppd", &format!("{} logs in by {}", line.device, line.auth), up);
         }
+        checks.note(
+            "xl2tpd",
+            "outer fragments are reassembled",
+            lac::has_reassembled(&self.lab.cluster).await,
+        );
         self.fail_over(checks, Fault::Kill, "the failover").await?;
         self.fail_over(checks, Fault::Planned, "the failback").await?;
         let owners = self.lab.watcher.owners_max();
         let one = if owners == 1 { Ok(String::new()) } else { Err(anyhow::anyhow!("{owners}")) };
         checks.note("wire", "one active node at a time", one);
         checks.note("pppd", "all disconnect and their sessions end", self.disconnect_all().await);
+        checks.note(
+            "xl2tpd",
+            "its StopCCN ends the tunnel",
+            lac::has_stopped(&self.lab.cluster).await,
+        );
         Ok(())
     }
 
@@ -161,15 +188,16 @@ impl Site {
         let level = ReadLevel::Linearizable;
         let list = self.lab.cluster.request(async |c| c.subscribers(&query, level).await).await?;
         let session = list.sessions.first().with_context(|| format!("no session of {address}"))?;
-        let found = (session.username.as_str(), session.interface.as_str());
+        let interface = if session.interface.starts_with(L2TP) { L2TP } else { &session.interface };
+        let found = (session.username.as_str(), interface);
         ensure!(found == (user_name(i).as_str(), line.interface), "{found:?}");
         self.answered(i, boottime_now()).await?;
-        Ok(format!("{address} at {}", line.interface))
+        Ok(format!("{address} at {}", session.interface))
     }
 
     /// Waits until a subscriber gets IPv4 and IPv6 ping replies after `since`.
     async fn answered(&self, i: usize, since: Tick) -> Result<()> {
-        for by in PINGS {
+        for by in LINES[i].pings() {
             eventually("a ping is answered", TIMEOUT, || async {
                 let last = self.guest.output_of(&format!("{by}{i}")).pop().map(|line| line.what);
                 let is_there = self.answers(by, i).iter().any(|at| *at > since);
@@ -198,6 +226,8 @@ impl Site {
             let name = format!("{} stays up after {what}", line.device);
             checks.note("pppd", &name, self.stays_up(i, since, &stalls).await);
         }
+        let kept = lac::has_first_tunnel(&self.lab.cluster, &self.guest).await;
+        checks.note("xl2tpd", &format!("the tunnel stays up after {what}"), kept);
         Ok(())
     }
 
@@ -217,7 +247,7 @@ impl Site {
         ensure!(connects == 1, "{connects} connections: {}", text_of(&log()));
         self.answered(i, boottime_now()).await?;
         let mut longest = Vec::new();
-        for by in PINGS {
+        for by in LINES[i].pings() {
             let answers = self.answers(by, i).into_iter().filter(|at| *at >= since);
             let answers: Vec<Tick> = answers.collect();
             let pauses = answers.windows(2).map(|pair| pair[1].since(pair[0]));
@@ -227,9 +257,9 @@ impl Site {
                 "no {by} reply for {} ms",
                 pause.as_millis()
             );
-            longest.push(pause.as_millis().to_string());
+            longest.push(format!("{} {} ms", by.trim_end_matches('-'), pause.as_millis()));
         }
-        Ok(format!("longest gap between replies {} ms (IPv4, IPv6)", longest.join(" and ")))
+        Ok(format!("longest gap between replies: {}", longest.join(", ")))
     }
 
     async fn disconnect_all(&mut self) -> Result<String> {

@@ -130,6 +130,10 @@ pub(crate) const RADIUS: PackageSet = PackageSet {
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
+/// A LAC, and the decoder of its control messages.
+pub(crate) const L2TP: PackageSet =
+    PackageSet { reason: "to test L2TP", packages: &["l2tpns", "tshark", "fping"] };
+
 /// An SMTP server, an ACME CA and a Redis server.
 pub(crate) const OUTSIDE_SERVERS: PackageSet = PackageSet {
     reason: "to test email, ACME and Valkey",
@@ -141,13 +145,14 @@ pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 12] = [
+const SERVICES: [(&str, &str); 13] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
     ("isc-dhcp-relay", "isc-dhcp-relay"),
     ("kea-dhcp4-server", "kea-dhcp4-server"),
     ("knot", "knot"),
+    ("l2tpns", "l2tpns"),
     ("nfdump", "nfdump"),
     ("openssh-server", "ssh"),
     ("prometheus", "prometheus"),
@@ -198,6 +203,10 @@ pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
     // Stale package lists may be good enough, so a failed update is not fatal.
     if let Err(error) = apt(&["update"], log) {
         log.print(&format!("{error:#}; continuing with the existing package lists"));
+    }
+    if missing.contains(&"l2tpns") {
+        // It must not run even briefly: it opens ports and changes the host's network settings.
+        host::succeeds(Command::new("systemctl").args(["mask", "--runtime", "l2tpns"]));
     }
     apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), log)?;
     for (_, service) in SERVICES.iter().filter(|(package, _)| missing.contains(package)) {

@@ -87,6 +87,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         release: bool,
     },
+    /// Test the L2TP network server with l2tpns and simulated LACs, and measure the outage of takeovers.
+    L2tp {
+        /// Flags of the lab: --sessions, --tunnels, --takeovers, --core, --quick, --release, --json.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        flags: Vec<String>,
+    },
     /// Test static subscribers, bans and firewall rules with real traffic across a failover.
     Policy {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -188,6 +194,7 @@ impl LabTask {
                 command.args(["--lab", &minutes.to_string(), "--from", &from.to_string()]);
                 start(command, *json)
             }
+            Self::L2tp { flags } => l2tp(flags),
             Self::Site { json } => scenario(&["site"], &[], *json),
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Billing { json } => scenario(
@@ -216,6 +223,15 @@ impl LabTask {
             }
         }
     }
+}
+
+fn l2tp(flags: &[String]) -> Result<ExitCode> {
+    let own = ["--json", "--release"];
+    let [json, release] = own.map(|name| flags.iter().any(|flag| flag == name));
+    let sets = [debian::BUILD, debian::LAB, debian::L2TP, debian::RADIUS, debian::ROUTING];
+    let mut command = host::command(build(&sets, Profile::of(release), LogTarget::for_json(json))?);
+    command.arg("l2tp").args(flags.iter().filter(|flag| !own.contains(&flag.as_str())));
+    start(command, json)
 }
 
 /// Builds the lab and runs one scenario. `packages` lists the scenario's additional requirements.

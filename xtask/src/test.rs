@@ -46,6 +46,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: radius", steps::radius),
             Step::new("lab: console", steps::console),
             Step::new("lab: core", steps::core),
+            Step::new("lab: l2tp", steps::l2tp),
         ],
         &[
             Step::new("lab: billing", steps::billing),
@@ -62,6 +63,8 @@ const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
     Step::new("long: site", steps::long_site),
+    Step::new("long: l2tp", steps::long_l2tp),
+    Step::new("long: l2tp routed", steps::routed_l2tp),
     Step::new("long: model", steps::long_model),
     Step::new("long: planted bugs", steps::planted_bugs),
     Step::new("long: chaos", steps::long_chaos),

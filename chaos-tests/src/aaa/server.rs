@@ -140,7 +140,7 @@ pub(super) fn start() -> Result<FreeRadius> {
 }
 
 /// An accounting record from a detail file.
-pub(super) struct Record(BTreeMap<String, String>);
+pub(crate) struct Record(BTreeMap<String, String>);
 
 /// Attributes that must be equal in all records of a session.
 const SESSION_KEYS: [&str; 9] = [
@@ -156,15 +156,15 @@ const SESSION_KEYS: [&str; 9] = [
 ];
 
 impl Record {
-    pub(super) fn get(&self, name: &str) -> &str {
+    pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    pub(super) fn is(&self, status: &str) -> bool {
+    pub(crate) fn is(&self, status: &str) -> bool {
         self.get("Acct-Status-Type") == status
     }
 
-    pub(super) fn octets(&self) -> u64 {
+    pub(crate) fn octets(&self) -> u64 {
         let number = |name| self.get(name).parse().unwrap_or(0_u64);
         (number("Acct-Input-Gigawords") << 32) + number("Acct-Input-Octets")
     }
@@ -178,7 +178,7 @@ impl Record {
 ///
 /// # Errors
 /// Fails if a file cannot be read.
-pub(super) fn read_records(dir: &Path) -> Result<Vec<Record>> {
+pub(crate) fn read_records(dir: &Path) -> Result<Vec<Record>> {
     let mut all = Vec::new();
     let acct_dir = dir.join("radacct");
     if !acct_dir.exists() {

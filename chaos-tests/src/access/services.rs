@@ -120,7 +120,7 @@ impl Site {
 }
 
 /// Sets and commits one value. Returns the warnings.
-async fn commit(cluster: &Cluster, path: &str, value: Value) -> Result<Vec<String>> {
+pub(crate) async fn commit(cluster: &Cluster, path: &str, value: Value) -> Result<Vec<String>> {
     let request = SetRequest { path: path.to_owned(), value };
     cluster.request(async |c| c.config_set(&request).await).await?;
     // Daemons take seconds to check their settings on a busy host.

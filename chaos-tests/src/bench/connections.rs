@@ -9,7 +9,7 @@ mod hosts;
 mod new_flows;
 mod server;
 
-pub(super) use hosts::{FORWARDED, Hosts, with_private_pool, with_public_pool};
+pub(super) use hosts::{FORWARDED, Hosts, Place, place, with_private_pool, with_public_pool};
 pub(super) use new_flows::{FlowGenerator, Report as NewFlows};
 
 use crate::lab::cluster::{eventually, pause};
@@ -166,6 +166,15 @@ impl Connections {
     /// # Errors
     /// Fails if a connection does not open in time.
     pub(super) async fn open(hosts: &Hosts, count: usize) -> Result<Self> {
+        Self::open_between(hosts.servers(), |n| hosts.path(n), count).await
+    }
+
+    /// Like [`Self::open`], with any servers. `path` returns the namespace and the server of the nth client.
+    pub(super) async fn open_between(
+        servers: Vec<Place>,
+        path: impl Fn(usize) -> Place,
+        count: usize,
+    ) -> Result<Self> {
         let apart = Duration::from_secs(u64::try_from(count)?) / u32::try_from(MESSAGES_PER_S)?;
         let shared = Arc::new(Shared {
             rows: (0..count).map(|_| Row::default()).collect(),
@@ -174,13 +183,13 @@ impl Connections {
             stop: AtomicBool::new(false),
         });
         let (ready, listening) = tokio::sync::oneshot::channel();
-        let (at_server, servers) = (shared.clone(), hosts.servers());
+        let at_server = shared.clone();
         let server =
             thread_in("tdm-core", "server", move || server::run(at_server, servers, ready))?;
         let mut this = Self { shared: shared.clone(), threads: vec![server] };
         listening.await.map_err(|_| anyhow!("the server failed to start"))?;
         // Each path has connections of all kinds.
-        let paths = (0..count).map(|at| hosts.path(at / KINDS.len())).collect();
+        let paths = (0..count).map(|at| path(at / KINDS.len())).collect();
         let clients = thread_in("tdm-sub", "clients", move || client::run(shared, paths))?;
         this.threads.push(clients);
         let opened = eventually("all connections are open", OPEN_WITHIN, || async {

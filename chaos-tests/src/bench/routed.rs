@@ -3,7 +3,7 @@
 
 mod bad_neighbor;
 mod faults;
-mod routers;
+pub(super) mod routers;
 
 use super::connections::{Connections, FORWARDED, Hosts, with_private_pool};
 use crate::access::checks::{Checks, until};

@@ -1,4 +1,4 @@
-//! `bench setup`: PPPoE and DHCP session setup rate, compared with Kea.
+//! `bench setup`: PPPoE, L2TP and DHCP session setup rate, compared with Kea.
 
 mod cost;
 mod plan_change;
@@ -7,9 +7,11 @@ use super::api::keep_data_in;
 use super::etcd::Scratch;
 use super::kea::{Kea, Mode};
 use super::perfdhcp::{self, Exchanges, Offer, PREFIX_LEN, RANGE, RELAY, SERVER};
+use crate::access::services::commit;
 use crate::lab::cluster::{GROUP, Settings, eventually, pause};
 use crate::lab::stalls::Stalls;
-use crate::lab::subscribers::Plan;
+use crate::lab::subscribers::{Plan, Wholesale};
+use crate::lab::wholesale;
 use crate::scenario::{Lab, spinner};
 use anyhow::{Context as _, Result, ensure};
 use api::types::{InitRequest, PoolInit};
@@ -21,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum sessions that a run may create; the data plane holds 131,071.
-const SESSIONS_MAX: usize = 120_000;
+const SESSIONS_MAX: usize = 130_000;
 /// Above what the simulator can send, so that only `--dialling` limits the rate.
 const CONNECTS_PER_S: u32 = 50_000;
 /// Polling interval for connecting subscribers.
@@ -38,7 +40,7 @@ const KEA_TRIES: u32 = 3;
 /// Command-line options of the benchmark.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetupArgs {
-    /// PPPoE subscribers that come up in each round.
+    /// PPPoE subscribers that come up in each round. As many come up through one L2TP tunnel.
     #[arg(long, default_value_t = 3_000)]
     pub pppoe: usize,
     /// Number of PPPoE subscribers connecting concurrently.
@@ -68,7 +70,7 @@ impl SetupArgs {
 
     fn check(&self) -> Result<()> {
         let dhcp: u32 = self.offers().map(Offer::clients).sum();
-        let sessions = self.rounds * (self.pppoe + usize::try_from(dhcp)?);
+        let sessions = self.rounds * (2 * self.pppoe + usize::try_from(dhcp)?);
         ensure!(
             sessions <= SESSIONS_MAX,
             "up to {sessions} sessions; the data plane has room for {SESSIONS_MAX}"
@@ -101,6 +103,7 @@ const SERVERS: [Server; 3] = [Server::Tandem, Server::Kea, Server::KeaHotStandby
 #[serde(rename_all = "snake_case")]
 enum Kind {
     Pppoe,
+    L2tp,
     Dhcp,
 }
 
@@ -108,6 +111,8 @@ enum Kind {
 #[derive(Debug, Serialize)]
 struct Report {
     pppoe_per_s: f64,
+    l2tp_per_s: f64,
+    l2tp_vs_pppoe: f64,
     dhcp_per_s: f64,
     kea_per_s: f64,
     kea_hot_standby_per_s: f64,
@@ -148,17 +153,22 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     if !args.in_memory {
         keep_data_in(&scratch)?;
     }
-    let plan = Plan { connects_per_s: CONNECTS_PER_S, ..Plan::new(args.pppoe * args.rounds, 0) };
+    wholesale::build()?;
+    let (simulated, lns) = (args.pppoe * args.rounds, wholesale::SHARED_ENDPOINT);
+    let wholesale = Some(Wholesale { lns, l2tpns: 0, simulated, tunnels: 1, uses_proxy: false });
+    let plan = Plan { connects_per_s: CONNECTS_PER_S, wholesale, ..Plan::new(2 * simulated, 0) };
     let settings =
         Settings { adjust: with_large_pool, ..Settings::plain(plan.pppoe, LEASE_S, "policer")? };
     let lab = Lab::start(plan, settings, args.json).await?;
+    commit(&lab.cluster, "l2tp", wholesale::settings(lns)).await?;
+    wholesale::wait_for_port(&lab.cluster).await?;
     let network = lab.cluster.topology();
     let mut bench = Bench {
         client: network.add_host("acc", "perf", &format!("{RELAY}/{PREFIX_LEN}"))?,
         kea: Kea::start(network, Mode::Alone, scratch.path()).await?,
         pair: Kea::start(network, Mode::HotStandby, scratch.path()).await?,
         lab,
-        pppoe: vec![],
+        logins: BTreeMap::new(),
         dhcp: BTreeMap::new(),
         costs: BTreeMap::new(),
         turn: 0,
@@ -205,7 +215,7 @@ struct Bench {
     /// Namespace in which perfdhcp runs against Tandem.
     client: String,
     /// Sessions per second, of each round.
-    pppoe: Vec<f64>,
+    logins: BTreeMap<Kind, Vec<f64>>,
     dhcp: BTreeMap<(Server, u32), Vec<Exchanges>>,
     costs: BTreeMap<Kind, Cost>,
     /// Counts perfdhcp runs, so that each uses new clients.
@@ -214,10 +224,14 @@ struct Bench {
 
 impl Bench {
     async fn round(&mut self, round: usize, args: &SetupArgs) -> Result<()> {
-        let before = Reading::take(&self.lab.cluster).await?;
-        let per_s = self.connect(round * args.pppoe, args).await?;
-        self.pppoe.push(per_s);
-        self.record_cost(Kind::Pppoe, before).await?;
+        let mut kinds = [(Kind::Pppoe, 0), (Kind::L2tp, args.rounds * args.pppoe)];
+        kinds.rotate_left(round % 2);
+        for (kind, first) in kinds {
+            let before = Reading::take(&self.lab.cluster).await?;
+            let per_s = self.connect(first + round * args.pppoe, args).await?;
+            self.logins.entry(kind).or_default().push(per_s);
+            self.record_cost(kind, before).await?;
+        }
         for offer in args.offers() {
             self.turn += 1;
             // Rotate the order: a server that runs later finds a warmer or busier host.
@@ -310,8 +324,12 @@ impl Bench {
             (best(Server::Tandem)?, best(Server::Kea)?, best(Server::KeaHotStandby)?);
         let ratio = |other: f64| (ours / other * 100.0).round() / 100.0;
         let all = self.costs.values().fold(Cost::default(), |sum, cost| sum.plus(*cost));
+        let [pppoe, l2tp] =
+            [Kind::Pppoe, Kind::L2tp].map(|kind| mean(self.logins[&kind].iter().copied()));
         Ok(Report {
-            pppoe_per_s: mean(self.pppoe.iter().copied()).round(),
+            pppoe_per_s: pppoe.round(),
+            l2tp_per_s: l2tp.round(),
+            l2tp_vs_pppoe: (l2tp / pppoe * 100.0).round() / 100.0,
             dhcp_per_s: ours,
             kea_per_s: kea,
             kea_hot_standby_per_s: pair,
@@ -343,6 +361,10 @@ fn print_table(report: &Report) {
         report.ratio_vs_kea, report.ratio_vs_hot_standby
     );
     println!("PPPoE sessions per second: {}", report.pppoe_per_s);
+    println!(
+        "L2TP sessions per second through one tunnel: {}, relative to PPPoE: {}",
+        report.l2tp_per_s, report.l2tp_vs_pppoe
+    );
     let PlanChange { sessions, ms } = report.plan_change;
     println!("A plan change reached {sessions} sessions in {ms} ms");
     println!("\nPER SESSION  ACTIVE BYTES STANDBY BYTES  SENT BETWEEN NODES  FLUSHES");

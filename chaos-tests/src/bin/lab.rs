@@ -45,6 +45,8 @@ enum Task {
     Billing(access::services::ServicesArgs),
     /// Test a routed core with BIRD and FRR, with BGP and OSPF, and measure the outage of each fault.
     Routed(bench::routed::RoutedArgs),
+    /// Test the L2TP network server with l2tpns and simulated LACs, and measure the outage of takeovers.
+    L2tp(bench::lns::L2tpArgs),
     /// Measure the traffic outage of each fault.
     BenchFailover(bench::FailoverArgs),
     /// Measure API reads and writes, compared with etcd.
@@ -137,6 +139,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Core(_)
         | Task::Billing(_)
         | Task::Routed(_)
+        | Task::L2tp(_)
         | Task::BenchFailover(_)
         | Task::BenchApi(_)
         | Task::BenchSetup(_)
@@ -216,6 +219,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Billing(args) => access::services::billing::run(args).await,
         Task::Core(args) => access::services::core::run(args).await,
         Task::Routed(args) => bench::routed::run(args).await,
+        Task::L2tp(args) => bench::lns::run(args).await,
         Task::BenchFailover(args) => bench::failover(args).await,
         Task::BenchApi(args) => bench::api::run(args).await,
         Task::BenchSetup(args) => bench::setup::run(args).await,

@@ -85,8 +85,17 @@ pub(super) struct Ports {
     pub(super) shaper: &'static str,
     /// Whether VLAN stripping is turned on while the daemon runs.
     pub(super) changes_offload: bool,
+    /// Whether the PPP subscribers arrive in an L2TP tunnel on the core port.
+    pub(super) has_tunnel: bool,
     /// The XDP mode that all ports must get.
     pub(super) mode: &'static str,
+}
+
+impl Ports {
+    /// Returns the MTU of the PPP subscribers.
+    pub(super) fn ppp_mtu_bytes(&self) -> usize {
+        if self.has_tunnel { 1460 } else { 1492 }
+    }
 }
 
 /// The kind of test in a case.
@@ -131,6 +140,7 @@ const IGB: Ports = Ports {
     xdp: "auto",
     shaper: "cake",
     changes_offload: false,
+    has_tunnel: false,
     mode: NATIVE,
 };
 /// This driver has no native XDP.
@@ -152,6 +162,7 @@ fn all() -> Vec<Case> {
     let bond = Ports { layout: Layout::AccessBond, ..IGB };
     let virtio_jumbo = Ports { core_mtu_bytes: JUMBO_MTU_BYTES, ..VIRTIO };
     let vlan = |layout, ports| Forwarding(Ports { layout, mode: GENERIC, ..ports });
+    let generic = Ports { xdp: GENERIC, mode: GENERIC, ..policed(VIRTIO) };
     let rows = [
         (trixie, "igb-jumbo", Forwarding(IGB_JUMBO)),
         (trixie, "igb-rxvlan", Forwarding(Ports { changes_offload: true, ..IGB })),
@@ -159,17 +170,15 @@ fn all() -> Vec<Case> {
         (trixie, "igb-core-vlan", vlan(Layout::CoreVlan, policed(IGB))),
         (trixie, "e1000e", Forwarding(policed(E1000E))),
         (trixie, "virtio-jumbo", Forwarding(virtio_jumbo)),
+        (trixie, "igb-l2tp", Forwarding(Ports { has_tunnel: true, ..IGB })),
         (trixie, "compilers", Compilers),
         (bookworm, "igb-one-queue", Forwarding(Ports { queues: Some(1), ..policed(IGB) })),
         (bookworm, "igb-bond", Forwarding(Ports { mode: GENERIC, ..bond })),
         (bookworm, "igb-to-e1000e", Forwarding(Ports { access: Nic::Igb, ..E1000E })),
         (bookworm, "virtio-native", Forwarding(Ports { xdp: NATIVE, ..VIRTIO })),
-        (
-            bookworm,
-            "virtio-generic",
-            Forwarding(Ports { xdp: GENERIC, mode: GENERIC, ..policed(VIRTIO) }),
-        ),
+        (bookworm, "virtio-generic", Forwarding(generic)),
         (bookworm, "virtio-access-vlan", vlan(Layout::AccessVlan, VIRTIO)),
+        (bookworm, "virtio-l2tp", Forwarding(Ports { has_tunnel: true, ..generic })),
         (bookworm, "compilers", Compilers),
         (bookworm, "kernel-tests", KernelTests),
         (large, "virtio-4-of-128-cpus", Forwarding(policed(VIRTIO))),

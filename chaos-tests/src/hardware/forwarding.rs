@@ -1,12 +1,12 @@
 //! The checks of a case with traffic.
 
-use super::PATIENCE;
 use super::cases::{JUMBO_MTU_BYTES, Ports};
 use super::flow::{Direction, Flow, bind_udp, target_for};
 use super::ledger::{Ledger, Reading, Totals};
 use super::machine::ACCESS_NIC;
-use super::site::{GUEST, Nodes, PARTNER, SLOW, Site};
+use super::site::{GUEST, Nodes, PARTNER, PPPOE, SLOW, Site};
 use super::wire::{Wire, with_core_router};
+use super::{PATIENCE, tunnel};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{Cluster, NodeName, eventually};
 use anyhow::{Context as _, Result, ensure};
@@ -14,8 +14,8 @@ use std::net::SocketAddr;
 
 /// Datagrams of a burst: several batches of a CPUMAP thread, and fewer than any queue holds.
 const BURST: usize = 32;
-/// UDP payload of the bursts; the second fills an IPv6 packet of 1,492 bytes.
-const BURST_BYTES: [usize; 2] = [10, 1444];
+/// UDP payload of the bursts of small datagrams.
+const SMALL_BYTES: usize = 10;
 /// Bytes of each TCP connection and direction.
 const TCP_BYTES: usize = 64 << 10;
 /// Datagrams in each direction that overload the slow subscriber, and their payload. They exceed CAKE's memory limit.
@@ -39,6 +39,8 @@ enum Load {
     Tcp,
     /// The core sends IPv4 packets of its full MTU, which the node fragments.
     Jumbo,
+    /// The LAC sends full-size packets in outer fragments.
+    Fragments,
     /// A subscriber is offered far more than its rate.
     Overload,
     /// All other subscribers are offered more than the node can forward.
@@ -54,6 +56,7 @@ impl Load {
             Self::Bursts => ("bursts", "all datagrams arrive"),
             Self::Tcp => ("tcp", "all data arrives"),
             Self::Jumbo => ("jumbo", "all IPv4 datagrams arrive"),
+            Self::Fragments => ("fragments", "all datagrams arrive"),
             Self::Overload => ("overload", "the excess is dropped"),
             Self::Flood => ("flood", "all flows go on afterwards"),
             Self::Unsolicited => ("rule", "new inbound flows are blocked"),
@@ -65,14 +68,14 @@ impl Load {
         match self {
             Self::Overload => OVERLOAD.1 + HEADER_BYTES,
             Self::Flood => FLOOD.1 + HEADER_BYTES,
-            Self::Bursts | Self::Tcp | Self::Jumbo | Self::Unsolicited => 1500,
+            Self::Bursts | Self::Tcp | Self::Jumbo | Self::Fragments | Self::Unsolicited => 1500,
         }
     }
 
     /// Checks that the node has dropped what it must.
     fn check(self, period: &Reading) -> Result<()> {
         let least = match self {
-            Self::Bursts | Self::Tcp | Self::Jumbo | Self::Flood => 0,
+            Self::Bursts | Self::Tcp | Self::Jumbo | Self::Fragments | Self::Flood => 0,
             Self::Overload => 1,
             Self::Unsolicited => BLOCKED,
         };
@@ -96,7 +99,7 @@ impl Traffic {
         let node = cluster.client(active(cluster).await?);
         let mode = check_mode(cluster.client(GUEST), ports).await;
         checks.note("xdp", &format!("all ports are {}", ports.mode), mode);
-        let wire = Wire::start(ports.layout)?;
+        let wire = Wire::start(ports)?;
         let addresses = wire.addresses().await?;
         let mut ledger = Ledger::open(node.clone(), &wire).await?;
         let mut flows = Vec::new();
@@ -111,17 +114,22 @@ impl Traffic {
         ledger.close(&wire, Load::Tcp.packet_bytes_max()).await?;
         checks.note(
             "login",
-            "PPPoE and DHCP subscribers open flows",
+            "PPP and DHCP subscribers open flows",
             Ok(format!("{} subscribers", addresses.len())),
         );
         Ok(Self { flows, slow, ledger, wire })
+    }
+
+    /// Returns the UDP payload that fills a PPP subscriber's IPv6 packet.
+    fn full_bytes(&self) -> usize {
+        self.wire.mtu_bytes - HEADER_BYTES
     }
 
     async fn send(&mut self, load: Load) -> Result<()> {
         match load {
             Load::Bursts => {
                 for (flow, direction) in each_way(&self.flows) {
-                    for bytes in BURST_BYTES {
+                    for bytes in [SMALL_BYTES, self.full_bytes()] {
                         flow.burst(direction, BURST, bytes).await?;
                     }
                 }
@@ -130,6 +138,11 @@ impl Traffic {
             Load::Jumbo => {
                 for flow in self.flows.iter().filter(|flow| flow.address.is_ipv4()) {
                     flow.burst(Direction::Down, 4, JUMBO_BYTES).await?;
+                }
+            }
+            Load::Fragments => {
+                for flow in self.flows.iter().filter(|flow| flow.subscriber < PPPOE) {
+                    flow.burst(Direction::Up, BURST, self.full_bytes()).await?;
                 }
             }
             Load::Overload => {
@@ -206,7 +219,7 @@ impl Traffic {
         checks: &mut Checks,
     ) -> Result<()> {
         for (flow, direction) in each_way(&self.flows) {
-            flow.send(direction, BURST, BURST_BYTES[1]).await?;
+            flow.send(direction, BURST, self.full_bytes()).await?;
         }
         let Self { flows, wire, .. } = self;
         let before = wire.tally()?.delivered;
@@ -299,6 +312,17 @@ pub(super) async fn run(
         let ipv6 = traffic.flows.iter().find(|flow| flow.address.is_ipv6()).context("no IPv6")?;
         let arrived = ipv6.deliver(Direction::Down, JUMBO_BYTES).await.map(|()| String::new());
         checks.note("jumbo", "an IPv6 datagram arrives after Packet Too Big", arrived);
+    }
+    if ports.has_tunnel {
+        checks.note(
+            "tunnel",
+            "its sessions are steered",
+            tunnel::check_steering(&mut site.guest).await,
+        );
+        let node = site.cluster()?.client(GUEST);
+        checks.note("tunnel", "XDP decapsulates it", tunnel::check_daemon(node, false).await);
+        tunnel::with_fragments(traffic.account(Load::Fragments, checks, totals)).await?;
+        checks.note("fragments", "they are reassembled", tunnel::check_daemon(node, true).await);
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use super::PATIENCE;
 use super::site::SUBSCRIBERS;
 use super::wire::{Tally, Wire};
-use crate::lab::cluster::{eventually, pause};
+use crate::lab::cluster::{eventually, pause, user_name};
 use crate::lab::subscribers::index_of;
 use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
@@ -50,7 +50,10 @@ impl Reading {
         let mut billed = [[0; 2]; SUBSCRIBERS];
         let listed = node.subscribers(&SubscriberQuery::default(), ReadLevel::Local).await?.data;
         for session in listed.sessions {
-            let bytes = index_of(session.mac_address).and_then(|i| billed.get_mut(i));
+            // An L2TP session does not have its subscriber's MAC address.
+            let by_name = || (0..SUBSCRIBERS).find(|i| user_name(*i) == session.username);
+            let bytes =
+                index_of(session.mac_address).or_else(by_name).and_then(|i| billed.get_mut(i));
             *bytes.context("an unknown session")? = [session.bytes_in, session.bytes_out];
         }
         Ok(Self { drops: drops_in(&node.metrics().await?)?, wire: wire.tally()?, billed })

@@ -2,15 +2,16 @@
 
 use super::cases::{Machine, Ports};
 use super::machine::{Guest, LINK_MTU_BYTES};
-use super::{HardwareArgs, PATIENCE};
+use super::{HardwareArgs, PATIENCE, tunnel};
 use crate::access::ipv6;
+use crate::access::services::commit;
 use crate::lab::cluster::{
     Cluster, DATA_NODES, NodeName, Profile, Settings, eventually, pause, pool,
 };
 use crate::lab::netns::{self, ip_batch, run};
 use crate::lab::topology::{Topology, WORK_DIR, core_addresses, node_ns};
+use crate::lab::wholesale::{self, SHARED_ENDPOINT};
 use anyhow::{Context as _, Result, ensure};
-use api::types::config::{CommitRequest, SetRequest};
 use api::types::{InitRequest, NatInit, PoolInit, RateInit};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -107,9 +108,10 @@ impl Site {
     pub(super) async fn start(&mut self, ports: &Ports, nodes: Nodes) -> Result<()> {
         ip_batch(Some("tdm-core"), &format!("link set core mtu {}\n", ports.core_mtu_bytes))?;
         run("ip", &["-n", "tdm-core", "-6", "route", "flush", "cache"])?;
+        tunnel::set_reachable(ports.has_tunnel)?;
         self.cluster = None;
         self.guest.reset().await?;
-        self.cluster = Some(form(nodes, &self.bngd).await?);
+        self.cluster = Some(form(nodes, ports, &self.bngd).await?);
         self.guest.start(&self.bngd, ports).await?;
         flush_neighbours()?;
         self.wait_ready().await
@@ -162,7 +164,7 @@ fn flush_neighbours() -> Result<()> {
 
 /// Forms a new cluster with a firewall rule against new inbound flows, and stops its first node for the guest to take
 /// its place. This runs on the host, because a guest can need longer to load the programs than a join may take.
-async fn form(nodes: Nodes, bngd: &Path) -> Result<Cluster> {
+async fn form(nodes: Nodes, ports: &Ports, bngd: &Path) -> Result<Cluster> {
     let topology = Topology { nodes: if nodes == Nodes::Pair { DATA_NODES + 1 } else { 1 } };
     if nodes == Nodes::Pair {
         let partner = node_ns(PARTNER.0);
@@ -191,12 +193,12 @@ async fn form(nodes: Nodes, bngd: &Path) -> Result<Cluster> {
         "aliases": { "subscribers": { "alias_type": "network", "entries": networks } },
         "rules": { "inbound": { "action": "block", "interface": "core", "direction": "in", "dst_addr": "subscribers" } },
     });
-    let (set, commit) = (SetRequest { path: "firewall".into(), value }, CommitRequest::default());
-    eventually("the rule is committed", PATIENCE, || async {
-        cluster.request(async |c| c.config_set(&set).await).await?;
-        cluster.request(async |c| c.config_commit(&commit).await).await
-    })
-    .await?;
+    eventually("the rule is committed", PATIENCE, || commit(&cluster, "firewall", value.clone()))
+        .await?;
+    if ports.has_tunnel {
+        let enable = || commit(&cluster, "l2tp", wholesale::settings(SHARED_ENDPOINT));
+        eventually("L2TP is enabled", PATIENCE, enable).await?;
+    }
     cluster.kill(GUEST)?;
     ip_batch(Some(&node_ns(GUEST.0)), "link set mgmt down\n")?;
     Ok(cluster)

@@ -2,16 +2,17 @@
 //! them.
 //!
 //! The subscribers' addresses are on the veth device `cpe`. The wire encapsulates what the kernel sends there, so the
-//! host needs neither PPPoE nor VLAN devices.
+//! host needs neither PPPoE nor VLAN devices. With a tunnel, the PPP subscribers' frames go to a simulated LAC instead of
+//! the access link.
 
-use super::PATIENCE;
-use super::cases::Layout;
+use super::cases::{Layout, Ports};
 use super::flow::FIRST_PORT;
 use super::machine::PORT_VLAN;
 use super::site::{PPPOE, SUBSCRIBERS};
+use super::{PATIENCE, tunnel};
 use crate::access::checks::until;
 use crate::lab::netns::{self, ip_batch, run};
-use crate::lab::subscribers::{Host, HostEvent, Tagging, index_of};
+use crate::lab::subscribers::{Host, HostEvent, SimulatedLac, Tagging, index_of};
 use crate::lab::topology::{TARGET, TARGET6};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::{PacketSocket, boottime_now};
@@ -24,8 +25,6 @@ use std::time::Duration;
 /// Namespace of the wire and of the subscribers' sockets.
 pub(super) const NAMESPACE: &str = "tdm-sub";
 const CPE_MAC: MacAddr = MacAddr([0x02, 0x68, 0, 0, 0, 1]);
-/// The subscribers send within the MTU of PPPoE, but DHCP subscribers receive up to 1,500 bytes.
-const ROUTE: &str = "dev cpe mtu 1492";
 const FRAME_BYTES: usize = 9216;
 const BATCH: usize = 64;
 /// Resolution of the subscribers' protocol timers.
@@ -57,6 +56,8 @@ struct Shared {
 pub(super) struct Wire {
     shared: Arc<Mutex<Shared>>,
     task: tokio::task::JoinHandle<()>,
+    /// All subscribers send within this MTU, but DHCP subscribers receive up to 1,500 bytes.
+    pub(super) mtu_bytes: usize,
 }
 
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
@@ -68,24 +69,26 @@ impl Wire {
     ///
     /// # Errors
     /// Fails on a kernel error.
-    pub(super) fn start(layout: Layout) -> Result<Self> {
+    pub(super) fn start(ports: &Ports) -> Result<Self> {
+        let mtu_bytes = ports.ppp_mtu_bytes();
         let veth = format!(
             "link add cpe address {CPE_MAC} type veth peer name hosts\n\
-             link set hosts up\nlink set cpe arp off up\nroute add default {ROUTE}\n"
+             link set hosts up\nlink set cpe arp off up\nroute add default dev cpe mtu {mtu_bytes}\n"
         );
         ip_batch(Some(NAMESPACE), &veth)?;
         let shared = Arc::<Mutex<Shared>>::default();
+        let lac = ports.has_tunnel.then(tunnel::open_lac).transpose()?;
         let mut relay = netns::within(NAMESPACE, || {
             run("ethtool", &["-K", "cpe", "tx", "off"])?;
             std::fs::write("/proc/sys/net/ipv6/conf/cpe/disable_ipv6", "0")?;
-            Relay::open(layout, shared.clone())
+            Relay::open(ports.layout, lac, shared.clone())
         })?;
         let task = tokio::spawn(async move {
             if let Err(error) = relay.run().await {
                 lock(&relay.shared).error = Some(format!("{error:#}"));
             }
         });
-        Ok(Self { shared, task })
+        Ok(Self { shared, task, mtu_bytes })
     }
 
     /// Waits until all subscribers have logged in, and returns their addresses, which sockets can then use.
@@ -107,8 +110,9 @@ impl Wire {
         let add = |[v4, v6]: &[IpAddr; 2]| {
             format!("addr add {v4} dev cpe\naddr add {v6} dev cpe nodad\n")
         };
+        let mtu_bytes = self.mtu_bytes;
         let lines: String = addresses.iter().map(add).collect();
-        ip_batch(Some(NAMESPACE), &format!("{lines}route add ::/0 {ROUTE}\n"))?;
+        ip_batch(Some(NAMESPACE), &format!("{lines}route add ::/0 dev cpe mtu {mtu_bytes}\n"))?;
         Ok(addresses)
     }
 
@@ -248,6 +252,7 @@ impl Packet {
 struct Relay {
     shared: Arc<Mutex<Shared>>,
     hosts: Vec<Host>,
+    lac: Option<SimulatedLac>,
     /// To the subscribers' sockets, and to the nodes' access ports.
     cpe: Link,
     access: Link,
@@ -257,13 +262,13 @@ struct Relay {
 }
 
 impl Relay {
-    fn open(layout: Layout, shared: Arc<Mutex<Shared>>) -> Result<Self> {
+    fn open(layout: Layout, lac: Option<SimulatedLac>, shared: Arc<Mutex<Shared>>) -> Result<Self> {
         let host = |i| if i < PPPOE { Host::pppoe(i) } else { Host::dhcp(i) };
+        let vlans = |i| if i < PPPOE && lac.is_some() { Vlans::NONE } else { Tagging::Mixed.of(i) };
         Ok(Self {
             shared,
-            hosts: (0..SUBSCRIBERS)
-                .map(|i| host(i).tagged(Tagging::Mixed.of(i)).with_ipv6())
-                .collect(),
+            hosts: (0..SUBSCRIBERS).map(|i| host(i).tagged(vlans(i)).with_ipv6()).collect(),
+            lac,
             cpe: Link::open("hosts", false)?,
             access: Link::open("acc", layout == Layout::AccessVlan)?,
             uplink: Link::open("uplink", layout == Layout::CoreVlan)?,
@@ -280,11 +285,13 @@ impl Relay {
                 biased;
                 frames = self.access.receive() => frames?.iter().for_each(|frame| self.on_access(frame)),
                 frames = self.uplink.receive() => frames?.into_iter().for_each(|frame| self.on_uplink(frame)),
+                () = SimulatedLac::readable(self.lac.as_ref()) => {}
                 frames = self.cpe.receive() => frames?.iter().for_each(|frame| self.on_cpe(frame)),
                 frames = self.router.receive() => frames?.into_iter().for_each(|frame| self.on_router(frame)),
                 _ = tick.tick() => {}
             }
             self.serve_hosts();
+            self.serve_lac();
             for link in [&mut self.cpe, &mut self.access, &mut self.uplink, &mut self.router] {
                 link.flush()?;
             }
@@ -303,6 +310,19 @@ impl Relay {
             let both = host.gateway.and(host.address).zip(host.slaac_address());
             shared.addresses[i] = both.map(|(v4, v6)| [v4.into(), v6.into()]);
         }
+    }
+
+    /// Diverts the PPP subscribers' frames from the access link to the LAC, and delivers those from its tunnel.
+    fn serve_lac(&mut self) {
+        let Some(lac) = &mut self.lac else { return };
+        self.access.out.retain(|frame| {
+            let Ok(frame) = Frame::parse(frame) else { return true };
+            let Some(i) = index_of(frame.src).filter(|i| *i < PPPOE) else { return true };
+            lac.on_frame(i, &frame);
+            false
+        });
+        lac.receive(&mut [0; FRAME_BYTES], boottime_now());
+        lac.poll(boottime_now()).iter().for_each(|frame| self.on_access(frame));
     }
 
     fn on_cpe(&mut self, frame: &[u8]) {

@@ -54,6 +54,7 @@ impl Fault {
             Self::Kill => cluster.kill(node),
             Self::Pause => cluster.signal(node, Signal::SIGSTOP),
             // The paths to the other nodes first: a machine without power cannot report that its ports are down.
+            Self::Power if cluster.is_routed() => routed_links(node, "down"),
             Self::Power => links(node, &["mgmt", "core", "acc"], false),
             Self::Partition => {
                 loss::cut_core_path(node)?;
@@ -74,6 +75,7 @@ impl Fault {
         match self {
             Self::Kill => cluster.spawn(node),
             Self::Pause => cluster.signal(node, Signal::SIGCONT),
+            Self::Power if cluster.is_routed() => routed_links(node, "up"),
             Self::Power => links(node, &["acc", "core", "mgmt"], true),
             Self::Partition => {
                 links(node, &["mgmt"], true)?;
@@ -91,6 +93,16 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
+}
+
+fn routed_links(node: NodeName, state: &str) -> Result<()> {
+    let ports = [
+        format!("mgmt-{node}"),
+        format!("{node}r1-a"),
+        format!("{node}r2-a"),
+        format!("acc-{node}"),
+    ];
+    ip_batch(Some("tdm-sw"), &ports.map(|port| format!("link set {port} {state}\n")).concat())
 }
 
 /// Whether a node's link is up at the switch end.

@@ -6,13 +6,20 @@ mod core;
 mod core6;
 mod host;
 mod ipv6;
+mod lac;
+mod lan;
 mod line;
 mod load;
 mod pace;
+mod proxy;
+mod relay;
 
 pub use host::{Host, HostEvent, Kind, index_of, mac_of};
 pub use ipv6::{Addresses, Ipv6State, SOURCES};
+pub(crate) use lac::SimulatedLac;
+pub use lac::{LacState, Wholesale};
 pub use load::Load;
+pub use relay::Relay;
 
 use super::netns;
 use super::probe::{Gap, Track};
@@ -22,6 +29,7 @@ use line::Line;
 use model::{Tick, Vlans};
 use ppp::AuthProtocol;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
@@ -98,6 +106,12 @@ pub struct Plan {
     pub is_dhcp_private: bool,
     /// Whether they are dual stack.
     pub ipv6: bool,
+    /// Number of subscribers of each kind to which `ipv6` applies.
+    pub ipv6_each: usize,
+    /// The PPPoE subscribers (the last ones) that arrive through L2TP.
+    pub wholesale: Option<Wholesale>,
+    /// Number of subscribers (the last ones) that log in and out. They are neither probed nor counted as kept.
+    pub churners: usize,
     /// Suffix of user names and host names.
     pub suffix: &'static str,
     /// Whether the threads use real-time scheduling. Without it, a probe delayed by a busy daemon counts as an outage.
@@ -121,6 +135,9 @@ impl Plan {
             private: 0,
             is_dhcp_private: false,
             ipv6: false,
+            ipv6_each: usize::MAX,
+            wholesale: None,
+            churners: 0,
             suffix: "",
             is_realtime: false,
         }
@@ -138,6 +155,31 @@ impl Plan {
         self.pppoe + self.dhcp
     }
 
+    /// Number of subscribers other than churners.
+    #[must_use]
+    pub fn steady(&self) -> usize {
+        self.total() - self.churners
+    }
+
+    /// Returns the dual-stack subscribers, in order.
+    #[must_use]
+    pub fn dual_stack(&self) -> Vec<usize> {
+        (0..self.total()).filter(|i| self.ipv6 && self.rank(*i) < self.ipv6_each).collect()
+    }
+
+    /// Returns the subscribers of the simulated LAC.
+    #[must_use]
+    pub fn behind_simulated_lac(&self) -> Range<usize> {
+        self.pppoe - self.wholesale.map_or(0, |wholesale| wholesale.simulated)..self.pppoe
+    }
+
+    /// Returns the subscribers of l2tpns.
+    #[must_use]
+    pub fn behind_l2tpns(&self) -> Range<usize> {
+        let end = self.behind_simulated_lac().start;
+        end - self.wholesale.map_or(0, |wholesale| wholesale.l2tpns)..end
+    }
+
     /// Applies the plan's scheduling priority to the calling thread.
     fn set_priority(&self) {
         if self.is_realtime && !dataplane::raise_thread_priority() {
@@ -148,16 +190,17 @@ impl Plan {
     }
 
     fn is_probed(&self, i: usize) -> bool {
-        self.rank(i) < self.probed_each
+        self.rank(i) < self.probed_each && i < self.steady()
     }
 
     fn is_measured(&self, i: usize) -> bool {
         self.rank(i) < self.measured_each.min(self.probed_each)
     }
 
-    /// Index of subscriber `i` among those of its kind.
+    /// Index of subscriber `i` among those of its kind. Each LAC's subscribers are a kind.
     fn rank(&self, i: usize) -> usize {
-        if i < self.pppoe { i } else { i - self.pppoe }
+        let Range { start, end } = self.behind_l2tpns();
+        [self.pppoe, end, start].into_iter().find_map(|first| i.checked_sub(first)).unwrap_or(i)
     }
 }
 
@@ -221,6 +264,7 @@ impl SubscriberState {
 }
 
 /// State shared with the threads.
+#[derive(Default)]
 pub struct Shared {
     /// Each subscriber; the PPPoE ones first.
     pub seen: Vec<SubscriberState>,
@@ -230,6 +274,9 @@ pub struct Shared {
     pub strays: AtomicU64,
     /// IPv6 packets with a spoofed source that reached the core.
     pub spoofed: AtomicU64,
+    /// State of the simulated LAC.
+    pub lac: LacState,
+    probed: Vec<usize>,
     loads: Mutex<Vec<Load>>,
     probing: AtomicBool,
     probe_all: AtomicBool,
@@ -250,7 +297,7 @@ pub(crate) enum SubscriberCommand {
     Disconnect(usize),
     Vanish(usize),
     Spoof(usize, Ipv6Addr),
-    OpenFlows(usize, std::ops::Range<u16>),
+    OpenFlows(usize, Range<u16>),
 }
 
 /// Running subscribers. Dropping them stops the threads without disconnecting.
@@ -291,6 +338,8 @@ impl Subscribers {
             mistagged: AtomicU64::new(0),
             strays: AtomicU64::new(0),
             spoofed: AtomicU64::new(0),
+            lac: LacState::default(),
+            probed: (0..plan.total()).filter(|i| plan.is_probed(*i)).collect(),
             loads: Mutex::default(),
             probing: AtomicBool::new(false),
             probe_all: AtomicBool::new(false),
@@ -310,9 +359,16 @@ impl Subscribers {
         let mut threads = vec![line, core];
         if plan.ipv6 {
             let shared = shared.clone();
-            threads.push(netns::thread_in("tdm-core", "core6", move || core6::run(shared))?);
+            threads.push(netns::thread_in("tdm-core", "core6", move || core6::run(plan, shared))?);
         }
         Ok(Self { plan, shared, commands, threads })
+    }
+
+    /// Returns a handle for another task. Dropping it does not stop the subscribers.
+    #[must_use]
+    pub fn handle(&self) -> Self {
+        let (shared, commands) = (self.shared.clone(), self.commands.clone());
+        Self { plan: self.plan, shared, commands, threads: Vec::new() }
     }
 
     /// Connects all subscribers in order, at the plan's rate.
@@ -368,7 +424,7 @@ impl Subscribers {
     }
 
     /// Sends a datagram from each of these ports of subscriber `i`.
-    pub fn open_flows(&self, i: usize, ports: std::ops::Range<u16>) {
+    pub fn open_flows(&self, i: usize, ports: Range<u16>) {
         self.send(SubscriberCommand::OpenFlows(i, ports));
     }
 
@@ -410,7 +466,8 @@ impl Subscribers {
     /// Returns connected subscribers that lack traffic in either direction after `since`.
     #[must_use]
     pub fn silent(&self, since: Tick) -> Vec<usize> {
-        let seen = self.shared.seen.iter().enumerate().filter(|(_, s)| s.address().is_some());
+        let steady = self.shared.seen[..self.plan.steady()].iter();
+        let seen = steady.enumerate().filter(|(_, s)| s.address().is_some());
         let silent = seen.filter(|(_, s)| s.up.last() <= since || s.down.last() <= since);
         silent.map(|(i, _)| i).collect()
     }
@@ -455,7 +512,9 @@ impl Subscribers {
     #[must_use]
     pub fn kept(&self, mark: &Mark) -> Kept {
         let mut kept = Kept::default();
-        for ((address, lost), seen) in mark.sessions.iter().zip(&self.shared.seen) {
+        for ((address, lost), seen) in
+            mark.sessions.iter().zip(&self.shared.seen).take(self.plan.steady())
+        {
             if address.is_none() {
                 continue;
             }
@@ -503,15 +562,14 @@ impl Subscribers {
 
     /// The subscribers that are probed continuously.
     pub fn probed(&self) -> impl Iterator<Item = &SubscriberState> {
-        let (pppoe, dhcp) = self.shared.seen.split_at(self.plan.pppoe);
-        [pppoe, dhcp].into_iter().flat_map(|kind| kind.iter().take(self.plan.probed_each))
+        self.shared.probed.iter().map(|i| &self.shared.seen[*i])
     }
 }
 
 impl Drop for Subscribers {
     fn drop(&mut self) {
-        self.shared.stop.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
+            self.shared.stop.store(true, Ordering::Release);
             match thread.join() {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => eprintln!("lab: subscriber thread: {error:#}"),

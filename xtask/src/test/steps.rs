@@ -58,6 +58,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::DHCP_CLIENTS,
         debian::MANAGED_SERVICES,
         debian::RADIUS,
+        debian::L2TP,
         debian::COLLECTORS,
         debian::OUTSIDE_SERVERS,
         debian::ROUTING,
@@ -343,6 +344,24 @@ pub(super) fn core(notes: &mut Notes) -> Result<Done> {
 
 pub(super) fn routed(notes: &mut Notes) -> Result<Done> {
     in_lab(&["routed", "--quick"], notes, verdicts::check_counts)
+}
+
+pub(super) fn l2tp(notes: &mut Notes) -> Result<Done> {
+    in_lab(
+        &["l2tp", "--quick", "--sessions", "40", "--takeovers", "3"],
+        notes,
+        verdicts::check_counts,
+    )
+}
+
+pub(super) fn routed_l2tp(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["l2tp", "--quick", "--core", "bgp", "--takeovers", "3"], notes, verdicts::check_counts)
+}
+
+pub(super) fn long_l2tp(notes: &mut Notes) -> Result<Done> {
+    // At this size a debug build needs the slow timers.
+    let args = ["l2tp", "--quick", "--sessions", "10000", "--tunnels", "100", "--takeovers", "20"];
+    in_lab(&args, notes, verdicts::check_counts)
 }
 
 pub(super) fn site(notes: &mut Notes) -> Result<Done> {

@@ -27,21 +27,21 @@ const UNUSED_MODULES: [&str; 10] = [
 
 /// The contents of an initramfs, in addition to BusyBox.
 pub(crate) struct Contents {
-    /// Name of its directory in the cache.
+    /// Name of its directory in the cache. Other programs or modules need another name.
     pub(crate) name: &'static str,
     /// The init script, relative to the repository.
     pub(crate) init: &'static str,
     /// Kernel modules. Their dependencies are added automatically.
     pub(crate) modules: &'static [&'static str],
-    /// Whether it has `pppd`.
+    /// Whether it has `pppd` and `xl2tpd`, which needs no further libraries.
     pub(crate) has_pppd: bool,
 }
 
 /// The guest of `cargo xtask vm`.
 pub(super) const PPPD: Contents = Contents {
-    name: "pppd",
+    name: "pppd-xl2tpd",
     init: "chaos-tests/src/vm/guest.sh",
-    modules: &["virtio_pci", "virtio_net", "af_packet", "8021q", "pppoe"],
+    modules: &["virtio_pci", "virtio_net", "af_packet", "8021q", "pppoe", "l2tp_ppp"],
     has_pppd: true,
 };
 
@@ -138,7 +138,7 @@ fn unpack_programs(tree: &Path, contents: &Contents, log: LogTarget) -> Result<(
     let mut command = Command::new("apt-get");
     command.args(["-o", "APT::Sandbox::User=root", "download", "busybox-static"]);
     if contents.has_pppd {
-        command.arg("ppp").args(libraries()?);
+        command.args(["ppp", "xl2tpd"]).args(libraries()?);
     }
     host::check(command.current_dir(tree), log)?;
     unpack(tree, &[], log)?;
@@ -206,10 +206,10 @@ mod tests {
         let dependencies = "kernel/net/8021q/8021q.ko: kernel/net/802/mrp.ko\n\
             kernel/net/802/mrp.ko:\nkernel/drivers/net/virtio_net.ko.xz: kernel/a/virtio.ko.xz\n\
             kernel/drivers/virtio/virtio-pci.ko:\nkernel/x/pppoe.ko: kernel/x/pppox.ko kernel/x/slhc.ko\n\
-            kernel/x/other.ko:\n";
+            kernel/x/l2tp_ppp.ko: kernel/x/pppox.ko\nkernel/x/other.ko:\n";
         let files =
             module_files(PPPD.modules, dependencies, "kernel/net/packet/af_packet.ko\n").unwrap();
-        assert_eq!(files.len(), 8, "{files:?}");
+        assert_eq!(files.len(), 9, "{files:?}");
         assert!(files.contains("kernel/x/slhc.ko") && !files.contains("kernel/x/other.ko"));
         let error = module_files(PPPD.modules, dependencies, "").unwrap_err().to_string();
         assert_eq!(error, "the kernel has no module af_packet");

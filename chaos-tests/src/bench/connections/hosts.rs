@@ -29,9 +29,9 @@ const CORE: &str = "tdm-core";
 const SLAAC_WITHIN: Duration = Duration::from_secs(30);
 
 /// A namespace, and the address of a server that listens or is reached there.
-pub(super) type Place = (String, SocketAddr);
+pub(in crate::bench) type Place = (String, SocketAddr);
 
-fn place(namespace: &str, address: impl Into<IpAddr>) -> Place {
+pub(in crate::bench) fn place(namespace: &str, address: impl Into<IpAddr>) -> Place {
     (namespace.to_owned(), SocketAddr::new(address.into(), PORT))
 }
 

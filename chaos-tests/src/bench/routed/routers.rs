@@ -19,7 +19,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command};
 
-pub(super) const ROUTERS: usize = 2;
+pub(in crate::bench) const ROUTERS: usize = 2;
 const SERVERS: &str = "tdm-core";
 /// The first of the further routes; they are /24s, up to 26.66.63.0.
 const FIRST_ROUTE: Ipv4Addr = Ipv4Addr::new(11, 0, 0, 0);
@@ -28,7 +28,7 @@ const SAMPLED_ROUTES: usize = 200;
 const QUIET_S: u64 = 8;
 
 /// Returns a router's namespace.
-pub(super) fn router_ns(router: usize) -> String {
+pub(in crate::bench) fn router_ns(router: usize) -> String {
     format!("tdm-r{}", router + 1)
 }
 
@@ -44,7 +44,7 @@ pub(super) fn addresses(node: usize, router: usize) -> [String; 2] {
 
 /// Returns the value of `bgp.neighbors`: an IPv4 and an IPv6 session on each link. BIRD has a link-local address, and FRR
 /// is unnumbered.
-pub(super) fn bgp_neighbors() -> Value {
+pub(in crate::bench) fn bgp_neighbors() -> Value {
     let mut all = Map::new();
     for (router, r) in (0..ROUTERS).zip(1..) {
         let address = (r == 1).then_some("fe80::1");
@@ -255,7 +255,7 @@ fn numbers(value: &Value, key: &str) -> Vec<u64> {
 }
 
 /// The running routers, killed on drop.
-pub(super) struct Routers {
+pub(in crate::bench) struct Routers {
     bird: Child,
     /// The FRR that has replaced BIRD.
     second_frr: Option<Frr>,
@@ -293,7 +293,11 @@ pub(super) fn has_installed(node: usize, routes: u32) -> Result<()> {
 }
 
 impl Routers {
-    pub(super) async fn start(topology: &Topology, bfd_ms: u32, routes: u32) -> Result<Self> {
+    pub(in crate::bench) async fn start(
+        topology: &Topology,
+        bfd_ms: u32,
+        routes: u32,
+    ) -> Result<Self> {
         build(topology)?;
         let (dir, daemons) = (Path::new(WORK_DIR), ["zebra", "bfdd", "bgpd", "ospfd", "ospf6d"]);
         let frr =
@@ -358,7 +362,7 @@ impl Routers {
 
     /// Checks that each node's default routes lead to both routers, that both reach its loopback address directly, and that
     /// FRR's BFD sessions are up.
-    pub(super) fn are_used(&self) -> Result<()> {
+    pub(in crate::bench) fn are_used(&self) -> Result<()> {
         for (node, to) in (0..DATA_NODES)
             .flat_map(|node| [TARGET.to_string(), "::/0".to_owned()].map(|to| (node, to)))
         {

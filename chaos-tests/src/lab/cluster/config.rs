@@ -6,6 +6,11 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 
 impl Cluster {
+    /// Whether the data nodes are on a routed core.
+    pub(crate) fn is_routed(&self) -> bool {
+        self.settings.is_routed
+    }
+
     pub(super) fn write_config(&self, node: NodeName) -> Result<()> {
         let dir = self.topology.data_dir(node.0);
         std::fs::create_dir_all(&dir)?;

@@ -2,7 +2,7 @@
 
 use super::ipv6::{PROBE_INTERVAL, SOURCES};
 use super::pace::Pace;
-use super::{PROBE_TICK, Shared};
+use super::{PROBE_TICK, Plan, Shared};
 use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::TARGET6;
 use anyhow::Result;
@@ -16,7 +16,8 @@ use tokio::net::UdpSocket;
 const BYTES: usize = 64;
 
 /// Runs until the subscribers stop.
-pub(super) async fn run(shared: Arc<Shared>) -> Result<()> {
+pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
+    let dual_stack = plan.dual_stack();
     let socket = UdpSocket::bind((TARGET6, TARGET_PORT)).await?;
     let mut pace = Pace::new(PROBE_INTERVAL);
     let mut tick = tokio::time::interval(PROBE_TICK);
@@ -33,8 +34,8 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<()> {
         if !shared.probing.load(Ordering::Acquire) {
             continue;
         }
-        while let Some(at) = pace.due(shared.seen.len() * SOURCES.len(), boottime_now()) {
-            let (i, source) = (at / SOURCES.len(), at % SOURCES.len());
+        while let Some(at) = pace.due(dual_stack.len() * SOURCES.len(), boottime_now()) {
+            let (i, source) = (dual_stack[at / SOURCES.len()], at % SOURCES.len());
             if let Some(address) = shared.seen[i].ipv6.addresses()[source] {
                 let probe = Probe { session: u32::try_from(i)?, seq: 1 };
                 // A full queue or an ICMP error is a lost probe, which is what is being measured.

@@ -2,11 +2,14 @@
 
 use super::host::{Host, HostEvent, index_of};
 use super::ipv6::{self, SOURCES};
+use super::lac::SimulatedLac;
+use super::lan::Lan;
 use super::load::{self, LoadPace};
 use super::pace::{Pace, Pacer};
 use super::{PROBE_TICK, Plan, Shared, SubscriberCommand};
 use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::{TARGET, TARGET6};
+use crate::lab::wholesale::L2TPNS_LINK;
 use anyhow::Result;
 use dataplane::{PacketSocket, Received, boottime_now};
 use ether::{Frame, Udp4, Udp6};
@@ -29,6 +32,11 @@ pub(super) struct Line {
     timers: BTreeSet<(Tick, usize)>,
     armed: Vec<Option<Tick>>,
     socket: PacketSocket,
+    /// The link to l2tpns.
+    l2tpns: Option<PacketSocket>,
+    lac: Option<SimulatedLac>,
+    lan: Option<Lan>,
+    dual_stack: Vec<usize>,
     out: Vec<Vec<u8>>,
     connect_queue: VecDeque<usize>,
     next_connect: Tick,
@@ -44,14 +52,24 @@ impl Line {
         shared: Arc<Shared>,
         commands: mpsc::Receiver<SubscriberCommand>,
     ) -> Result<()> {
+        let dual_stack = plan.dual_stack();
         let hosts = (0..plan.total())
             .map(|i| if i < plan.pppoe { Host::pppoe(i) } else { Host::dhcp(i) })
             .enumerate()
             .map(|(i, host)| host.tagged(plan.tagging.of(i)).with_auth(plan.auth.of(i)))
             .map(|host| host.named(plan.suffix))
-            .map(|host| if plan.ipv6 { host.with_ipv6() } else { host })
+            .enumerate()
+            .map(
+                |(i, host)| {
+                    if dual_stack.binary_search(&i).is_ok() { host.with_ipv6() } else { host }
+                },
+            )
             .collect();
         let mut line = Self {
+            l2tpns: plan.wholesale.map(|_| PacketSocket::open_all(L2TPNS_LINK)).transpose()?,
+            lac: plan.wholesale.map(|plan| SimulatedLac::open(plan, shared.clone())).transpose()?,
+            lan: plan.wholesale.map(|_| Lan::open()).transpose()?,
+            dual_stack,
             plan,
             shared,
             hosts,
@@ -78,12 +96,14 @@ impl Line {
             received.clear();
             let arrived = tokio::select! {
                 arrived = self.socket.recv_batch(&mut bufs, &mut received) => arrived.unwrap_or(0),
+                () = SimulatedLac::readable(self.lac.as_ref()) => 0,
                 _ = tick.tick() => 0,
             };
             let now = boottime_now();
             for (buf, frame) in bufs.iter().zip(&received).take(arrived) {
                 self.on_frame(&buf[..frame.len], now);
             }
+            self.receive_wholesale(&mut bufs[0], now);
             while let Ok(command) = commands.try_recv() {
                 match command {
                     SubscriberCommand::Connect(i) => self.connect_queue.push_back(i),
@@ -110,9 +130,44 @@ impl Line {
             self.loads_due(now);
             self.probes_due(now);
             self.ipv6_probes_due(now);
+            self.send_wholesale(now);
             self.flush();
         }
         Ok(())
+    }
+
+    /// Reads from the LACs and the LAN, without waiting.
+    fn receive_wholesale(&mut self, buf: &mut [u8], now: Tick) {
+        if let Some(lac) = &mut self.lac {
+            lac.receive(buf, now);
+        }
+        while let Some(frame) = self.l2tpns.as_ref().and_then(|link| link.try_recv(buf).ok()) {
+            self.on_frame(&buf[..frame.len], now);
+        }
+        if let Some(lan) = &mut self.lan {
+            self.out.extend(lan.receive(buf, &self.hosts));
+        }
+    }
+
+    /// Passes frames between the LACs and their subscribers, until only those for the access link are left.
+    fn send_wholesale(&mut self, now: Tick) {
+        let (simulated, real) = (self.plan.behind_simulated_lac(), self.plan.behind_l2tpns());
+        while let (Some(lac), Some(l2tpns)) = (&mut self.lac, &self.l2tpns) {
+            self.out.retain(|bytes| {
+                let Ok(frame) = Frame::parse(bytes) else { return true };
+                match index_of(frame.src) {
+                    Some(i) if simulated.contains(&i) => lac.on_frame(i, &frame),
+                    Some(i) if real.contains(&i) => drop(l2tpns.send(bytes)),
+                    Some(_) | None => return true,
+                }
+                false
+            });
+            let frames = lac.poll(now);
+            if frames.is_empty() {
+                return;
+            }
+            frames.iter().for_each(|frame| self.on_frame(frame, now));
+        }
     }
 
     fn on_frame(&mut self, bytes: &[u8], now: Tick) {
@@ -122,6 +177,9 @@ impl Line {
         if !self.hosts[i].has_tags_of(&frame) {
             // On a real network this frame would reach another customer's VLAN.
             self.shared.mistagged.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        if self.lan.as_ref().is_some_and(|lan| lan.forward(&self.hosts[i], &frame)) {
             return;
         }
         if let Some(packet) = self.hosts[i].ipv6_in(&frame) {
@@ -234,8 +292,8 @@ impl Line {
         if !self.plan.ipv6 || !self.shared.probing.load(Ordering::Acquire) {
             return;
         }
-        while let Some(at) = self.ipv6_pace.due(self.plan.total() * SOURCES.len(), now) {
-            let (i, source) = (at / SOURCES.len(), at % SOURCES.len());
+        while let Some(at) = self.ipv6_pace.due(self.dual_stack.len() * SOURCES.len(), now) {
+            let (i, source) = (self.dual_stack[at / SOURCES.len()], at % SOURCES.len());
             let address = self.hosts[i].ipv6.as_ref().and_then(|ipv6| ipv6.addresses[source]);
             if let Some(address) = address {
                 self.send_ipv6(i, address, 1);

@@ -20,7 +20,7 @@ pub(super) struct Pacer {
 impl Pacer {
     pub(super) fn new(plan: &Plan) -> Self {
         let (probed, rest): (Vec<usize>, Vec<usize>) =
-            (0..plan.total()).partition(|i| plan.is_probed(*i));
+            (0..plan.steady()).partition(|i| plan.is_probed(*i));
         let (measured, liveness) = probed.into_iter().partition(|i| plan.is_measured(*i));
         let seldom = plan.probe_interval.max(LIVENESS_INTERVAL);
         let round = Duration::from_secs(1) / PROBE_ALL_PER_S;
