@@ -20,8 +20,8 @@ struct Fact {
 /// # Errors
 /// The first difference.
 pub(crate) fn play(sequence: &Sequence) -> Result<()> {
-    let mut manual = Manual::new(sequence.restricts_rejected);
-    let mut product = Product::new(sequence.restricts_rejected)?;
+    let mut manual = Manual::new(sequence.restricts_rejected, sequence.tunnelled);
+    let mut product = Product::new(sequence.restricts_rejected, sequence.tunnelled)?;
     let mut facts = Vec::new();
     for &step in &sequence.steps {
         if !manual.allows(step) {

@@ -20,7 +20,10 @@ pub(crate) fn sequence(seed: u64) -> Sequence {
         true => (0..SUBSCRIBERS).collect(),
         false => vec![dice.0.random_range(0..SUBSCRIBERS), dice.0.random_range(0..SUBSCRIBERS)],
     };
-    let (mut manual, mut steps) = (Manual::new(restricts_rejected), Vec::new());
+    // A separate stream, so that the access types do not affect the steps.
+    let mut access = Pcg64::seed_from_u64(!seed);
+    let tunnelled = std::array::from_fn(|i| !is_dhcp(i) && access.random_ratio(1, 3));
+    let (mut manual, mut steps) = (Manual::new(restricts_rejected, tunnelled), Vec::new());
     while steps.len() < STEPS {
         let step = dice.step(&all);
         if manual.allows(step) {
@@ -28,7 +31,7 @@ pub(crate) fn sequence(seed: u64) -> Sequence {
             steps.push(step);
         }
     }
-    Sequence { restricts_rejected, steps }
+    Sequence { restricts_rejected, tunnelled, steps }
 }
 
 struct Dice(Pcg64);

@@ -97,7 +97,8 @@ async fn look_up(site: &Site, (i, from, second): Fact) -> Result<()> {
 
 /// Plays steps until `end`, and lists them in `played`.
 async fn play(sequence: &Sequence, end: Tick, played: &mut Vec<Step>) -> Result<()> {
-    let (mut manual, mut facts) = (Manual::new(sequence.restricts_rejected), Vec::new());
+    let (mut manual, mut facts) =
+        (Manual::new(sequence.restricts_rejected, sequence.tunnelled), Vec::new());
     let mut site =
         Site::start(sequence.restricts_rejected).await.context("cannot start the site")?;
     for &step in &sequence.steps {
@@ -160,7 +161,7 @@ pub(crate) fn run(from: u64, time: Duration, print: impl Fn(&str)) -> Result<Exi
     let (end, mut seeds, mut steps, mut differences) = (boottime_now() + time, 0, 0, 0);
     while boottime_now() < end {
         let (seed, mut played) = (from.wrapping_add(seeds), Vec::new());
-        let sequence = generator::sequence(seed);
+        let sequence = Sequence { tunnelled: [false; SUBSCRIBERS], ..generator::sequence(seed) };
         match in_new_lab(&sequence, end, &mut played)? {
             Ok(()) => print(&format!("seed {seed}: {} steps", played.len())),
             Err(difference) => {

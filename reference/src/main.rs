@@ -58,7 +58,11 @@ struct Counts {
 fn describe(seed: u64, sequence: &step::Sequence, difference: &anyhow::Error) -> String {
     let policy = if sequence.restricts_rejected { "restrict" } else { "refuse" };
     let steps: Vec<String> = sequence.steps.iter().map(|step| format!("  {step:?}")).collect();
-    format!("seed {seed}, on_reject {policy}:\n{}\n  {difference:#}", steps.join("\n"))
+    let tunnelled = Vec::from_iter((0..step::SUBSCRIBERS).filter(|i| sequence.tunnelled[*i]));
+    format!(
+        "seed {seed}, on_reject {policy}, L2TP for {tunnelled:?}:\n{}\n  {difference:#}",
+        steps.join("\n")
+    )
 }
 
 /// Plays seeds until none is left.

@@ -3,7 +3,7 @@
 use crate::step::{
     Account, Attributes, Customer, Event, Extra, Filter, NETWORKS, POOL_RATES, Plan, Pool,
     QUOTA_BYTES, RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE,
-    TOP_UP_S, TRAFFIC_BYTES, Vendor, is_dhcp,
+    TOP_UP_S, TRAFFIC_BYTES, Tunnelled, Vendor, is_dhcp,
 };
 
 #[derive(Clone, Default)]
@@ -49,6 +49,7 @@ struct Subscriber {
 
 pub(crate) struct Manual {
     restricts_rejected: bool,
+    tunnelled: Tunnelled,
     subscribers: [Subscriber; SUBSCRIBERS],
     plans: [SomeRates; Plan::ALL.len()],
     pool_rates: Rates,
@@ -59,9 +60,10 @@ pub(crate) struct Manual {
 }
 
 impl Manual {
-    pub(crate) fn new(restricts_rejected: bool) -> Self {
+    pub(crate) fn new(restricts_rejected: bool, tunnelled: Tunnelled) -> Self {
         Self {
             restricts_rejected,
+            tunnelled,
             subscribers: Default::default(),
             plans: Plan::FIRST_RATES,
             pool_rates: POOL_RATES,
@@ -136,6 +138,11 @@ impl Manual {
                 {
                     self.restore(i);
                 }
+            }
+            // The LAC ends the old call first, so its networks may pass to another session.
+            (Event::Connect(_), _) if self.tunnelled[i] => {
+                self.end(i);
+                self.login(i, None);
             }
             (Event::Connect(_), _) | (Event::Renew, None) => {
                 self.stop_accounting(i);

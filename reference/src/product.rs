@@ -1,21 +1,21 @@
-//! The real access engine, state machine and assignment log of one active node, with the lab's clients, in virtual time.
+//! The real access engine, state machine and assignment log of one active node, with the lab's clients and LAC, in virtual time.
 
 pub(crate) mod billing;
 pub(crate) mod site;
 
 use crate::step::{
     Account, Event, Plan, STEP_S, SUBSCRIBERS, Service, SomeRates, Spelling, Step, TRAFFIC_BYTES,
-    is_dhcp,
+    Tunnelled, is_dhcp,
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use billing::Billing;
 use chaos_tests::lab::cluster::user_name;
-use chaos_tests::lab::subscribers::{Host, index_of};
+use chaos_tests::lab::subscribers::{Host, Relay, index_of};
 use dataplane::UnknownSource;
 use ether::Frame;
 use gateway::peer::request::Assignments;
 use gateway::settings::running;
-use gateway::subscribers::access::{Engine, Output, Shared};
+use gateway::subscribers::access::{Engine, Output, Shared, TunnelOutput};
 use gateway::subscribers::proposer::OpOutcome;
 use gateway::subscribers::radius::{accounting_record, dynamic, quota};
 use management::subscribers::assignments::{Writer, search_alone};
@@ -26,7 +26,7 @@ use radius::coa;
 use raft_store::{
     AccountingUpdate, ChangeBatch, Command, Entry, OpReply, Reply, SessionBatch, SessionOp, State,
 };
-use site::{GROUP, NODE};
+use site::{GROUP, LAC, NODE};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub(crate) struct Product {
     now: Tick,
     engine: Engine,
     hosts: Vec<Host>,
+    tunnelled: Tunnelled,
+    lac: Relay,
     billing: Billing,
     restricts_rejected: bool,
     plans: [SomeRates; Plan::ALL.len()],
@@ -75,7 +77,7 @@ fn engine(state: &State, now: Tick) -> Engine {
 }
 
 impl Product {
-    pub(crate) fn new(restricts_rejected: bool) -> Result<Self> {
+    pub(crate) fn new(restricts_rejected: bool, tunnelled: Tunnelled) -> Result<Self> {
         // The log is flushed at each write, which on a disk would take most of the time.
         let directory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new())?;
         let mut this = Self {
@@ -83,7 +85,9 @@ impl Product {
             now: Tick::ZERO,
             engine: engine(&State::new(), Tick::ZERO),
             hosts: (0..SUBSCRIBERS).map(host).collect(),
-            billing: Billing::new(),
+            tunnelled,
+            lac: Relay::new(1, true),
+            billing: Billing::new(tunnelled),
             restricts_rejected,
             plans: Plan::FIRST_RATES,
             bytes: BTreeMap::new(),
@@ -92,10 +96,15 @@ impl Product {
         };
         this.commit(site::bootstrap()?)?;
         this.commit(Command::Acquire { group: GROUP, node: NODE, epoch: EPOCH })?;
-        this.commit(site::commit(restricts_rejected, &this.plans, START)?)?;
+        this.configure()?;
         this.engine = engine(&this.state, this.now);
         this.run_for(STEP_S)?;
         Ok(this)
+    }
+
+    fn configure(&mut self) -> Result<Reply> {
+        let has_lac = self.tunnelled.contains(&true);
+        self.commit(site::commit(self.restricts_rejected, has_lac, &self.plans, self.wall())?)
     }
 
     pub(crate) fn wall(&self) -> UnixMs {
@@ -108,7 +117,7 @@ impl Product {
             Step::Subscriber(i, event) => self.on_event(i, event)?,
             Step::EditPlan(plan, rates) => {
                 self.plans[plan as usize] = rates;
-                self.commit(site::commit(self.restricts_rejected, &self.plans, self.wall())?)?;
+                self.configure()?;
             }
             Step::EditPools(rates, plan) => {
                 for pool in site::pools(rates, plan)? {
@@ -123,8 +132,12 @@ impl Product {
             }
         }
         self.run_for(QUIET_S)?;
-        self.hosts.iter_mut().filter(|host| host.address.is_none()).for_each(Host::vanish);
+        for (i, host) in self.hosts.iter_mut().enumerate().filter(|(_, h)| h.address.is_none()) {
+            host.vanish();
+            self.lac.hang_up(i);
+        }
         self.run_for(STEP_S - QUIET_S)?;
+        self.lac.check_calls(self.state.tunnels().map(|tunnel| (tunnel.id, &tunnel.saved)))?;
         Ok(self.state.check_invariants()?)
     }
 
@@ -179,7 +192,7 @@ impl Product {
         let usage = self.session(i).map(|session| self.usage(session.id)).unwrap_or_default();
         let (state, wall, mut command) = (&self.state, self.wall(), None);
         self.billing.send(
-            billing::dynamic_request(i, event),
+            billing::dynamic_request(i, self.tunnelled[i], event),
             state,
             (self.now, wall),
             |request| {
@@ -221,8 +234,8 @@ impl Product {
         while self.now < end {
             while self.exchange()? {}
             let expiry = self.state.next_expiry().map(|at| Tick::from_ms(at.0 - START.0));
-            let deadlines =
-                self.hosts.iter().map(Host::deadline).chain([self.engine.deadline(), expiry]);
+            let others = [self.engine.deadline(), self.lac.deadline(), expiry];
+            let deadlines = self.hosts.iter().map(Host::deadline).chain(others);
             let next = deadlines.flatten().fold(end, Tick::min);
             self.now = next.max(self.now + Duration::from_millis(1));
             if expiry.is_some_and(|at| at <= self.now) {
@@ -242,15 +255,34 @@ impl Product {
         Ok(self.log.write(&self.state)?)
     }
 
+    /// Passes on the packets of the routers and the LAC. Returns whether the LAC had any for the routers.
+    fn send_upstream(&mut self) -> Result<bool> {
+        let (now, wall) = (self.now, self.wall());
+        for (i, host) in self.hosts.iter_mut().enumerate() {
+            for frame in host.out.drain(..) {
+                match self.tunnelled[i] {
+                    true => self.lac.on_frame(i, &Frame::parse(&frame)?),
+                    false => self.engine.on_frame(PORT, &frame, &self.state, now, wall),
+                }
+            }
+        }
+        let frames = self.lac.poll(now);
+        for frame in &frames {
+            let frame = Frame::parse(frame)?;
+            self.hosts[index_of(frame.dst).context("an unknown host")?].on_frame(&frame, now);
+        }
+        for datagram in self.lac.datagrams.drain(..) {
+            self.engine.on_datagram(LAC, &datagram, &self.state, now);
+        }
+        Ok(!frames.is_empty())
+    }
+
     /// Passes on the frames, proposals and requests that are waiting. Returns whether there were any.
     fn exchange(&mut self) -> Result<bool> {
-        let (now, wall) = (self.now, self.wall());
-        for frame in self.hosts.iter_mut().flat_map(|host| std::mem::take(&mut host.out)) {
-            self.engine.on_frame(PORT, &frame, &self.state, now, wall);
-        }
+        let (now, has_relayed) = (self.now, self.send_upstream()?);
         self.engine.on_time(&self.state, now);
         let outputs = self.engine.take_output();
-        let is_busy = !outputs.is_empty();
+        let is_busy = has_relayed || !outputs.is_empty();
         for output in outputs {
             match output {
                 Output::Send { frame, .. } => {
@@ -258,6 +290,10 @@ impl Product {
                     let host = self.hosts.iter_mut().find(|host| host.has_tags_of(&frame));
                     host.and_then(|host| host.on_frame(&frame, now));
                 }
+                Output::Tunnel(TunnelOutput::Datagram(LAC, datagram)) => {
+                    self.lac.receive(&datagram, now)
+                }
+                Output::Tunnel(other) => bail!("unexpected {other:?}"),
                 Output::Propose { pending, op } => {
                     let outcome = OpOutcome::Committed(self.propose(op)?);
                     self.engine.on_outcome(pending, &outcome, &self.state, now);
@@ -296,7 +332,8 @@ impl Product {
     }
 
     fn attachment(&self, i: usize) -> Attachment {
-        Attachment { port: PORT, vlans: self.hosts[i].vlans, mac: self.hosts[i].mac }
+        let direct = Attachment { port: PORT, vlans: self.hosts[i].vlans, mac: self.hosts[i].mac };
+        self.lac.call_of(i).map_or(direct, l2tp::CallId::attachment)
     }
 
     /// Returns a subscriber's session, if its router uses that.
@@ -333,7 +370,11 @@ impl Product {
     ) -> Result<(Vec<usize>, bool)> {
         let query = Assignments { address: address.into(), port: Some(port), at: Some(second) };
         let found = search_alone(self.directory.path(), &self.state, query)?;
-        let holders = found.holders.iter().filter_map(|holder| index_of(holder.mac_address));
+        let holders = found.holders.iter().filter_map(|holder| {
+            let has_line =
+                |i: &usize| Relay::line_of(*i).circuit_id == holder.circuit_id.as_bytes();
+            index_of(holder.mac_address).or_else(|| (0..SUBSCRIBERS).find(has_line))
+        });
         Ok((holders.collect(), found.complete))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Subscribers 0 and 1 use PPPoE. 2 uses DHCP and is known by its MAC address, 3 by the User-Name that RADIUS returns.
+/// Subscribers 0 and 1 use PPPoE or L2TP. 2 uses DHCP and is known by its MAC address, 3 by the User-Name that RADIUS returns.
 pub(crate) const SUBSCRIBERS: usize = 4;
 pub(crate) const RENAMED: usize = 3;
 /// The networks that can be routed to a subscriber.
@@ -23,6 +23,9 @@ pub(crate) const POOL_RATES: Rates = [10, 5];
 pub(crate) type Rates = [u32; 2];
 /// The same, if given.
 pub(crate) type SomeRates = [Option<u32>; 2];
+
+/// Whether each subscriber arrives through L2TP.
+pub(crate) type Tunnelled = [bool; SUBSCRIBERS];
 
 pub(crate) fn is_dhcp(subscriber: usize) -> bool {
     subscriber >= 2
@@ -64,7 +67,7 @@ impl Extra {
     }
 }
 
-/// Each access type has one pool of each kind.
+/// PPP and DHCP have one pool of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Pool {
     /// It has CGNAT.
@@ -194,6 +197,7 @@ pub(crate) enum Step {
 pub(crate) struct Sequence {
     /// Whether `radius.on_reject` is `restrict`.
     pub(crate) restricts_rejected: bool,
+    pub(crate) tunnelled: Tunnelled,
     pub(crate) steps: Vec<Step>,
 }
 

@@ -1,11 +1,10 @@
 //! The RADIUS accounting server, and the checks of its records.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use model::{Collection, Secret, SessionId};
+use model::{Secret, SessionId};
 use radius::server::Received;
 use radius::{Attributes, Code, attr};
-use raft_store::{Command, DocKey, DocumentOp, Expect};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const SECRET: &str = "shared with the server";
@@ -28,13 +27,10 @@ pub(crate) struct Server {
     violation: Option<String>,
 }
 
-/// Returns the command that makes the cluster use the server.
-pub(crate) fn configuration() -> Command {
+/// Returns the section `radius`.
+pub(crate) fn configuration() -> Value {
     let servers = json!({"a": {"address": "192.0.2.100", "secret": SECRET}});
-    let value = json!({"config": {"radius": {"accounting": {"servers": servers}}}});
-    let (collection, key) = (Collection::Config, DocKey::Named(gateway::settings::RUNNING.into()));
-    let value = value.to_string().into_bytes();
-    Command::Documents(vec![DocumentOp::Put { collection, key, value, expect: Expect::Any }].into())
+    json!({"accounting": {"servers": servers}})
 }
 
 impl Server {

@@ -3,7 +3,7 @@
 use crate::lock;
 use crate::machine::Machine;
 use crate::network::Inbox;
-use crate::site::{Site, Switch};
+use crate::site::{LAC, Site, Switch};
 use dataplane::Received;
 use futures::future::BoxFuture;
 use gateway::cluster::raft_membership;
@@ -13,12 +13,13 @@ use gateway::member::{
     open_store,
 };
 use gateway::probe_socket::ProbeSocket;
-use gateway::subscribers::access::{FrameSocket, Ports};
+use gateway::subscribers::access::{FrameSocket, Ports, TunnelSocket};
 use model::{GroupId, MacAddr};
 use raft_store::{OpenError, Remedy};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::runtime::Handle;
 
@@ -36,6 +37,7 @@ pub(crate) struct Process {
     pub(crate) member: OnceLock<(Arc<Member>, Handle)>,
     pub(crate) exit: OnceLock<Exit>,
     pub(crate) ports: BTreeMap<(GroupId, Switch), Arc<AccessPort>>,
+    pub(crate) tunnels: Arc<TunnelPort>,
 }
 
 impl Process {
@@ -46,13 +48,14 @@ impl Process {
                 (port, Arc::new(AccessPort { node: machine.node.0, ..AccessPort::default() }))
             })
             .collect();
-        Self { member: OnceLock::new(), exit: OnceLock::new(), ports }
+        Self { member: OnceLock::new(), exit: OnceLock::new(), ports, tunnels: Arc::default() }
     }
 
     fn sockets(&self) -> BTreeMap<String, Ports> {
         let mut groups: BTreeMap<String, Ports> = BTreeMap::new();
         for (&(group, switch), socket) in &self.ports {
             let ports = groups.entry(format!("g{group}")).or_default();
+            ports.tunnels = Some(Arc::clone(&self.tunnels) as _);
             ports.access.insert(switch.port(group), Arc::clone(socket) as _);
             ports.probes.insert(switch.port(group), Arc::clone(socket) as _);
         }
@@ -99,6 +102,29 @@ async fn serve(machine: &Machine, process: &Process) -> Result<String, MemberErr
         if failures.changed().await.is_err() {
             return Ok("the store has stopped".to_owned());
         }
+    }
+}
+
+/// A daemon's socket for L2TP.
+#[derive(Default)]
+pub(crate) struct TunnelPort {
+    pub(crate) received: Mutex<Inbox<Vec<u8>>>,
+    pub(crate) sent: Mutex<Vec<Vec<u8>>>,
+}
+
+impl TunnelSocket for TunnelPort {
+    fn receive<'a>(&'a self, buf: &'a mut [u8]) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
+        Box::pin(async move {
+            let datagram = poll_fn(|cx| lock(&self.received).poll_pop(cx)).await;
+            buf[..datagram.len()].copy_from_slice(&datagram);
+            Ok((datagram.len(), LAC))
+        })
+    }
+
+    fn transmit(&self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
+        assert_eq!(to, LAC, "an L2TP packet has the wrong destination");
+        lock(&self.sent).push(datagram.to_vec());
+        Ok(())
     }
 }
 

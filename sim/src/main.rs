@@ -12,6 +12,7 @@ mod cluster;
 mod daemon;
 mod disk;
 mod fault;
+mod lac;
 mod machine;
 mod network;
 mod run;
@@ -94,9 +95,11 @@ fn main() -> Result<()> {
         trace::enable()?;
     }
     let (scenario, mut rng) = (Scenario::of(seed), Pcg64::seed_from_u64(seed));
-    let plan = Plan::new(scenario, &mut rng);
+    let mut plan = Plan::new(scenario, &mut rng);
+    // The seeds that find the planted bugs were recorded without L2TP.
+    plan.site.has_lac = lac::is_in(seed) && args.bug.is_none() && !plan.site.has_older_witness;
     tracing::warn!(?scenario, ?plan);
-    let mut run = Run::new(&plan, args.bug, rng)?;
+    let mut run = Run::new(&plan, args.bug, seed, rng)?;
     let result = run.execute(&plan);
     Outcome {
         faults: plan.steps.len(),

@@ -5,16 +5,18 @@ use crate::availability::{self, Reference};
 use crate::billing::{self, Billing};
 use crate::checks::Checks;
 use crate::cluster::Cluster;
+use crate::lac;
 use crate::scenario::Plan;
-use crate::site::Node;
+use crate::site::{Node, Site};
 use crate::subscribers::Subscribers;
 use crate::writes::{self, Writes};
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use gateway::settings::RUNNING;
 use model::{Collection, Revision, UnixMs};
 use platform::Bug;
-use raft_store::{Command, LEVEL_CUSTOMERS, State};
+use raft_store::{Command, DocKey, DocumentOp, Expect, LEVEL_CUSTOMERS, State};
 use rand_pcg::Pcg64;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -29,6 +31,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The client gives up a request after a minute, and avoids a silent server for half of one.
 const ACCOUNTING_MAX: Duration = Duration::from_secs(90);
+/// A call whose CDN a failover has lost ends when its LCP echoes fail.
+const STALE_CALL_MAX: Duration = Duration::from_secs(140);
 /// After an action with at least this pause, a random run waits until the service is as good as it can be. Shorter pauses
 /// let the next fault hit a failover in progress.
 const SETTLING_PAUSE_MS: u64 = 300;
@@ -52,13 +56,13 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(crate) fn new(plan: &Plan, bug: Option<Bug>, mut rng: Pcg64) -> Result<Self> {
+    pub(crate) fn new(plan: &Plan, bug: Option<Bug>, seed: u64, mut rng: Pcg64) -> Result<Self> {
         let wall = UnixMs(MIDNIGHT.0 - plan.midnight_ms);
         Ok(Self {
             cluster: Cluster::new(plan.site, wall, bug, &mut rng)?,
             checks: Checks::default(),
             recovery: Duration::ZERO,
-            subscribers: Subscribers::new(&plan.site),
+            subscribers: Subscribers::new(&plan.site, seed),
             writes: Writes::default(),
             billing: Billing::default(),
             reference: Reference::default(),
@@ -88,6 +92,9 @@ impl Run {
             } else if action.is_unplanned() {
                 self.billing.on_fault(self.cluster.now);
             }
+            if action.is_unplanned() {
+                self.subscribers.lac.on_fault(self.cluster.now);
+            }
             self.checks.on_action();
             self.cluster.apply(action);
             self.reference.on_action(&self.cluster);
@@ -102,6 +109,7 @@ impl Run {
             plan.gap_max.is_none_or(|most| gap <= most),
             "a group was not forwarded for {gap:?}"
         );
+        self.connect_calls(true)?;
         self.settle()
     }
 
@@ -128,13 +136,29 @@ impl Run {
         self.wait("a leader is elected", PATIENCE, |run| run.cluster.leader().is_some())?;
         self.cluster.propose(Command::Bootstrap(Box::new(bootstrap)));
         self.wait("all groups are forwarded", PATIENCE, Self::is_forwarding)?;
-        self.cluster.propose(accounting::configuration());
+        self.cluster.propose(configuration(&site));
         self.wait("all nodes have the configuration", PATIENCE, |run| {
             let has_it = |state: &State| state.document(Collection::Config, RUNNING).is_some();
             run.cluster.members().all(|(_, member)| has_it(&member.context.store.state()))
         })?;
         self.subscribers.connect(&self.cluster, false)?;
-        self.wait("the subscribers are online", PATIENCE, |run| run.subscribers.are_online(false))
+        self.wait("the subscribers are online", PATIENCE, |run| run.subscribers.are_online(false))?;
+        self.connect_calls(false)
+    }
+
+    /// Brings the L2TP subscribers online, and waits until LAC and cluster agree on their calls.
+    fn connect_calls(&mut self, all: bool) -> Result<()> {
+        let since = self.cluster.now;
+        self.subscribers.place_calls(&self.cluster, all)?;
+        loop {
+            let limit =
+                if self.subscribers.lac.has_uncommitted_ack { STALE_CALL_MAX } else { PATIENCE };
+            let result = self.subscribers.check_calls(&self.cluster, all);
+            if result.is_ok() || self.cluster.now >= since + limit {
+                return result.with_context(|| format!("after {limit:?}"));
+            }
+            self.pause(20, false)?;
+        }
     }
 
     /// Ends the faults, and waits for the service and for new logins.
@@ -188,6 +212,7 @@ impl Run {
         self.checks.states(&self.cluster, &self.writes)?;
         self.writes.check(&self.cluster.state, Node(0), Revision(u64::MAX))?;
         self.subscribers.check(&self.cluster)?;
+        self.subscribers.check_calls(&self.cluster, true)?;
         self.billing.check(&self.cluster)
     }
 
@@ -251,6 +276,9 @@ impl Run {
         if self.is_loaded && every(100) && cluster.state.level() >= LEVEL_CUSTOMERS {
             subscribers.churn(cluster, rng)?;
         }
+        if self.is_loaded && every(70) && cluster.site.has_lac {
+            subscribers.churn_calls(cluster)?;
+        }
         if every(billing::INTERVAL_MS) {
             billing.forward(cluster, subscribers);
             admit_spare(cluster)?;
@@ -263,6 +291,17 @@ impl Run {
         }
         Ok(())
     }
+}
+
+/// Returns the command that commits the site's configuration.
+fn configuration(site: &Site) -> Command {
+    let mut config = json!({"radius": accounting::configuration()});
+    if site.has_lac {
+        config["l2tp"] = lac::configuration();
+    }
+    let (collection, key) = (Collection::Config, DocKey::Named(RUNNING.into()));
+    let value = json!({"config": config}).to_string().into_bytes();
+    Command::Documents(vec![DocumentOp::Put { collection, key, value, expect: Expect::Any }].into())
 }
 
 /// Adds a running daemon to the cluster if it is not a member yet.

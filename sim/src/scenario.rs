@@ -109,6 +109,7 @@ impl Plan {
         let is_random = scenario == Scenario::Random;
         let mut site = Site {
             continues: false,
+            has_lac: false,
             witnesses,
             data_nodes,
             groups: if shapes.len() > 1 { rng.random_range(1..=3) } else { 1 },

@@ -13,14 +13,18 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519,
 };
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 /// The data directory on each simulated disk.
 pub(crate) const DATA_DIR: &str = "/simulated/bngd";
+/// Subscribers behind the access switches, and behind the LAC.
 pub(crate) const SUBSCRIBERS: usize = 50;
+const TUNNELLED: usize = 14;
 /// The level of a simulated older release.
 pub(crate) const OLDER_LEVEL: u32 = LEVEL_CUSTOMERS - 1;
+pub(crate) const LAC: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)), 40_000);
 const CLUSTER: &str = "sim";
 
 /// A machine, counted from 0. Witnesses come first.
@@ -76,6 +80,8 @@ pub(crate) struct Site {
     pub(crate) has_spare: bool,
     /// Whether the witness runs an older release.
     pub(crate) has_older_witness: bool,
+    /// Whether further subscribers arrive through L2TP.
+    pub(crate) has_lac: bool,
     /// `cluster.hold_after_s`.
     pub(crate) hold_after_s: u32,
     /// `cluster.hold_s`.
@@ -98,6 +104,10 @@ impl Site {
 
     pub(crate) fn is_witness(&self, node: Node) -> bool {
         node.0 < self.witnesses
+    }
+
+    pub(crate) fn subscribers(&self) -> usize {
+        SUBSCRIBERS + if self.has_lac { TUNNELLED } else { 0 }
     }
 
     pub(crate) fn group_ids(&self) -> impl Iterator<Item = GroupId> + use<> {
@@ -154,7 +164,7 @@ impl Site {
             nodes: self.founders().map(|node| self.record(node)).collect::<Result<_>>()?,
             groups: (1..=self.groups).map(|n| group(n, &services)).collect(),
             pools: pools.collect::<Result<_>>()?,
-            subscribers: (0..SUBSCRIBERS).map(subscriber).collect(),
+            subscribers: (0..self.subscribers()).map(subscriber).collect(),
             api_users: vec![ApiUser::new("admin", Secret::new("unused"), ApiRole::admin())],
             jwt_secret: Secret::new("unused"),
             cookie_key: [1; 32],

@@ -219,7 +219,7 @@ fn send_dynamic(i: usize, event: Event) -> Result<Answer> {
     socket.set_read_timeout(Some(TIMEOUT))?;
     billing::exchange(
         &mut billing::client(),
-        billing::dynamic_request(i, event),
+        billing::dynamic_request(i, false, event),
         Tick::ZERO,
         |request| {
             socket.send_to(request, (mgmt(i % DATA_NODES), COA_PORT))?;

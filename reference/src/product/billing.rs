@@ -2,11 +2,11 @@
 
 use crate::step::{
     Account, Attributes, Event as Change, Extra, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S,
-    Vendor, is_dhcp,
+    Tunnelled, Vendor, is_dhcp,
 };
 use anyhow::{Context as _, Result, bail};
 use chaos_tests::lab::cluster::user_name;
-use chaos_tests::lab::subscribers::{index_of, mac_of};
+use chaos_tests::lab::subscribers::{Relay, mac_of};
 use gateway::settings::running;
 use gateway::subscribers::access::{LoginOutcome, LoginRequest};
 use gateway::subscribers::radius::{accept, dynamic};
@@ -27,6 +27,7 @@ pub(super) struct Billing {
     /// The answer for each subscriber. `None` is a reject.
     pub(super) replies: [Option<Attributes>; SUBSCRIBERS],
     pub(super) accounts: [Account; SUBSCRIBERS],
+    tunnelled: Tunnelled,
     logins: Client,
     /// The server's own client, for CoA.
     changes: Client,
@@ -54,8 +55,19 @@ pub(crate) fn answer(request: &Received, i: usize, reply: Option<Attributes>) ->
     Ok(request.answer(code, &attributes, &Secret::new(SECRET))?)
 }
 
+/// Returns a subscriber's Calling-Station-Id.
+fn station(i: usize, is_tunnelled: bool) -> String {
+    if is_tunnelled { Relay::line_of(i).numbers().0 } else { mac_of(i).to_string() }
+}
+
+/// Returns the subscriber that has a Calling-Station-Id.
+fn subscriber_at(id: &[u8], tunnelled: Tunnelled) -> Result<usize> {
+    let found = (0..SUBSCRIBERS).find(|i| station(*i, tunnelled[*i]).as_bytes() == id);
+    found.with_context(|| format!("unknown Calling-Station-Id {}", id.escape_ascii()))
+}
+
 /// Returns the CoA-Request of an event, or else a Disconnect-Request.
-pub(crate) fn dynamic_request(i: usize, event: Change) -> Request {
+pub(crate) fn dynamic_request(i: usize, is_tunnelled: bool, event: Change) -> Request {
     let text = |extra: Extra| {
         if let Extra::Turbo(mbps) = extra {
             format!("turbo({mbps}M)")
@@ -84,7 +96,7 @@ pub(crate) fn dynamic_request(i: usize, event: Change) -> Request {
     } else if let Change::DeactivatePlan(plan) = event {
         attributes.push(attr::ERX_SERVICE_DEACTIVATE, &plan.name().to_owned());
     }
-    attributes.push(attr::CALLING_STATION_ID, &mac_of(i).to_string());
+    attributes.push(attr::CALLING_STATION_ID, &station(i, is_tunnelled));
     let code =
         if event == Change::DisconnectRequest { Code::DisconnectRequest } else { Code::CoaRequest };
     Request::dynamic(code, attributes)
@@ -124,10 +136,11 @@ pub(crate) fn exchange(
 }
 
 impl Billing {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(tunnelled: Tunnelled) -> Self {
         Self {
             replies: [Some(Attributes::default()); SUBSCRIBERS],
             accounts: Default::default(),
+            tunnelled,
             logins: client(),
             changes: client(),
             coa: coa::Server::new(),
@@ -140,10 +153,12 @@ impl Billing {
         state: &State,
         now: Tick,
     ) -> Result<LoginOutcome> {
-        let i = index_of(login.attachment.mac).context("an unknown host")?;
-        let reply = self.replies[i];
-        let respond =
-            |request: &[u8]| answer(&Received::open(request, &Secret::new(SECRET))?, i, reply);
+        let respond = |request: &[u8]| {
+            let request = Received::open(request, &Secret::new(SECRET))?;
+            let station = request.packet.attributes.get(attr::CALLING_STATION_ID);
+            let i = subscriber_at(station.unwrap_or_default(), self.tunnelled)?;
+            answer(&request, i, self.replies[i])
+        };
         let answer = exchange(&mut self.logins, accept::request(login, state), now, respond)?;
         let Answer::Accept(accept) = answer else {
             return Ok(LoginOutcome::Rejected { message: String::new() });
@@ -175,7 +190,7 @@ impl Billing {
     }
 
     pub(super) fn record(&mut self, record: &Record) -> Result<()> {
-        let i = index_of(record.identity.calling_station.parse()?).context("an unknown host")?;
+        let i = subscriber_at(record.identity.calling_station.as_bytes(), self.tunnelled)?;
         let stop = if let Status::Stop(usage, _) = record.status {
             Some(usage.output_octets)
         } else {

@@ -8,7 +8,7 @@ use crate::step::{
 use anyhow::Result;
 use api::types::Configuration;
 use chaos_tests::lab::cluster::user_name;
-use chaos_tests::lab::subscribers::mac_of;
+use chaos_tests::lab::subscribers::{Relay, mac_of};
 use chaos_tests::lab::topology::CORE_VIP;
 use gateway::settings::{RUNNING, document};
 use model::{
@@ -17,10 +17,12 @@ use model::{
 };
 use raft_store::{Bootstrap, Command, DocumentBatch, Expect, LEVEL_SUPPORTED};
 use serde_json::{Map, Value, json};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 pub(super) const NODE: NodeId = NodeId(1);
+pub(super) const LAC: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)), 40_000);
 
 pub(crate) fn rate([down, up]: Rates) -> Rate {
     Rate { down_bps: u64::from(down) * 1_000_000, up_bps: u64::from(up) * 1_000_000 }
@@ -133,10 +135,15 @@ pub(crate) fn config(restricts_rejected: bool, rates: &[SomeRates], server: Ipv4
 /// Returns the commit of the configuration.
 pub(super) fn commit(
     restricts_rejected: bool,
+    has_lac: bool,
     rates: &[SomeRates],
     now: UnixMs,
 ) -> Result<Command> {
-    let config = config(restricts_rejected, rates, ADDRESS);
+    let mut config = config(restricts_rejected, rates, ADDRESS);
+    if has_lac {
+        let lac = json!({"address": LAC.ip(), "secret": Relay::SECRET});
+        config["l2tp"] = json!({"address": "192.0.2.50", "lacs": {"lac": lac}});
+    }
     let plans = serde_json::from_value::<Configuration>(config.clone())?.plans_at(now);
     let put = document::put(Collection::Config, RUNNING, &json!({"config": config}), Expect::Any);
     Ok(Command::Documents(DocumentBatch { ops: vec![put], also: vec![Command::PutPlans(plans)] }))
