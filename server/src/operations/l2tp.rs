@@ -2,6 +2,7 @@
 
 use crate::http::extract::{ApiResult, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
+use crate::operations::auth::roles::check_customer_change;
 use api::types::l2tp::{L2tpTunnel, L2tpTunnelList};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
@@ -24,6 +25,7 @@ fn find(state: &raft_store::State, id: u16) -> Result<&Tunnel, ApiError> {
 }
 
 async fn end(api: &Api, caller: &Caller, id: u16, how: TunnelEnd) -> ApiResult<L2tpTunnel> {
+    check_customer_change(api, caller)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let tunnel = find(&state, id)?;
     let info =

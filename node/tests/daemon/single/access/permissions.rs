@@ -255,9 +255,12 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
         assert_denied(node.call(method, path, &eve, body.clone()).await, "role support");
         node.call(method, path, &billing, body).await.is(200);
     }
+    for path in ["l2tp/tunnels/7/drain", "l2tp/tunnels/7/close"] {
+        assert_denied(node.call("POST", path, &eve, Value::Null).await, "role support");
+    }
     let needs = json!(["subscribers:write"]);
     let writes = operations().into_iter().filter(|op| op.credentials().any(|(_, n)| *n == needs));
-    assert_eq!(writes.count(), 8, "decide above whether support may use the new operation");
+    assert_eq!(writes.count(), 10, "decide above whether support may use the new operation");
 
     // A custom role of that name has all that its permissions say.
     node.add_role("support", &["subscribers:write"]).await;
