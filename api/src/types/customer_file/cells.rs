@@ -369,8 +369,8 @@ impl Draft {
 /// state or rate, no other row has it.
 pub(super) fn may_be_password(row: &Row, at: usize, columns: &[Column], rows: &[Row]) -> bool {
     let missing = columns.len().saturating_sub(row.cells().len());
-    // A row that has moved further right is too long, unless it also lacks its last cells.
-    let near = at.saturating_sub(2)..=at + missing.max(1);
+    // A row that has moved right is too long, unless it lacks its last cells. The password is then often its last.
+    let near = at.saturating_sub(if at + 1 == columns.len() { 2 } else { 1 })..=at + missing.max(1);
     near.filter(|other| *other != at)
         .filter_map(|other| columns.get(other))
         .any(Column::is_password)
