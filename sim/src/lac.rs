@@ -118,6 +118,10 @@ impl Lac {
     /// Checks that a node's message is committed, and those that it acknowledges. Sequence numbers do not wrap in a run.
     fn check_committed(&mut self, control: &Control<'_>, cluster: &Cluster) -> Result<()> {
         let Control { tunnel, ns, nr, body, .. } = *control;
+        if body.is_empty() && nr == 0 {
+            // The answer to an early duplicate of the SCCRQ acknowledges nothing.
+            return Ok(());
+        }
         // A duplicate of the SCCRQ leaves a second tunnel, which never opens.
         let stored = cluster.state.tunnels().map(|stored| &stored.saved);
         let stored = stored.filter(|s| s.head.peer_id == tunnel).max_by_key(|s| s.received);
