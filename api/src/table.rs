@@ -21,6 +21,8 @@ pub struct Row {
     text: Box<str>,
     /// Where each cell ends in `text`.
     ends: Box<[u32]>,
+    /// A space follows only some of its separators, as in an unquoted `Silva, J`.
+    pub(crate) has_split_text: bool,
 }
 
 impl Row {
@@ -30,7 +32,7 @@ impl Row {
             text += cell.as_ref();
             u32::try_from(text.len()).unwrap_or(u32::MAX)
         }));
-        Self { line, text: text.into(), ends }
+        Self { line, text: text.into(), ends, has_split_text: false }
     }
 
     /// Returns the trimmed cells, left to right.
@@ -175,7 +177,14 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
         let is_border = raw.trim().starts_with("+--") && raw.trim().ends_with("--+");
         if !is_border && !row.as_slice().trim().is_empty() {
             let cells = row.iter().take(COLUMNS_MAX + 1);
-            rows.push(Row::new(line, cells.map(|cell| trim_unquoted(cell, raw))));
+            let filled = cells.clone().skip(1).filter(|cell| !cell.trim().is_empty());
+            let has_split_text = [true, false]
+                .iter()
+                .all(|has_space| filled.clone().any(|cell| cell.starts_with(' ') == *has_space));
+            rows.push(Row {
+                has_split_text,
+                ..Row::new(line, cells.map(|cell| trim_unquoted(cell, raw)))
+            });
         }
     }
     Ok(rows)

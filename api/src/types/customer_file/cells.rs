@@ -365,15 +365,16 @@ impl Draft {
     }
 }
 
-/// Whether a cell may be a password that stray or missing separators have moved: it is near their column, and unlike a
-/// state or rate, no other row has it.
+/// Whether a cell may be a password that stray or missing separators have moved. Unlike a state or rate, no other row
+/// has it. A row that is too long has been refused, so one that has moved must also lack cells.
 pub(super) fn may_be_password(row: &Row, at: usize, columns: &[Column], rows: &[Row]) -> bool {
-    let missing = columns.len().saturating_sub(row.cells().len());
-    // A row that has moved right is too long, unless it lacks its last cells. The password is then often its last.
-    let near = at.saturating_sub(if at + 1 == columns.len() { 2 } else { 1 })..=at + missing.max(1);
-    near.filter(|other| *other != at)
-        .filter_map(|other| columns.get(other))
-        .any(Column::is_password)
+    let is_complete = |row: &Row| row.cells().len() >= columns.len();
+    let is_in_place = || {
+        rows.len() > 1 && !row.has_split_text && is_complete(row) && rows.iter().all(is_complete)
+    };
+    // One stray and one missing separator leave no trace.
+    let is_within_reach = |other: usize| other != at && (other.abs_diff(at) == 1 || !is_in_place());
+    columns.iter().enumerate().any(|(other, column)| column.is_password() && is_within_reach(other))
         && rows.iter().filter(|other| other.cell(at) == row.cell(at)).nth(1).is_none()
 }
 

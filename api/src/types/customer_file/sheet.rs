@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 /// Formats repeat titles and profiles for each customer, so a sheet can be larger than its file.
 const BYTES_MAX: usize = 4 * FILE_BYTES_MAX;
 /// The error for each line that [`Sheet::take_shifted`] returns.
-pub(super) const SHIFTED: &str =
-    "has more cells than the header: put text that contains the separator in quotes";
+pub(super) const SHIFTED: &str = "has more cells than the header: put text that contains the separator in quotes, \
+     and remove a separator after the last column";
 
 /// The titles, and one row for each customer.
 #[derive(Default)]
@@ -40,14 +40,13 @@ impl Sheet {
     }
 
     /// Removes the rows that a stray separator has made too long, and returns their lines. Empty cells after the last
-    /// column are harmless only if most rows have them.
+    /// column are harmless only if every complete row has them.
     pub(super) fn take_shifted(&mut self) -> Vec<u64> {
         let width = self.titles.len();
-        let mut lengths = Vec::from_iter(self.rows.iter().map(|row| row.cells().len()));
-        lengths.sort_unstable();
-        let median = lengths.get(lengths.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        let lengths = self.rows.iter().map(|row| row.cells().len());
+        let usual = lengths.filter(|len| *len >= width).min().unwrap_or(width);
         let is_shifted = |row: &mut Row| {
-            row.cells().len() > width.max(median)
+            row.cells().len() > if row.has_split_text { width } else { usual }
                 || row.cells().skip(width).any(|cell| !cell.is_empty())
         };
         self.rows.extract_if(.., is_shifted).map(|row| row.line).collect()

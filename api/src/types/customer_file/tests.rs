@@ -350,6 +350,10 @@ fn a_password_that_a_separator_has_moved_is_neither_imported_nor_shown() {
         "username,name,password,note\na,Silva, J,SEKRET1,\nb,Bo,x,",
         "username,name,password,note,state\na,Silva, J, Jr,SEKRET1",
         "username,expiry,name,phone,password\na,SEKRET1",
+        "username,name,password,note,state,phone\na,Silva,J,Jr,SEKRET1\nb,Bo,x,,active,",
+        "username,name,password,note,state,phone\na,Silva, J, Jr,SEKRET1,\nb,Bo,x,,active,",
+        "username,name,password,note\na,Silva,J,SEKRET1,\nb,Lima,A,SEKRET2,\nc,Bo,x,late",
+        "username,name,password,note\na,Silva, J,SEKRET1,\nb,Lima, A,SEKRET2,",
     ];
     for text in files {
         let file = CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap();
@@ -360,9 +364,12 @@ fn a_password_that_a_separator_has_moved_is_neither_imported_nor_shown() {
     let sparse = format!("username,name,password,rate_down\n{rows}\na,Silva, J,SEKRET1");
     let file = CustomerFile::read(sparse.as_bytes(), &ImportQuery::default(), NOW).unwrap();
     assert!(!format!("{file:?}").contains("SEKRET"), "{:?}", file.columns);
-    assert_eq!(
-        read("user,password\na,x,\nb,y,\nc,z"),
-        ["a password=x", "b password=y", "c password=z"]
+    assert!(read("user,password\na,x,\nb,y,\nc,z").concat().contains("after the last column"));
+    assert!(!read("user,password,note\na,x,n,\nb,y").concat().contains("more cells"));
+    assert!(
+        read("user,password,name,state\na,x,A,dormant7\nb,y,B,active")
+            .concat()
+            .contains("dormant7")
     );
     assert!(read("user,password,state\na,x,dormant7\nb,y,dormant7")[0].contains("dormant7"));
     assert_eq!(read("user,password\na,x,\nb,y,"), ["a password=x", "b password=y"]);
