@@ -556,7 +556,7 @@ impl Access {
         let nas = nas_source(&crate::settings::running(&state).config.radius);
         let nas =
             nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
-        let lns = lns_endpoint(&state).filter(|lns| lns.group == group.id).map(|lns| lns.address);
+        let lns = l2tp::address_of(group.id, &state);
         let mut addresses = Vec::from_iter(nas.into_iter().chain(lns).chain([group.core_address]));
         addresses.retain(|address| !self.context.has_core_address(*address));
         let reply = arp::arp_reply(group, &addresses, frame)

@@ -3,7 +3,7 @@
 use crate::avp::{Message, attribute, kind};
 use crate::tunnel::{Tunnel, free_id};
 use crate::wire::{Control, Packet};
-use crate::{Call, CallId, CallInfo, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
+use crate::{Call, CallId, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -92,8 +92,6 @@ pub enum Action {
     Connected {
         /// The call.
         call: CallId,
-        /// Its line.
-        info: Box<CallInfo>,
         /// Proxy LCP and authentication.
         proxy: Option<Box<Proxy>>,
     },

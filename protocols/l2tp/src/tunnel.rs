@@ -298,12 +298,9 @@ impl Tunnel {
         call.is_connected = true;
         read_info(&mut call.info, message);
         self.changed_calls.insert(session);
-        let (info, proxy) = (Box::new(call.info.clone()), read_proxy(message).map(Box::new));
-        self.after_next_commit.push(Action::Connected {
-            call: CallId { tunnel: self.id, session },
-            info,
-            proxy,
-        });
+        let proxy = read_proxy(message).map(Box::new);
+        self.after_next_commit
+            .push(Action::Connected { call: CallId { tunnel: self.id, session }, proxy });
         Ok(())
     }
 

@@ -82,7 +82,8 @@ fn a_tunnel_and_a_call_run_their_course_across_failovers() {
                         update.apply(tunnel, &mut store);
                         lns.on_committed(tunnel);
                     }
-                    Action::Connected { call, info, .. } => {
+                    Action::Connected { call, .. } => {
+                        let info = &lns.call(call).unwrap().1.info;
                         events.push(format!("{} down, {} up", info.down_bps, info.up_bps));
                         lns.drain(call.tunnel, now);
                     }

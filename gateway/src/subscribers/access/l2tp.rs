@@ -4,7 +4,7 @@ mod admission;
 mod commits;
 mod settings;
 
-pub(crate) use settings::endpoint;
+pub(crate) use settings::{address_of, endpoint};
 
 use super::carrier::{Carrier, LinkId};
 use super::engine::{Output, TunnelOutput, Wire};
@@ -137,7 +137,7 @@ impl L2tpAccess {
             info: call.info.clone(),
         };
         let login = Login::for_service(self.settings.service_name(head.peer.ip()).as_bytes());
-        Some(NewLink { agent: line.into(), login, mru: Some(self.settings.mtu), proxy })
+        Some(NewLink { agent: line.into(), login, mru: Some(self.settings.config.mtu), proxy })
     }
 
     /// Ends the call of a link that is gone.
@@ -192,7 +192,7 @@ impl L2tpAccess {
             Action::Frame { call, ppp } => {
                 return self.on_frame(links, wire, call, &ppp, state, now);
             }
-            Action::Connected { call, proxy, .. } => self.admission.push(call, proxy),
+            Action::Connected { call, proxy } => self.admission.push(call, proxy),
             Action::Disconnected { call, reason } => {
                 self.admission.end(call);
                 let reason = match reason {

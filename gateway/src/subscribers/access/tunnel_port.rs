@@ -2,7 +2,7 @@
 
 use super::events::EventCounters;
 use super::fair_queue::FairQueue;
-use super::l2tp::endpoint;
+use super::l2tp::address_of;
 use super::socket::TunnelSocket;
 use crate::context::NodeContext;
 use api::types::problem::HealthCheck;
@@ -139,14 +139,14 @@ impl TunnelPort {
     /// Opens, moves or closes the port as configured. A failure is reported, and the next call tries again.
     pub(super) fn follow(&mut self, state: &State) {
         let can_open = self.context.has_kernel() || self.simulated.is_some();
-        let Some(lns) = endpoint(state).filter(|lns| can_open && lns.group == self.group) else {
+        let Some(address) = address_of(self.group, state).filter(|_| can_open) else {
             return self.close();
         };
-        if self.open.as_ref().is_some_and(|open| open.address == lns.address) {
+        if self.open.as_ref().is_some_and(|open| open.address == address) {
             return;
         }
         self.open = None;
-        let opened = self.simulated.clone().map_or_else(|| bind(lns.address), Ok).map(|socket| {
+        let opened = self.simulated.clone().map_or_else(|| bind(address), Ok).map(|socket| {
             let queue = Arc::new(Queue {
                 datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)),
                 arrived: Notify::new(),
@@ -159,7 +159,7 @@ impl TunnelPort {
                 self.counters.clone(),
             );
             self.open = Some(Open {
-                address: lns.address,
+                address,
                 socket,
                 queue,
                 reader: crate::supervisor::spawn_vital(reader),

@@ -219,9 +219,10 @@ fn a_call_has_its_line_and_credentials_also_across_a_failover() {
         (PROXY_AUTHEN_RESPONSE, b"pw"),
     ];
     f.send(2, &body(ICCN, &avps));
-    let [Action::Connected { info, proxy: Some(proxy), .. }] = &f.events[..] else {
+    let [Action::Connected { call, proxy: Some(proxy) }] = &f.events[..] else {
         panic!("{:?}", f.events)
     };
+    let info = &f.lns.call(*call).unwrap().1.info;
     assert_eq!([&*info.calling_number, &info.circuit_id], [&b"555"[..], b"c"]);
     assert_eq!((info.down_bps, info.up_bps), (80, 20));
     let response = SecretOctets::new(*b"pw");
