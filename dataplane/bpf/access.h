@@ -202,8 +202,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (verdict == XDP_PASS) {
 		cached->rewrite.destination = 0;
 		cached->hop.port = CORE_PORTS_MAX;
-		/* A NAT rule may change the destination, and a fragment may lack the ports that its route depends on. */
-		if (core && !(core->flags & BY_PORTS) && !may_be_diverted())
+		if (is_route_predictable(core))
 			route_up(ctx, cached, is_ipv6);
 	}
 	/* Only packets that are known to go to the core can be left to the queue and core_egress. */

@@ -162,7 +162,7 @@ static __noinline int capture_xdp(struct xdp_md *ctx, bool is_sent)
 	return capture_submit();
 }
 
-static __noinline int capture_skb(struct __sk_buff *skb)
+static __noinline int capture_skb(struct __sk_buff *skb, bool is_sent)
 {
 	struct captured *c = only_entry(&capture_scratch);
 	__u64 bytes, last;
@@ -170,7 +170,7 @@ static __noinline int capture_skb(struct __sk_buff *skb)
 	if (!c || (bpf_skb_load_bytes(skb, 0, c->frame, CAPTURE_HEAD_BYTES) &&
 		   bpf_skb_load_bytes(skb, 0, c->frame, sizeof(struct ethhdr))))
 		return 0;
-	c->is_sent = true;
+	c->is_sent = is_sent;
 	c->frame_bytes = skb->len;
 	bytes = capture_wanted();
 	if (bytes > skb->len)

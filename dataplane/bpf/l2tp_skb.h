@@ -51,6 +51,40 @@ static __noinline struct down_value *sender_of(struct __sk_buff *skb, __be16 typ
 }
 
 /*
+ * Whether core_egress will see an upload, and can bill it. This must agree with send_up(), because the stack gives all
+ * fragments of a datagram the mark of the first.
+ */
+static __noinline bool is_bound_for_core(struct __sk_buff *skb, __be16 type, __u32 port)
+{
+	struct next_hop hop = { .port = CORE_PORTS_MAX };
+	struct bpf_fib_lookup fib = {};
+	struct core *core = settings();
+	__be32 first;
+
+	if (!is_route_predictable(core) || bpf_skb_load_bytes(skb, AT_IP, &first, sizeof(first)))
+		return false;
+	if (type == bpf_htons(ETH_P_IPV6)) {
+		fib.family = FAMILY_IPV6;
+		fib.flowinfo = first & bpf_htonl(0x0fffffff);
+		if ((core->flags & NO_FIB6) ||
+		    bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, saddr), fib.ipv6_src, sizeof(fib.ipv6_src)) ||
+		    bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), fib.ipv6_dst, sizeof(fib.ipv6_dst)))
+			return false;
+	} else {
+		fib.family = FAMILY_IPV4;
+		fib.tos = bpf_ntohl(first) >> 16;
+		if (bpf_skb_load_bytes(skb, AT_IP + IN(iphdr, saddr), &fib.ipv4_src, sizeof(fib.ipv4_src)) ||
+		    bpf_skb_load_bytes(skb, AT_IP + IN(iphdr, daddr), &fib.ipv4_dst, sizeof(fib.ipv4_dst)) ||
+		    !follows_routes(fib.ipv4_dst))
+			return false;
+	}
+	/* Without a length, the lookup would compare the skb's with the MTU, which it does not in XDP. */
+	fib.tot_len = sizeof(struct iphdr);
+	find_hop(skb, port, &hop, &fib);
+	return hop.port < CORE_PORTS_MAX;
+}
+
+/*
  * Checks, polices and bills a packet that XDP could not decapsulate, such as one in outer fragments. The daemon has checked
  * its LAC, and sends it on an access port to the session's MAC address.
  */
@@ -63,6 +97,8 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 	struct up_value *session;
 	struct up_key key;
 
+	if (is_capturing() && !bpf_skb_store_bytes(skb, ETH_ALEN, eth->h_dest, ETH_ALEN, 0))
+		capture_skb(skb, false);
 	if (!sender)
 		return TC_ACT_SHOT;
 	key = call_key(sender->path.lac, eth->h_dest);
@@ -76,6 +112,8 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 		return drop_tc(DROP_DISALLOWED);
 	if (meter(&counters->up, limits_of(&session->path, false), bytes, now) == METER_DROP)
 		return drop_tc(DROP_POLICED);
+	if (is_bound_for_core(skb, eth->h_proto, session->path.port))
+		return tunnel_to_stack(skb, mark_of(&session->path) | MARK_UNBILLED);
 	count_packet(&counters->up, bytes);
 	return tunnel_to_stack(skb, mark_of(&session->path));
 }
@@ -99,10 +137,20 @@ static __always_inline int send_to_lac(struct __sk_buff *skb, const struct down_
 	    !put_tunnel((void *)(long)skb->data, (void *)(long)skb->data_end, session, group, is_ipv6, bytes))
 		return drop_tc(DROP_NO_ROOM);
 	if (is_capturing())
-		capture_skb(skb);
+		capture_skb(skb, true);
 	if (result == BPF_FIB_LKUP_RET_NO_NEIGH)
 		return bpf_redirect_neigh(fib.ifindex, NULL, 0, 0);
 	return bpf_skb_store_bytes(skb, 0, fib.dmac, ETH_ALEN, 0) ? drop_tc(DROP_NO_ROOM) : bpf_redirect(fib.ifindex, 0);
+}
+
+/* Whether a packet is UDP from or to the endpoint. Bans apply only inside the tunnels, as they do in XDP. */
+static __noinline bool is_tunnel_traffic(struct __sk_buff *skb, bool is_sent)
+{
+	struct lns *lns = only_entry(&lns_endpoint);
+	struct iphdr ip;
+
+	return lns && lns->address && !bpf_skb_load_bytes(skb, AT_IP, &ip, sizeof(ip)) && ip.protocol == IPPROTO_UDP &&
+	       (is_sent ? ip.saddr : ip.daddr) == lns->address;
 }
 
 /*

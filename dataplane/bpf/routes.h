@@ -144,17 +144,13 @@ __noinline int core_port(__u32 ifindex)
 	return CORE_PORTS_MAX;
 }
 
-/* Does a FIB lookup for a packet from an access port and caches the result in `route`. */
-static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached_up *cached, struct route *route,
-					 struct bpf_fib_lookup *fib)
+/* Does a FIB lookup for a packet from an access port, in XDP or tc. Changes `hop` only if there is a route. */
+static __always_inline void find_hop(void *ctx, __u32 port, struct next_hop *hop, struct bpf_fib_lookup *fib)
 {
 	/* Use the port's interface: a bond member has no routes. */
-	__u32 port = cached->session.port;
 	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
 	long result;
 
-	route->hop = cached->hop;
-	route->device = ctx->ingress_ifindex;
 	/* access_ingress filters packets for members. */
 	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
 		return;
@@ -162,11 +158,35 @@ static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached
 	result = bpf_fib_lookup(ctx, fib, sizeof(*fib), 0);
 	if (result != BPF_FIB_LKUP_RET_SUCCESS && result != BPF_FIB_LKUP_RET_NO_NEIGH)
 		return;
-	route->hop.port = core_port(fib->ifindex);
-	copy_mac(route->hop.mac, fib->dmac);
+	hop->port = core_port(fib->ifindex);
+	copy_mac(hop->mac, fib->dmac);
 	/* Without a neighbour the stack must send the packet, but its port is known. */
-	if (route->hop.port < CORE_PORTS_MAX && result == BPF_FIB_LKUP_RET_SUCCESS)
-		route->hop.mtu = fib->mtu_result;
+	if (hop->port < CORE_PORTS_MAX && result == BPF_FIB_LKUP_RET_SUCCESS)
+		hop->mtu = fib->mtu_result;
+}
+
+/* The same, and caches the result in `route`. */
+static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached_up *cached, struct route *route,
+					 struct bpf_fib_lookup *fib)
+{
+	route->hop = cached->hop;
+	route->device = ctx->ingress_ifindex;
+	find_hop(ctx, cached->session.port, &route->hop, fib);
+}
+
+/* Hairpinning and IPsec happen in the stack. Neither shows up as a route change, so this is not cached. */
+static __always_inline bool follows_routes(__be32 to)
+{
+	return !public_slot(to) && !is_protected(to);
+}
+
+/*
+ * Whether a lookup tells the route of an upload that goes through the stack. A NAT rule may change its destination, and a
+ * fragment may lack the ports that its route depends on.
+ */
+static __always_inline bool is_route_predictable(const struct core *core)
+{
+	return core && !(core->flags & BY_PORTS) && !may_be_diverted();
 }
 
 /*
@@ -183,7 +203,7 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 	__be32 to;
 
 	cached->hop = no_hop();
-	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
+	if ((void *)ports > (void *)(long)ctx->data_end)
 		return;
 	to = cached->rewrite.destination ? cached->rewrite.destination : ip->daddr;
 	route = route_entry(false, to);
@@ -195,15 +215,14 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 		route->source = fib.ipv4_src = ip->saddr;
 		route->route.tos = fib.tos = ip->tos;
 		fib.family = FAMILY_IPV4;
-		if (core->flags & BY_PORTS) {
+		if ((core->flags & BY_PORTS) && (void *)(ports + 2) <= (void *)(long)ctx->data_end) {
 			fib.l4_protocol = ip->protocol;
 			fib.sport = ports[0];
 			fib.dport = cached->rewrite.destination ? cached->rewrite.destination_port : ports[1];
 		}
 		lookup_route(ctx, cached, &route->route, &fib);
 	}
-	/* Hairpinning and IPsec happen in the stack. Check on every call, since neither shows up as a route change. */
-	if (!public_slot(to) && !is_protected(to))
+	if (follows_routes(to))
 		cached->hop = route->route.hop;
 }
 

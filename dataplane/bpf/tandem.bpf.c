@@ -316,7 +316,7 @@ int access_egress(struct __sk_buff *skb)
 	int verdict = to_access(skb);
 
 	if (verdict == TC_ACT_OK && is_capturing())
-		capture_skb(skb);
+		capture_skb(skb, true);
 	return verdict;
 }
 
@@ -367,7 +367,7 @@ int core_ingress(struct __sk_buff *skb)
 	cluster = cluster_traffic(skb, eth.h_proto);
 	if (cluster == CLUSTER_PORT)
 		return drop_tc(DROP_CLUSTER_PORT);
-	if (!(cluster & CLUSTER_INTERNAL) && banned_skb(skb, &eth))
+	if (!(cluster & CLUSTER_INTERNAL) && banned_skb(skb, &eth) && !is_tunnel_traffic(skb, false))
 		return drop_tc(DROP_BANNED);
 	copy_mac(key.mac, eth.h_dest);
 	shared = eth.h_proto == bpf_htons(ETH_P_IP) ? shared_destination(skb) : NULL;
@@ -444,7 +444,7 @@ int core_egress(struct __sk_buff *skb)
 	/* nftables did not reject it, and its source is private. It is counted already. */
 	if (mark == MARK_REJECT)
 		return TC_ACT_SHOT;
-	if (banned_skb(skb, &eth) && !(cluster_traffic(skb, eth.h_proto) & CLUSTER_INTERNAL))
+	if (banned_skb(skb, &eth) && !(cluster_traffic(skb, eth.h_proto) & CLUSTER_INTERNAL) && !is_tunnel_traffic(skb, true))
 		return drop_tc(DROP_BANNED);
 	if (mark == MARK_FRAGMENT) {
 		verdict = hairpin(skb);

@@ -6,10 +6,11 @@ use crate::ipv6::{OWN, down, prepare, session6, up};
 use crate::lab::{
     ADDRESS, GATEWAY, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain, receive, run,
 };
+use crate::site::fragments;
 use dataplane::{Encapsulation, LnsEndpoint, PacketSocket, Services, SessionEntry, XdpMode};
 use model::firewall::{Traffic, Verdict};
 use model::l2tp::{CallId, PORT};
-use model::{IpNet, Tick};
+use model::{Ban, BanScope, IpNet, Tick, UnixMs};
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
@@ -58,6 +59,11 @@ fn send_datagram(lab: &Lab, from: Ipv4Addr, payload: &[u8]) {
 
 fn ppp(header: &[u8], packet: &[u8]) -> Vec<u8> {
     [header, &[0, if packet[0] >> 4 == 6 { 0x57 } else { 0x21 }], packet].concat()
+}
+
+/// Returns the frame in which the daemon passes on a packet that came in outer fragments.
+fn injected(call: CallId, packet: &[u8]) -> Vec<u8> {
+    Encap::PLAIN.data(call.attachment().mac, LnsEndpoint::INJECTED, packet)
 }
 
 fn upload(marker: u32) -> Vec<u8> {
@@ -137,9 +143,6 @@ fn only_its_lac_can_send_for_a_session_and_only_from_its_addresses() {
         send_datagram(lab, LAC, &ppp(&[0, 2, 0, 7, 0, 10], &upload(1)));
         send_datagram(lab, LAC, &ppp(HEADERS[0], &forged));
         let daemon = PacketSocket::open_all(&lab.cfg.access[0].interface).unwrap();
-        let injected = |call: CallId, packet: &[u8]| {
-            Encap::PLAIN.data(call.attachment().mac, LnsEndpoint::INJECTED, packet)
-        };
         for (call, packet) in [(CALL, forged), (CallId { session: 10, ..CALL }, upload(1))] {
             // The sender may be told of the drop.
             let _ = daemon.send(&injected(call, &packet));
@@ -154,7 +157,7 @@ fn only_its_lac_can_send_for_a_session_and_only_from_its_addresses() {
 }
 
 #[test]
-fn control_packets_pass_any_rules_but_not_the_fence() {
+fn control_packets_pass_any_rules_and_bans_but_not_the_fence() {
     run("l2tp_control", Setup::default(), async |lab| {
         connect(lab).await;
         let echo = [HEADERS[0], &[0xc0, 0x21, 9, 1, 0, 4]].concat();
@@ -167,6 +170,8 @@ fn control_packets_pass_any_rules_but_not_the_fence() {
         let mut traffic = Traffic::default();
         traffic.destination.addresses = model::firewall::Addresses::Node;
         set(lab, &filter(vec![rule("node", Verdict::Drop, traffic)])).await;
+        let network = LAC.to_string().parse().unwrap();
+        lab.dp().set_bans(&[Ban { network, scope: BanScope::All, since: UnixMs(0) }]).unwrap();
         let socket = UdpSocket::bind((LNS, PORT)).unwrap();
         socket.set_nonblocking(true).unwrap();
         send_datagram(lab, LAC, &echo);
@@ -179,5 +184,43 @@ fn control_packets_pass_any_rules_but_not_the_fence() {
         send_datagram(lab, LAC, &ppp(HEADERS[0], &upload(1)));
         lab.wait_dropped("fence_shut", 0, 2).await;
         assert!(drain(&lab.core).iter().all(|frame| frame[12..14] != [8, 0]));
+    });
+}
+
+#[test]
+fn inner_fragments_are_billed_once_whichever_came_in_outer_fragments() {
+    run("l2tp_fragments", Setup::default(), async |lab| {
+        connect(lab).await;
+        // With a rule, the stack reassembles.
+        set(lab, &filter(vec![rule("all", Verdict::Pass, Traffic::default())])).await;
+        let daemon = PacketSocket::open_all(&lab.cfg.access[0].interface).unwrap();
+        let (mut ids, mut bytes) = (1.., 0);
+        // The second has a last fragment of one byte.
+        for len in [2000, 1273] {
+            for are_injected in [[false, false], [true, false], [false, true], [true, true]] {
+                let datagram = udp((ADDRESS, 4000), (SERVER, 9000), 1, len);
+                let parts = fragments(&datagram, ids.next().unwrap());
+                for (part, is_injected) in parts.iter().zip(are_injected) {
+                    match is_injected {
+                        true => daemon.send(&injected(CALL, part)).unwrap(),
+                        false => send_datagram(lab, LAC, &ppp(HEADERS[0], part)),
+                    }
+                }
+                let mut missing = datagram.len() - 20;
+                while missing > 0 {
+                    let (frame, _) = receive(&lab.core, "a fragment", |frame| {
+                        frame.get(26..30) == Some(&ADDRESS.octets())
+                    })
+                    .await;
+                    let len = u16::from_be_bytes([frame[16], frame[17]]);
+                    (missing, bytes) = (missing + 20 - usize::from(len), bytes + u64::from(len));
+                }
+                assert_eq!(
+                    lab.dp().counters(entry().id).unwrap().bytes_up,
+                    bytes,
+                    "{len}, {are_injected:?}"
+                );
+            }
+        }
     });
 }
