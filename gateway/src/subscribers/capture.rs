@@ -102,11 +102,27 @@ impl Filter {
     }
 }
 
+/// Returns the PPP frame in PPPoE or L2TP, up to the end of the captured bytes.
+fn ppp_of(bytes: &[u8]) -> Option<&[u8]> {
+    const UDP: u8 = 17;
+    let frame = Frame::parse(bytes).ok()?;
+    if frame.ethertype == ethertype::PPPOE_SESSION {
+        return frame.payload.get(pppoe::HEADER_OCTETS..);
+    }
+    // The kernel captures no tunnel packet with IP options.
+    let (ip, rest) = frame.payload.split_first_chunk::<20>()?;
+    let ([_, _, high, low, ..], datagram) = rest.split_first_chunk::<8>()?;
+    let is_l2tp = (frame.ethertype, ip[9], u16::from_be_bytes([*high, *low]))
+        == (ethertype::IPV4, UDP, model::l2tp::PORT);
+    match l2tp::wire::Packet::parse_captured(datagram).filter(|_| is_l2tp)? {
+        l2tp::wire::Packet::Data { ppp, .. } => Some(ppp),
+        l2tp::wire::Packet::Control(_) => None,
+    }
+}
+
 /// Overwrites the password of a PAP Authenticate-Request, which the API never reveals. RFC 1334 §2.2.1.
 fn mask_password(bytes: &mut [u8]) {
-    let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::PPPOE_SESSION);
-    let ppp = frame.and_then(|frame| frame.payload.get(pppoe::HEADER_OCTETS..));
-    let Some(ppp @ [high, low, 1, _, _, _, name_length, ..]) = ppp else { return };
+    let Some(ppp @ [high, low, 1, _, _, _, name_length, ..]) = ppp_of(bytes) else { return };
     if u16::from_be_bytes([*high, *low]) == protocol::PAP {
         // The protocol, the header, the name with its length, and the password's length.
         let start = bytes.len() - ppp.len() + 2 + 4 + 1 + usize::from(*name_length) + 1;
@@ -255,13 +271,28 @@ mod tests {
 
     #[test]
     fn a_pap_password_is_masked_even_in_a_truncated_frame() {
-        let pap = pppoe::emit_session(1, b"\xc0\x23\x01\x07\x00\x0f\x03ann\x06secret");
-        let whole = frame(10, ethertype::PPPOE_SESSION, &pap).emit();
-        for length in 0..=whole.len() {
-            let mut bytes = whole[..length].to_vec();
-            mask_password(&mut bytes);
-            assert!(!bytes.contains(&b's'), "{length}");
-            assert_eq!(bytes.contains(&b'a'), whole[..length].contains(&b'a'));
+        let pap = b"\xc0\x23\x01\x07\x00\x0f\x03ann\x06secret";
+        let tunnelled =
+            [&[0, 2, 0, 7, 0, 9][..], &[0x40, 2, 0, 27, 0, 7, 0, 9, 0xff, 3]].map(|header| {
+                let (address, payload) = ([192, 0, 2, 1].into(), &[header, pap].concat());
+                let udp = ether::Udp4 {
+                    src: address,
+                    dst: address,
+                    src_port: 1,
+                    dst_port: 1701,
+                    ttl: 1,
+                    payload,
+                };
+                frame(0, ethertype::IPV4, &udp.emit()).emit()
+            });
+        let direct = frame(10, ethertype::PPPOE_SESSION, &pppoe::emit_session(1, pap)).emit();
+        for whole in tunnelled.into_iter().chain([direct]) {
+            let masked = [&whole[..whole.len() - 6], b"******"].concat();
+            for length in 0..=whole.len() {
+                let mut bytes = whole[..length].to_vec();
+                mask_password(&mut bytes);
+                assert_eq!(bytes, masked[..length]);
+            }
         }
     }
 

@@ -63,6 +63,16 @@ impl<'a> Packet<'a> {
     /// # Errors
     /// [`DropReason::Header`] or [`DropReason::Version`].
     pub fn parse(datagram: &'a [u8]) -> Result<Self, DropReason> {
+        Self::parse_until(datagram, usize::from)
+    }
+
+    /// Parses as much of a datagram as a capture has kept, whatever length it states.
+    #[must_use]
+    pub fn parse_captured(start: &'a [u8]) -> Option<Self> {
+        Self::parse_until(start, |_| start.len()).ok()
+    }
+
+    fn parse_until(datagram: &'a [u8], end: impl Fn(u16) -> usize) -> Result<Self, DropReason> {
         let mut rest = datagram;
         let word = |rest: &mut &[u8]| take_u16(rest).ok_or(DropReason::Header);
         let flags = word(&mut rest)?;
@@ -70,7 +80,7 @@ impl<'a> Packet<'a> {
             return Err(DropReason::Version);
         }
         if flags & LENGTH != 0 {
-            rest = datagram.get(4..word(&mut rest)?.into()).ok_or(DropReason::Header)?;
+            rest = datagram.get(4..end(word(&mut rest)?)).ok_or(DropReason::Header)?;
         }
         let (tunnel, session) = (word(&mut rest)?, word(&mut rest)?);
         let (ns, nr) =
