@@ -115,6 +115,20 @@ fn behind_subscribers(state: &State) -> impl Iterator<Item = (IpNet, GroupId)> {
     })
 }
 
+/// Returns the sessions' addresses and networks outside the pools, each with its group.
+fn outside_pools(state: &State) -> Vec<(IpNet, GroupId)> {
+    let pools = Vec::from_iter(state.pools().flat_map(Pool::ip_networks));
+    let all = state
+        .sessions()
+        .flat_map(|session| session.networks().map(|network| (network, session.group)));
+    // A shorter prefix is routed only by a static route.
+    let is_outside = |network: &IpNet| {
+        network.prefix_len() >= model::Session::ROUTE_LEN_MIN
+            && !pools.iter().any(|pool| pool.contains(network))
+    };
+    all.filter(|(network, _)| is_outside(network)).collect()
+}
+
 /// Routes the public IPv4 networks of remotely owned groups, and those behind their subscribers, to the groups' core
 /// addresses. NAT pools are unreachable from outside and get no route.
 fn on_shared_segment(state: &State, me: NodeId, core: &str) -> NextHops {
@@ -145,7 +159,14 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
         .networks(&settings(state))
         .into_iter()
         .map(|(network, group)| (network, group.id));
-    let networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
+    let mut networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
+    if state.groups().any(|group| is_remote(state, context.me, group.id)) {
+        let state = state.clone();
+        match platform::spawn_blocking(move || outside_pools(&state)).await {
+            Ok(outside) => networks.extend(outside),
+            Err(error) => warn!(%error, "cannot list the sessions' networks outside the pools"),
+        }
+    }
     for group in state.groups().filter(|group| is_remote(state, context.me, group.id)) {
         let peer = super::routed_core::peer(group, state, context.me, &addresses).map(IpAddr::V4);
         for to in peer.into_iter().chain([ANYWHERE6]) {
@@ -260,6 +281,33 @@ mod tests {
             assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
         }
         state
+    }
+
+    #[test]
+    fn only_a_framed_address_outside_the_pools_needs_a_route_of_its_own() {
+        use raft_store::{PppoeUp, SessionBatch, SessionOp};
+        let mut state = state(vec![pool(2, "100.66.0.2-100.66.0.9", 16)]);
+        let ops = [(1, [100, 66, 0, 5]), (2, [100, 99, 0, 5])].map(|(n, address)| {
+            let at = model::Attachment {
+                port: model::PortId(1),
+                vlans: model::Vlans::NONE,
+                mac: model::MacAddr([2, 0, 0, 0, 0, n]),
+            };
+            let (address, authorisation) = (Some(address.into()), Some(Box::default()));
+            SessionOp::PppoeUp(PppoeUp {
+                address,
+                authorisation,
+                ..PppoeUp::new(at, n.into(), "ann")
+            })
+        });
+        let batch =
+            SessionBatch { group: GroupId(2), node: NodeId(2), epoch: Epoch(1), ops: ops.into() };
+        let _ = state.apply(
+            Revision(5),
+            &Entry { at: UnixMs(1), client: None, trace: None, command: Command::Sessions(batch) },
+        );
+        assert_eq!(state.sessions().len(), 2);
+        assert_eq!(outside_pools(&state), [("100.99.0.5/32".parse().unwrap(), GroupId(2))]);
     }
 
     #[test]
