@@ -360,8 +360,11 @@ impl Uplinks {
     ) -> Result<(), String> {
         let running = running(state);
         let config = &running.config.uplinks;
-        let policy_rules =
+        let mut policy_rules =
             rules::compile(config, &access(context), &exempt_networks(&running.config, state));
+        if let Some(endpoint) = running.config.l2tp.address {
+            rules::apply_to_tunnels(&mut policy_rules, endpoint);
+        }
         let (defaults, rules) = {
             let mut inner = self.lock();
             inner.configure(config, context, state);

@@ -41,7 +41,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
             nas_warnings(state, config),
             on_link_warnings(state),
             filter_warnings(config),
-            super::l2tp::warnings(state, &config.l2tp),
+            super::l2tp::warnings(state, config),
         ]
         .concat()
     };

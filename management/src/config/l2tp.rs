@@ -8,11 +8,15 @@ use raft_store::{State, Tunnel};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Refuses an endpoint address that a member has.
+/// Refuses an endpoint address that a member or a session has.
 pub(super) fn address_error(config: &Configuration, state: &State) -> Option<FieldError> {
     let address = IpAddr::V4(config.l2tp.address?);
     // A member that took the address later must not block every commit.
     let is_new = config.l2tp.address != running(state).config.l2tp.address;
+    if is_new && state.session_by_address(config.l2tp.address?).is_some() {
+        let why = "is the address of a session: L2TP needs an address of its own";
+        return Some(FieldError::new("l2tp.address", why));
+    }
     let links = config.nodes.keys().flat_map(|node| config.links_of(node));
     let is_taken = links.flat_map(|link| link.addresses).any(|own| own.addr() == address)
         || (is_new && cluster_access(state).addresses.contains(&address));
@@ -21,8 +25,21 @@ pub(super) fn address_error(config: &Configuration, state: &State) -> Option<Fie
 }
 
 /// Names the settings that have no effect.
-pub(super) fn warnings(state: &State, config: &L2tpConfig) -> Vec<FieldError> {
+pub(super) fn warnings(
+    state: &State,
+    Configuration { l2tp: config, uplinks, .. }: &Configuration,
+) -> Vec<FieldError> {
     let mut all = Vec::new();
+    if let Some(address) = config.address.filter(|_| !uplinks.policies.is_empty()) {
+        let mut matches =
+            uplinks.policies.values().flat_map(|policy| policy.packets().unwrap_or_default());
+        if !matches.any(|packets| packets.networks[0] == Some(IpAddr::V4(address).into())) {
+            let why = format!(
+                "none has the src_addr {address}, so L2TP tunnels follow the host's routes, also when a gateway fails"
+            );
+            all.push(FieldError::new("uplinks.policies", why));
+        }
+    }
     if config.address.is_some() && config.lacs.is_empty() {
         all.push(FieldError::new("l2tp.lacs", "is empty, so every tunnel is refused"));
     }

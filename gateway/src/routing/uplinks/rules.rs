@@ -9,7 +9,7 @@ use dataplane::uplinks::Rule;
 use ipnet::IpNet;
 use model::firewall::PortRange;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// Rank of the first policy. Lower ranks are for probes and exempt networks.
 const FIRST_RANK: u32 = 2;
@@ -170,6 +170,17 @@ pub(super) fn compile(
     rules
 }
 
+/// Applies the rules whose source is exactly the L2TP endpoint to the tunnels, whose packets arrive on no interface. Wider
+/// policies do not apply, because a LAC often has a link of its own.
+pub(super) fn apply_to_tunnels(rules: &mut Vec<PolicyRule>, endpoint: Ipv4Addr) {
+    for PolicyRule { rule, .. } in rules.iter_mut() {
+        if rule.networks[0] == Some(IpNet::V4(endpoint.into())) {
+            rule.interface = None;
+        }
+    }
+    rules.dedup();
+}
+
 impl PolicyRule {
     /// Returns whether the rule matches a packet that arrives on `interface`.
     pub(super) fn matches(&self, interface: &str, protocol: u8, ends: [SocketAddr; 2]) -> bool {
@@ -191,6 +202,17 @@ impl PolicyRule {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn tunnels_follow_only_a_policy_for_their_endpoint() {
+        let policies = json!({ "all": { "target_id": "a" }, "l2tp": { "src_addr": "192.0.2.2", "target_id": "b" } });
+        let config = serde_json::from_value(json!({ "policies": policies })).unwrap();
+        let mut rules = compile(&config, &["acc1", "acc2"].map(String::from), &BTreeSet::new());
+        apply_to_tunnels(&mut rules, [192, 0, 2, 2].into());
+        let ends = ["192.0.2.2:1701", "198.51.100.1:1701"].map(|end| end.parse().unwrap());
+        rules.retain(|rule| rule.matches("lo", 17, ends));
+        assert_eq!(Vec::from_iter(rules.into_iter().map(|rule| rule.to.unwrap().target)), ["b"]);
+    }
 
     #[test]
     fn exempt_networks_and_leaks_precede_policies_in_priority_order() {
