@@ -170,8 +170,16 @@ impl PppLinks {
         let of_host = || state.sessions_by_attachment(wire.group, &host).filter(is_host);
         let excess = (of_host().count() + 1).saturating_sub(self.limits.per_host.max(1).into());
         let of_user = of_host().filter(|s| s.username == username).map(|session| session.id);
+        // One wholesaler must not name another's lines.
+        let running = crate::settings::running(state);
+        let lac = |agent: &AgentIds| {
+            Some(running.config.l2tp.lac((*agent.tunnel.as_ref()?.lac.ip()).into())?.0)
+        };
         let of_line = state.sessions_of_user(username).filter(|s| {
-            s.group == wire.group && s.attachment != host && s.is_on_line(&host, agent)
+            s.group == wire.group
+                && s.attachment != host
+                && s.is_on_line(&host, agent)
+                && lac(&s.agent_ids()) == lac(agent)
         });
         let stale: Vec<SessionId> =
             of_user.take(excess).chain(of_line.map(|session| session.id)).collect();
