@@ -510,6 +510,10 @@ impl Kernel {
         self.access.values().filter_map(|name| self.links.mtu(name)).min()
     }
 
+    pub(crate) fn core_mtu(&self) -> Option<u16> {
+        self.cfg.core.interfaces().filter_map(|name| self.links.mtu(name)).min()
+    }
+
     pub(crate) fn without_carrier(&self) -> Vec<String> {
         let is_down = |name: &str| !self.links.carrier(name);
         let core = Some(self.cfg.core.interfaces()).filter(|core| core.clone().all(is_down));

@@ -445,6 +445,15 @@ impl Dataplane {
         }
     }
 
+    /// Like [`Self::access_mtu`], for the core ports.
+    #[must_use]
+    pub fn core_mtu(&self) -> Option<u16> {
+        match &self.inner {
+            Inner::Kernel(k) => k.core_mtu(),
+            Inner::Simulated(_) => None,
+        }
+    }
+
     /// Returns the access interfaces that have no carrier, and the core interfaces if none of them has. A missing
     /// interface has no carrier.
     #[must_use]

@@ -148,7 +148,8 @@ impl NodeContext {
     }
 
     /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
-    pub(crate) fn has_core_address(&self, address: Ipv4Addr) -> bool {
+    #[must_use]
+    pub fn has_core_address(&self, address: Ipv4Addr) -> bool {
         self.eligibility.findings().borrow().core_addresses.contains(&address)
     }
 

@@ -29,11 +29,13 @@ pub enum Fault {
     Routing,
     /// The only voter of a pair has just started, and does not know yet whether the other node has taken over.
     Listening,
+    /// Another program has the UDP port of the L2TP endpoint.
+    L2tp,
 }
 
 impl Fault {
     /// All faults, in metric order.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Carrier,
         Self::Interface,
         Self::Disk,
@@ -43,6 +45,7 @@ impl Fault {
         Self::Firewall,
         Self::Routing,
         Self::Listening,
+        Self::L2tp,
     ];
 
     /// Returns the stable name used in metrics and logs.
@@ -58,6 +61,7 @@ impl Fault {
             Self::Firewall => "firewall",
             Self::Routing => "routing",
             Self::Listening => "listening",
+            Self::L2tp => "l2tp",
         }
     }
 
@@ -70,7 +74,12 @@ impl Fault {
     pub fn prevents_forwarding(self) -> bool {
         match self {
             Self::Carrier | Self::Interface | Self::Firewall | Self::Listening => true,
-            Self::Disk | Self::Store | Self::Kernel | Self::Configuration | Self::Routing => false,
+            Self::Disk
+            | Self::Store
+            | Self::Kernel
+            | Self::Configuration
+            | Self::Routing
+            | Self::L2tp => false,
         }
     }
 
@@ -85,6 +94,7 @@ impl Fault {
             | Self::Configuration
             | Self::Firewall
             | Self::Routing
+            | Self::L2tp
             | Self::Listening => true,
         }
     }

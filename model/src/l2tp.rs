@@ -1,6 +1,6 @@
 //! L2TP tunnels and calls: the state that survives a failover, and its changes.
 
-use crate::{AgentIds, Attachment, MacAddr, PortId, SecretOctets, Vlans};
+use crate::{AgentIds, Attachment, DownReason, MacAddr, PortId, SecretOctets, Vlans};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -212,8 +212,8 @@ pub enum Update {
     Put {
         /// Its new state, with only the new messages and the new or changed calls.
         changed: Box<Saved>,
-        /// The calls that have ended.
-        ended: Vec<u16>,
+        /// The calls that have ended, with the reason for accounting.
+        ended: Vec<(u16, DownReason)>,
     },
     /// Removes it.
     Remove,
@@ -236,7 +236,7 @@ impl Update {
             *changed;
         messages.extend(new_messages);
         calls.extend(new_calls);
-        for session in ended {
+        for (session, _) in ended {
             calls.remove(&session);
         }
         while let Some(&(number, _)) =

@@ -72,7 +72,13 @@ fn host(i: usize) -> Host {
 
 fn engine(state: &State, now: Tick) -> Engine {
     let (counters, pending_hosts) = Default::default();
-    let shared = Shared { counters, pending_hosts, mtu: 1500, packets_sent: Arc::new(|_| None) };
+    let shared = Shared {
+        core_mtu: 1500,
+        counters,
+        pending_hosts,
+        mtu: 1500,
+        packets_sent: Arc::new(|_| None),
+    };
     Engine::new(&site::group(), state, shared, now)
 }
 

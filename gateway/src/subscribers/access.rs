@@ -55,6 +55,7 @@ use kernel_wait::KernelWait;
 use model::{Epoch, Group, GroupId, MacAddr, PortId, Tick, VlanSet};
 use raft_store::{ChangeBatch, State};
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -69,7 +70,7 @@ const VLANS_PER_MS: usize = 64;
 /// Start times of the VLAN announcement rounds.
 const VLAN_ANNOUNCE_ROUNDS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(100), Duration::from_secs(2)];
-/// Default MTU if the access ports' MTU is unknown.
+/// Default MTU if the ports' MTU is unknown.
 const ETHERNET_MTU: u16 = 1500;
 /// How long in-flight proposals and logins may delay new settings.
 const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -165,6 +166,15 @@ async fn announce_tagged(ports: Ports, tagged: TaggedVlans) {
     }
 }
 
+/// Returns the addresses for which the group answers ARP on the core. The kernel answers for the node's own.
+fn core_addresses(context: &NodeContext, group: &Group, state: &State) -> Vec<Ipv4Addr> {
+    let nas = nas_source(&crate::settings::running(state).config.radius)
+        .filter(|nas| *nas != group.core_address)
+        .filter(|nas| nas_group(*nas, state).is_some_and(|holder| holder.id == group.id));
+    let all = [Some(group.core_address), nas, l2tp::address_of(group.id, state)];
+    all.into_iter().flatten().filter(|address| !context.has_core_address(*address)).collect()
+}
+
 /// Announces the group as soon as its fence opens. Until then, switches and routers send all traffic to the previous
 /// owner.
 async fn announce_on_takeover(context: NodeContext, id: GroupId, ports: Ports) {
@@ -176,8 +186,8 @@ async fn announce_on_takeover(context: NodeContext, id: GroupId, ports: Ports) {
         announced = open;
         let state = context.store.state();
         if let (Some(_), Some(group)) = (open, state.group(id)) {
-            let is_own = context.has_core_address(group.core_address);
-            ports.announce(&Announcer::new(group, &state, is_own).start(clock::now()));
+            let addresses = core_addresses(&context, group, &state);
+            ports.announce(&Announcer::new(group, &state, &addresses).start(clock::now()));
         }
     }
 }
@@ -276,7 +286,11 @@ impl Access {
     pub async fn run(mut self) {
         let mut lease = self.context.lease.status();
         loop {
-            let open = lease.wait_for(|s| s.open.contains_key(&self.group)).await;
+            let open = tokio::select! {
+                biased;
+                open = lease.wait_for(|s| s.open.contains_key(&self.group)) => open,
+                never = self.tunnel_port.check() => match never {},
+            };
             let Ok(epoch) = open.map(|s| s.open.get(&self.group).copied()) else { return };
             if let Some(epoch) = epoch
                 && self.settle_leftover(epoch, &mut lease).await
@@ -315,11 +329,12 @@ impl Access {
         let Some(group) = state.group(self.group).cloned() else { return };
         let Ok(mut feed) = self.context.store.changes(state.applied()) else { return };
         let is_own = self.context.has_core_address(group.core_address);
-        let mut announcer = Announcer::new(&group, &state, is_own);
+        let mut announcer =
+            Announcer::new(&group, &state, &core_addresses(&self.context, &group, &state));
         let mut moved = self.ports.moved.subscribe();
         self.ports.announce(&announcer.start(clock::now()));
         self.announce_vlans(epoch, &group, &state);
-        let (engine_settings, mtu) = (EngineSettings::of(self.group, &state), self.mtu());
+        let (engine_settings, mtus) = (EngineSettings::of(self.group, &state), self.mtus());
         let mut engine = self.engine(&group, &state);
         // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
@@ -367,8 +382,8 @@ impl Access {
             if now >= poll_at {
                 poll_at = now + UNKNOWN_POLL;
                 self.poll(&mut engine, &state, now);
-                is_outdated |= (self.mtu(), self.context.has_core_address(group.core_address))
-                    != (mtu, is_own);
+                is_outdated |= (self.mtus(), self.context.has_core_address(group.core_address))
+                    != (mtus, is_own);
             }
             restart_at = restart_at.or(is_outdated.then_some(now + SETTLE_TIMEOUT));
             engine.on_time(&state, now);
@@ -427,18 +442,20 @@ impl Access {
         }
     }
 
-    /// Returns the MTU of the access ports.
-    fn mtu(&self) -> u16 {
-        let dataplane = self.context.dataplane.as_ref();
-        dataplane.and_then(|dataplane| dataplane.access_mtu()).unwrap_or(ETHERNET_MTU)
+    /// Returns the MTUs of the access ports and of the core ports.
+    fn mtus(&self) -> [u16; 2] {
+        let mtus =
+            self.context.dataplane.as_ref().map(|plane| [plane.access_mtu(), plane.core_mtu()]);
+        mtus.unwrap_or_default().map(|mtu| mtu.unwrap_or(ETHERNET_MTU))
     }
 
     fn shared(&self) -> Shared {
-        let dataplane = self.context.dataplane.clone();
+        let (dataplane, [mtu, core_mtu]) = (self.context.dataplane.clone(), self.mtus());
         Shared {
             counters: self.counters.clone(),
             pending_hosts: self.pending_hosts.clone(),
-            mtu: self.mtu(),
+            mtu,
+            core_mtu,
             packets_sent: Arc::new(move |session| {
                 Some(dataplane.as_ref()?.counters(session)?.packets_up)
             }),
@@ -552,13 +569,7 @@ impl Access {
     /// Answers ARP and neighbour discovery from the core for the group's next-hop addresses.
     fn on_core_frame(&self, group: &Group, frame: &[u8]) {
         let Some(core) = &self.ports.core else { return };
-        let state = self.context.store.state();
-        let nas = nas_source(&crate::settings::running(&state).config.radius);
-        let nas =
-            nas.filter(|nas| nas_group(*nas, &state).is_some_and(|holder| holder.id == group.id));
-        let lns = l2tp::address_of(group.id, &state);
-        let mut addresses = Vec::from_iter(nas.into_iter().chain(lns).chain([group.core_address]));
-        addresses.retain(|address| !self.context.has_core_address(*address));
+        let addresses = core_addresses(&self.context, group, &self.context.store.state());
         let reply = arp::arp_reply(group, &addresses, frame)
             .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply

@@ -3,7 +3,7 @@
 
 use crate::subscribers::access::{ipv6_announcement, serves_ipv6};
 use ether::{Arp, Frame, ethertype};
-use model::{Group, GroupService, MacAddr, Pool, PortId, Tick, Vlans};
+use model::{Group, GroupService, Ipv4Net, MacAddr, Pool, PortId, Tick, Vlans};
 use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -58,9 +58,9 @@ impl TaggedVlans {
 }
 
 impl Announcer {
-    /// Builds the frames of `group`. `is_own_address` says that the node's kernel has its core address.
+    /// Builds the frames of `group`. On the core, it has those of `addresses` that are in its core network.
     #[must_use]
-    pub fn new(group: &Group, state: &State, is_own_address: bool) -> Self {
+    pub fn new(group: &Group, state: &State, addresses: &[Ipv4Addr]) -> Self {
         let gateways: BTreeSet<Ipv4Addr> =
             state.pools().filter(|p| p.group == group.id).filter_map(Pool::own_gateway).collect();
         let access = gateways.first().map(|first| {
@@ -73,10 +73,12 @@ impl Announcer {
         });
         let core = group.core_address;
         let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
-        if is_own_address {
-            // The node's traffic must not depend on the group, so there is no ARP. Advertisements still reveal a VRID conflict.
-            core.announcements.clear();
-        }
+        // Without any, advertisements still reveal a VRID conflict.
+        let network = Ipv4Net::around(group.core_address, group.core_prefix_len);
+        let on_link =
+            addresses.iter().filter(|ip| network.is_none_or(|network| network.contains(**ip)));
+        core.announcements =
+            on_link.map(|ip| gratuitous(group.virtual_mac(), *ip, Vlans::NONE)).collect();
         core.announcements.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
         Self { access, core: vrrp::Announcer::new(core) }
     }
@@ -131,9 +133,18 @@ mod tests {
     #[test]
     fn a_group_on_the_own_address_advertises_its_vrid_without_arp() {
         let group = crate::fixtures::group(1);
-        let sent = Announcer::new(&group, &State::default(), true).start(Tick::ZERO).core;
+        let sent = Announcer::new(&group, &State::default(), &[]).start(Tick::ZERO).core;
         let vrid = |frame: &Vec<u8>| vrrp::ForeignAdvert::parse(frame).map(|advert| advert.vrid);
         assert_eq!(Vec::from_iter(sent.iter().map(vrid)), [Some(group.vrid)]);
+    }
+
+    #[test]
+    fn every_address_in_the_core_network_is_announced() {
+        let group = crate::fixtures::group(1);
+        let addresses = [group.core_address, [192, 0, 2, 99].into(), [203, 0, 113, 1].into()];
+        let sent = Announcer::new(&group, &State::default(), &addresses).start(Tick::ZERO).core;
+        let is_sent = |ip| sent.contains(&gratuitous(group.virtual_mac(), ip, Vlans::NONE));
+        assert_eq!(addresses.map(is_sent), [true, true, false]);
     }
 
     #[test]

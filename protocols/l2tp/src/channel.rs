@@ -70,6 +70,8 @@ pub(crate) struct Channel {
     /// The LAC may have acknowledged this many messages to the former node. Some LACs ignore duplicates, so those must
     /// not fill the window.
     maybe_acknowledged: u64,
+    /// After a failover, and until a packet fits: the last Nr that was too high, and how often it has come.
+    too_high: Option<(u16, u8)>,
 }
 
 impl Channel {
@@ -89,6 +91,7 @@ impl Channel {
             transmitted: acknowledged,
             resumed_at: Some(now),
             maybe_acknowledged: queued,
+            too_high: Some((0, 0)),
             ..Self::default()
         }
     }
@@ -96,6 +99,15 @@ impl Channel {
     /// Returns the number of messages that the LAC has not acknowledged.
     pub(crate) fn backlog(&self) -> usize {
         self.outgoing.len()
+    }
+
+    /// Whether only the SCCRQ has arrived. Its source may be forged, so each copy gets one reply, and no timer repeats that.
+    fn is_unconfirmed(&self) -> bool {
+        self.progress.acknowledged == 0 && self.progress.received <= 1
+    }
+
+    pub(crate) fn oldest_unacknowledged(&self) -> Option<&[u8]> {
+        self.outgoing.values().next().map(|message| &message.body[..])
     }
 
     pub(crate) fn queue(&mut self, session: u16, body: Vec<u8>) {
@@ -114,11 +126,15 @@ impl Channel {
             (self.progress.acknowledged, self.transmitted) = (number, self.transmitted.max(number));
             (self.retries, self.retry_at) = (0, None);
         }
+        self.too_high = None;
         if control.body.is_empty() {
             return Ok(());
         }
         let Some(number) = number_of(control.ns, received) else {
             self.is_ack_due = true;
+            if self.is_unconfirmed() {
+                self.transmitted = 0;
+            }
             return Err(DropReason::Duplicate);
         };
         let is_too_far = number >= received + u64::from(WINDOW) && self.resumed_at.is_none();
@@ -138,6 +154,28 @@ impl Channel {
             self.incoming.pop_last();
         }
         Ok(())
+    }
+
+    /// Notes a packet that acknowledges too much. If the LAC insists, the stored state is from a backup: takes the
+    /// packet's numbers, and returns true.
+    pub(crate) fn adopt_if_outdated(&mut self, control: &Control<'_>) -> bool {
+        let Some((nr, copies)) = self.too_high.as_mut().filter(|_| self.committing.is_none())
+        else {
+            return false;
+        };
+        (*nr, *copies) = (control.nr, if *nr == control.nr { *copies + 1 } else { 1 });
+        if *copies < COPIES_TO_SKIP {
+            return false;
+        }
+        let next = |sequence: u16, base| base + u64::from(sequence.wrapping_sub(on_wire(base)));
+        let queued = next(control.nr, self.progress.queued);
+        let progress = Progress {
+            received: next(control.ns, self.progress.received),
+            acknowledged: queued,
+            queued,
+        };
+        *self = Self { progress, committed: progress, transmitted: queued, ..Self::default() };
+        true
     }
 
     /// Returns the LAC's next message, and the number of earlier ones that only the former node has seen.
@@ -215,7 +253,7 @@ impl Channel {
         if is_ack_due && datagrams.is_empty() {
             datagrams.push(emit(end, 0, &[]));
         }
-        if end > self.progress.acknowledged && self.retry_at.is_none() {
+        if end > self.progress.acknowledged && self.retry_at.is_none() && !self.is_unconfirmed() {
             self.retry_at = RETRY_S.get(self.retries).map(|s| now + Duration::from_secs(*s));
         }
         datagrams

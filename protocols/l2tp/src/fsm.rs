@@ -4,12 +4,14 @@ use crate::avp::{Message, attribute, kind};
 use crate::tunnel::{Tunnel, free_id};
 use crate::wire::{Control, Packet};
 use crate::{Call, CallId, Config, DropReason, Head, Lac, Phase, Proxy, Saved, Update};
-use model::Tick;
+use model::{DownReason, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 /// Maximum number of tunnels of all LACs.
 const TUNNELS_MAX: usize = 4096;
+/// The tunnels that an address may have beyond its limit, because they are being set up or closed.
+const NOT_OPEN_MAX: usize = 256;
 /// The window of a LAC that states none. RFC 2661 §5.8.
 const DEFAULT_WINDOW: u16 = 4;
 /// A larger window is not used, since a timeout repeats all of it.
@@ -18,7 +20,12 @@ const PEER_WINDOW_MAX: u16 = 256;
 /// Why a call or a tunnel has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndReason {
-    /// The LAC has sent a CDN or StopCCN.
+    /// The LAC has sent a StopCCN.
+    Stopped {
+        /// Its result code.
+        result: u16,
+    },
+    /// The LAC has sent a CDN.
     Peer {
         /// Its result code.
         result: u16,
@@ -38,7 +45,7 @@ impl EndReason {
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
-            Self::Peer { .. } => "closed_by_lac",
+            Self::Peer { .. } | Self::Stopped { .. } => "closed_by_lac",
             Self::Local => "closed",
             Self::Timeout => "timeout",
             Self::Replaced => "replaced",
@@ -47,10 +54,27 @@ impl EndReason {
     }
 }
 
+impl From<EndReason> for DownReason {
+    fn from(reason: EndReason) -> Self {
+        match reason {
+            // Loss of carrier, and an error. RFC 2661 §4.4.2 has no code for a subscriber's own request.
+            EndReason::Peer { result: 1 | 2 }
+            | EndReason::Stopped { .. }
+            | EndReason::Timeout
+            | EndReason::Refused(_) => Self::LostCarrier,
+            EndReason::Peer { .. } => Self::UserRequest,
+            EndReason::Local => Self::AdminReset,
+            EndReason::Replaced => Self::Replaced,
+        }
+    }
+}
+
 impl std::fmt::Display for EndReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Peer { result } => write!(f, "closed by the LAC with result code {result}"),
+            Self::Peer { result } | Self::Stopped { result } => {
+                write!(f, "closed by the LAC with result code {result}")
+            }
             Self::Local => f.write_str("closed by an operator or a change of the configuration"),
             Self::Timeout => f.write_str("the LAC does not answer"),
             Self::Replaced => f.write_str("the LAC has reused its ID"),
@@ -85,6 +109,10 @@ pub enum Action {
     TunnelDown {
         /// Our tunnel ID.
         tunnel: u16,
+        /// Its LAC.
+        peer: SocketAddr,
+        /// Whether it had been established.
+        was_open: bool,
         /// Why.
         reason: EndReason,
     },
@@ -201,6 +229,23 @@ impl Lns {
         ids.filter_map(|(_, id)| Some((*id, &self.tunnels.get(id)?.head)))
     }
 
+    /// Returns the tunnels to which a LAC has given this ID.
+    fn tunnels_with_id(&self, peer: SocketAddr, peer_id: u16) -> Vec<u16> {
+        let all = self.tunnels_of(peer.ip());
+        all.filter(|(_, head)| (head.peer, head.peer_id) == (peer, peer_id))
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    /// Whether a LAC may have a tunnel with this ID. Only open ones count, since the others need no secret.
+    fn is_below_limit(&self, peer: SocketAddr, peer_id: u16, lac: &Lac) -> bool {
+        let others = self.tunnels_of(peer.ip()).filter(|(_, head)| {
+            matches!(head.phase, Phase::Established | Phase::Draining)
+                && (head.peer, head.peer_id) != (peer, peer_id)
+        });
+        others.count() < lac.tunnels_max.into()
+    }
+
     /// Handles a UDP datagram. A new tunnel takes its ID and challenge from `random`.
     pub fn on_datagram(
         &mut self,
@@ -250,11 +295,14 @@ impl Lns {
         });
         if has_opened == Some(true) {
             // The LAC has restarted if it gives an ID to a second tunnel.
-            let same = self
-                .tunnels_of(from.ip())
-                .filter(|(_, head)| (head.peer, head.peer_id) == (from, peer_id));
-            for old in Vec::from_iter(same.map(|(old, _)| old).filter(|old| *old != id)) {
+            for old in self.tunnels_with_id(from, peer_id).into_iter().filter(|old| *old != id) {
                 self.change(old, |tunnel, _| tunnel.abandon(EndReason::Replaced, now));
+            }
+            if !self.is_below_limit(from, peer_id, lac) {
+                self.change(id, |tunnel, _| {
+                    tunnel.stop(EndReason::Refused(DropReason::TunnelLimit), now)
+                });
+                return Err(DropReason::TunnelLimit);
             }
         }
         Ok(())
@@ -271,26 +319,22 @@ impl Lns {
     ) -> Result<u16, DropReason> {
         let message = Message::parse(control.body, lac.secret.as_ref());
         let peer_id = message.assigned_id(attribute::ASSIGNED_TUNNEL_ID)?;
-        let is_meant = |head: &Head| {
-            (head.peer, head.peer_id) == (peer, peer_id)
-                && matches!(head.phase, Phase::Connecting { .. })
+        let same = self.tunnels_with_id(peer, peer_id);
+        let is_meant = |id: &&u16| {
+            self.tunnels.get(id).is_some_and(|tunnel| tunnel.is_meant_by(&message, lac))
         };
-        if let Some((id, _)) = self.tunnels_of(peer.ip()).find(|(_, head)| is_meant(head)) {
-            return Ok(id);
+        let is_first = (message.kind, control.ns, control.nr) == (kind::SCCRQ, 0, 0);
+        if let Some(id) =
+            same.iter().find(is_meant).filter(|_| is_first || message.kind == kind::STOP_CCN)
+        {
+            return Ok(*id);
         }
-        if (message.kind, control.ns, control.nr) != (kind::SCCRQ, 0, 0) {
+        if !is_first {
             return Err(DropReason::UnknownTunnel);
         }
-        // Closed tunnels, and one that this replaces, count only towards a wider limit.
-        let stays = |head: &Head| {
-            head.phase != Phase::Closed && (head.peer, head.peer_id) != (peer, peer_id)
-        };
-        let limit = usize::from(lac.tunnels_max);
-        if self.tunnels.len() >= TUNNELS_MAX
-            || self.tunnels_of(peer.ip()).filter(|(_, head)| stays(head)).count() >= limit
-            || self.tunnels_of(peer.ip()).count() >= 2 * limit
-        {
-            return Err(DropReason::TunnelLimit);
+        self.make_room(peer, peer_id, lac, now)?;
+        for old in same {
+            self.change(old, |tunnel, _| tunnel.stop_retransmitting(now));
         }
         let id = free_id(u16::from_be_bytes([high, low]), &self.tunnels)
             .ok_or(DropReason::TunnelLimit)?;
@@ -307,10 +351,39 @@ impl Lns {
         Ok(id)
     }
 
+    /// Checks the limits for a new tunnel. If one is reached, frees what it can before the LAC repeats its request.
+    fn make_room(
+        &mut self,
+        peer: SocketAddr,
+        peer_id: u16,
+        lac: &Lac,
+        now: Tick,
+    ) -> Result<(), DropReason> {
+        if self.tunnels.len() < TUNNELS_MAX
+            && self.is_below_limit(peer, peer_id, lac)
+            && self.tunnels_of(peer.ip()).count() < usize::from(lac.tunnels_max) + NOT_OPEN_MAX
+        {
+            return Ok(());
+        }
+        for id in Vec::from_iter(self.tunnels_of(peer.ip()).map(|(id, _)| id)) {
+            if self.tunnels.get_mut(&id).is_some_and(|tunnel| tunnel.check_if_idle(now)) {
+                self.schedule(id, Some(Tick::ZERO));
+            }
+        }
+        Err(DropReason::TunnelLimit)
+    }
+
     /// Reports that a tunnel's [`Action::Commit`] is stored.
     pub fn on_committed(&mut self, id: u16) {
         if self.change(id, Tunnel::on_committed) == Some(true) {
             self.remove(id);
+        }
+    }
+
+    /// Reports that the next poll has other settings.
+    pub fn on_config(&mut self) {
+        for id in Vec::from_iter(self.tunnels.keys().copied()) {
+            self.schedule(id, Some(Tick::ZERO));
         }
     }
 

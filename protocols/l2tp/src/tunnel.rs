@@ -7,12 +7,14 @@ use crate::wire::Control;
 use crate::{
     Action, Call, CallId, CallInfo, Config, DropReason, EndReason, Head, Lac, Phase, Saved, Update,
 };
-use model::Tick;
-use std::collections::{BTreeMap, BTreeSet};
+use model::{DownReason, Tick};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time for an SCCCN or ICCN to arrive, and for which a closed tunnel answers retransmissions.
 const WAIT: Duration = Duration::from_secs(60);
+/// A tunnel that is in the way of a new one is checked after this time without a message.
+const IDLE: Duration = Duration::from_secs(5);
 /// With this many unacknowledged messages, requests for calls get no answer.
 const BACKLOG_MAX: usize = 1024;
 /// Version 1, revision 0.
@@ -26,17 +28,19 @@ fn result_code(message: u16, reason: EndReason) -> Vec<u8> {
         EndReason::Refused(why @ DropReason::Authentication) => (4, Some(why)),
         EndReason::Refused(why) => (2, Some(why)),
         EndReason::Timeout if message == kind::CDN => (10, None),
-        EndReason::Peer { .. } | EndReason::Local | EndReason::Timeout | EndReason::Replaced => {
-            (if message == kind::CDN { 3 } else { 1 }, None)
-        }
+        EndReason::Peer { .. }
+        | EndReason::Stopped { .. }
+        | EndReason::Local
+        | EndReason::Timeout
+        | EndReason::Replaced => (if message == kind::CDN { 3 } else { 1 }, None),
     };
     let codes = [result, error.map_or(0, DropReason::error_code)].map(u16::to_be_bytes);
     [codes.as_flattened(), error.map(|why| why.to_string()).unwrap_or_default().as_bytes()].concat()
 }
 
-fn peer_reason(message: &Message<'_>) -> EndReason {
+fn result_of(message: &Message<'_>) -> u16 {
     let result = message.get(attribute::RESULT_CODE).and_then(<[u8]>::first_chunk);
-    EndReason::Peer { result: result.copied().map_or(0, u16::from_be_bytes) }
+    result.copied().map_or(0, u16::from_be_bytes)
 }
 
 /// Returns the first ID after `last` that is neither 0 nor taken.
@@ -64,8 +68,8 @@ pub(crate) struct Tunnel {
     channel: Channel,
     /// When the phase began or, in an open tunnel, the LAC was last heard.
     since: Tick,
-    /// The calls that have changed since the last commit.
-    changed_calls: BTreeSet<u16>,
+    /// The calls that have changed since the last commit, with the reason if they have ended.
+    changed_calls: BTreeMap<u16, Option<DownReason>>,
     is_phase_changed: bool,
     removal: Removal,
     /// The actions that wait for the next commit, and for the one under way.
@@ -84,7 +88,7 @@ impl Tunnel {
             setups: BTreeMap::new(),
             channel: Channel::default(),
             since: now,
-            changed_calls: BTreeSet::new(),
+            changed_calls: BTreeMap::new(),
             is_phase_changed: false,
             removal: Removal::No,
             after_next_commit: Vec::new(),
@@ -102,8 +106,8 @@ impl Tunnel {
             channel: Channel::resume(received, acknowledged, messages.into_iter().collect(), now),
             ..Self::new(id, head, now)
         };
-        // Its acknowledgement tells which of the stored messages have arrived.
-        if tunnel.is_open() && tunnel.channel.backlog() > 0 {
+        // Its acknowledgement tells which of the stored messages have arrived, and whether the state is from a backup.
+        if tunnel.is_open() {
             tunnel.channel.queue(0, avp::body(kind::HELLO, &[]));
         }
         tunnel
@@ -126,6 +130,10 @@ impl Tunnel {
         out: &mut Vec<Action>,
     ) {
         if let Err(why) = self.channel.receive(control, now) {
+            // The LAC may have given the stored calls' IDs to other subscribers.
+            if why == DropReason::WrongAck && self.channel.adopt_if_outdated(control) {
+                self.stop(EndReason::Refused(why), now);
+            }
             return out.push(Action::Drop(why));
         }
         if self.is_open() {
@@ -157,7 +165,7 @@ impl Tunnel {
         cfg: &Config,
     ) -> Result<(), DropReason> {
         if message.kind == kind::STOP_CCN {
-            self.end(peer_reason(message), now);
+            self.end(EndReason::Stopped { result: result_of(message) }, now);
             return Ok(());
         }
         message.check()?;
@@ -239,8 +247,9 @@ impl Tunnel {
                 } else {
                     Some(session)
                 };
-                let ended =
-                    session.and_then(|session| self.end_call(session, peer_reason(message)));
+                let ended = session.and_then(|session| {
+                    self.end_call(session, EndReason::Peer { result: result_of(message) })
+                });
                 ended.map(drop).ok_or(DropReason::UnknownSession)
             }
             kind::WEN | kind::SLI => Ok(()),
@@ -281,7 +290,7 @@ impl Tunnel {
         self.calls.insert(session, Call { peer_id, is_connected: false, info });
         self.by_peer_id.insert(peer_id, session);
         self.setups.insert(session, now + WAIT);
-        self.changed_calls.insert(session);
+        self.changed_calls.insert(session, None);
         let reply =
             avp::body(kind::ICRP, &[(attribute::ASSIGNED_SESSION_ID, &session.to_be_bytes())]);
         self.channel.queue(peer_id, reply);
@@ -297,7 +306,7 @@ impl Tunnel {
         self.setups.remove(&session).ok_or(DropReason::Unexpected(kind::ICCN))?;
         call.is_connected = true;
         read_info(&mut call.info, message);
-        self.changed_calls.insert(session);
+        self.changed_calls.insert(session, None);
         let proxy = read_proxy(message).map(Box::new);
         self.after_next_commit
             .push(Action::Connected { call: CallId { tunnel: self.id, session }, proxy });
@@ -309,7 +318,7 @@ impl Tunnel {
         let Call { peer_id, is_connected, .. } = self.calls.remove(&session)?;
         self.by_peer_id.remove(&peer_id);
         self.setups.remove(&session);
-        self.changed_calls.insert(session);
+        self.changed_calls.insert(session, Some(reason.into()));
         let call = CallId { tunnel: self.id, session };
         self.after_next_commit
             .extend(is_connected.then_some(Action::Disconnected { call, reason }));
@@ -338,8 +347,14 @@ impl Tunnel {
             self.end_call(session, reason);
         }
         if self.head.phase != Phase::Closed {
+            let was_open = self.is_open();
             self.set_phase(Phase::Closed, now);
-            self.after_next_commit.push(Action::TunnelDown { tunnel: self.id, reason });
+            self.after_next_commit.push(Action::TunnelDown {
+                tunnel: self.id,
+                peer: self.head.peer,
+                was_open,
+                reason,
+            });
         }
     }
 
@@ -362,6 +377,39 @@ impl Tunnel {
         if self.removal == Removal::No {
             self.removal = Removal::Due;
         }
+    }
+
+    /// Whether a message with the LAC's ID for this tunnel, but without ours, belongs to it. A LAC that has restarted
+    /// may use the ID again, with another challenge.
+    pub(crate) fn is_meant_by(&self, message: &Message<'_>, lac: &Lac) -> bool {
+        let answers = |reply| {
+            let asked = lac.secret.as_ref().zip(message.get(attribute::CHALLENGE));
+            let wanted =
+                asked.map(|(secret, challenge)| challenge_response(kind::SCCRP, secret, challenge));
+            Message::parse(reply, None).get(attribute::CHALLENGE_RESPONSE)
+                == wanted.as_ref().map(|wanted| &wanted[..])
+        };
+        matches!(self.head.phase, Phase::Connecting { .. })
+            && (message.kind != kind::SCCRQ
+                || self.channel.oldest_unacknowledged().is_some_and(answers))
+    }
+
+    /// Gives up an SCCRP or StopCCN, which the LAC would take for the answer to its new SCCRQ.
+    pub(crate) fn stop_retransmitting(&mut self, now: Tick) {
+        if !self.is_open() && self.channel.backlog() > 0 {
+            self.abandon(EndReason::Replaced, now);
+        }
+    }
+
+    /// Sends an early Hello, since the LAC may have restarted, or removes a tunnel that is not open. Returns whether it is idle.
+    pub(crate) fn check_if_idle(&mut self, now: Tick) -> bool {
+        let is_idle = now.since(self.since) >= IDLE && self.removal == Removal::No;
+        if is_idle && !self.is_open() {
+            self.abandon(EndReason::Timeout, now);
+        } else if is_idle && self.channel.backlog() == 0 {
+            self.channel.queue(0, avp::body(kind::HELLO, &[]));
+        }
+        is_idle
     }
 
     /// Returns when a Hello is due, or the wait of another phase is over.
@@ -421,11 +469,9 @@ impl Tunnel {
             return Update::Remove;
         }
         let (mut calls, mut ended) = (Vec::new(), Vec::new());
-        for session in std::mem::take(&mut self.changed_calls) {
-            match self.calls.get(&session) {
-                Some(call) => calls.push((session, call.clone())),
-                None => ended.push(session),
-            }
+        for (session, reason) in std::mem::take(&mut self.changed_calls) {
+            calls.extend(self.calls.get(&session).map(|call| (session, call.clone())));
+            ended.extend(reason.map(|reason| (session, reason)));
         }
         let Progress { received, acknowledged, .. } = self.channel.progress;
         let changed = Box::new(Saved {

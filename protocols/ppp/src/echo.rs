@@ -59,6 +59,11 @@ impl Keepalive {
         interval.saturating_mul(spread) / (1 << 16)
     }
 
+    /// Returns it with its next probe no later than `at`.
+    pub(crate) fn due_by(self, at: Tick) -> Self {
+        Self { next_at: self.next_at.min(at), ..self }
+    }
+
     pub(crate) fn deadline(&self) -> Tick {
         self.next_at
     }

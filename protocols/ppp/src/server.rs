@@ -166,6 +166,13 @@ impl Server {
         }
     }
 
+    /// Makes a resumed link continue the echoes of its former server.
+    #[must_use]
+    pub fn with_echoes_of(self, former: &Self, now: Tick, cfg: &ServerConfig) -> Self {
+        let continued = former.keepalive.map(|former| former.due_by(now + cfg.echo_interval));
+        Self { keepalive: self.keepalive.map(|new| continued.unwrap_or(new)), ..self }
+    }
+
     /// Consumes one event; the only place where the engine changes.
     #[must_use]
     pub fn step(&mut self, event: Event<'_>, now: Tick, cfg: &ServerConfig) -> Vec<Action> {

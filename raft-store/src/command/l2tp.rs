@@ -5,8 +5,8 @@ use super::proto::tunnel_head::Phase as WirePhase;
 use super::{CommandError, proto};
 use crate::state::Tunnel;
 use imbl::OrdMap;
-use model::GroupId;
 use model::l2tp::{Call, CallInfo, Head, Outgoing, Phase, Saved, TunnelEnd, TunnelLine, Update};
+use model::{DownReason, GroupId};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// The active node's change of a tunnel. It may be proposed any number of times.
@@ -120,14 +120,23 @@ impl Field<Option<proto::TunnelPut>> for Update {
     fn to_wire(&self) -> Option<proto::TunnelPut> {
         match self {
             Self::Put { changed, ended } => {
-                Some(proto::TunnelPut { changed: changed.to_wire(), ended: ended.to_wire() })
+                let (ended, mut reasons): (Vec<u16>, Vec<_>) = ended.iter().copied().unzip();
+                while reasons.pop_if(|last| *last == DownReason::LostCarrier).is_some() {}
+                let (ended, reasons) = (ended.to_wire(), reasons.to_wire());
+                Some(proto::TunnelPut { changed: changed.to_wire(), ended, reasons })
             }
             Self::Remove => None,
         }
     }
 
     fn read(put: Option<proto::TunnelPut>, field: &'static str) -> Result<Self, CommandError> {
-        let Some(proto::TunnelPut { changed, ended }) = put else { return Ok(Self::Remove) };
-        Ok(Self::Put { changed: Field::read(changed, field)?, ended: Field::read(ended, field)? })
+        let Some(proto::TunnelPut { changed, ended, reasons }) = put else {
+            return Ok(Self::Remove);
+        };
+        let reasons = Vec::<DownReason>::read(reasons, field)?
+            .into_iter()
+            .chain(std::iter::repeat(DownReason::LostCarrier));
+        let ended = Vec::<u16>::read(ended, field)?.into_iter().zip(reasons).collect();
+        Ok(Self::Put { changed: Field::read(changed, field)?, ended })
     }
 }

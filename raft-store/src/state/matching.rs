@@ -37,10 +37,16 @@ fn normalise_mac(name: &str) -> Option<[u8; 12]> {
 }
 
 /// Derives a NAS-Port from a host's attachment and circuit ID, using 32-bit FNV-1a.
-fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds) -> u32 {
+fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds, username: &str) -> u32 {
+    // Each L2TP call has another MAC address.
+    let number = agent.tunnel.as_ref().map(|call| &call.info.calling_number[..]);
+    let name = match number.filter(|number| !number.is_empty() || !agent.circuit_id.is_empty()) {
+        Some(number) => [number, username.as_bytes()].concat(),
+        None => host.mac.0.to_vec(),
+    };
     let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes);
     let (group, numbers) = (group.0.to_be_bytes(), numbers.concat());
-    let parts: [&[u8]; 4] = [&group, &numbers, &host.mac.0, agent.circuit_id.as_bytes()];
+    let parts: [&[u8]; 4] = [&group, &numbers, &name, agent.circuit_id.as_bytes()];
     parts
         .concat()
         .iter()
@@ -155,6 +161,7 @@ impl State {
         group: GroupId,
         host: &Attachment,
         agent: &AgentIds,
+        username: &str,
         replaces: bool,
     ) -> u32 {
         let is_own = |id: &SessionId| {
@@ -163,7 +170,7 @@ impl State {
                 replaces && is_host && !session.agent_ids().is_other_line(agent)
             })
         };
-        let mut port = first_nas_port(group, host, agent);
+        let mut port = first_nas_port(group, host, agent, username);
         while port == 0 || self.by_nas_port.get(&port).is_some_and(|holder| !is_own(holder)) {
             port = port.wrapping_add(1);
         }

@@ -88,6 +88,7 @@ impl State {
             && !self.pools().any(of_pool)
             && !cores.any(|core| core.contains(address))
             && self.nodes().all(|node| node.raft_addr.ip() != address)
+            && !self.has_tunnel_in(model::IpNet::V4(address.into()))
     }
 
     /// Whether a prefix overlaps one of the pools' IPv6 networks.

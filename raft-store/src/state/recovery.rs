@@ -47,6 +47,7 @@ impl State {
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
         self.drained.clear();
         self.holds.clear();
+        self.skip_call_ids();
         self.join_tokens.clear();
         if let Some(old) = self.cluster.take() {
             self.cluster = Some(Arc::new(Cluster { id: cluster, ..Cluster::clone(&old) }));

@@ -41,7 +41,8 @@ impl State {
         self.route_claims.sessions(route, false).find_map(|id| Some(&**self.session(id)?))
     }
 
-    /// Returns whether a network has an address of a member, a core network or a CGNAT range. Its session could send as them.
+    /// Returns whether a network has an address of a member, a core network, a CGNAT range or an L2TP tunnel. Its session
+    /// could send as them.
     fn overlaps_cluster(&self, route: IpNet) -> bool {
         let IpNet::V4(net) = route else { return false };
         let overlaps = |first, last| first <= net.broadcast() && net.network() <= last;
@@ -55,6 +56,7 @@ impl State {
                 .filter_map(core)
                 .any(|core| core.contains(&route) || route.contains(&core))
             || self.nodes().any(|node| route.contains(&node.raft_addr.ip()))
+            || self.has_tunnel_in(route)
     }
 
     /// Returns those of a session's networks that another session or the cluster has.

@@ -4,11 +4,13 @@ use super::State;
 use super::apply::Effects;
 use crate::command::{EndTunnel, OpReply, Refusal, TunnelChange};
 use model::l2tp::{CallId, Phase, Saved, TunnelEnd, Update};
-use model::{DownReason, GroupId, PppTransport, UnixMs};
+use model::{DownReason, GroupId, IpNet, PppTransport, UnixMs};
 use std::net::Ipv4Addr;
 
 /// Calls in one record of a snapshot.
 const CALLS_PER_RECORD: usize = 8;
+/// More calls than a tunnel can have missed without its sequence numbers showing it.
+const SKIPPED_CALL_IDS: u16 = 4096;
 
 /// A stored L2TP tunnel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +64,14 @@ impl State {
         self.tunnels.get(&(group, id))
     }
 
+    /// Whether a network has an end of an established tunnel. Routed to a session, it would cut off the tunnel.
+    pub(super) fn has_tunnel_in(&self, network: IpNet) -> bool {
+        self.tunnels().any(|Tunnel { address, saved: Saved { head, .. }, .. }| {
+            matches!(head.phase, Phase::Established | Phase::Draining)
+                && [head.peer.ip(), (*address).into()].iter().any(|end| network.contains(end))
+        })
+    }
+
     pub(super) fn has_call(&self, group: GroupId, call: CallId) -> bool {
         self.tunnel(group, call.tunnel)
             .is_some_and(|tunnel| tunnel.saved.calls.contains_key(&call.session))
@@ -93,18 +103,14 @@ impl State {
         let (address, since, end) = old
             .as_ref()
             .map_or((address, self.time, None), |old| (old.address, old.since, old.end));
-        let (ended, is_open) = match &change.update {
-            Update::Put { changed, ended } => (ended.clone(), changed.head.phase != Phase::Closed),
+        let ended = match &change.update {
+            Update::Put { ended, .. } => ended.clone(),
             Update::Remove => {
-                (old.iter().flat_map(|old| old.saved.calls.keys().copied()).collect(), false)
+                let calls = old.iter().flat_map(|old| old.saved.calls.keys());
+                calls.map(|session| (*session, DownReason::LostCarrier)).collect()
             }
         };
-        let reason = match end {
-            Some(TunnelEnd::Close) => DownReason::AdminReset,
-            Some(TunnelEnd::Drain) | None if is_open => DownReason::UserRequest,
-            Some(TunnelEnd::Drain) | None => DownReason::LostCarrier,
-        };
-        for session in ended {
+        for (session, reason) in ended {
             let link = PppTransport::L2tp(CallId { tunnel: id, session });
             if let Some(&session) = self.by_link.get(&(group, link)) {
                 self.take_down(session, reason, effects);
@@ -127,6 +133,15 @@ impl State {
         let tunnel = self.tunnels.get_mut(&(group, id)).ok_or_else(unknown)?;
         tunnel.end = tunnel.end.max(Some(how));
         Ok(())
+    }
+
+    /// Avoids the session IDs that lost members may have given to later calls, which the LACs would still use.
+    pub(super) fn skip_call_ids(&mut self) {
+        for key in Vec::from_iter(self.tunnels.keys().copied()) {
+            if let Some(Tunnel { saved: Saved { head, .. }, .. }) = self.tunnels.get_mut(&key) {
+                head.last_session = head.last_session.wrapping_add(SKIPPED_CALL_IDS);
+            }
+        }
     }
 
     pub(super) fn remove_tunnels(&mut self, group: GroupId) {

@@ -42,6 +42,8 @@ pub struct Shared {
     pub pending_hosts: Arc<PendingHosts>,
     /// The MTU of the access ports in bytes, excluding the Ethernet header and outer tag.
     pub mtu: u16,
+    /// The MTU of the core ports.
+    pub core_mtu: u16,
     /// Returns a session's upstream packet count from the kernel.
     pub packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
 }
@@ -53,6 +55,7 @@ pub(super) struct ClientState {
     presence: first_packet::Presence,
     renewals: ForceRenew,
     renewals6: Reconfigure,
+    ppp: Option<PppAccess>,
     unconfirmed: UnconfirmedLogins,
 }
 
@@ -441,7 +444,7 @@ impl Engine {
 
     pub(super) fn take_clients(&mut self) -> ClientState {
         let presence = std::mem::take(&mut self.first_packet.presence);
-        let mut clients = ClientState { presence, ..ClientState::default() };
+        let mut clients = ClientState { presence, ppp: self.ppp.take(), ..ClientState::default() };
         if let Some(dhcp) = &mut self.dhcp {
             clients.reconnects = std::mem::take(&mut dhcp.reconnects);
             clients.renewals = std::mem::take(&mut dhcp.renewals);
@@ -458,7 +461,10 @@ impl Engine {
     }
 
     pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
-        let ClientState { reconnects, presence, renewals, renewals6, unconfirmed } = clients;
+        let ClientState { reconnects, presence, renewals, renewals6, ppp, unconfirmed } = clients;
+        if let Some((ppp, former)) = self.ppp.as_mut().zip(ppp) {
+            ppp.succeed(former, self.group.id, state);
+        }
         if presence.deadline().is_some() {
             self.first_packet.presence = presence;
         }

@@ -7,7 +7,7 @@ mod settings;
 pub(crate) use settings::{address_of, endpoint};
 
 use super::carrier::{Carrier, LinkId};
-use super::engine::{Output, TunnelOutput, Wire};
+use super::engine::{Output, Shared, TunnelOutput, Wire};
 use super::events::EventCounters;
 use super::login::Login;
 use super::ppp::{NewLink, PppLinks};
@@ -16,9 +16,9 @@ use api::types::trace::Direction;
 use commits::{Commits, Settled};
 use dataplane::LnsEndpoint;
 use ether::{Frame, ethertype};
-use l2tp::{Action, DropReason, EndReason, Lns};
+use l2tp::{Action, DropReason, Lns};
 use model::l2tp::{CallId, Phase, Proxy, TunnelEnd, TunnelLine};
-use model::{DownReason, Group, Tick, Vlans, octets_text};
+use model::{Group, GroupId, Tick, Vlans, octets_text};
 use ppp::wire::protocol;
 use raft_store::{State, Tunnel};
 use settings::Settings;
@@ -52,8 +52,8 @@ fn stays_on_link(packet: &[u8]) -> bool {
 
 impl L2tpAccess {
     /// Returns `None` unless the group has the endpoint, or tunnels from when it had. The first audit resumes them.
-    pub(super) fn new(group: &Group, state: &State, counters: Arc<EventCounters>) -> Option<Self> {
-        let settings = Settings::of(group, state);
+    pub(super) fn new(group: &Group, state: &State, shared: &Shared) -> Option<Self> {
+        let settings = Settings::of(group, state, shared.core_mtu);
         let is_needed =
             !settings.address.is_unspecified() || state.tunnels_of(group.id).next().is_some();
         let (lns, commits, admission) = Default::default();
@@ -64,7 +64,7 @@ impl L2tpAccess {
             admission,
             audit_at: Tick::ZERO,
             log_at: Tick::ZERO,
-            counters,
+            counters: shared.counters.clone(),
         })
     }
 
@@ -93,7 +93,8 @@ impl L2tpAccess {
         self.admission.expire(now);
         for tunnel in state.tunnels_of(wire.group) {
             if self.commits.adopt_if_newer(tunnel) {
-                self.resume(tunnel, state, now);
+                self.lns.reload(tunnel.id, Some(tunnel.saved.clone()), now);
+                self.readmit(tunnel, state);
             }
             let end = if tunnel.address == self.settings.address {
                 tunnel.end
@@ -109,9 +110,16 @@ impl L2tpAccess {
         self.commits.repeat_failed(wire);
     }
 
-    /// Continues a stored tunnel. Its calls without a session negotiate LCP again.
-    fn resume(&mut self, tunnel: &Tunnel, state: &State, now: Tick) {
-        self.lns.reload(tunnel.id, Some(tunnel.saved.clone()), now);
+    /// Continues the tunnels of the engine with the former settings. The outcomes of its commits are lost.
+    pub(super) fn succeed(&mut self, former: Self, group: GroupId, state: &State) {
+        (self.lns, self.commits) = (former.lns, former.commits);
+        self.lns.on_config();
+        self.commits.fail_all();
+        state.tunnels_of(group).for_each(|tunnel| self.readmit(tunnel, state));
+    }
+
+    /// Makes the calls without a session negotiate LCP again.
+    fn readmit(&mut self, tunnel: &Tunnel, state: &State) {
         for (&session, _) in tunnel.saved.calls.iter().filter(|(_, call)| call.is_connected) {
             let call = CallId { tunnel: tunnel.id, session };
             if state.session_by_link(tunnel.group, LinkId::L2tp(call)).is_none() {
@@ -137,7 +145,7 @@ impl L2tpAccess {
             info: call.info.clone(),
         };
         let login = Login::for_service(self.settings.service_name(head.peer.ip()).as_bytes());
-        Some(NewLink { agent: line.into(), login, mru: Some(self.settings.config.mtu), proxy })
+        Some(NewLink { agent: line.into(), login, mru: Some(self.settings.mtu), proxy })
     }
 
     /// Ends the call of a link that is gone.
@@ -195,24 +203,18 @@ impl L2tpAccess {
             Action::Connected { call, proxy } => self.admission.push(call, proxy),
             Action::Disconnected { call, reason } => {
                 self.admission.end(call);
-                let reason = match reason {
-                    EndReason::Peer { .. } => DownReason::UserRequest,
-                    EndReason::Local => DownReason::AdminReset,
-                    EndReason::Timeout => DownReason::LostCarrier,
-                    EndReason::Replaced => DownReason::Replaced,
-                    EndReason::Refused(_) => DownReason::NegotiationFailed,
-                };
-                links.forget(wire, LinkId::L2tp(call), reason);
+                links.forget(wire, LinkId::L2tp(call), reason.into());
             }
             Action::TunnelUp { tunnel } => {
                 self.counters.add("l2tp_tunnel", "up");
                 let head = self.lns.head(tunnel)?;
                 info!(tunnel, lac = %head.peer, name = octets_text(&head.peer_name), "L2TP tunnel established");
             }
-            Action::TunnelDown { tunnel, reason } => {
+            Action::TunnelDown { tunnel, peer, was_open, reason } => {
                 self.counters.add("l2tp_tunnel", reason.label());
-                let lac = self.lns.head(tunnel).map(|head| head.peer.to_string());
-                warn!(event = "TANDEM-L2TP-TUNNEL-DOWN", tunnel, lac, %reason, "an L2TP tunnel has ended");
+                if was_open || self.may_log(now) {
+                    warn!(event = "TANDEM-L2TP-TUNNEL-DOWN", tunnel, lac = %peer, %reason, "an L2TP tunnel has ended");
+                }
             }
             Action::Missed { tunnel, messages } => {
                 self.counters.add("l2tp_tunnel", "resynchronised");
@@ -226,11 +228,19 @@ impl L2tpAccess {
         None
     }
 
+    /// Limits the messages that any sender can cause.
+    fn may_log(&mut self, now: Tick) -> bool {
+        let is_due = now >= self.log_at;
+        if is_due {
+            self.log_at = now + LOG_INTERVAL;
+        }
+        is_due
+    }
+
     fn on_drop(&mut self, reason: DropReason, sender: Option<SocketAddr>, now: Tick) {
         self.counters.add("l2tp_drop", reason.label());
         let is_routine = matches!(reason, DropReason::Duplicate | DropReason::UnknownSession);
-        if let Some(lac) = sender.filter(|_| !is_routine && now >= self.log_at) {
-            self.log_at = now + LOG_INTERVAL;
+        if let Some(lac) = sender.filter(|_| !is_routine && self.may_log(now)) {
             warn!(event = "TANDEM-L2TP-REFUSED", %lac, %reason, "an L2TP packet was refused");
         }
     }

@@ -348,7 +348,8 @@ impl LoginChecker {
                 .map(|template| values.render(template).unwrap_or_default().0);
         let station_ids = Some(StationIds { port_id, calling, called })
             .filter(|ids| *ids != StationIds::default());
-        let nas_port = || state.free_nas_port(self.group, host, agent, self.replaces_session);
+        let nas_port =
+            || state.free_nas_port(self.group, host, agent, username, self.replaces_session);
         Authorisation {
             nas_port: (state.level() >= LEVEL_CUSTOMERS).then(nas_port),
             username: username.to_owned(),

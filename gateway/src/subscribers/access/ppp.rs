@@ -85,6 +85,8 @@ pub(super) struct PppLinks {
     /// The local interface ID on every link, derived from the virtual MAC.
     interface_id: u64,
     links: BTreeMap<LinkId, Link>,
+    /// The links from before a change of the settings, until they are resumed.
+    former: BTreeMap<LinkId, Link>,
     timers: BTreeSet<(Tick, LinkId)>,
     exhausted: ExhaustedPools,
     backlog: Backlog,
@@ -107,12 +109,18 @@ impl PppLinks {
             ),
             interface_id: group.virtual_mac().interface_id(),
             links: BTreeMap::new(),
+            former: BTreeMap::new(),
             timers: BTreeSet::new(),
             exhausted: ExhaustedPools::default(),
             backlog: Backlog::new(now),
             notices: Vec::new(),
             shared,
         }
+    }
+
+    /// Continues the echoes of these links, or frequent commits would keep a dead peer's session up.
+    pub(super) fn succeed(&mut self, former: Self) {
+        self.former = former.links;
     }
 
     fn count(&self, name: &'static str, label: &'static str) {
@@ -233,9 +241,13 @@ impl PppLinks {
         }
     }
 
-    /// Terminates links that have no session yet, so that their hosts reconnect immediately.
+    /// Terminates links that have no session yet, so that their hosts reconnect immediately. L2TP calls stay, and
+    /// negotiate again with the next engine.
     pub(super) fn abort_setups(&mut self, wire: &mut Wire) {
-        let unfinished = self.links.iter().filter(|(_, link)| link.session.is_none());
+        let unfinished = self
+            .links
+            .iter()
+            .filter(|(id, link)| link.session.is_none() && matches!(id, LinkId::Pppoe { .. }));
         for id in unfinished.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.finish(wire, id, DownReason::AdminReset);
         }

@@ -4,18 +4,21 @@ use super::events::EventCounters;
 use super::fair_queue::FairQueue;
 use super::l2tp::address_of;
 use super::socket::TunnelSocket;
+use crate::clock;
 use crate::context::NodeContext;
-use api::types::problem::HealthCheck;
+use crate::eligibility::Fault;
 use l2tp::wire::Packet;
-use model::GroupId;
 use model::l2tp::PORT;
+use model::{GroupId, Tick};
 use raft_store::{State, Store};
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
+use tracing::warn;
 
 const DATAGRAMS_MAX: usize = 16_384;
 /// Datagrams that the engine handles at a time.
@@ -23,6 +26,10 @@ const BATCH: usize = 64;
 /// Room for a reassembled data packet, or a control message with all AVPs.
 const DATAGRAM_BYTES: usize = 4096;
 const SOCKET_BUFFER_BYTES: i32 = 8 << 20;
+/// How often a standby tries the port.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A shorter failure is no fault: this daemon's former socket may not be closed yet.
+const FAULT_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) type Datagram = (SocketAddr, Vec<u8>);
 
@@ -88,7 +95,13 @@ pub(super) struct TunnelPort {
     /// Used instead of a UDP socket.
     simulated: Option<Arc<dyn TunnelSocket>>,
     open: Option<Open>,
-    has_problem: bool,
+    failing_since: Option<Tick>,
+}
+
+impl Drop for TunnelPort {
+    fn drop(&mut self) {
+        self.report(None);
+    }
 }
 
 fn bind(address: Ipv4Addr) -> io::Result<Arc<dyn TunnelSocket>> {
@@ -133,14 +146,15 @@ impl TunnelPort {
         counters: Arc<EventCounters>,
         simulated: Option<Arc<dyn TunnelSocket>>,
     ) -> Self {
-        Self { context, group, counters, simulated, open: None, has_problem: false }
+        Self { context, group, counters, simulated, open: None, failing_since: None }
     }
 
     /// Opens, moves or closes the port as configured. A failure is reported, and the next call tries again.
     pub(super) fn follow(&mut self, state: &State) {
         let can_open = self.context.has_kernel() || self.simulated.is_some();
         let Some(address) = address_of(self.group, state).filter(|_| can_open) else {
-            return self.close();
+            self.close();
+            return self.report(None);
         };
         if self.open.as_ref().is_some_and(|open| open.address == address) {
             return;
@@ -170,23 +184,33 @@ impl TunnelPort {
 
     pub(super) fn close(&mut self) {
         self.open = None;
-        self.report(None);
+    }
+
+    /// Keeps checking that this standby could open the port. Cancel-safe.
+    pub(super) async fn check(&mut self) -> std::convert::Infallible {
+        while self.context.has_kernel() {
+            clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
+            self.close();
+            let address = address_of(self.group, &self.context.store.state());
+            self.report(address.and_then(|address| bind(address).err()));
+        }
+        std::future::pending().await
     }
 
     fn report(&mut self, error: Option<io::Error>) {
-        // Another group's problem must stay.
-        if std::mem::replace(&mut self.has_problem, error.is_some()) || self.has_problem {
-            let problem = error.map(|error| {
-                let cause =
-                    format!("{} cannot open UDP port {PORT} for L2TP", self.context.config.name);
-                HealthCheck::L2tp
-                    .warning(
-                        cause,
-                        format!("{error}. Stop any other L2TP server on it, such as xl2tpd."),
-                    )
-                    .critical_if(true)
-            });
-            self.context.health.report("L2TP port", problem);
+        let (eligibility, now) = (&self.context.eligibility, clock::now());
+        let Some(error) = error else {
+            // Another group's fault must stay.
+            if self.failing_since.take().is_some() {
+                eligibility.set(Fault::L2tp, None);
+            }
+            return;
+        };
+        let why = format!("UDP port {PORT} cannot be opened: {error}");
+        if now.since(*self.failing_since.get_or_insert(now)) >= FAULT_AFTER
+            && eligibility.explain(Fault::L2tp, why)
+        {
+            warn!(%error, "cannot open the UDP port for L2TP; stop any other L2TP server on this node");
         }
     }
 

@@ -17,7 +17,7 @@ pub(super) fn idle_lacs(state: &State) -> Vec<Problem> {
     let connected =
         BTreeSet::from_iter(peers.into_iter().filter_map(|peer| Some(config.lac(peer)?.0)));
     let next_step = format!(
-        "Many LACs open one only for a call. Otherwise check that it reaches {address} on UDP port {PORT}, and look for TANDEM-L2TP-REFUSED in the active node's log."
+        "Many LACs open one only for a call. Otherwise check that it reaches {address} on UDP port {PORT}, that no pool or routed network of a subscriber covers it, and look for TANDEM-L2TP-REFUSED in the active node's log."
     );
     let idle = config.lacs.keys().filter(|name| !connected.contains(name));
     idle.map(|name| {
@@ -31,7 +31,7 @@ fn mtu_problem(node: &str, port: &str, port_mtu: u32, session_mtu: u16) -> Optio
     (port_mtu < needed).then(|| {
         HealthCheck::L2tp.warning(
             format!("The MTU of the core port {port} of {node} is too small for L2TP"),
-            format!("It is {port_mtu}. Raise it to {needed} on the whole path to the LACs, or lower l2tp.mtu by {}.", needed - port_mtu),
+            format!("It is {port_mtu}, so new sessions get a smaller MTU. Raise it to {needed} on the whole path to the LACs, or lower l2tp.mtu by {}.", needed - port_mtu),
         )
     })
 }
@@ -50,6 +50,13 @@ pub(super) async fn core_problems(context: &NodeContext) -> Vec<Problem> {
     let mut all = Vec::from_iter(
         ports.filter_map(|port| mtu_problem(name, &port.name, port.mtu, config.mtu)),
     );
+    if config.address.is_some_and(|address| context.has_core_address(address)) {
+        let cause = format!("l2tp.address is an address of the core port of {name}");
+        all.push(
+            HealthCheck::L2tp
+                .warning(cause, "It cannot follow a failover. Choose one that no interface has."),
+        );
+    }
     if plane.core.interfaces().next().is_none() {
         let cause = format!("{name} has no core port for L2TP tunnels");
         all.push(

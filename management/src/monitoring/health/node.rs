@@ -66,6 +66,7 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
                 (HealthCheck::Dataplane, "does not understand the configuration")
             }
             Fault::Routing => (HealthCheck::Routing, "has no BGP or OSPF neighbour"),
+            Fault::L2tp => (HealthCheck::L2tp, "cannot open the UDP port for L2TP"),
             // Its status reports the first at once, and the second ends by itself.
             Fault::Store | Fault::Listening => return None,
         };

@@ -46,7 +46,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
     for route in &session.policy.withheld_routes {
         all.push(match state.session_by_route(*route) {
             Some(holder) => format!("{route} is routed to {}", holder.account()),
-            None => format!("{route} is not routed: it overlaps a core network, a CGNAT range or a member's address"),
+            None => format!("{route} is not routed: it overlaps a core network, a CGNAT range, a member's address or an L2TP tunnel"),
         });
     }
     let static_routes = || {

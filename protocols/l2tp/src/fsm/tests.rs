@@ -7,6 +7,7 @@ use crate::avp::kind::*;
 use crate::avp::{body, challenge_response};
 use model::{Secret, SecretOctets};
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 pub(super) const PEER: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 40_000);
@@ -254,7 +255,10 @@ fn a_silent_lac_gets_hellos_and_then_loses_its_tunnel() {
     let reason = EndReason::Timeout;
     assert_eq!(
         f.events,
-        [Action::Disconnected { call: CALL, reason }, Action::TunnelDown { tunnel: 1, reason }]
+        [
+            Action::Disconnected { call: CALL, reason },
+            Action::TunnelDown { tunnel: 1, peer: PEER, was_open: true, reason }
+        ]
     );
     assert!(f.store.is_empty() && f.lns.tunnels.is_empty() && f.lns.by_address.is_empty());
 }
@@ -271,6 +275,118 @@ fn a_restarted_lac_replaces_its_tunnel_only_once_the_new_one_is_established() {
 fn a_lac_that_leaves_the_settings_loses_its_tunnel() {
     let mut f = Fixture::with_call();
     f.cfg.lacs.clear();
-    f.lns = Lns::resume(f.store.clone(), f.now);
+    f.lns.on_config();
     assert_eq!((f.settle().pop(), f.calls()), (Some(vec![STOP_CCN, 1, 0]), 0));
+}
+
+#[test]
+fn a_lac_at_its_limit_can_close_and_reopen_its_tunnel_for_ever() {
+    let mut f = Fixture::new();
+    f.cfg.lacs[0].tunnels_max = 1;
+    for id in 1..=600_u16 {
+        let (request, first) =
+            (sccrq(&[(ASSIGNED_TUNNEL_ID, &id.to_be_bytes())]), Fixture::new().next);
+        let is_accepted = |_attempt| {
+            (f.next, f.now) = (first, f.now + Duration::from_millis(100));
+            f.send(0, &request) == [[SCCRP]]
+        };
+        assert!((0..2).any(is_accepted), "{id}");
+        f.send(0, &body(SCCCN, &[]));
+        f.send(0, &body(STOP_CCN, &[]));
+        assert!(f.store.len() <= 1 + NOT_OPEN_MAX);
+    }
+}
+
+#[test]
+fn a_tunnel_in_the_way_of_a_new_one_gets_one_early_hello() {
+    let mut f = Fixture::with_call();
+    (f.cfg.lacs[0].tunnels_max, f.now) = (1, Tick::from_ms(5000));
+    let (request, restarted) = (sccrq(&[]), SocketAddr::new(PEER.ip(), 40_001));
+    let open = Packet::Control(Control { body: &request, ..Fixture::new().next });
+    assert_eq!(f.deliver(restarted, open), [[HELLO]]);
+    assert!(f.deliver(restarted, open).is_empty());
+}
+
+#[test]
+fn only_an_sccrq_with_the_same_challenge_is_a_retransmission() {
+    let mut f = Fixture::new();
+    f.cfg.lacs[0].secret = Some(Secret::new("s"));
+    for (challenge, id) in [(b"a", 1), (b"a", 1), (b"b", 2)] {
+        f.next = Fixture::new().next;
+        assert_eq!(
+            (f.send(0, &sccrq(&[(CHALLENGE, challenge)])), f.next.tunnel, f.store.len()),
+            (vec![vec![SCCRP]], id, 1)
+        );
+    }
+}
+
+#[test]
+fn a_tunnel_counts_towards_the_limit_once_it_is_established() {
+    let mut f = Fixture::new();
+    f.cfg.lacs[0].tunnels_max = 1;
+    let headers = [1, 2].map(|id| {
+        f.next = Fixture::new().next;
+        assert_eq!(f.send(0, &sccrq(&[(ASSIGNED_TUNNEL_ID, &[0, id])])), [[SCCRP]]);
+        f.next
+    });
+    for (header, reply) in headers.into_iter().zip([&[ZLB][..], &[STOP_CCN, 2, 4]]) {
+        f.next = header;
+        assert_eq!(f.send(0, &body(SCCCN, &[])), [reply]);
+    }
+}
+
+#[test]
+fn a_tunnel_from_an_older_backup_is_closed_with_the_lacs_numbers() {
+    for is_restored in [false, true] {
+        let mut f = Fixture::with_call();
+        if is_restored {
+            f.lns = Lns::resume(f.store.clone(), f.now);
+            assert_eq!(f.settle(), [[ZLB], [HELLO]]);
+        }
+        let request = Packet::Control(Control { ns: 50, nr: 30, body: &icrq(7), ..f.next });
+        let replies = [(); 3].map(|()| f.deliver(PEER, request)).concat();
+        let wanted = if is_restored { (vec![vec![STOP_CCN, 2, 3]], 31, 0) } else { (vec![], 2, 1) };
+        assert_eq!((replies, f.next.nr, f.calls()), wanted);
+    }
+}
+
+#[test]
+fn the_lacs_result_code_gives_the_reason_for_accounting() {
+    use DownReason::{LostCarrier, UserRequest};
+    for (kind, result, reason) in
+        [(CDN, 1, LostCarrier), (CDN, 3, UserRequest), (STOP_CCN, 3, LostCarrier)]
+    {
+        let mut f = Fixture::with_call();
+        let end =
+            Control { session: 1, body: &body(kind, &[(RESULT_CODE, &[0, result])]), ..f.next };
+        f.lns.on_datagram(PEER, &Packet::Control(end).emit(), [0; 18], f.now, &f.cfg);
+        let actions = f.lns.poll(f.now, &f.cfg);
+        let [Action::Commit { update: Update::Put { ended, .. }, .. }] = &actions[..] else {
+            panic!("{actions:?}")
+        };
+        assert_eq!(ended, &[(1, reason)]);
+    }
+}
+
+#[test]
+fn an_sccrq_that_may_be_forged_gets_one_reply() {
+    for request in [sccrq(&[]), sccrq(&[(CHALLENGE, b"x")])] {
+        let mut f = Fixture::new();
+        let mut sent = f.send(0, &request);
+        while let Some(at) = f.lns.deadline() {
+            f.now = at;
+            sent.extend(f.settle());
+        }
+        assert_eq!((sent.len(), f.store.len()), (1, 0));
+    }
+}
+
+#[test]
+fn wrong_numbers_do_no_harm_once_the_lac_has_answered_the_new_node() {
+    let mut f = Fixture::with_call();
+    f.lns = Lns::resume(f.store.clone(), f.now);
+    assert_eq!((f.settle(), f.send(0, &[])), (vec![vec![ZLB], vec![HELLO]], vec![]));
+    for _ in 0..5 {
+        assert!(f.deliver(PEER, Packet::Control(Control { nr: 99, ..f.next })).is_empty());
+    }
 }

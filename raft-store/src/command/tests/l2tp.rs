@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::state::Tunnel;
+use model::DownReason;
 use model::l2tp::{Call, CallInfo, Head, Outgoing, Phase, Saved, TunnelEnd, TunnelLine, Update};
 
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
@@ -50,8 +51,10 @@ fn saved(phase: Phase, calls: u16) -> Saved {
 
 /// Returns a change of tunnel 7 that adds the first `calls`.
 pub(crate) fn change(after: u64, version: u64, calls: u16, ended: &[u16]) -> TunnelChange {
-    let update =
-        Update::Put { changed: Box::new(saved(Phase::Established, calls)), ended: ended.to_vec() };
+    let update = Update::Put {
+        changed: Box::new(saved(Phase::Established, calls)),
+        ended: ended.iter().map(|session| (*session, DownReason::LostCarrier)).collect(),
+    };
     TunnelChange { id: 7, address: LNS, after, version, update }
 }
 
@@ -97,4 +100,14 @@ fn the_link_of_a_call_is_frozen() {
         |link| proto::PppoeSession::from(link).encode_to_vec(),
         |bytes| proto::PppoeSession::decode(bytes)?.try_into(),
     );
+}
+
+#[test]
+fn each_ended_call_keeps_its_reason() {
+    use crate::command::field::Field;
+    let ended = (1..)
+        .zip([DownReason::LostCarrier, DownReason::UserRequest, DownReason::LostCarrier])
+        .collect();
+    let update = Update::Put { changed: Box::new(saved(Phase::Established, 0)), ended };
+    assert_eq!(Update::read(update.to_wire(), "update").unwrap(), update);
 }

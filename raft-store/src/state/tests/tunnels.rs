@@ -70,3 +70,43 @@ fn a_lines_own_stale_session_does_not_lock_it_out() {
     let new = cluster.up(limited(3, "100"));
     assert!(cluster.state.sessions().eq([&new]));
 }
+
+#[test]
+fn a_user_keeps_its_nas_port_in_its_next_call() {
+    let state = with_tunnel().state;
+    let port = |session, user| {
+        state.free_nas_port(
+            EAST,
+            &CallId { tunnel: 7, session }.attachment(),
+            &line().into(),
+            user,
+            true,
+        )
+    };
+    assert_eq!([port(2, "ann"), port(2, "bob")].map(|next| next == port(1, "ann")), [true, false]);
+}
+
+#[test]
+fn radius_cannot_assign_an_end_of_a_tunnel() {
+    let mut cluster = with_tunnel();
+    let are_free = |state: &State| {
+        [*line().lac.ip(), line().lns].map(|end| !state.has_tunnel_in(model::IpNet::V4(end.into())))
+    };
+    assert_eq!(are_free(&cluster.state), [false; 2]);
+    assert!(!cluster.state.is_external(*line().lac.ip()));
+    cluster
+        .op(SessionOp::Tunnel(TunnelChange { update: Update::Remove, ..change(10, 11, 0, &[]) }));
+    assert_eq!(are_free(&cluster.state), [true; 2]);
+}
+
+#[test]
+fn a_recovered_cluster_skips_the_next_session_ids() {
+    let (state, successor) = (with_tunnel().state, node(9, model::NodeRole::Data));
+    let recovered = state.clone().into_recovered(model::ClusterId("new".into()), &successor);
+    let [before, after] =
+        [state, recovered].map(|state| state.tunnel(EAST, 7).unwrap().saved.clone());
+    assert_eq!(
+        (after.head.last_session - before.head.last_session, after.calls),
+        (4096, before.calls)
+    );
+}

@@ -228,7 +228,7 @@ fn each_session_has_a_nas_port_of_its_own_and_a_host_keeps_it() {
     let none = AgentIds::default();
     let mut connect = |n: u8, sid, replaces| {
         let host = super::fixture::at(n);
-        let port = cluster.state.free_nas_port(EAST, &host, &none, replaces);
+        let port = cluster.state.free_nas_port(EAST, &host, &none, "u", replaces);
         let auth = Authorisation { nas_port: Some(port), ..Authorisation::default() };
         let mut op = pppoe(n, sid, "u");
         if let SessionOp::PppoeUp(PppoeUp { authorisation, limits, .. }) = &mut op {

@@ -64,6 +64,7 @@ fn shared(
         counters: counters.clone(),
         pending_hosts: pending_hosts.clone(),
         mtu: 1508,
+        core_mtu: 1500,
         packets_sent: Arc::new(move |_| Some(packets_sent.load(Ordering::Relaxed))),
     }
 }

@@ -6,7 +6,7 @@ use crate::subscribers::access::ipv6::SubscriberPacket;
 use crate::subscribers::access::l2tp::L2tpAccess;
 use crate::subscribers::access::ppp::{Notice, PppLinks};
 use crate::subscribers::access::pppoe::PppoeAccess;
-use model::{Group, Tick};
+use model::{Epoch, Group, GroupId, Tick};
 use raft_store::State;
 use std::net::SocketAddr;
 
@@ -15,6 +15,7 @@ pub(super) struct PppAccess {
     pub(super) links: PppLinks,
     pub(super) pppoe: PppoeAccess,
     l2tp: Option<L2tpAccess>,
+    epoch: Epoch,
 }
 
 impl PppAccess {
@@ -22,8 +23,19 @@ impl PppAccess {
         let links = PppLinks::new(group, state, shared.clone(), now);
         Self {
             links,
+            epoch: group.epoch,
             pppoe: PppoeAccess::new(group, state, shared),
-            l2tp: L2tpAccess::new(group, state, shared.counters.clone()),
+            l2tp: L2tpAccess::new(group, state, shared),
+        }
+    }
+
+    /// Continues the timers and tunnels of the engine with the former settings, unless another node was active since.
+    pub(super) fn succeed(&mut self, former: Self, group: GroupId, state: &State) {
+        if former.epoch == self.epoch {
+            self.links.succeed(former.links);
+            if let Some((l2tp, former)) = self.l2tp.as_mut().zip(former.l2tp) {
+                l2tp.succeed(former, group, state);
+            }
         }
     }
 

@@ -46,6 +46,10 @@ impl Commits {
         self.under_way.insert(id, change);
     }
 
+    pub(super) fn fail_all(&mut self) {
+        self.failed.extend(self.under_way.keys());
+    }
+
     pub(super) fn repeat_failed(&mut self, wire: &mut Wire) {
         for change in
             std::mem::take(&mut self.failed).iter().filter_map(|id| self.under_way.get(id))

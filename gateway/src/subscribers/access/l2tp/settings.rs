@@ -3,6 +3,7 @@
 use crate::settings::running;
 use api::types::config::L2tpConfig;
 use dataplane::LnsEndpoint;
+use model::l2tp::OVERHEAD_BYTES;
 use model::{Group, GroupId};
 use raft_store::State;
 use std::net::{IpAddr, Ipv4Addr};
@@ -28,11 +29,13 @@ pub(super) struct Settings {
     /// Unspecified if the group does not have the endpoint.
     pub(super) address: Ipv4Addr,
     pub(super) server: l2tp::Config,
-    pub(super) config: L2tpConfig,
+    /// The MTU of new sessions. A packet that does not fit the core port would be dropped without an ICMP error.
+    pub(super) mtu: u16,
+    config: L2tpConfig,
 }
 
 impl Settings {
-    pub(super) fn of(group: &Group, state: &State) -> Self {
+    pub(super) fn of(group: &Group, state: &State, core_mtu: u16) -> Self {
         let running = running(state);
         let config = &running.config.l2tp;
         let address = address_of(group.id, state);
@@ -50,7 +53,12 @@ impl Settings {
             lacs: lacs.collect(),
             hello_interval: Duration::from_secs(config.hello_interval.into()),
         };
-        Self { address: address.unwrap_or(Ipv4Addr::UNSPECIFIED), server, config: config.clone() }
+        Self {
+            address: address.unwrap_or(Ipv4Addr::UNSPECIFIED),
+            server,
+            mtu: config.mtu.min(core_mtu.saturating_sub(OVERHEAD_BYTES)),
+            config: config.clone(),
+        }
     }
 
     /// Returns the name by which pools select a LAC's subscribers.

@@ -75,13 +75,19 @@ impl PppLinks {
         };
         let Some(networks) = self.networks(session, state) else { return };
         let ppp = ppp::Server::resume(link, networks, now, &self.ppp_cfg);
-        let link = Link {
+        let mut link = Link {
             session: Some(session.id),
             packets_sent: (self.shared.packets_sent)(session.id).unwrap_or(0),
             interface_id: session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id),
             rechallenge_at: rechallenge_at(session, state, now),
             ..Link::new(carrier, ppp, saved.agent.clone())
         };
+        if let Some(former) =
+            self.former.remove(&saved.transport).filter(|former| former.session == link.session)
+        {
+            link.ppp = link.ppp.with_echoes_of(&former.ppp, now, &self.ppp_cfg);
+            link.packets_sent = former.packets_sent;
+        }
         self.links.insert(saved.transport, link);
         self.arm(saved.transport);
     }

@@ -110,6 +110,23 @@ fn echoes_are_answered_and_time_out_only_with_a_quorum() {
 }
 
 #[test]
+fn frequent_changes_of_the_settings_do_not_delay_the_echo_timeout() {
+    let ended_after = [false, true].map(|has_changes| {
+        let (mut fixture, _silent) = connected();
+        (0..30).position(|_| {
+            if has_changes {
+                let clients = fixture.engine.take_clients();
+                fixture.take_over();
+                fixture.engine.set_clients(clients, &fixture.state, fixture.now);
+            }
+            fixture.pass(10);
+            fixture.state.sessions().len() == 0
+        })
+    });
+    assert!(ended_after[0].unwrap().abs_diff(ended_after[1].unwrap()) <= 3, "{ended_after:?}");
+}
+
+#[test]
 fn a_disconnect_is_committed_with_its_cause_when_the_quorum_returns() {
     let (mut fixture, client) = connected();
     fixture.lose_quorum();
