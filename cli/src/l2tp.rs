@@ -12,7 +12,11 @@ pub(crate) enum L2tpCommand {
     /// List the tunnels with their LACs and session counts.
     ///
     /// Example: bngctl l2tp list
-    List,
+    List {
+        /// Read the node's local state, which works without a quorum but may be stale.
+        #[arg(long)]
+        local: bool,
+    },
     /// Show a tunnel.
     ///
     /// Example: bngctl l2tp show 7
@@ -39,8 +43,8 @@ pub(crate) enum L2tpCommand {
 pub(crate) async fn run(global: &Global, command: L2tpCommand) -> Result<(), CliError> {
     let client = global.client()?;
     match command {
-        L2tpCommand::List => {
-            let answer = client.l2tp_tunnels().await?;
+        L2tpCommand::List { local } => {
+            let answer = client.l2tp_tunnels(crate::session::level(local)).await?;
             if answer.data.address.is_none() && !global.json {
                 output::notice("L2TP is disabled: set l2tp.address and l2tp.lacs");
             }

@@ -1,6 +1,7 @@
 //! Client calls for L2TP tunnels.
 
 use super::{Answer, Call, Client, ClientError};
+use crate::ReadLevel;
 use crate::types::l2tp::{L2tpTunnel, L2tpTunnelList};
 use reqwest::Method;
 
@@ -8,8 +9,11 @@ use reqwest::Method;
 #[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/l2tp/tunnels`.
-    pub async fn l2tp_tunnels(&self) -> Result<Answer<L2tpTunnelList>, ClientError> {
-        self.enveloped(Call::new(Method::GET, &["api", "v1", "l2tp", "tunnels"])).await
+    pub async fn l2tp_tunnels(
+        &self,
+        level: ReadLevel,
+    ) -> Result<Answer<L2tpTunnelList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "l2tp", "tunnels"]).level(level)).await
     }
 
     /// `GET /api/v1/l2tp/tunnels/{id}`.

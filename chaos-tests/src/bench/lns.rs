@@ -6,6 +6,7 @@
 mod aaa;
 mod capture;
 mod control;
+mod features;
 mod takeovers;
 mod traffic;
 
@@ -175,6 +176,11 @@ async fn scenario(
     site.check_traffic(&hosts, checks).await;
     checks.note("control", "an unknown LAC gets no reply and no state", site.unknown_lac().await);
     checks.note("control", "a LAC without the secret is refused", site.missing_secret().await);
+    checks.note(
+        "control",
+        "a standby without the UDP port is not eligible",
+        site.occupied_port().await,
+    );
     site.take_over(&hosts, checks, result).await?;
     checks.note("traffic", "IPv6 works after the takeovers", site.ipv6().await);
     checks.note(
@@ -182,6 +188,7 @@ async fn scenario(
         "both LACs place calls, and no call is left over",
         site.calls_agree().await,
     );
+    site.check_features(&hosts[1..2], checks).await;
     checks.note("radius", "CoA and Disconnect-Request", site.coa().await);
     checks.note("control", "a drained tunnel closes after its last call", site.drain().await);
     checks.note("control", "closing the tunnels ends their sessions", site.close_all().await);

@@ -177,7 +177,7 @@ fn second_switch(state: &str) -> Result<()> {
     ip_batch(Some("tdm-sw"), &lines)
 }
 
-fn standby_of(active: NodeName) -> NodeName {
+pub(crate) fn standby_of(active: NodeName) -> NodeName {
     NodeName((active.0 + 1) % DATA_NODES)
 }
 

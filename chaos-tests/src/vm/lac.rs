@@ -7,6 +7,7 @@ use crate::lab::netns::{self, ip_batch};
 use crate::lab::qemu::Guest;
 use crate::lab::wholesale::{ROUTER, SECRET, SHARED_ENDPOINT};
 use anyhow::{Result, ensure};
+use api::ReadLevel;
 use serde_json::json;
 use std::time::Duration;
 
@@ -42,7 +43,9 @@ pub(super) async fn prepare(cluster: &Cluster) -> Result<()> {
 
 /// Returns the ID and the number of sessions of each tunnel.
 async fn tunnels(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
-    let list = cluster.request_with_retry("the tunnels", async |c| c.l2tp_tunnels().await).await?;
+    let list = cluster
+        .request_with_retry("the tunnels", async |c| c.l2tp_tunnels(ReadLevel::Linearizable).await)
+        .await?;
     Ok(list.tunnels.iter().map(|tunnel| (tunnel.id, tunnel.sessions)).collect())
 }
 

@@ -3,12 +3,17 @@
 use super::{EACH, Site, TIMEOUT};
 use crate::access::checks::until;
 use crate::lab::cluster::eventually;
+use crate::lab::netns::within;
+use crate::lab::quorum_faults::standby_of;
+use crate::lab::topology::node_ns;
 use crate::lab::wholesale::{self, SECRET, SPARE, UNKNOWN};
 use anyhow::{Context as _, Result, ensure};
+use api::ReadLevel;
 use dataplane::boottime_now;
 use l2tp::CallInfo;
 use l2tp::lac::{Concentrator, End, Event, Settings};
 use model::Secret;
+use model::l2tp::PORT;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::Ordering;
@@ -79,8 +84,9 @@ impl Site {
 
     /// Returns the cluster's tunnels by ID, with their numbers of sessions.
     async fn tunnels(&self) -> Result<BTreeMap<u16, u64>> {
-        let list =
-            self.lab.cluster.request_with_retry("the tunnels", async |c| c.l2tp_tunnels().await);
+        let list = self.lab.cluster.request_with_retry("the tunnels", async |c| {
+            c.l2tp_tunnels(ReadLevel::Linearizable).await
+        });
         Ok(list.await?.tunnels.iter().map(|tunnel| (tunnel.id, tunnel.sessions)).collect())
     }
 
@@ -103,6 +109,26 @@ impl Site {
         ensure!(self.events("l2tp_drop", "unknown_lac").await? > 0, "its SCCRQ is not counted");
         ensure!(self.tunnels().await?.keys().eq(before.keys()), "the tunnels have changed");
         Ok(String::new())
+    }
+
+    pub(super) async fn occupied_port(&self) -> Result<String> {
+        let cluster = &self.lab.cluster;
+        let standby = standby_of(cluster.owner().await?);
+        let ns = node_ns(standby.0);
+        let bind = || within(&ns, || Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT))?));
+        // The standby's own check has the port for a moment.
+        let socket = bind().or_else(|_| bind())?;
+        eventually("the standby is not eligible", TIMEOUT, || async {
+            let metrics = cluster.client(standby).metrics().await?;
+            let is_set = |line: &str| {
+                line.starts_with("tandem_unfit") && line.contains("l2tp") && line.ends_with(" 1")
+            };
+            ensure!(metrics.lines().any(is_set), "it is");
+            Ok(())
+        })
+        .await?;
+        drop(socket);
+        self.settled().await.map(|()| String::new())
     }
 
     pub(super) async fn missing_secret(&self) -> Result<String> {

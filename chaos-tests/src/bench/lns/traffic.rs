@@ -79,7 +79,7 @@ fn clamped(host: &str, target: IpAddr) -> Result<()> {
 }
 
 /// Pings the target from each host with packets of this size.
-fn ping(hosts: &[String], target: IpAddr, bytes: u32) -> Result<String> {
+pub(super) fn ping(hosts: &[String], target: IpAddr, bytes: u32) -> Result<String> {
     let size = format!("-b{}", bytes - if target.is_ipv4() { 28 } else { 48 });
     for host in hosts {
         within(host, || run("fping", &["-q", &size, &target.to_string()]))

@@ -2,10 +2,10 @@
 
 use crate::support::l2tp::{LAC, LNS, lose_tunnel, open_tunnel};
 use crate::support::site::Site;
-use api::ClientError;
 use api::types::l2tp::L2tpTunnelState;
 use api::types::past::DisturbanceQuery;
 use api::types::problem::HealthCheck;
+use api::{ClientError, ReadLevel};
 use serde_json::{Value, json};
 
 /// Starts a node with two LACs, of which one has tunnel 7 with six sessions. Also returns an administrator's token.
@@ -25,7 +25,7 @@ async fn tunnels_and_their_sessions_are_listed_counted_and_found() {
         site.call(&token, "GET", path, &[], &Value::Null).await.body["data"].take()
     };
     let client = site.client().await;
-    let tunnels = client.l2tp_tunnels().await.unwrap().data.tunnels;
+    let tunnels = client.l2tp_tunnels(ReadLevel::Linearizable).await.unwrap().data.tunnels;
     let rows = Vec::from_iter(tunnels.iter().map(|one| (one.id, one.lac.as_deref(), one.sessions)));
     assert_eq!(rows, [(7, Some("dsl"), 6), (70, Some("dsl"), 1)]);
     assert_eq!(
