@@ -287,7 +287,8 @@ mod tests {
             });
         let direct = frame(10, ethertype::PPPOE_SESSION, &pppoe::emit_session(1, pap)).emit();
         for whole in tunnelled.into_iter().chain([direct]) {
-            let masked = [&whole[..whole.len() - 6], b"******"].concat();
+            let mut masked = whole.clone();
+            masked[whole.windows(6).position(|text| text == b"secret").unwrap()..].fill(b'*');
             for length in 0..=whole.len() {
                 let mut bytes = whole[..length].to_vec();
                 mask_password(&mut bytes);

@@ -345,7 +345,11 @@ fn a_tunnel_from_an_older_backup_is_closed_with_the_lacs_numbers() {
         }
         let request = Packet::Control(Control { ns: 50, nr: 30, body: &icrq(7), ..f.next });
         let replies = [(); 3].map(|()| f.deliver(PEER, request)).concat();
-        let wanted = if is_restored { (vec![vec![STOP_CCN, 2, 3]], 31, 0) } else { (vec![], 2, 1) };
+        let wanted = if is_restored {
+            (vec![vec![ZLB], vec![STOP_CCN, 2, 3]], 31, 0)
+        } else {
+            (vec![], 2, 1)
+        };
         assert_eq!((replies, f.next.nr, f.calls()), wanted);
     }
 }
