@@ -1,7 +1,7 @@
 //! Invalidates the fast path's route cache (`bpf/routes.h`) when routes, rules, links or neighbours change.
 
 use crate::error::DataplaneError;
-use crate::sys::monitor::subscribe;
+use crate::sys::monitor::{WITHOUT_HOST_ROUTES, subscribe};
 use crate::sys::rtnl::failed;
 use crate::sys::syscall;
 use aya::maps::{Array, MapData};
@@ -30,7 +30,9 @@ impl Drop for RouteWatcher {
 
 impl RouteWatcher {
     pub(crate) fn follow(mut changes: Array<MapData, u32>) -> Result<Self, DataplaneError> {
-        let socket = subscribe(SockProtocol::NetlinkRoute, &GROUPS, |_| Ok(()))
+        // Otherwise each login with its own MTU would make all flows look up their routes.
+        let filter = |socket: &_| syscall::attach_filter(socket, WITHOUT_HOST_ROUTES);
+        let socket = subscribe(SockProtocol::NetlinkRoute, &GROUPS, filter)
             .and_then(syscall::register)
             .map_err(|e| failed("subscribe to route changes".to_owned(), &e))?;
         let mut count = 0_u32;

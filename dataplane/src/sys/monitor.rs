@@ -5,6 +5,8 @@
 
 mod message;
 
+pub(crate) use message::WITHOUT_HOST_ROUTES;
+
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::failed;

@@ -8,7 +8,7 @@ use crate::lab::{
 };
 use crate::nat::{block, from_client, from_router, is_data, open, public_source_to, subscriber};
 use crate::site::{self, Host, PRIVATE, PUBLIC_HOST, Tuple, forward, no_inbound};
-use dataplane::{SessionChange, SessionEntry, boottime_now};
+use dataplane::{SessionChange, SessionEntry, XdpMode, boottime_now};
 use model::{Ban, BanScope, Ipv6Net, SessionId, Tick, UnixMs};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -123,6 +123,34 @@ fn logins_and_audits_leave_the_flows_of_other_sessions_cached() {
         lab.core.send(&down(outside, 8)).unwrap();
         lab.wait_dropped("no_mapping", 0, 1).await;
     });
+}
+
+#[test]
+fn the_host_route_of_a_login_leaves_the_routes_cached() {
+    run_nft_optional(
+        "cache-routes",
+        Setup { xdp: XdpMode::Native, ..Setup::default() },
+        async |lab: &mut Lab| {
+            open(lab).await;
+            let read = format!("map dump id {}", crate::nics::map_id(lab, "route_changes"));
+            let generation = || lab.node_command("bpftool", &read);
+            let session = SessionEntry { mtu: Some(1400), ..subscriber() };
+            // The events of new links and neighbours may spoil the first attempts.
+            let (since, mut quiet) = (boottime_now(), (boottime_now(), generation()));
+            while boottime_now().since(quiet.0) < Duration::from_millis(500) {
+                assert!(
+                    boottime_now().since(since) < Duration::from_secs(20),
+                    "the generation keeps changing"
+                );
+                lab.put(session).await;
+                assert!(lab.node_command("ip", &format!("route show {ADDRESS}")).contains("1400"));
+                lab.apply(&[SessionChange::Remove(session)]).await;
+                if generation() != quiet.1 {
+                    quiet = (boottime_now(), generation());
+                }
+            }
+        },
+    );
 }
 
 #[test]

@@ -10,6 +10,7 @@ pub(super) const ROUTING_GROUPS: [u32; 6] = [4, 5, 7, 8, 9, 11];
 pub(super) const NFTABLES_GROUP: u32 = 7;
 
 const DELADDR: u16 = 21;
+const NEWROUTE: u16 = 24;
 const DELROUTE: u16 = 25;
 const DELRULE: u16 = 33;
 const DELQDISC: u16 = 37;
@@ -25,6 +26,9 @@ const NEWGEN: u16 = 10 << 8 | 15;
 const TABLE: u16 = 1;
 const GEN_PROC_NAME: u16 = 3;
 
+const LOAD: u16 = 0x00;
+const LOAD_INDEX: u16 = 0x01;
+const LOAD_WORD: u16 = 0x20;
 const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_GREATER: u16 = 0x25;
@@ -32,6 +36,25 @@ const RETURN: u16 = 0x06;
 /// Offsets of the low byte of the message type and of a route's protocol.
 const TYPE_AT: u32 = if cfg!(target_endian = "little") { 4 } else { 5 };
 const PROTOCOL_AT: u32 = 21;
+const ROUTE_ATTRIBUTES_AT: u32 = 28;
+/// Loading this yields the offset of the attribute in the index register, or 0. It searches from the accumulator on.
+const FIND_ATTRIBUTE: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_NLATTR).cast_unsigned();
+
+/// Socket filter that drops the routes to single subscribers inside the pools. They have the kernel's protocol number,
+/// but unlike its own routes also a gateway.
+pub(crate) const WITHOUT_HOST_ROUTES: &[CbpfInsn] = &[
+    (LOAD_BYTE, 0, 0, TYPE_AT),
+    (JUMP_IF_EQUAL, 1, 0, NEWROUTE as u32),
+    (JUMP_IF_EQUAL, 0, 6, DELROUTE as u32),
+    (LOAD_BYTE, 0, 0, PROTOCOL_AT),
+    (JUMP_IF_EQUAL, 0, 4, libc::RTPROT_KERNEL as u32),
+    (LOAD, 0, 0, ROUTE_ATTRIBUTES_AT),
+    (LOAD_INDEX, 0, 0, libc::RTA_GATEWAY as u32),
+    (LOAD_WORD, 0, 0, FIND_ATTRIBUTE),
+    (JUMP_IF_EQUAL, 0, 1, 0),
+    (RETURN, 0, 0, u32::MAX),
+    (RETURN, 0, 0, 0),
+];
 
 /// Socket filter that passes deletions only. Routes must also have one of our protocol numbers, 180 to 185, since
 /// routing daemons change thousands of theirs.
