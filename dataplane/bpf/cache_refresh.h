@@ -10,6 +10,9 @@
 #include "flow_table.h"
 #include "nat.h"
 
+_Static_assert((__u64)(IDLE_TCP - REFRESH_TCP_TICKS) << TICK_SHIFT >= 7440 * 1000000000ull && TIMEOUT_TCP == IDLE_TCP,
+	       "an idle connection must last 2 h 4 min after its last cached packet");
+
 static __always_inline void tuple_of(struct tuple *t, const struct cache_key *key)
 {
 	t->is_ipv6 = !!(key->macs & KEY_IPV6);
@@ -59,6 +62,7 @@ static __always_inline bool refresh_mapped(struct flow_packet *p, const struct r
 	if (!refresh_flow(p))
 		return false;
 	touch(&at, m, &e, is_up);
+	p->is_established &= m->state == FLOW_OPEN;
 	return true;
 }
 
@@ -79,7 +83,7 @@ __noinline int cache_refresh(union cached *copy, __u32 is_up, __u64 now)
 	p->is_cached = true;
 	if (!(to.source || to.destination ? refresh_mapped(p, &to, is_up) : refresh_flow(p)))
 		return CACHE_MISS;
-	copy->up.refreshed = (now - copy->head.filled_ns) >> TICK_SHIFT;
+	copy->up.due = ((now - copy->head.filled_ns) >> TICK_SHIFT) + (p->is_established ? REFRESH_TCP_TICKS : REFRESH_TICKS);
 	/* Some route changes have no notification. resolve_up() looks the route up again, and stores the entry. */
 	if (is_up)
 		copy->up.hop.generation--;

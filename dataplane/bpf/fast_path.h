@@ -53,7 +53,7 @@ struct {
 static __always_inline void cache_packet(struct packet *packet, bool is_up)
 {
 	packet->cached.head.filled_ns = packet->now;
-	packet->cached.up.refreshed = 0;
+	packet->cached.up.due = REFRESH_TICKS;
 	if (packet->cache != CACHE_BYPASS)
 		cache_put(&packet->cached, is_up);
 }

@@ -3,7 +3,7 @@
  * Flow cache: all that the fast path has decided for a recent flow, in one direction.
  *
  * Most packets belong to a flow seen moments ago, and lookups in the large maps miss the CPU caches. An entry is
- * valid until the daemon changes its session or a map that concerns all sessions, and is refreshed every few seconds
+ * valid until the daemon changes its session or a map that concerns all sessions, and is refreshed periodically
  * (cache_refresh.h). The fence and the rate limit are still checked for every packet.
  *
  * All CPUs share the cache, so that its capacity does not depend on their number or on how flows are spread. A program
@@ -11,7 +11,7 @@
  *
  * With many flows, a packet still waits for memory: for its entry, and for its session's counters. The cache is
  * therefore set-associative, with a much smaller directory. That gives the addresses of both, so that the CPU fetches
- * them at the same time.
+ * them at the same time. Most entries are in their key's home way, which is fetched together with the directory.
  */
 #ifndef TANDEM_FLOW_CACHE_H
 #define TANDEM_FLOW_CACHE_H
@@ -20,7 +20,12 @@
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
 /* A hit does not keep a flow and its mapping alive, so this must stay below the margins of their timeouts. */
-#define REFRESH_TICKS 16ull
+#define REFRESH_TICKS 16
+/*
+ * The later periods of an established TCP connection, whose timeouts include one. A RST does not remove the entry of the
+ * other direction, so this is no longer than a closing mapping lasts.
+ */
+#define REFRESH_TCP_TICKS 224
 /* A flow keeps its entry for this long, so that a full set is not rewritten by every packet. */
 #define CACHE_PROTECTED_NS (2ull << TICK_SHIFT)
 #define CACHE_WAYS 16
@@ -68,14 +73,14 @@ struct cached_up {
 	struct up_path session;
 	struct rewrite rewrite;
 	struct next_hop hop;
-	__u32 refreshed; /* in ticks after filled_ns */
+	__u32 due; /* the next refresh, in ticks after filled_ns */
 };
 
 struct cached_down {
 	struct cache_head head;
 	struct down_path session;
 	struct rewrite rewrite;
-	__u32 refreshed;
+	__u32 due;
 };
 
 #define CACHED_WORDS 16
@@ -89,7 +94,7 @@ union cached {
 
 _Static_assert(sizeof(union cached) == 128, "an entry must fill exactly two cache lines");
 _Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_offsetof(struct cached_down, session.index) &&
-		       __builtin_offsetof(struct cached_up, refreshed) == __builtin_offsetof(struct cached_down, refreshed),
+		       __builtin_offsetof(struct cached_up, due) == __builtin_offsetof(struct cached_down, due),
 	       "these fields are read without regard to the direction");
 
 /*
@@ -154,6 +159,7 @@ struct cache_place {
 	struct cache_set *set;
 	__u32 first; /* the set's first entry */
 	__u32 tag;
+	__u32 home; /* the preferred way */
 };
 
 static __always_inline struct cache_place place_of(const struct cache_key *key, bool is_up)
@@ -165,7 +171,26 @@ static __always_inline struct cache_place place_of(const struct cache_key *key, 
 	hash = mix(hash, key->line);
 	at = ((hash >> 32) * sets >> 32) + (is_up ? 0 : sets);
 	return (struct cache_place){ bpf_map_lookup_elem(&cache_directory, &at), at * CACHE_WAYS,
-				     (hash & ~MARK_INDEX_MASK) | (MARK_INDEX_MASK + 1) };
+				     (hash & ~MARK_INDEX_MASK) | (MARK_INDEX_MASK + 1),
+				     ((__u8)(hash >> 32) * (CACHE_WAYS - 1) >> 8) + 1 };
+}
+
+static __always_inline union cached *entry_at(const struct cache_place *place, __u32 way)
+{
+	__u32 at = place->first + way;
+
+	return bpf_map_lookup_elem(&cache_entries, &at);
+}
+
+/* Starts to fetch a CPU cache line. */
+static __always_inline void prefetch(const void *line)
+{
+	(void)*(volatile const __u64 *)line;
+}
+
+static __always_inline bool is_refresh_due(const union cached *entry, __u64 now)
+{
+	return now > entry->head.filled_ns + ((__u64)entry->up.due << TICK_SHIFT);
 }
 
 /* Returns the way with this tag, or 0. */
@@ -198,27 +223,31 @@ enum { CACHE_BYPASS, CACHE_MISS, CACHE_EXPIRED, CACHE_HIT };
 static __always_inline int cache_get(union cached *copy, bool is_up, bool changes_state, __u64 now)
 {
 	struct cache_place place = place_of(&copy->head.key, is_up);
-	__u32 way = place.set ? find_way(place.set, place.tag) : 0, at, index;
+	union cached *entry = entry_at(&place, place.home);
 	__u64 filled_ns, *own_change, *any_change;
 	struct counters *counters;
-	union cached *entry;
+	__u32 way, index;
 
+	if (!place.set || !entry)
+		return CACHE_BYPASS;
+	prefetch(&entry->head);
+	prefetch(&entry->up.session);
+	way = (*way_at(place.set, place.home) ^ place.tag) <= MARK_INDEX_MASK ? place.home : find_way(place.set, place.tag);
 	if (!way)
 		return changes_state ? CACHE_BYPASS : CACHE_MISS;
 	if (changes_state) {
 		*way_at(place.set, way) = 0;
 		return CACHE_BYPASS;
 	}
-	at = place.first + way;
 	index = *way_at(place.set, way) & MARK_INDEX_MASK;
-	entry = bpf_map_lookup_elem(&cache_entries, &at);
+	entry = entry_at(&place, way);
 	counters = bpf_map_lookup_elem(&session_flows, &index);
 	own_change = bpf_map_lookup_elem(&changes, &index);
 	any_change = only_entry(&changes);
 	if (!entry || !counters || !own_change || !any_change)
 		return CACHE_MISS;
-	/* Start to fetch the counters. */
-	(void)*(volatile __u64 *)(is_up ? &counters->up : &counters->down);
+	prefetch(is_up ? &counters->up : &counters->down);
+	prefetch(own_change);
 	filled_ns = *(volatile __u64 *)&entry->head.filled_ns;
 	read_barrier();
 	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
@@ -230,7 +259,7 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 	if ((filled_ns & BEING_WRITTEN) || filled_ns != *(volatile __u64 *)&entry->head.filled_ns)
 		return CACHE_MISS;
 	copy->head.filled_ns = filled_ns;
-	return now > filled_ns + ((copy->up.refreshed + REFRESH_TICKS) << TICK_SHIFT) ? CACHE_EXPIRED : CACHE_HIT;
+	return is_refresh_due(copy, now) ? CACHE_EXPIRED : CACHE_HIT;
 }
 
 /* Adds or replaces an entry, unless a newer one is in its way. */
@@ -239,22 +268,24 @@ __noinline int cache_put(const union cached *copy, __u32 is_up)
 	__u64 filled_ns, old_ns, min_age_ns = 0;
 	struct cache_place place;
 	union cached *entry;
-	__u32 way, at;
+	__u32 way;
 
 	if (!copy)
 		return 0;
 	place = place_of(&copy->head.key, is_up);
-	if (!place.set)
+	entry = entry_at(&place, place.home);
+	if (!place.set || !entry)
 		return 0;
 	way = find_way(place.set, place.tag);
 	if (!way)
-		way = find_way(place.set, 0);
+		way = *way_at(place.set, place.home) ? find_way(place.set, 0) : place.home;
+	if (!way && is_refresh_due(entry, copy->head.filled_ns))
+		way = place.home;
 	if (!way) {
 		way = place.set->ways[0] = place.set->ways[0] % (CACHE_WAYS - 1) + 1;
 		min_age_ns = CACHE_PROTECTED_NS;
 	}
-	at = place.first + way;
-	entry = bpf_map_lookup_elem(&cache_entries, &at);
+	entry = entry_at(&place, way);
 	if (!entry)
 		return 0;
 	filled_ns = copy->head.filled_ns & ~BEING_WRITTEN;

@@ -13,7 +13,7 @@
 /* Timeouts in ticks. src/nat.rs has the same limits. */
 #define IDLE_UDP 280	     /* RFC 4787 REQ-5 */
 #define IDLE_UDP_BRIEF 28    /* REQ-5a: DNS and NTP, whose clients take a new port each time */
-#define IDLE_TCP 6950	     /* RFC 5382 REQ-5, established */
+#define IDLE_TCP 7160	     /* RFC 5382 REQ-5, established, plus REFRESH_TCP_TICKS */
 #define IDLE_TCP_TRANSIENT 225  /* the same, opening and closing */
 #define IDLE_ICMP 56	     /* RFC 5508 REQ-2 */
 /* In a full block, mappings that are half-open, closed or only used for DNS or NTP may be reused after this. */

@@ -131,7 +131,7 @@ impl Mapping {
 /// Returns the idle timeout of a mapping in ticks. Mirrors `idle_max` in `bpf/nat.h`.
 fn idle_max(protocol: u8, state: u8) -> u32 {
     match (protocol, state) {
-        (TCP, OPEN) => 6950,
+        (TCP, OPEN) => 7160,
         (TCP, _) => 225,
         (ICMP, _) => 56,
         (_, OPEN) => 280,

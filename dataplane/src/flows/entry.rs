@@ -135,7 +135,7 @@ impl FlowEntry {
     /// Returns the idle timeout in ticks.
     fn timeout(&self) -> u32 {
         match self.key.protocol {
-            TCP if self.has(ESTABLISHED) && !self.has(RESET) && !self.has(FINISHED) => 6950,
+            TCP if self.has(ESTABLISHED) && !self.has(RESET) && !self.has(FINISHED) => 7160,
             TCP => 56,
             _ if self.value.roles & BRIEF != 0 => 28,
             _ if self.has(SEEN_REPLY) => 280,

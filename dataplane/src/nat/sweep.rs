@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 
 /// Idle timeouts under pressure, in ticks. The first mirrors `IDLE_PRESSURE` in `bpf/nat.h`.
 const IDLE_PRESSURE: u32 = 10;
-const IDLE_PRESSURE_LONG: u32 = 280;
+/// Five minutes after the last packet that the flow cache may hide (`REFRESH_TCP_TICKS`).
+const IDLE_PRESSURE_LONG: u32 = 280 + 224;
 /// The table is under pressure above three quarters of `MAPPINGS_MAX`. Shorter timeouts then
 /// apply; otherwise a few hundred subscribers using all their ports could starve the rest.
 const PRESSURE_THRESHOLD: u64 = (1 << 21) / 4 * 3;
@@ -64,7 +65,7 @@ mod tests {
     #[test]
     fn timeouts_shrink_under_pressure() {
         let of = |protocol, state| [false, true].map(|p| idle_timeout(protocol, state, p));
-        assert_eq!(of(TCP, OPEN), [6950, 280]);
+        assert_eq!(of(TCP, OPEN), [7160, 504]);
         assert_eq!(of(TCP, 0), [225, 10]);
         assert_eq!(of(UDP, OPEN), [280, 280]);
         assert_eq!(of(UDP, 0), [28, 10]);
