@@ -153,6 +153,14 @@ pub enum Phase {
     Closed,
 }
 
+impl Phase {
+    /// Whether a tunnel in this phase can have calls.
+    #[must_use]
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Established | Self::Draining)
+    }
+}
+
 /// A tunnel without its calls and messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {

@@ -83,7 +83,7 @@ impl std::fmt::Display for EndReason {
     }
 }
 
-/// An action or event for the driver. Tunnels and calls are reported when their change is committed.
+/// An action or event for the driver. Tunnels and the ends of calls are reported when their change is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a UDP datagram.
@@ -116,7 +116,7 @@ pub enum Action {
         /// Why.
         reason: EndReason,
     },
-    /// A call is ready for PPP.
+    /// A call is ready for PPP. After a failover, the former node may have reported it too.
     Connected {
         /// The call.
         call: CallId,
@@ -130,7 +130,7 @@ pub enum Action {
         /// Why.
         reason: EndReason,
     },
-    /// A PPP frame has arrived. It may precede its call's [`Action::Connected`].
+    /// A PPP frame has arrived.
     Frame {
         /// The call.
         call: CallId,
@@ -240,8 +240,7 @@ impl Lns {
     /// Whether a LAC may have a tunnel with this ID. Only open ones count, since the others need no secret.
     fn is_below_limit(&self, peer: SocketAddr, peer_id: u16, lac: &Lac) -> bool {
         let others = self.tunnels_of(peer.ip()).filter(|(_, head)| {
-            matches!(head.phase, Phase::Established | Phase::Draining)
-                && (head.peer, head.peer_id) != (peer, peer_id)
+            head.phase.is_open() && (head.peer, head.peer_id) != (peer, peer_id)
         });
         others.count() < lac.tunnels_max.into()
     }

@@ -114,7 +114,7 @@ impl Tunnel {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        matches!(self.head.phase, Phase::Established | Phase::Draining)
+        self.head.phase.is_open()
     }
 
     pub(crate) fn set_phase(&mut self, phase: Phase, now: Tick) {
@@ -145,7 +145,7 @@ impl Tunnel {
             let handled = match message.kind {
                 // These can end only their own call.
                 kind::OCRQ..=kind::SLI if self.is_open() => {
-                    self.on_call_message(incoming.session, &message, lac, now)
+                    self.on_call_message(incoming.session, &message, lac, now, out)
                 }
                 _ if self.head.phase == Phase::Closed => Err(DropReason::Unexpected(message.kind)),
                 0 | 17.. if message.is_optional => Err(DropReason::Unexpected(message.kind)),
@@ -233,12 +233,14 @@ impl Tunnel {
         message: &Message<'_>,
         lac: &Lac,
         now: Tick,
+        out: &mut Vec<Action>,
     ) -> Result<(), DropReason> {
         let peer_id = message.assigned_id(attribute::ASSIGNED_SESSION_ID);
         match message.kind {
             kind::ICRQ | kind::OCRQ => self.on_call_request(peer_id?, message, lac, now),
             kind::ICCN => self
                 .connect(session, message)
+                .map(|connected| out.push(connected))
                 .inspect_err(|why| self.disconnect(session, EndReason::Refused(*why))),
             kind::CDN => {
                 // Before the ICRP, the LAC knows only its own ID.
@@ -297,7 +299,8 @@ impl Tunnel {
         Ok(())
     }
 
-    fn connect(&mut self, session: u16, message: &Message<'_>) -> Result<(), DropReason> {
+    /// PPP need not wait for the commit: the call is stored since its ICRP, and the LAC repeats the ICCN to the next node.
+    fn connect(&mut self, session: u16, message: &Message<'_>) -> Result<Action, DropReason> {
         let call = self.calls.get_mut(&session).ok_or(DropReason::UnknownSession)?;
         message.check()?;
         if message.get(attribute::SEQUENCING_REQUIRED).is_some() {
@@ -308,9 +311,7 @@ impl Tunnel {
         read_info(&mut call.info, message);
         self.changed_calls.insert(session, None);
         let proxy = read_proxy(message).map(Box::new);
-        self.after_next_commit
-            .push(Action::Connected { call: CallId { tunnel: self.id, session }, proxy });
-        Ok(())
+        Ok(Action::Connected { call: CallId { tunnel: self.id, session }, proxy })
     }
 
     /// Forgets a call, and returns the LAC's ID for it.

@@ -3,7 +3,7 @@
 use super::State;
 use super::apply::Effects;
 use crate::command::{EndTunnel, OpReply, Refusal, TunnelChange};
-use model::l2tp::{CallId, Phase, Saved, TunnelEnd, Update};
+use model::l2tp::{CallId, Saved, TunnelEnd, Update};
 use model::{DownReason, GroupId, IpNet, PppTransport, UnixMs};
 use std::net::Ipv4Addr;
 
@@ -67,7 +67,7 @@ impl State {
     /// Whether a network has an end of an established tunnel. Routed to a session, it would cut off the tunnel.
     pub(super) fn has_tunnel_in(&self, network: IpNet) -> bool {
         self.tunnels().any(|Tunnel { address, saved: Saved { head, .. }, .. }| {
-            matches!(head.phase, Phase::Established | Phase::Draining)
+            head.phase.is_open()
                 && [head.peer.ip(), (*address).into()].iter().any(|end| network.contains(end))
         })
     }

@@ -120,9 +120,11 @@ impl L2tpAccess {
 
     /// Makes the calls without a session negotiate LCP again.
     fn readmit(&mut self, tunnel: &Tunnel, state: &State) {
-        for (&session, _) in tunnel.saved.calls.iter().filter(|(_, call)| call.is_connected) {
+        for &session in tunnel.saved.calls.keys() {
             let call = CallId { tunnel: tunnel.id, session };
-            if state.session_by_link(tunnel.group, LinkId::L2tp(call)).is_none() {
+            if self.lns.call(call).is_some_and(|(_, call)| call.is_connected)
+                && state.session_by_link(tunnel.group, LinkId::L2tp(call)).is_none()
+            {
                 self.admission.push(call, None);
             }
         }

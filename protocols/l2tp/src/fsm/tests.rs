@@ -394,3 +394,21 @@ fn wrong_numbers_do_no_harm_once_the_lac_has_answered_the_new_node() {
         assert!(f.deliver(PEER, Packet::Control(Control { nr: 99, ..f.next })).is_empty());
     }
 }
+
+#[test]
+fn ppp_begins_before_the_iccn_is_stored_or_acknowledged() {
+    let mut f = Fixture::with_call();
+    f.send(0, &icrq(101));
+    let iccn = Packet::Control(Control { session: 2, body: &body(ICCN, &[]), ..f.next });
+    for packet in [iccn, Packet::Data { tunnel: 1, session: 2, ppp: &[0xc0, 0x21] }] {
+        f.lns.on_datagram(PEER, &packet.emit(), [0; 18], f.now, &f.cfg);
+    }
+    let actions = f.lns.poll(f.now, &f.cfg);
+    assert!(
+        matches!(
+            actions[..],
+            [Action::Connected { .. }, Action::Frame { .. }, Action::Commit { .. }]
+        ),
+        "{actions:?}"
+    );
+}
