@@ -198,6 +198,13 @@ async fn scenario(
         site.accounting().await,
     );
     checks.note("control", "tshark decodes every control message", capture.decode());
+    if args.core == Core::Shared {
+        checks.note(
+            "control",
+            "a node's or the router's address is refused",
+            site.taken_addresses().await,
+        );
+    }
     commit(&site.lab.cluster, "l2tp", json!({})).await?;
     let closed = until("the port closes", TIMEOUT, || control::no_port().map(drop)).await;
     checks.note("control", "disabling L2TP closes the port", closed.map(|()| String::new()));

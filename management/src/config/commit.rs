@@ -100,6 +100,7 @@ async fn host_errors(context: &NodeContext, state: &State, compiled: &Compiled) 
     let mut errors = firewall_errors(context, state, compiled).await;
     errors.extend(interface_errors(context, state, &compiled.config).await);
     errors.extend(address_errors(context, state, compiled));
+    errors.extend(super::l2tp::core_address_error(context, state, &compiled.config.l2tp));
     errors.extend(service_errors(context, state, &compiled.config).await);
     errors.extend(vpn_errors(context, state, &compiled.config.vpn).await);
     errors.extend(uplink_errors(context, state, &compiled.config.uplinks));

@@ -3,6 +3,7 @@
 use crate::subscribers::tunnels::{open_tunnels, session_count};
 use api::types::config::{L2tpConfig, path};
 use api::types::{Configuration, FieldError};
+use gateway::context::NodeContext;
 use gateway::settings::{cluster_access, running};
 use raft_store::{State, Tunnel};
 use std::collections::BTreeMap;
@@ -22,6 +23,25 @@ pub(super) fn address_error(config: &Configuration, state: &State) -> Option<Fie
         || (is_new && cluster_access(state).addresses.contains(&address));
     let why = "is the address of a cluster member: L2TP needs an address of its own";
     is_taken.then(|| FieldError::new("l2tp.address", why))
+}
+
+/// Refuses a new endpoint address that this node or its router has on the core. The active node would claim it by ARP.
+pub(super) fn core_address_error(
+    context: &NodeContext,
+    state: &State,
+    config: &L2tpConfig,
+) -> Option<FieldError> {
+    let address =
+        config.address.filter(|_| config.address != running(state).config.l2tp.address)?;
+    let next_hop = context.eligibility.findings().borrow().routes.next_hop;
+    let holder = match context.holder(address, state) {
+        Some(node) => &node.name,
+        None => next_hop.filter(|hop| hop.router == address).map(|_| "the core router")?,
+    };
+    Some(FieldError::new(
+        "l2tp.address",
+        format!("is the address of {holder}: L2TP needs an address of its own"),
+    ))
 }
 
 /// Names the settings that have no effect.

@@ -2,6 +2,7 @@
 
 use super::{EACH, Site, TIMEOUT};
 use crate::access::checks::until;
+use crate::access::services::commit;
 use crate::lab::cluster::eventually;
 use crate::lab::netns::within;
 use crate::lab::quorum_faults::standby_of;
@@ -98,6 +99,16 @@ impl Site {
             .into_iter()
             .filter_map(|(id, sessions)| (sessions > 0).then_some(id))
             .collect())
+    }
+
+    pub(super) async fn taken_addresses(&self) -> Result<String> {
+        for last in [11, 12, 254] {
+            let taken = Ipv4Addr::new(10, 254, 0, last);
+            let result = commit(&self.lab.cluster, "l2tp.address", taken.to_string().into()).await;
+            let error = result.err().with_context(|| format!("{taken} was accepted"))?;
+            ensure!(format!("{error:#}").contains("needs an address of its own"), error);
+        }
+        Ok(String::new())
     }
 
     pub(super) async fn unknown_lac(&self) -> Result<String> {
