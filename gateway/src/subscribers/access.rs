@@ -442,11 +442,13 @@ impl Access {
         }
     }
 
-    /// Returns the MTUs of the access ports and of the core ports.
+    /// Returns the MTUs of the access ports and, for L2TP, of the core ports.
     fn mtus(&self) -> [u16; 2] {
         let mtus =
             self.context.dataplane.as_ref().map(|plane| [plane.access_mtu(), plane.core_mtu()]);
-        mtus.unwrap_or_default().map(|mtu| mtu.unwrap_or(ETHERNET_MTU))
+        let [access, core] = mtus.unwrap_or_default();
+        let has_lns = l2tp::address_of(self.group, &self.context.store.state()).is_some();
+        [access, core.filter(|_| has_lns)].map(|mtu| mtu.unwrap_or(ETHERNET_MTU))
     }
 
     fn shared(&self) -> Shared {
