@@ -162,7 +162,7 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
     let mut networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
     if state.groups().any(|group| is_remote(state, context.me, group.id)) {
         let state = state.clone();
-        match platform::spawn_blocking(move || outside_pools(&state)).await {
+        match crate::settings::scan(move || outside_pools(&state)).await {
             Ok(outside) => networks.extend(outside),
             Err(error) => warn!(%error, "cannot list the sessions' networks outside the pools"),
         }
