@@ -1,7 +1,7 @@
 //! The lines of the assignment log. Fields are separated by tabs, and times are Unix milliseconds:
 //!
 //! ```text
-//! assign|release|hold  TIME  REVISION  ACCT-SESSION-ID  USER  MAC  LINE  CIRCUIT-ID  REMOTE-ID  ADDRESS  RESOURCES
+//! assign|release|hold  TIME  REVISION  ACCT-SESSION-ID  USER  MAC  LINE  CIRCUIT-ID  REMOTE-ID  ADDRESS  RESOURCES  [SESSION]
 //! nat   TIME  RULE…
 //! mark  TIME  REVISION  [CLOCK-OFFSET]
 //! gap   FROM  UNTIL
@@ -143,6 +143,16 @@ impl Record {
             address: session.address,
             resources,
         }
+    }
+
+    /// Returns the resources in a record's line, without parsing the rest.
+    pub(super) fn resources_in(line: &str) -> impl Iterator<Item = Resource> {
+        const FIELDS_BEFORE: usize = 10;
+        line.split('\t')
+            .nth(FIELDS_BEFORE)
+            .unwrap_or_default()
+            .split(' ')
+            .filter_map(Resource::parse)
     }
 
     /// Whether another record has the same user, host and line.

@@ -80,8 +80,7 @@ impl Scan {
         let mut reader = segment.read()?;
         while let Some(text) = reader.next_text()? {
             // Most lines are about other addresses, and need no full parse.
-            let mut resources =
-                text.rsplit('\t').next().unwrap_or_default().split(' ').filter_map(Resource::parse);
+            let mut resources = Record::resources_in(text);
             if !text.starts_with(['m', 'g', 'n']) && !resources.any(|resource| is_wanted(&resource))
             {
                 continue;

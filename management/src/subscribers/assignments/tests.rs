@@ -115,6 +115,15 @@ impl Log {
 }
 
 #[test]
+fn a_session_with_a_random_accounting_id_is_found_after_its_end() {
+    let (mut log, mut ann) = (Log::new(), session(1, 7, "ann"));
+    Arc::make_mut(&mut ann).policy.early_id = Some(model::EarlyId(77));
+    log.write(10, [Change::SessionUp(ann.clone())]);
+    log.write(20, [down(ann)]);
+    assert_eq!(log.names("203.0.113.0", Some(8200), 15), ["ann"]);
+}
+
+#[test]
 fn any_address_port_and_time_gives_its_holder_across_files() {
     let mut log = Log::new();
     log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
