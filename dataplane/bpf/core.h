@@ -68,6 +68,20 @@ static __always_inline bool stays_on_node(const __u8 *vmac)
 	return !slot || fence_open(*slot) || is_set(ROUTED);
 }
 
+/* Addresses a packet for a public CGNAT address to its group, if another node on this segment is active for that. */
+static __noinline int to_other_node(struct __sk_buff *skb)
+{
+	struct group *group;
+	__be32 to = 0;
+	__u32 *slot;
+
+	if (skb->protocol != bpf_htons(ETH_P_IP) || bpf_skb_load_bytes(skb, AT_IP + IN(iphdr, daddr), &to, sizeof(to)))
+		return false;
+	slot = public_slot(to);
+	group = slot ? group_at(*slot) : NULL;
+	return group && !stays_on_node(group->vmac) && !bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0);
+}
+
 /*
  * Hairpinning (RFC 4787 REQ-9): reinjects a packet for one of our public addresses, if this node is active for the
  * group and the port is mapped or forwarded. Inbound fragments also take this path after reassembly. Returns TC_ACT_OK

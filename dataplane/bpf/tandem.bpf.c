@@ -415,7 +415,7 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 	}
 	if ((mark & MARK_HAIRPIN) && stays_on_node(eth->h_dest))
 		return to_ingress(skb, MARK_HAIRPIN);
-	if (is_hairpin_hop(eth->h_dest))
+	if (is_hairpin_hop(eth->h_dest) && !to_other_node(skb))
 		return drop_tc(DROP_NO_MAPPING);
 	if (!is_billed_later(mark & MARK_CLASS ? F_CLASS : 0)) {
 		bill_sender(mark, ip_bytes(skb));

@@ -2,18 +2,17 @@
 //!
 //! Hairpinned packets and reassembled fragments are translated as they leave the core port, so they need a route there
 //! even on a node without a default route. These routes are in the table `default`, which the kernel consults after
-//! `main` and which routing daemons do not announce. Their next hop does not exist: `core_egress` drops what it does
-//! not translate.
+//! `main` and which routing daemons do not announce. Their next hop does not exist: `core_egress` translates a packet, sends it
+//! to a group on another node, or drops it.
 
 use crate::error::DataplaneError;
 use crate::routing::pools::{DUMMY, ROUTE_PROTOCOL, Routes, route_key, via_onlink};
+use crate::routing::uplinks::HAIRPIN_TABLE;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// `RT_TABLE_DEFAULT`.
-const TABLE: u32 = 253;
 /// The next hop's address, which `is_hairpin_hop` in `bpf/core.h` recognises.
 pub(super) const HOP_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0];
 
@@ -24,8 +23,9 @@ impl Routes {
         networks: &BTreeSet<(u8, Ipv4Addr)>,
         core: u32,
     ) -> Result<(), DataplaneError> {
-        let ours =
-            || RouteMessageBuilder::<Ipv4Addr>::new().table_id(TABLE).protocol(ROUTE_PROTOCOL);
+        let ours = || {
+            RouteMessageBuilder::<Ipv4Addr>::new().table_id(HAIRPIN_TABLE).protocol(ROUTE_PROTOCOL)
+        };
         let route = |&(len, network): &(u8, Ipv4Addr)| {
             via_onlink(ours().destination_prefix(network, len).output_interface(core), DUMMY)
                 .build()

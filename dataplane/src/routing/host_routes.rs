@@ -4,9 +4,11 @@
 use crate::diff::Difference;
 use crate::error::DataplaneError;
 use crate::routing::pools::{Routes, locked_mtu};
+use crate::routing::uplinks::SUBSCRIBER_TABLE;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use futures::future::join_all;
 use ipnet::IpNet;
+use model::StaticRoute;
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
 };
@@ -42,26 +44,31 @@ pub(crate) struct HostRoute {
 pub(crate) type HostRoutes = BTreeMap<IpNet, HostRoute>;
 
 impl Routes {
-    /// Lists all routes that look like host routes.
-    pub(crate) async fn list_host_routes(&self) -> Result<HostRoutes, DataplaneError> {
-        let mut routes = Vec::new();
-        for protocol in [PROTOCOL, EXTERNAL_PROTOCOL] {
-            routes.extend(
-                dump_routes(
-                    &self.handle,
-                    RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build(),
-                )
-                .await?,
-            );
-            routes.extend(
-                dump_routes(
-                    &self.handle,
-                    RouteMessageBuilder::<Ipv6Addr>::new().protocol(protocol).build(),
-                )
-                .await?,
-            );
+    async fn list_in(
+        &self,
+        table: u32,
+        protocol: RouteProtocol,
+    ) -> Result<HostRoutes, DataplaneError> {
+        let mut routes = HostRoutes::new();
+        for query in [
+            RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).protocol(protocol).build(),
+            RouteMessageBuilder::<Ipv6Addr>::new().table_id(table).protocol(protocol).build(),
+        ] {
+            routes.extend(dump_routes(&self.handle, query).await?.iter().filter_map(parse));
         }
-        Ok(routes.iter().filter_map(parse).collect())
+        Ok(routes)
+    }
+
+    /// Lists all routes that look like host routes. One that differs from its copy has the MTU 0, so that both are repaired.
+    pub(crate) async fn list_host_routes(&self) -> Result<HostRoutes, DataplaneError> {
+        let mut routes = self.list_in(StaticRoute::MAIN, PROTOCOL).await?;
+        let external = self.list_in(StaticRoute::MAIN, EXTERNAL_PROTOCOL).await?;
+        let copies = self.list_in(SUBSCRIBER_TABLE, EXTERNAL_PROTOCOL).await?;
+        for (net, route) in external.iter().chain(&copies) {
+            let mtu = if external.get(net) == copies.get(net) { route.mtu } else { 0 };
+            routes.insert(*net, HostRoute { mtu, ..*route });
+        }
+        Ok(routes)
     }
 
     /// Updates the routes from `old` to `new`. Returns the first error, after all changes were attempted.
@@ -82,6 +89,7 @@ impl Routes {
                         old.get(net).is_some_and(|old| old.is_external),
                     )
                 })
+                .flat_map(with_copy)
                 .map(|message| self.handle.route().del(message).execute())
                 .collect();
             for deleted in join_all(requests).await {
@@ -91,6 +99,7 @@ impl Routes {
         for part in wrong.chunks(BATCH_SIZE) {
             let messages = part.iter().map(|(address, route, _)| route.message(*address));
             let requests: Vec<_> = messages
+                .flat_map(with_copy)
                 .map(|message| self.handle.route().add(message).replace().execute())
                 .collect();
             for added in join_all(requests).await {
@@ -113,6 +122,16 @@ impl HostRoute {
         message.attributes.extend(via.into_iter().chain(source).chain([locked_mtu(self.mtu)]));
         message
     }
+}
+
+/// Adds the same request for [`SUBSCRIBER_TABLE`], if the route is outside the pools.
+fn with_copy(message: RouteMessage) -> impl Iterator<Item = RouteMessage> {
+    let copy = message.attributes.contains(&RouteAttribute::Priority(EXTERNAL_METRIC)).then(|| {
+        let mut copy = message.clone();
+        copy.attributes.push(RouteAttribute::Table(SUBSCRIBER_TABLE));
+        copy
+    });
+    [message].into_iter().chain(copy)
 }
 
 fn route_to(net: IpNet, scope: RouteScope, is_external: bool) -> RouteMessage {

@@ -19,6 +19,10 @@ use std::net::{IpAddr, Ipv4Addr};
 pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(185);
 /// First routing table for gateways and gateway groups, and the priority of the first rule.
 pub const FIRST_TABLE: u32 = 18_500;
+/// The table with a copy of the routes to subscribers outside the pools. One rule can thus exempt them all from the policies.
+pub const SUBSCRIBER_TABLE: u32 = FIRST_TABLE - 1;
+/// `RT_TABLE_DEFAULT`, which has the routes of the public CGNAT networks that need no gateway.
+pub const HAIRPIN_TABLE: u32 = 253;
 /// Priority of the last rule, a no-op that serves as a `goto` target.
 const END: u32 = 18_999;
 /// High metric, so that an operator's default route in a routing instance's table takes precedence.

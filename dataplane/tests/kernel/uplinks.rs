@@ -6,8 +6,8 @@ use crate::lab::{
     run_nft_optional_both_paths,
 };
 use crate::nat::{from_client, open, subscriber};
-use dataplane::StaticRoutes;
-use dataplane::uplinks::{Defaults, FIRST_TABLE, Hop, Rule, UplinkRoutes};
+use dataplane::uplinks::{Defaults, FIRST_TABLE, Hop, Rule, SUBSCRIBER_TABLE, UplinkRoutes};
+use dataplane::{SessionChange, SessionEntry, StaticRoutes};
 use model::MacAddr;
 use model::firewall::PortRange;
 use std::net::Ipv4Addr;
@@ -110,5 +110,25 @@ fn rules_are_idempotent_and_keep_the_fast_path() {
             assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().path, "fast", "{rules:?}");
         }
         assert_eq!(lab.node_command("ip", "rule"), before);
+    });
+}
+
+#[test]
+fn a_route_outside_the_pools_has_a_copy_that_is_repaired_and_removed_with_it() {
+    run_nft_optional("uplink-outside", Setup::default(), async |lab| {
+        open(lab).await;
+        let session =
+            SessionEntry { address: Ipv4Addr::new(198, 18, 7, 7), nat: None, ..subscriber() };
+        let routes = || lab.node_command("ip", "route show table all 198.18.7.7").lines().count();
+        lab.put(session).await;
+        assert_eq!(routes(), 2);
+        for table in [SUBSCRIBER_TABLE, model::StaticRoute::MAIN] {
+            ip(&format!("route del 198.18.7.7 table {table}")).unwrap();
+            lab.dp().reconcile(&[session]).await.unwrap();
+            assert_eq!(routes(), 2, "{table}");
+        }
+        assert_eq!(lab.dp().reconcile(&[session]).await.unwrap(), Default::default());
+        lab.apply(&[SessionChange::Remove(session)]).await;
+        assert_eq!(routes(), 0);
     });
 }

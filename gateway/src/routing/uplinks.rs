@@ -365,11 +365,17 @@ impl Uplinks {
         if let Some(endpoint) = running.config.l2tp.address {
             rules::apply_to_tunnels(&mut policy_rules, endpoint);
         }
+        let ranges = state.pools().filter_map(|pool| Some(pool.nat.as_ref()?.public));
+        let public = ranges
+            .flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0))
+            .map(IpNet::V4)
+            .collect();
+        let first = rules::for_subscribers(&policy_rules, context.config.core().shared(), &public);
         let (defaults, rules) = {
             let mut inner = self.lock();
             inner.configure(config, context, state);
             inner.select(config, clock::now());
-            (inner.defaults(config), inner.rules(config, policy_rules))
+            (inner.defaults(config), [first, inner.rules(config, policy_rules)].concat())
         };
         let refused = kernel.set_defaults(&defaults).await.map_err(|error| error.to_string())?;
         {

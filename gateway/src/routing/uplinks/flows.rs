@@ -162,9 +162,12 @@ fn describer<'a>(
         let ends = [(from, flow.source.1), (to, flow.destination.1)];
         let ends @ [src, dst] =
             ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));
+        let is_local = state.session_by_address(to).is_some();
         let resolve = |rules: &Vec<PolicyRule>| {
             tables.resolve(
-                rules.iter().filter(|rule| rule.matches(interface, flow.protocol, ends)),
+                rules
+                    .iter()
+                    .filter(|rule| !is_local && rule.matches(interface, flow.protocol, ends)),
                 to,
             )
         };

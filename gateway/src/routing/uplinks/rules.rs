@@ -5,14 +5,14 @@ use api::types::config::{
     DEFAULT_INSTANCE, LeakDirection, PacketMatch, UplinkProtocol, UplinksConfig,
 };
 use api::types::firewall::IpVersion;
-use dataplane::uplinks::Rule;
+use dataplane::uplinks::{HAIRPIN_TABLE, Rule, SUBSCRIBER_TABLE};
 use ipnet::IpNet;
 use model::firewall::PortRange;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Rank of the first policy. Lower ranks are for probes and exempt networks.
-const FIRST_RANK: u32 = 2;
+/// Rank of the first policy. Lower ranks are for probes and hairpinning, exempt networks, and subscribers outside the pools.
+const FIRST_RANK: u32 = 3;
 /// Ranks per policy: leaks, target and fallback.
 const RANKS: u32 = 3;
 
@@ -179,6 +179,40 @@ pub(super) fn apply_to_tunnels(rules: &mut Vec<PolicyRule>, endpoint: Ipv4Addr) 
         }
     }
     rules.dedup();
+}
+
+/// Returns the rules that keep packets for subscribers away from the gateways: from those of the policies, and from the
+/// host's own, which may be dead. Fragments for the `public` CGNAT networks are routed from the `core` port back to it.
+pub(super) fn for_subscribers(
+    rules: &[PolicyRule],
+    core: Option<&str>,
+    public: &BTreeSet<IpNet>,
+) -> Vec<Rule> {
+    let ingress = BTreeSet::from_iter(
+        rules
+            .iter()
+            .filter_map(|PolicyRule { rule, .. }| Some((rule.interface.as_deref()?, rule.is_v6))),
+    );
+    let from = |name: &str, table| Rule {
+        interface: Some(name.to_owned()),
+        table: Some(table),
+        ..Rule::default()
+    };
+    let mut all = Vec::from_iter(ingress.iter().map(|&(name, is_v6)| Rule {
+        rank: 2,
+        is_v6,
+        ..from(name, SUBSCRIBER_TABLE)
+    }));
+    if let Some(core) = core.filter(|_| !rules.is_empty()) {
+        for name in BTreeSet::from_iter(ingress.iter().map(|(name, _)| *name).chain([core])) {
+            all.extend(
+                public
+                    .iter()
+                    .map(|net| Rule { networks: [None, Some(*net)], ..from(name, HAIRPIN_TABLE) }),
+            );
+        }
+    }
+    all
 }
 
 impl PolicyRule {

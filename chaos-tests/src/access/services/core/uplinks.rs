@@ -222,7 +222,24 @@ impl Site {
             "when an uplink fails, the flow moves to the other within the hysteresis",
             uplinks.fail_first().await,
         );
+        checks.note(
+            "uplinks",
+            "CGNAT needs no live default gateway for fragments",
+            self.without_default_gateway().await,
+        );
         Ok(uplinks)
+    }
+
+    async fn without_default_gateway(&self) -> Result<String> {
+        let ns = node_ns(self.cluster.owner().await?.0);
+        let via =
+            |last: u8| ip_batch(Some(&ns), &format!("route replace default via 10.254.0.{last}\n"));
+        via(249)?;
+        let pinged = run(
+            "ip",
+            &["netns", "exec", &self.client.ns, "fping", "-q", "-b3000", &TARGET.to_string()],
+        );
+        via(254).and(pinged)
     }
 
     /// Waits until the active node's kernel spreads 64 destinations of the subscriber over `want` routers.
