@@ -173,6 +173,12 @@ impl Server {
         Self { keepalive: self.keepalive.map(|new| continued.unwrap_or(new)), ..self }
     }
 
+    /// Makes a resumed link send a CHAP Success with its first echo, unless the peer shows by then that it has had one.
+    #[must_use]
+    pub fn with_success_in_doubt(self) -> Self {
+        Self { peer_started_ncp: false, ..self }
+    }
+
     /// Consumes one event; the only place where the engine changes.
     #[must_use]
     pub fn step(&mut self, event: Event<'_>, now: Tick, cfg: &ServerConfig) -> Vec<Action> {
@@ -189,6 +195,7 @@ impl Server {
             }
             Event::Deadline => self.expire(&mut run),
             Event::TrafficSeen => {
+                self.peer_started_ncp |= self.auth.is_none();
                 if let Some(keepalive) = &mut self.keepalive {
                     keepalive.on_traffic(now, cfg.echo_interval);
                 }
@@ -423,6 +430,8 @@ impl Server {
             Err(error) => return self.dropped.record(error),
         };
         match protocol {
+            // The peer of a resumed link may have used PAP.
+            protocol::CHAP if self.auth.is_none() => {}
             protocol::LCP | protocol::PAP | protocol::CHAP => {
                 self.close(DownReason::NegotiationFailed, "a needed protocol was rejected", run);
             }
@@ -484,7 +493,10 @@ impl Server {
         }
         match keepalive.expire(run.now, run.cfg.echo_interval, run.cfg.echo_unanswered_max) {
             KeepaliveAction::Wait => {}
-            KeepaliveAction::Probe(id) => run.send(self.lcp.options.probe(id)),
+            KeepaliveAction::Probe(id) => {
+                run.send(self.lcp.options.probe(id));
+                self.replace_lost_success(run);
+            }
             // The peer is unreachable, so skip the Terminate-Request.
             KeepaliveAction::Dead => self.finish(DownReason::LostCarrier, run),
         }

@@ -4,7 +4,7 @@ use super::{Action, AuthOutcome, Phase, RECONNECT_MESSAGE, Run, Server};
 use crate::auth::{self, Authenticator};
 use crate::config::{AuthProtocol, Seed};
 use crate::error::WireError;
-use crate::wire::Packet;
+use crate::wire::{self, Packet};
 use model::DownReason;
 
 impl Server {
@@ -91,6 +91,14 @@ impl Server {
             Some(_) if self.phase == Phase::Network => {}
             Some(_) if self.granted => self.start_networks(run),
             Some(_) => self.phase = Phase::Authorize,
+        }
+    }
+
+    /// Sends a Success for the former server, whose identifier is unknown. pppd ignores the identifier, and would
+    /// otherwise wait for ever. With MS-CHAPv2 it fails to verify the message, and dials again.
+    pub(super) fn replace_lost_success(&mut self, run: &mut Run<'_>) {
+        if self.auth.is_none() && !std::mem::replace(&mut self.peer_started_ncp, true) {
+            run.send(wire::frame(wire::protocol::CHAP, auth::chap::SUCCESS, 0, &[]));
         }
     }
 

@@ -437,3 +437,19 @@ fn peer_traffic_postpones_an_echo() {
     fixture.now = Tick::from_ms(60_000);
     assert!(matches!(fixture.step(Event::Deadline).as_slice(), [Action::Send(_)]));
 }
+
+#[test]
+fn a_resumed_link_sends_one_success_to_a_peer_that_may_have_missed_it() {
+    for has_traffic in [false, true] {
+        let mut fixture = Fixture::resumed();
+        fixture.server = fixture.server.with_success_in_doubt();
+        let mut sent = if has_traffic { fixture.step(Event::TrafficSeen) } else { Vec::new() };
+        for _ in 0..2 {
+            fixture.now = fixture.server.deadline().unwrap();
+            sent.extend(fixture.step(Event::Deadline));
+        }
+        sent.retain(|action| *action == sends(protocol::CHAP, chap::SUCCESS, 0, &[]));
+        assert_eq!(sent.len(), usize::from(!has_traffic));
+        assert_eq!(fixture.receive(protocol::LCP, code::PROTOCOL_REJECT, 1, &[0xc2, 0x23]), []);
+    }
+}

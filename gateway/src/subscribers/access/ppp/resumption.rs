@@ -12,6 +12,8 @@ use std::time::Duration;
 /// Links resumed at a time.
 const BATCH: usize = 50;
 const INTERVAL: Duration = Duration::from_millis(20);
+/// A session of this age has finished its negotiation, or has been ended.
+const NEGOTIATION_S: u64 = 120;
 
 /// The sessions that have yet to be resumed.
 pub(super) struct Backlog {
@@ -82,6 +84,9 @@ impl PppLinks {
             rechallenge_at: rechallenge_at(session, state, now),
             ..Link::new(carrier, ppp, saved.agent.clone())
         };
+        if link.packets_sent == 0 && state.time() < session.started_at.plus_secs(NEGOTIATION_S) {
+            link.ppp = link.ppp.with_success_in_doubt();
+        }
         if let Some(former) =
             self.former.remove(&saved.transport).filter(|former| former.session == link.session)
         {
