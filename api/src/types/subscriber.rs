@@ -2,7 +2,7 @@
 
 use super::FieldError;
 use crate::error::ApiError;
-use model::{GroupService, Ipv6Net, MacAddr, RATE_BPS_MAX, Revision, SessionId, SessionKind};
+use model::{Ipv6Net, MacAddr, RATE_BPS_MAX, Revision, SessionId, SessionKind};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -41,15 +41,6 @@ impl From<&SessionKind> for SessionType {
             },
             SessionKind::Dhcp(_) => Self::Dhcp,
             SessionKind::Static(_) => Self::Static,
-        }
-    }
-}
-
-impl From<GroupService> for SessionType {
-    fn from(service: GroupService) -> Self {
-        match service {
-            GroupService::Pppoe => Self::Pppoe,
-            GroupService::Dhcp => Self::Dhcp,
         }
     }
 }

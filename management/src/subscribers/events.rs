@@ -74,7 +74,7 @@ fn data(
         bytes_out: usage.map(|usage| usage.octets_down),
         seconds: reason.map(|_| duration_ms / 1000),
         id: session.id,
-        session_type: session.kind.service().into(),
+        session_type: (&session.kind).into(),
         username: session.username.clone(),
         ip_address: session.address,
         interface: session.line_name(),

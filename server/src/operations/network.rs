@@ -196,7 +196,7 @@ pub async fn list_shaped(
         let (shaper, line) = shaped.map_or(("none", Overhead::IP), |s| (s.by, s.overhead));
         Some(ShapedSession {
             id: s.id,
-            session_type: s.kind.service().into(),
+            session_type: (&s.kind).into(),
             username: s.username.clone(),
             interface: s.line_name(),
             rate_down: s.rate.down_bps,

@@ -2,6 +2,7 @@
 
 use crate::support::l2tp::{LAC, LNS, lose_tunnel, open_tunnel};
 use crate::support::site::Site;
+use api::types::event::{EventId, EventQuery, StreamItem};
 use api::types::l2tp::L2tpTunnelState;
 use api::types::past::DisturbanceQuery;
 use api::types::problem::HealthCheck;
@@ -126,5 +127,22 @@ async fn the_console_shows_drains_and_closes_a_tunnel() {
         let page = page.send().await.unwrap().text().await.unwrap();
         assert!(page.contains(want), "{path}: {page}");
         assert!(!["<lac1>", "s3cret", "port0"].iter().any(|text| page.contains(text)), "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_have_the_type_of_their_session() {
+    let (site, _) = site().await;
+    let member = site.daemon.member.get().unwrap();
+    let last_event_id = Some(EventId::all_of(member.context.store.state().applied()));
+    open_tunnel(member, 8, 1).await;
+    let mut events =
+        site.client().await.follow_events(EventQuery { last_event_id, ..EventQuery::default() });
+    loop {
+        if let StreamItem::Event(event) = events.next().await.unwrap()
+            && event.data.interface == "l2tp.8.1"
+        {
+            return assert_eq!(event.data.session_type.to_string(), "L2TP");
+        }
     }
 }
