@@ -61,7 +61,9 @@ fn desired(context: &NodeContext, state: &State) -> RoutedGroups {
 }
 
 async fn check_mtu(context: &NodeContext) {
-    let needed = u32::from(PACKET_BYTES_MAX + Core::RELAY_BYTES);
+    let l2tp = &running(&context.store.state()).config.l2tp;
+    let tunnelled = l2tp.address.map_or(0, |_| l2tp.mtu + model::l2tp::OVERHEAD_BYTES);
+    let needed = u32::from(PACKET_BYTES_MAX.max(tunnelled) + Core::RELAY_BYTES);
     let mut links = dataplane::host::links().await.unwrap_or_default();
     links.retain(|link| context.config.core().has(&link.name) && link.mtu < needed);
     let impact = "Full-size packets cannot be relayed, so downloads stall for some seconds after a failover.";

@@ -222,7 +222,8 @@ impl L2tpAccess {
                 self.counters.add("l2tp_tunnel", "resynchronised");
                 warn!(
                     tunnel,
-                    messages, "skipped L2TP messages that were acknowledged without a quorum"
+                    messages,
+                    "skipped L2TP messages that the former active node may have acknowledged"
                 );
             }
             Action::Drop(reason) => self.on_drop(reason, sender, now),

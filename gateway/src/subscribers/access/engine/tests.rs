@@ -30,6 +30,7 @@ mod settings;
 mod statics;
 mod storm;
 mod stray_frames;
+mod tunnels;
 mod unconfirmed;
 mod users;
 
@@ -205,10 +206,11 @@ impl Fixture {
             }
             for output in outputs {
                 match output {
-                    Output::Send { frame, .. } => frames.push(frame),
+                    Output::Send { frame, .. }
+                    | Output::Tunnel(TunnelOutput::Datagram(_, frame)) => frames.push(frame),
                     Output::Login { id, request } => self.logins.push((id, *request)),
                     Output::CancelLogin(id) => self.cancelled.push(id),
-                    Output::Tunnel(output) => panic!("L2TP is not enabled: {output:?}"),
+                    Output::Tunnel(output) => panic!("unexpected {output:?}"),
                     Output::Propose { pending, op } => {
                         let batch =
                             SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![op] };

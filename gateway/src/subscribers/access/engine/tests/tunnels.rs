@@ -1,0 +1,94 @@
+//! Tests L2TP calls with proxy authentication at a RADIUS server.
+
+use super::*;
+use ::l2tp::lac::{Concentrator, Event, Settings};
+use model::l2tp::{CallInfo, Proxy, ProxyAuth};
+use serde_json::json;
+use std::net::SocketAddr;
+
+const LCP_CONFIGURE_REQUEST: [u8; 3] = [0xc0, 0x21, 1];
+
+fn fixture() -> Fixture {
+    let (mut fixture, server) =
+        (Fixture::new(10), json!({ "address": "192.0.2.10", "secret": "shared" }));
+    let lacs =
+        json!({ "one": { "address": "198.51.100.0/30" }, "other": { "address": "198.51.100.9" } });
+    fixture.configure(&json!({
+        "l2tp": { "address": "10.0.0.2", "lacs": lacs },
+        "radius": { "login": "radius", "authentication": { "servers": { "a": server } } },
+    }));
+    fixture
+}
+
+struct Lac(SocketAddr, Concentrator);
+
+impl Lac {
+    /// Opens a tunnel, and places a call from the same line as all others.
+    fn call(last: u8, fixture: &mut Fixture) -> Self {
+        let mut lac =
+            Self(([198, 51, 100, last], 1701).into(), Concentrator::new(Settings::default()));
+        let auth = ProxyAuth {
+            name: b"ann".to_vec(),
+            id: 1,
+            challenge: Some(vec![1; 16]),
+            response: Secret::new("r".repeat(16)).into(),
+        };
+        let mru = [1, 4, 5, 0x78];
+        let proxy = Proxy {
+            sent_options: [&mru[..], &[3, 5, 0xc2, 0x23, 5]].concat(),
+            received_options: mru.to_vec(),
+            auth: Some(auth),
+        };
+        lac.1.call(
+            &CallInfo { calling_number: b"line".to_vec(), ..CallInfo::default() },
+            Some(&proxy),
+        );
+        lac.exchange(fixture);
+        lac
+    }
+
+    /// Returns the PPP frames for the subscriber.
+    fn exchange(&mut self, fixture: &mut Fixture) -> Vec<Vec<u8>> {
+        let mut frames = Vec::new();
+        for _ in 0..10 {
+            for datagram in fixture.until(fixture.now.as_ms() + 50) {
+                self.1.receive(&datagram, fixture.now);
+            }
+            for event in self.1.poll(fixture.now) {
+                if let Event::Send(datagram) = event {
+                    fixture.engine.on_datagram(self.0, &datagram, &fixture.state, fixture.now);
+                } else if let Event::Frame { ppp, .. } = event {
+                    frames.push(ppp);
+                }
+            }
+        }
+        frames
+    }
+}
+
+#[test]
+fn a_rejected_call_ends_a_stale_session_only_of_its_own_wholesaler() {
+    let mut fixture = fixture();
+    let rejected = || LoginOutcome::Rejected { message: String::new() };
+    for (last, outcome, sessions) in
+        [(1, LoginOutcome::Accepted(Box::default()), 1), (9, rejected(), 1), (2, rejected(), 0)]
+    {
+        let mut lac = Lac::call(last, &mut fixture);
+        let (id, _) = fixture.take_login();
+        fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+        lac.exchange(&mut fixture);
+        assert_eq!(fixture.state.sessions().len(), sessions, "after the call from {last}");
+    }
+}
+
+#[test]
+fn a_call_that_waits_for_radius_negotiates_again_after_a_commit() {
+    let mut fixture = fixture();
+    let mut lac = Lac::call(1, &mut fixture);
+    fixture.take_login();
+    fixture.engine.abort_setups();
+    let clients = fixture.engine.take_clients();
+    fixture.take_over();
+    fixture.engine.set_clients(clients, &fixture.state, fixture.now);
+    assert!(lac.exchange(&mut fixture)[0].starts_with(&LCP_CONFIGURE_REQUEST));
+}
