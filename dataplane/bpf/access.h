@@ -214,8 +214,11 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	}
 	if (!(mark & MARK_UNBILLED))
 		count_packet(&counters->up, packet->bytes);
-	if (core && verdict == XDP_REDIRECT)
+	if (core && verdict == XDP_REDIRECT) {
+		if (is_sample_due())
+			sample_xdp(ctx, packet->bytes, cached->session.port, cached->hop.port);
 		return forward_up(ctx, cached, is_ipv6, core, mark, by);
+	}
 	eth = (void *)(long)ctx->data;
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return drop_xdp(DROP_MALFORMED);

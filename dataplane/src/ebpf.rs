@@ -16,6 +16,7 @@ pub(crate) mod map;
 pub(crate) mod nat_networks;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
+pub(crate) mod sampling;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod shared_array;
 #[cfg(test)]

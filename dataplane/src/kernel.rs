@@ -21,6 +21,7 @@ pub(crate) mod repair;
 mod route_audit;
 mod routed_core;
 mod routes6;
+mod sampling;
 mod session_maps;
 mod shared_addresses;
 mod slots;

@@ -18,7 +18,7 @@ use crate::sys::clock::{tick, ticks_to_s};
 use crate::sys::mutex::lock;
 use aya::maps::{HashMap, MapData, RingBuf};
 use model::GroupId;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -322,13 +322,36 @@ impl Nat {
     /// Returns the outside endpoint of a tracked flow, which is known only by its inside addresses.
     pub(crate) fn outside_of(&self, flow: &Flow) -> Option<(Ipv4Addr, u16)> {
         let (Some(address), port) = flow.source else { return None };
+        self.expected_outside(address, port, flow.protocol)
+    }
+
+    /// Returns the public address of an inside endpoint, with the port of its TCP or UDP mapping or else 0.
+    pub(crate) fn mapped(&self, inside: SocketAddrV4, protocol: u8) -> Option<SocketAddrV4> {
+        let (public, port) = self.expected_outside(*inside.ip(), inside.port(), protocol)?;
+        let key =
+            EndpointKey { address: public.octets(), port: port.to_be_bytes(), protocol, pad: 0 };
+        let is_own = |mapping: MappingValue| {
+            (mapping.address, mapping.port) == (inside.ip().octets(), inside.port().to_be_bytes())
+        };
+        let is_mapped =
+            [TCP, UDP].contains(&protocol) && lock(&self.mappings).get(&key, 0).is_ok_and(is_own);
+        Some(SocketAddrV4::new(public, if is_mapped { port } else { 0 }))
+    }
+
+    /// Returns where the mapping of an inside endpoint is, if it has one.
+    fn expected_outside(
+        &self,
+        address: Ipv4Addr,
+        port: u16,
+        protocol: u8,
+    ) -> Option<(Ipv4Addr, u16)> {
         let block = lock(&self.table).at(address)?.entry.nat?;
         let size = block.last_port - block.first_port + 1;
         let preferred = block.first_port + port.wrapping_sub(block.first_port) % size;
         let inside = EndpointKey {
             address: address.octets(),
             port: port.to_be_bytes(),
-            protocol: if [TCP, UDP].contains(&flow.protocol) { flow.protocol } else { ICMP },
+            protocol: if [TCP, UDP].contains(&protocol) { protocol } else { ICMP },
             pad: 0,
         };
         let moved = lock(&self.moved).get(&inside, 0).ok();

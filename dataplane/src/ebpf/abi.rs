@@ -145,6 +145,14 @@ layout!(
     GroupValue, 12, { vmac: [u8; 6], known: u8, pad: u8, id: u32 }
 );
 layout!(
+    /// `struct sample`.
+    SampleValue, 96, { bytes: u32, input: u32, output: u32, is_down: u32, head: [[u8; 16]; 5] }
+);
+layout!(
+    /// `struct sampler`.
+    SamplerValue, 112, { missed: u64, to_skip: u64, sample: SampleValue }
+);
+layout!(
     /// `struct capture_host`.
     CaptureHostValue, 12, { mac: [u8; 6], pad: u16, address: [u8; 4] }
 );

@@ -10,6 +10,7 @@ use crate::ebpf::counters::CounterMap;
 use crate::ebpf::flow_cache::{self, FlowCache};
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::ControlPolicer;
+use crate::ebpf::sampling::SamplingMaps;
 use crate::ebpf::shared_array::{Atomics, SharedArray};
 use crate::ebpf::trace::Tracer;
 use crate::ebpf::xdp::XdpProgram;
@@ -100,6 +101,7 @@ pub(crate) struct Maps {
     pub(crate) policer: ControlPolicer,
     /// Locked separately, because reading captured frames takes a while.
     pub(crate) capture: Arc<Mutex<CaptureMaps>>,
+    pub(crate) sampling: Arc<Mutex<SamplingMaps>>,
 }
 
 /// Group slot to quorum lease expiry, in ns of `CLOCK_BOOTTIME`.
@@ -215,6 +217,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         flow_cache: FlowCache::new(take_shared(&mut ebpf, "changes")?),
         unknown: take(&mut ebpf, "unknown_sources")?,
         capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
+        sampling: Arc::new(Mutex::new(sampling_maps(&mut ebpf)?)),
         policer: ControlPolicer {
             limits: None,
             rates: take(&mut ebpf, "control_limits")?,
@@ -241,6 +244,15 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let (single_buffer, used, attached, tracer) = Default::default();
     let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
     Ok(Loaded { programs, maps, fences, heard_at, counts, nat, flows, route_changes })
+}
+
+fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {
+    Ok(SamplingMaps {
+        rate: take(ebpf, "sampling_rate")?,
+        samplers: take(ebpf, "samplers")?,
+        packets: take(ebpf, "sampled_packets")?,
+        missed: 0,
+    })
 }
 
 fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {

@@ -37,6 +37,7 @@ mod return_probes;
 mod routed;
 mod routed_core;
 mod routes;
+mod sampling;
 mod scale;
 mod shaping;
 mod shared_address;
