@@ -145,6 +145,8 @@ pub enum ClientError {
     CodeNeeded {
         /// Challenge for the second step.
         challenge: Secret,
+        /// The question of a RADIUS server.
+        prompt: Option<String>,
     },
     /// The response is not in this API's format: it comes from another server or version.
     #[error("{url} returned status {status} with an unexpected body: {cause}")]

@@ -130,10 +130,10 @@ pub(crate) async fn log_in(
     let client = global.connect(urls.clone(), None, trust.clone())?;
     let request = LoginRequest { username: username.to_owned(), password };
     let answer = match client.login(&request).await {
-        Err(ClientError::CodeNeeded { challenge }) => {
+        Err(ClientError::CodeNeeded { challenge, prompt }) => {
             let code = match code {
                 Some(code) => code,
-                None => read_secret("code", "Code: ")?,
+                None => read_secret("code", &format!("{} ", prompt.as_deref().unwrap_or("Code:")))?,
             };
             let request = TotpLoginRequest {
                 challenge: Some(challenge),

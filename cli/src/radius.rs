@@ -27,9 +27,12 @@ pub(crate) enum RadiusCommand {
     Test {
         /// Username.
         username: String,
-        /// A name in `radius.authentication.servers`; default: the first.
+        /// The server's name in the configuration; default: the first.
         #[arg(long, value_name = "NAME")]
         server: Option<String>,
+        /// Test an operator's login at a server of `operator_login`, and show its role.
+        #[arg(long)]
+        operator: bool,
     },
     /// List the users created in batches.
     ///
@@ -116,8 +119,8 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
             let answer = client.radius_status().await?;
             output::answer(global.json, &answer, status_text)
         }
-        RadiusCommand::Test { username, server } => {
-            test(global.json, &client, username, server).await
+        RadiusCommand::Test { username, server, operator } => {
+            test(global.json, &client, username, server, operator).await
         }
         RadiusCommand::Users { page, after } => {
             let query = RadiusUserQuery { limit: Some(page.limit), after };
@@ -279,10 +282,16 @@ async fn test(
     client: &api::Client,
     username: String,
     server: Option<String>,
+    is_operator: bool,
 ) -> Result<(), CliError> {
     let password =
         Secret::new(login::read_secret("password", &format!("Password of {username}: "))?);
-    let answer = client.test_radius(&RadiusTestRequest { server, username, password }).await?;
+    let request = RadiusTestRequest { server, username, password };
+    let answer = if is_operator {
+        client.test_operator_login(&request).await?
+    } else {
+        client.test_radius(&request).await?
+    };
     output::answer(json, &answer, |test| {
         let lines = test.exchange.iter().map(event_line).chain(test.remarks.iter().cloned());
         lines.collect::<Vec<_>>().join("\n")

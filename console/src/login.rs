@@ -158,6 +158,8 @@ struct Page {
     next: String,
     username: String,
     challenge: Option<String>,
+    /// The question of a RADIUS server.
+    prompt: Option<String>,
     error: Option<String>,
     /// The name and link of each identity provider.
     providers: Vec<(String, String)>,
@@ -167,7 +169,14 @@ impl Page {
     async fn new(console: &Console, next: Option<&str>) -> Self {
         let next = local_path(next).to_owned();
         let providers = sso::links(console, &next).await;
-        Self { next, username: String::new(), challenge: None, error: None, providers }
+        Self {
+            next,
+            username: String::new(),
+            challenge: None,
+            prompt: None,
+            error: None,
+            providers,
+        }
     }
 }
 
@@ -206,7 +215,11 @@ async fn by_password(
         Ok(LoginAnswer::Tokens(tokens)) => logged_in(&tokens, next.as_deref()),
         Ok(LoginAnswer::Challenge(required)) => {
             let challenge = Some(required.challenge.expose().to_owned());
-            html(&Page { challenge, ..Page::new(&console, next.as_deref()).await })
+            html(&Page {
+                challenge,
+                prompt: required.prompt,
+                ..Page::new(&console, next.as_deref()).await
+            })
         }
         Err(refused) => {
             let error = Some(refused.to_string());

@@ -22,7 +22,7 @@ use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
 use monitoring::{health, mail};
 use std::sync::Arc;
-use subscribers::{assignments, plans, webhook};
+use subscribers::{assignments, flow_export, plans, webhook};
 use system::machine;
 
 /// Returns the handler for management requests from other nodes.
@@ -46,6 +46,8 @@ pub fn start(member: &Arc<Member>) {
     context.supervise("automatic bans", bans::run);
     context.supervise("plans", plans::run);
     assignments::start(context);
+    let counters = member.counters.clone();
+    context.supervise("flow export", move |context| flow_export::run(context, counters.clone()));
     context.supervise("reboots", machine::power::watch);
     context.supervise("package updates", machine::packages::watch);
 }

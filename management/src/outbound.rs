@@ -129,6 +129,13 @@ pub(crate) fn one_line(text: &str) -> String {
     text.replace(char::is_control, " ").chars().take(300).collect()
 }
 
+/// Returns a UDP socket that is connected to a server.
+pub(crate) async fn udp_to(server: std::net::SocketAddr) -> std::io::Result<tokio::net::UdpSocket> {
+    let socket =
+        tokio::net::UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+    socket.connect(server).await.map(|()| socket)
+}
+
 /// Returns the error for a failed request.
 pub(crate) fn failure(server: &str, cause: impl Display) -> ApiError {
     ApiError::Upstream { message: format!("{server}: {}", one_line(&cause.to_string())) }

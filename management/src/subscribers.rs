@@ -4,6 +4,8 @@ pub mod assignments;
 pub mod counters;
 pub mod customers;
 pub mod events;
+pub(crate) mod flow_export;
+mod ipfix;
 pub(crate) mod plans;
 pub mod policy;
 pub mod radius;

@@ -140,9 +140,9 @@ pub(crate) const OUTSIDE_SERVERS: PackageSet = PackageSet {
     packages: &["python3-aiosmtpd", "pebble", "redis-server"],
 };
 
-/// Collectors for the assignment log.
+/// Collectors for the assignment log and for flows, and a traffic generator.
 pub(crate) const COLLECTORS: PackageSet =
-    PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump"] };
+    PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump", "iperf3"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
 const SERVICES: [(&str, &str); 13] = [

@@ -159,6 +159,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Test flow export with nfdump, and operators' login with FreeRADIUS.
+    Noc {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Remove the leftovers of a lab: processes, namespaces, pinned BPF objects and files.
     Clean,
 }
@@ -178,6 +184,11 @@ impl LabTask {
                 scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
             Self::Addons { json } => scenario(&["addons"], &[debian::DHCP_CLIENTS], *json),
+            Self::Noc { json } => scenario(
+                &["noc"],
+                &[debian::DHCP_CLIENTS, debian::RADIUS, debian::COLLECTORS],
+                *json,
+            ),
             Self::Core { json } => {
                 scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }

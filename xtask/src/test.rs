@@ -47,6 +47,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: console", steps::console),
             Step::new("lab: core", steps::core),
             Step::new("lab: l2tp", steps::l2tp),
+            Step::new("lab: noc", steps::noc),
         ],
         &[
             Step::new("lab: billing", steps::billing),

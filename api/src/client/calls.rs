@@ -26,8 +26,8 @@ impl Client {
             LoginAnswer::Tokens(data) => {
                 Ok(Answer { data: *data, revision: answer.revision, body: answer.body })
             }
-            LoginAnswer::Challenge(ChallengeAnswer { challenge, .. }) => {
-                Err(ClientError::CodeNeeded { challenge })
+            LoginAnswer::Challenge(ChallengeAnswer { challenge, prompt, .. }) => {
+                Err(ClientError::CodeNeeded { challenge, prompt })
             }
         }
     }

@@ -19,6 +19,17 @@ impl Client {
         self.open_stream(&call.json(request)).await
     }
 
+    /// `POST /api/v1/auth/radius/test`.
+    pub async fn test_operator_login(
+        &self,
+        request: &RadiusTestRequest,
+    ) -> Result<Answer<RadiusTest>, ClientError> {
+        self.enveloped(
+            Call::new(Method::POST, &["api", "v1", "auth", "radius", "test"]).json(request),
+        )
+        .await
+    }
+
     /// `POST /api/v1/radius/test`.
     pub async fn test_radius(
         &self,

@@ -155,6 +155,9 @@ pub struct ChallengeAnswer {
     /// Challenge for `POST /api/v1/auth/totp/login`; valid for five minutes.
     #[schema(value_type = String)]
     pub challenge: Secret,
+    /// The question of a RADIUS server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
 }
 
 /// Response to a login: tokens or a 2FA challenge.

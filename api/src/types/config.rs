@@ -10,6 +10,7 @@ mod check;
 mod dashboard;
 mod ddns;
 mod dns;
+mod flow_export;
 mod ids;
 mod ipsec;
 mod ipv6;
@@ -19,6 +20,7 @@ mod mail;
 mod node;
 mod ntp;
 mod oauth;
+mod operator_login;
 mod options;
 mod path;
 pub(super) mod plan;
@@ -62,6 +64,7 @@ pub use dns::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsAclAction, DnsAclConfig, DnsConfig,
     DnsDomainConfig, DnsHostConfig, DnsRecordType, Upstream, is_domain,
 };
+pub use flow_export::{FlowCollectorConfig, FlowExportConfig, FlowProtocol};
 pub use ids::{
     IdsAction, IdsConfig, IdsOverrideConfig, IdsRulesetConfig, IdsSuppressionConfig,
     IdsSuppressionEnd,
@@ -73,6 +76,7 @@ pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
 pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleConfig};
+pub use operator_login::{OperatorLoginConfig, OperatorRoleConfig};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
 pub use path::{PathError, keys, path, text};
 pub use plan::{
@@ -220,6 +224,12 @@ pub struct Configuration {
     /// Single sign-on with OpenID Connect.
     #[serde(skip_serializing_if = "is_default")]
     pub oauth: OauthConfig,
+    /// Operators' login by RADIUS.
+    #[serde(skip_serializing_if = "is_default")]
+    pub operator_login: OperatorLoginConfig,
+    /// Export of sampled flows by IPFIX or NetFlow v9.
+    #[serde(skip_serializing_if = "is_default")]
+    pub flow_export: FlowExportConfig,
     /// Reverse proxy.
     #[serde(skip_serializing_if = "is_default")]
     pub proxy: ProxyConfig,

@@ -41,6 +41,10 @@ pub enum HealthCheck {
     AssignmentLog,
     /// Email, managed services and background tasks.
     Services,
+    /// Operators' login by RADIUS.
+    OperatorLogin,
+    /// The flow collectors, and the samples for them.
+    FlowExport,
     /// A check of a newer release.
     #[serde(other)]
     Other,
@@ -68,6 +72,8 @@ impl HealthCheck {
             Self::Certificates => "certificates",
             Self::AssignmentLog => "assignment_log",
             Self::Services => "services",
+            Self::OperatorLogin => "operator_login",
+            Self::FlowExport => "flow_export",
             Self::Other => "other",
         }
     }

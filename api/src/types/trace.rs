@@ -149,7 +149,7 @@ impl CaptureRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RadiusTestRequest {
-    /// A name in `radius.authentication.servers`; default: the first.
+    /// The server's name in the configuration; default: the first.
     #[serde(default)]
     pub server: Option<String>,
     /// User-Name.

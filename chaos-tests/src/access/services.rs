@@ -7,6 +7,7 @@ pub mod core;
 mod ddns;
 mod dns_stream;
 mod geoip;
+pub mod noc;
 mod wireguard;
 
 use super::checks::Checks;

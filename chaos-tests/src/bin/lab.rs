@@ -39,6 +39,8 @@ enum Task {
     Companions(access::services::ServicesArgs),
     /// Test the reverse proxy and the intrusion detection across a failover.
     Addons(access::services::ServicesArgs),
+    /// Test flow export and operators' login by RADIUS.
+    Noc(access::services::ServicesArgs),
     /// Test multi-WAN, BGP and IPsec across a failover.
     Core(access::services::ServicesArgs),
     /// Test plans, the walled garden, quotas and the assignment log with a billing system's attributes.
@@ -136,6 +138,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Access(_)
         | Task::Companions(_)
         | Task::Addons(_)
+        | Task::Noc(_)
         | Task::Core(_)
         | Task::Billing(_)
         | Task::Routed(_)
@@ -216,6 +219,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Access(args) => access::run(args).await,
         Task::Companions(args) => access::services::run(args).await,
         Task::Addons(args) => access::services::addons::run(args).await,
+        Task::Noc(args) => access::services::noc::run(args).await,
         Task::Billing(args) => access::services::billing::run(args).await,
         Task::Core(args) => access::services::core::run(args).await,
         Task::Routed(args) => bench::routed::run(args).await,

@@ -13,6 +13,7 @@ const LABELS: &[(&str, &str)] = &[
     ("ids", "Intrusion detection"),
     ("neighbors", "Neighbours"),
     ("oauth", "Single sign-on"),
+    ("operator_login", "Operator login by RADIUS"),
     ("prefix_len", "Prefix length"),
     ("proxy", "Reverse proxy"),
     ("rate_down", "Download rate"),

@@ -7,8 +7,7 @@ mod claims;
 mod discovery;
 mod error;
 
-pub use claims::Identity;
-
+use crate::auth::external::Identity;
 use crate::auth::secret::{derive, same_secret};
 use crate::outbound::{call_json, exchange, failure, one_line, trusting_client};
 use api::ApiError;

@@ -131,6 +131,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     errors.extend(unknown_nodes(&config, state));
     errors.extend(address_conflicts(&config, state));
     errors.extend(super::l2tp::address_error(&config, state));
+    errors.extend(crate::auth::radius::config_errors(&config.operator_login));
     errors.extend(gateway::subscribers::radius::table_errors(&config.radius));
     if !errors.is_empty() {
         return Err(errors);

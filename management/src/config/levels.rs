@@ -101,6 +101,8 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("radius.formats.session_id_in_request", 11),
     ("radius.on_unusable", 11),
     ("l2tp", 12),
+    ("flow_export", 13),
+    ("operator_login", 13),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

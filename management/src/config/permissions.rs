@@ -42,13 +42,16 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("dns", &[]),
     ("firewall", &[]),
     ("firewall.max_states", &[P::SettingsWrite]),
+    // A collector learns whom each subscriber talks to.
+    ("flow_export", &[P::SettingsWrite]),
     ("groups", &[]),
     ("ids", &[P::IdsWrite]),
     ("l2tp", &[]),
     ("mail", &[]),
     ("nodes", &[]),
-    // An identity provider can log anybody in with any role.
+    // An identity provider or RADIUS server can log anybody in with any role.
     ("oauth", P::ALL),
+    ("operator_login", P::ALL),
     ("ospf", &[]),
     ("plans", &[]),
     ("plugins", &[P::PluginsWrite]),

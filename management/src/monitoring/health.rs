@@ -7,6 +7,7 @@ mod cluster;
 pub mod doctor;
 mod l2tp;
 mod node;
+mod operator_login;
 mod stored;
 
 use crate::cluster::switchover::STATUS_TIMEOUT;
@@ -42,6 +43,7 @@ pub(crate) fn problems(
     all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
     all.extend(l2tp::idle_lacs(&state));
+    all.extend(operator_login::problems(&state));
     all.sort_by_key(|problem| (problem.severity, problem.check));
     all
 }

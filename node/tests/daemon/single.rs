@@ -17,6 +17,7 @@ mod interfaces;
 mod l2tp;
 mod local_users;
 mod network;
+mod operator_login;
 mod policy;
 mod radius;
 mod services;

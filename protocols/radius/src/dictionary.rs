@@ -47,6 +47,8 @@ pub mod vendor {
     pub const MICROSOFT: u32 = 311;
     /// Huawei.
     pub const HUAWEI: u32 = 2011;
+    /// Juniper.
+    pub const JUNIPER: u32 = 2636;
     /// Broadband Forum (ADSL Forum): access lines, RFC 4679 and TR-101.
     pub const ADSL_FORUM: u32 = 3561;
     /// Juniper's subscriber management, "ERX".
@@ -152,6 +154,8 @@ dictionary! {
         FRAMED_IPV6_POOL 100 "Framed-IPv6-Pool" Text
         ERROR_CAUSE 101 "Error-Cause" Integer
         DELEGATED_IPV6_PREFIX 123 "Delegated-IPv6-Prefix" Ipv6Prefix
+        MANAGEMENT_POLICY_ID 135 "Management-Policy-Id" Text
+        MANAGEMENT_PRIVILEGE_LEVEL 136 "Management-Privilege-Level" Integer
         FRAMED_IPV6_ADDRESS 168 "Framed-IPv6-Address" Ipv6
         DNS_SERVER_IPV6_ADDRESS 169 "DNS-Server-IPv6-Address" Ipv6
         ROUTE_IPV6_INFORMATION 170 "Route-IPv6-Information" Ipv6Prefix
@@ -197,6 +201,9 @@ dictionary! {
         HUAWEI_PRIMARY_DNS 135 "Huawei-Primary-DNS" Ipv4
         HUAWEI_SECONDARY_DNS 136 "Huawei-Secondary-DNS" Ipv4
         HUAWEI_DOWN_QOS_PROFILE_NAME 182 "Huawei-Down-QOS-Profile-Name" Text
+    }
+    vendor::JUNIPER => {
+        JUNIPER_LOCAL_USER_NAME 1 "Juniper-Local-User-Name" Text
     }
     vendor::ADSL_FORUM => {
         ADSL_AGENT_CIRCUIT_ID 1 "ADSL-Agent-Circuit-Id" Octets

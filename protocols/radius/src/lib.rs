@@ -88,6 +88,7 @@ mod fsm;
 mod health;
 mod identifiers;
 mod limits;
+pub mod operator;
 mod random;
 mod rates;
 mod request;

@@ -5,7 +5,7 @@
 //! The first release starts at level 7, so code outside this crate need not check for a lower one.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 12;
+pub const LEVEL_SUPPORTED: u32 = 13;
 
 /// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;

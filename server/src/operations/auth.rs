@@ -4,6 +4,7 @@ pub mod account;
 mod attempt;
 pub mod audit;
 pub mod credentials;
+mod external;
 pub mod keys;
 pub mod login;
 pub mod oauth;

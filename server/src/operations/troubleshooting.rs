@@ -14,6 +14,7 @@ use futures::{Stream, StreamExt as _};
 use gateway::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
+use management::auth::radius;
 use management::service::Api;
 use management::{subscribers::customers, subscribers::troubleshooting};
 use serde_json::{Value, json};
@@ -162,6 +163,34 @@ pub async fn test_radius_login(
     Ok(Enveloped(test, meta))
 }
 
+/// Test an operator's login at a RADIUS server
+///
+/// This node sends the request to one server of `operator_login`. The outcome is `accepted` only with a role. Nobody is
+/// logged in.
+#[utoipa::path(
+    post, path = "/api/v1/auth/radius/test", tag = "auth",
+    request_body = RadiusTestRequest,
+    responses(
+        (status = 200, description = "The outcome and the attributes", body = Envelope<RadiusTest>),
+        (status = 409, description = "No such server", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn test_operator_login(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<RadiusTestRequest>,
+) -> ApiResult<RadiusTest> {
+    check(request.errors())?;
+    let state = api.read(api::ReadLevel::Linearizable).await?;
+    let (name, _) =
+        radius::server(&running(&state).config.operator_login, request.server.as_deref())?;
+    let details = json!({ "server": name, "operator": true });
+    let meta = audit(&api, &caller, "troubleshooting.radius", &request.username, details).await?;
+    Ok(Enveloped(radius::test(&api.member()?.context, &request, Duration::MAX).await?, meta))
+}
+
 pub(crate) fn routes() -> Routes {
-    routes![trace_subscriber, capture_subscriber, test_radius_login]
+    routes![trace_subscriber, capture_subscriber, test_radius_login, test_operator_login]
 }

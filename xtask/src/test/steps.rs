@@ -342,6 +342,10 @@ pub(super) fn core(notes: &mut Notes) -> Result<Done> {
     in_lab(&["core"], notes, verdicts::check_counts)
 }
 
+pub(super) fn noc(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["noc"], notes, verdicts::check_counts)
+}
+
 pub(super) fn routed(notes: &mut Notes) -> Result<Done> {
     in_lab(&["routed", "--quick"], notes, verdicts::check_counts)
 }

@@ -103,7 +103,9 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors(&config.acme));
     errors.extend(config.acme.errors());
+    errors.extend(config.flow_export.errors());
     errors.extend(config.oauth.errors());
+    errors.extend(config.operator_login.errors());
     errors.extend(config.proxy_errors(&pools));
     errors.extend(config.ids.errors());
     errors.extend(config.ai.errors());

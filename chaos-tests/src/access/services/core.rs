@@ -32,7 +32,7 @@ pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
 }
 
-fn behind_nat(request: &mut InitRequest) {
+pub(super) fn behind_nat(request: &mut InitRequest) {
     let nat = NatInit { public: PUBLIC.0.into(), ports_per_block: 1024, extra_blocks: 0 };
     request.pools.last_mut().into_iter().for_each(|pool| pool.nat = Some(nat.clone()));
 }

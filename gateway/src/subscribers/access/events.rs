@@ -33,8 +33,13 @@ impl EventCounters {
         if name.ends_with("_drop") {
             LAST_DROP.set(Some(label));
         }
+        self.add_many(name, label, 1);
+    }
+
+    /// Adds to `name{label}`.
+    pub fn add_many(&self, name: &'static str, label: &'static str, count: u64) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        *counts.entry((name, label)).or_default() += 1;
+        *counts.entry((name, label)).or_default() += count;
     }
 
     /// Runs `handle` and returns the reason of the last drop that it counted.

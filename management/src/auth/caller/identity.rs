@@ -123,6 +123,13 @@ pub enum FirstStep {
         /// The user's generation at the first step.
         generation: u64,
     },
+    /// The challenge of a RADIUS server, which has yet to accept the user.
+    Radius {
+        /// Login name.
+        username: String,
+        /// The challenge.
+        challenge: crate::auth::radius::Challenge,
+    },
 }
 
 impl FirstStep {
@@ -131,7 +138,7 @@ impl FirstStep {
     pub fn username(&self) -> &str {
         match self {
             Self::Password(request) => &request.username,
-            Self::Challenge { username, .. } => username,
+            Self::Challenge { username, .. } | Self::Radius { username, .. } => username,
         }
     }
 }

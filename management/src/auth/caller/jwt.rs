@@ -2,7 +2,8 @@
 
 mod hs256;
 
-use crate::auth::caller::Session;
+use crate::auth::caller::{FirstStep, Session};
+use crate::auth::radius;
 use api::ApiError;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use model::{ApiRole, ClusterId, Secret, UnixMs};
@@ -45,16 +46,29 @@ pub struct Claims {
 
 /// Claims of a 2FA challenge: the password was correct and a code is still required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Challenge {
+struct Challenge {
     /// Login name.
-    pub sub: String,
+    sub: String,
     /// The user's generation when the password was checked.
     #[serde(rename = "gen")]
-    pub generation: u64,
+    generation: u64,
     /// Expiry, in Unix time.
-    pub exp: u64,
+    exp: u64,
     /// ID of the issuing cluster, with a suffix that prevents use as an access token.
-    pub iss: String,
+    iss: String,
+}
+
+/// Claims of a RADIUS server's challenge. It has an issuer of its own, since it does not prove a password.
+#[derive(Serialize, Deserialize)]
+struct RadiusClaims {
+    sub: String,
+    challenge: radius::Challenge,
+    exp: u64,
+    iss: String,
+}
+
+fn radius_issuer(iss: &ClusterId) -> String {
+    format!("{iss}#radius")
 }
 
 fn challenge_issuer(iss: &ClusterId) -> String {
@@ -138,7 +152,7 @@ pub fn sign_challenge(
 }
 
 /// Verifies that a challenge was issued by this cluster and has not expired; returns its claims.
-pub fn verify_challenge(
+fn verify_challenge(
     token: &str,
     iss: &ClusterId,
     now: UnixMs,
@@ -149,6 +163,36 @@ pub fn verify_challenge(
         return Err(ApiError::Unauthorized);
     }
     Ok(challenge)
+}
+
+/// Signs a RADIUS server's challenge, so that any node can send its answer.
+pub fn sign_radius_challenge(
+    username: &str,
+    challenge: radius::Challenge,
+    iss: &ClusterId,
+    now: UnixMs,
+    key: &Secret,
+) -> Result<Secret, ApiError> {
+    let exp = now.as_secs() + CHALLENGE_LIFETIME_S;
+    encode(&RadiusClaims { sub: username.to_owned(), challenge, exp, iss: radius_issuer(iss) }, key)
+}
+
+/// Verifies either kind of challenge.
+pub fn first_step(
+    token: &str,
+    iss: &ClusterId,
+    now: UnixMs,
+    key: &Secret,
+) -> Result<FirstStep, ApiError> {
+    match decode(token, &radius_issuer(iss), key) {
+        Ok(RadiusClaims { sub, challenge, exp, .. }) if exp > now.as_secs() => {
+            Ok(FirstStep::Radius { username: sub, challenge })
+        }
+        Ok(_) | Err(_) => {
+            let Challenge { sub, generation, .. } = verify_challenge(token, iss, now, key)?;
+            Ok(FirstStep::Challenge { username: sub, generation })
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,32 +2,20 @@
 
 use super::BASE64;
 use super::error::ProviderError;
+use crate::auth::external::{Identity, OAUTH_MARKER};
 use crate::outbound::one_line;
 use api::ApiError;
 use api::types::config::OauthProviderConfig;
 use base64::Engine as _;
-use model::{ApiUser, Secret};
+use model::Secret;
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
-/// Start of what such a user has in place of a password hash. No password matches it.
-const MARKER: &str = "oauth:";
 /// Allowed difference between the provider's clock and ours.
 const SKEW_S: u64 = 300;
 
 type Claims = Map<String, Value>;
-
-/// A user as an identity provider knows it.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    /// Its name.
-    pub username: String,
-    /// Its role.
-    pub role: String,
-    /// Takes the place of its password hash. It names the provider and the user's immutable ID there.
-    pub marker: Secret,
-}
 
 /// Returns a claim's values. A name that is not a claim itself is a path with dots.
 fn values(claims: &Claims, name: &str) -> Vec<String> {
@@ -158,15 +146,11 @@ impl Identity {
                 "You have no role here: no entry of oauth.providers.{provider}.roles matches. {used}The claims are {sent}"
             ))
         })?;
-        let marker =
-            Secret::new(format!("{MARKER}{provider}:{}", hex::encode(Sha256::digest(subject))));
+        let marker = Secret::new(format!(
+            "{OAUTH_MARKER}{provider}:{}",
+            hex::encode(Sha256::digest(subject))
+        ));
         Ok(Self { username, role: rule.role.clone(), marker })
-    }
-
-    /// Returns the provider of a user who has no password.
-    #[must_use]
-    pub fn provider_of(user: &ApiUser) -> Option<&str> {
-        Some(user.password_hash.expose().strip_prefix(MARKER)?.split_once(':')?.0)
     }
 }
 

@@ -1,10 +1,10 @@
 //! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
-use super::{l2tp, node};
+use super::{l2tp, node, operator_login};
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
 use api::ApiError;
-use api::types::config::{LoginOrder, MailConfig, RadiusConfig};
+use api::types::config::{LoginOrder, MailConfig, OperatorLoginConfig, RadiusConfig};
 use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
 use api::types::radius::RadiusServerStatus;
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
@@ -19,7 +19,7 @@ use model::{Group, NodeId, NodeRole, Secret};
 use std::time::Duration;
 
 /// Timeout for a node's checks. The mail server gets less.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The same before a failover.
 const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time for the routers to follow a failover, before a missing route is reported.
@@ -68,17 +68,20 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
 enum ActiveCheck {
     ReturnPaths,
     Radius,
+    OperatorLogin,
     Mail,
     Nics,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 4] = [Self::ReturnPaths, Self::Radius, Self::Mail, Self::Nics];
+    const ALL: [Self; 5] =
+        [Self::ReturnPaths, Self::Radius, Self::OperatorLogin, Self::Mail, Self::Nics];
 
     fn source(self) -> &'static str {
         match self {
             Self::ReturnPaths => "return paths",
             Self::Radius => "RADIUS test",
+            Self::OperatorLogin => "operator login test",
             Self::Mail => "mail test",
             Self::Nics => "NICs",
         }
@@ -100,6 +103,7 @@ impl ActiveCheck {
                 let (logins, records) = join(radius(member), accounting(member, is_doctor)).await;
                 [logins, records].concat()
             }
+            Self::OperatorLogin => operator_login::servers(context).await,
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
         };
@@ -120,6 +124,7 @@ pub(super) struct Schedule {
     /// The settings that were tested last, and whether this node was active then.
     radius: Option<(RadiusConfig, bool)>,
     mail: Option<MailConfig>,
+    operator_login: OperatorLoginConfig,
 }
 
 impl Schedule {
@@ -127,16 +132,18 @@ impl Schedule {
         let (context, settings) = (&member.context, running(&member.context.store.state()));
         let radius = Some((settings.config.radius.clone(), node::is_active(context)));
         let mail = Some(settings.config.mail.clone());
+        let operator_login = settings.config.operator_login.clone();
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
             ActiveCheck::ReturnPaths => true,
             ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
+            ActiveCheck::OperatorLogin => operator_login != self.operator_login,
             ActiveCheck::Mail => mail != self.mail,
             ActiveCheck::Nics => false,
         };
         join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member, false)))
             .await;
-        *self = Self { radius, mail };
+        *self = Self { radius, mail, operator_login };
     }
 }
 
@@ -170,7 +177,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
 }
 
 /// The result of an active check: a note if it passed, else the problem.
-type Outcome = Result<String, Problem>;
+pub(super) type Outcome = Result<String, Problem>;
 
 fn route_problem(route: &CoreRoute) -> Option<Problem> {
     let network = &route.network;
@@ -196,18 +203,21 @@ fn route_problem(route: &CoreRoute) -> Option<Problem> {
     Some(HealthCheck::Forwarding.warning(cause, next_step).critical_if(is_critical))
 }
 
+pub(super) fn test_login(server: &str) -> RadiusTestRequest {
+    let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
+    RadiusTestRequest {
+        server: Some(server.to_owned()),
+        username: RADIUS_USER.to_owned(),
+        password,
+    }
+}
+
 async fn radius(member: &Member) -> Vec<Outcome> {
     let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
     let servers = settings.config.radius.authentication.servers.keys();
     let tests =
         servers.filter(|_| member.context.config.role == NodeRole::Data).map(|server| async move {
-            let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
-            let test = RadiusTestRequest {
-                server: Some(server.clone()),
-                username: RADIUS_USER.to_owned(),
-                password,
-            };
-            let why = match member.radius.check_login(&test).await {
+            let why = match member.radius.check_login(&test_login(server)).await {
                 Ok(test) if test.outcome == RadiusTestOutcome::Accepted => {
                     return Ok(format!("the RADIUS server {server} accepts a user that does not exist; check that this is intended"));
                 }

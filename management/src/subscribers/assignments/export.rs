@@ -16,10 +16,10 @@ use gateway::settings::{document, running, version};
 use model::{Collection, Revision, Tick, UnixMs};
 use raft_store::{Command, DocumentBatch, DocumentOp, Expect, State};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::TcpStream;
 use tracing::{info, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,13 +71,7 @@ async fn send_tcp(to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
 }
 
 async fn send_udp(to: SocketAddr, messages: &[Vec<u8>]) -> io::Result<()> {
-    let any: SocketAddr = if to.is_ipv4() {
-        (Ipv4Addr::UNSPECIFIED, 0).into()
-    } else {
-        (Ipv6Addr::UNSPECIFIED, 0).into()
-    };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(to).await?;
+    let socket = crate::outbound::udp_to(to).await?;
     for burst in messages.chunks(UDP_BURST) {
         for message in burst {
             socket.send(message).await?;

@@ -1,27 +1,20 @@
 //! Assignment records as IPFIX messages (RFC 7011), with the NAT events of RFC 8158.
 
 use super::record::{Kind, Record, Resource};
+use crate::subscribers::ipfix::{
+    Element, MESSAGE_BYTES, TEMPLATE_SET, USERNAME, message, set, template, text,
+};
 use ipnet::IpNet;
 use model::UnixMs;
 
-const VERSION: u16 = 10;
-const TEMPLATE_SET: u16 = 2;
 const OBSERVATION_DOMAIN: u32 = 1;
-/// A message is closed at this size, which with one more record stays below the usual MTU.
-const MESSAGE_BYTES: usize = 1100;
-const VARIABLE: u16 = u16::MAX;
-/// The longest value with a length of one octet.
-const USERNAME_BYTES_MAX: usize = 254;
 
 // natEvent, RFC 8158 §4.3. The event of the release is one higher.
 const ADDRESS_BINDING_CREATE: u8 = 14;
 const PORT_BLOCK_ALLOCATION: u8 = 16;
 
-/// An information element and its length.
-type Element = (u16, u16);
 /// observationTimeMilliseconds, natEvent and sourceMacAddress begin every record, and userName ends it.
 const FIRST: [Element; 3] = [(323, 8), (230, 1), (56, 6)];
-const LAST: Element = (371, VARIABLE);
 /// sourceIPv4Address, postNATSourceIPv4Address, portRangeStart and portRangeEnd. The first port is repeated as
 /// postNAPTSourceTransportPort, because Debian 12's nfdump drops the range.
 const PORT_BLOCK: (u16, &[Element]) = (256, &[(8, 4), (225, 4), (361, 2), (362, 2), (227, 2)]);
@@ -30,24 +23,9 @@ const IPV4: (u16, &[Element]) = (257, &[(8, 4), (9, 1), (225, 4)]);
 /// sourceIPv6Address, sourceIPv6PrefixLength, and 0.0.0.0 as postNATSourceIPv4Address.
 const IPV6: (u16, &[Element]) = (258, &[(27, 16), (29, 1), (225, 4)]);
 
-fn length(bytes: usize) -> u16 {
-    u16::try_from(bytes).unwrap_or(u16::MAX)
-}
-
-fn set(id: u16, body: &[u8]) -> Vec<u8> {
-    [&id.to_be_bytes()[..], &length(4 + body.len()).to_be_bytes(), body].concat()
-}
-
 fn template_set() -> Vec<u8> {
-    let template = |(id, own): (u16, &[Element])| {
-        let elements =
-            [&[(id, length(FIRST.len() + own.len() + 1))][..], &FIRST, own, &[LAST]].concat();
-        elements
-            .into_iter()
-            .flat_map(|(a, b)| [a, b])
-            .flat_map(u16::to_be_bytes)
-            .collect::<Vec<u8>>()
-    };
+    let template =
+        |(id, own): (u16, &[Element])| template(id, &[&FIRST, own, &[USERNAME]].concat());
     set(TEMPLATE_SET, &[PORT_BLOCK, IPV4, IPV6].map(template).concat())
 }
 
@@ -74,13 +52,10 @@ fn data_set(record: &Record, resource: Resource) -> Vec<u8> {
             [&net.addr().octets()[..], &[net.prefix_len()], &[0; 4]].concat(),
         ),
     };
-    let name =
-        &record.username.as_bytes()[..record.username.floor_char_boundary(USERNAME_BYTES_MAX)];
-    let (event, name_len) =
-        (event + u8::from(record.kind == Kind::Release), u8::try_from(name.len()).unwrap_or(0));
+    let event = event + u8::from(record.kind == Kind::Release);
     set(
         template,
-        &[&record.at.0.to_be_bytes()[..], &[event], &record.mac.0, &own, &[name_len], name]
+        &[&record.at.0.to_be_bytes()[..], &[event], &record.mac.0, &own, &text(&record.username)]
             .concat(),
     )
 }
@@ -97,17 +72,7 @@ pub(super) fn messages(records: &[Record], now: UnixMs) -> Vec<Vec<u8>> {
             body.extend(set);
             sequence = sequence.wrapping_add(1);
         }
-        let words = [u32::try_from(now.as_secs()).unwrap_or(u32::MAX), first, OBSERVATION_DOMAIN]
-            .map(u32::to_be_bytes);
-        all.push(
-            [
-                &VERSION.to_be_bytes()[..],
-                &length(16 + body.len()).to_be_bytes(),
-                &words.concat(),
-                &body,
-            ]
-            .concat(),
-        );
+        all.push(message(now, first, OBSERVATION_DOMAIN, &body));
     }
     all
 }

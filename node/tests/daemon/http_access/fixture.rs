@@ -264,7 +264,9 @@ impl Fixture {
             ("POST", "subscribers/trace" | "subscribers/capture") => {
                 json!({ "name": "ann", "seconds": 1 })
             }
-            ("POST", "radius/test") => json!({ "username": "ann", "password": "x" }),
+            ("POST", "radius/test" | "auth/radius/test") => {
+                json!({ "username": "ann", "password": "x" })
+            }
             ("POST", "system/config/apply" | "system/config/apply/preview") => {
                 json!({ "changes": [{ "path": "system.name", "value": "z" }] })
             }

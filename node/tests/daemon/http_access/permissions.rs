@@ -32,7 +32,7 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 35] = [
+const REFUSED: [(&str, u16, &str); 36] = [
     ("POST /api/v1/cluster/restore/assignments", 400, "Tandem-Backup-Key"),
     ("PUT /api/v1/settings/ids-alerts", 403, "section ids needs"),
     ("POST /api/v1/auth/oauth/providers", 403, "section oauth needs"),
@@ -56,6 +56,7 @@ const REFUSED: [(&str, u16, &str); 35] = [
     ("POST /api/v1/backup/s3/run", 422, "s3_backup.bucket"),
     ("POST /api/v1/backup/s3/import", 422, "s3_backup.bucket"),
     ("POST /api/v1/radius/test", 409, "server"),
+    ("POST /api/v1/auth/radius/test", 409, "server"),
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
     ("POST /api/v1/ddns/records/{id}/update", 409, "is disabled"),

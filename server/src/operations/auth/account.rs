@@ -16,6 +16,7 @@ use api::{ApiError, ReadLevel};
 use axum::extract::{Extension, State};
 use management::audit::{self, AuditEvent, Write};
 use management::auth::caller::{Caller, CredentialRef, Meta, Origin, Reply};
+use management::auth::external::Authority;
 use management::service::Api;
 use model::{ApiUser, Collection, Secret};
 use raft_store::{Command, DocumentBatch, Expect};
@@ -67,7 +68,7 @@ pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -
         permissions: caller.permissions.original(),
         more_permissions: caller.permissions.newer(),
         totp_enabled: user.has_totp(),
-        auth_provider: "local".to_owned(),
+        auth_provider: Authority::of(user).name().to_owned(),
         credential: caller.credential,
     };
     Ok(Enveloped(me, Meta::default()))

@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
+use management::auth::external::Authority;
 use management::cluster::version::Subject;
 use management::service::Api;
 use model::{Collection, Secret};
@@ -23,6 +24,28 @@ use std::sync::{Arc, PoisonError};
 const KEYS_PER_USER_MAX: usize = 64;
 /// Maximum length of a key's name.
 const NAME_CHARS_MAX: usize = 64;
+
+/// The longest life of a RADIUS user's key. Its removal at the server does not show here.
+const RADIUS_KEY_DAYS: u64 = 30;
+
+/// Returns the expiry of a user's new key.
+fn expiry(
+    state: &raft_store::State,
+    owner: &str,
+    wanted: Option<u64>,
+    now_s: u64,
+) -> Result<Option<u64>, ApiError> {
+    let is_limited =
+        state.api_user(owner).is_some_and(|user| Authority::of(user) == Authority::Radius);
+    let latest = is_limited.then_some(now_s + RADIUS_KEY_DAYS * 86_400);
+    if wanted.zip(latest).is_some_and(|(wanted, latest)| wanted > latest) {
+        let why = format!(
+            "must be within {RADIUS_KEY_DAYS} days for a RADIUS user; a local user can have a lasting key"
+        );
+        return Err(ApiError::invalid("expires_at", why));
+    }
+    Ok(wanted.or(latest))
+}
 
 fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("API key {id}"))
@@ -94,6 +117,7 @@ pub async fn create_api_key(
         return Err(ApiError::denied("A key cannot have permissions that you lack"));
     }
     let state = api.read(ReadLevel::Linearizable).await?;
+    let expires_at = expiry(&state, &caller.username, expires_at, now_s)?;
     if records::keys_of(&state, &caller.username).len() >= KEYS_PER_USER_MAX {
         return Err(ApiError::conflict(format!("you already have {KEYS_PER_USER_MAX} keys")));
     }

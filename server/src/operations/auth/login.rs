@@ -1,6 +1,7 @@
 //! Login, 2FA login, token refresh, logout and registration.
 
 use super::attempt::Attempt;
+use super::external::user_of;
 use super::records::{self, FamilyDoc};
 use super::sessions::{self, RefreshText, keys, tokens};
 use super::users::{add_user, user_json};
@@ -17,22 +18,44 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{Actor, AuditEvent, WriteError};
 use management::auth::caller::{Caller, FirstStep, Meta, Origin, Session, jwt};
-use management::auth::oauth::Identity;
+use management::auth::external::Authority;
 use management::auth::password;
+use management::auth::radius::{self, Step};
 use management::service::Api;
 use model::{ApiRole, ApiUser, Collection, Secret};
 use raft_store::{DocumentOp, Expect, Refusal};
 use std::sync::Arc;
 
-/// Verifies a password; returns the user, and a new hash if the stored one is outdated. An unknown name takes the same
-/// time.
+/// The result of a password that is not known to be wrong.
+enum Checked {
+    /// The user, and a new hash if the stored one is outdated.
+    User(Box<ApiUser>, Option<Secret>),
+    /// A RADIUS server's challenge and its prompt.
+    Challenged(radius::Challenge, String),
+}
+
+/// Verifies a password, here or by RADIUS. Without RADIUS, an unknown name takes the same time.
 async fn check_password(
     api: &Api,
+    attempt: &mut Attempt<'_>,
     request: &LoginRequest,
-) -> Result<(ApiUser, Option<Secret>), ApiError> {
-    let state = api.member()?.context.store.state();
+    origin: &Origin,
+) -> Result<Checked, ApiError> {
+    let (context, name) = (&api.member()?.context, &request.username);
+    let state = context.store.state();
+    if check_name("username", name).is_ok() && radius::is_responsible(&state, name) {
+        return Ok(
+            match radius::log_in(context, name, &request.password, None, origin.address).await? {
+                Step::Accepted(identity) => Checked::User(
+                    attempt.uncounted(user_of(api, identity, origin)).await?.into(),
+                    None,
+                ),
+                Step::Challenged(challenge, prompt) => Checked::Challenged(challenge, prompt),
+            },
+        );
+    }
     let user = state.api_user(&request.username).cloned();
-    let local = user.as_ref().filter(|user| Identity::provider_of(user).is_none());
+    let local = user.as_ref().filter(|user| Authority::of(user) == Authority::Local);
     let hash = local.map(|user| user.password_hash.clone());
     let is_valid = api.hasher.verify(hash, request.password.clone()).await?;
     let user = user.filter(|user| is_valid && user.enabled).ok_or(ApiError::BadCredentials)?;
@@ -41,7 +64,7 @@ async fn check_password(
     } else {
         None
     };
-    Ok((user, rehash))
+    Ok(Checked::User(user.into(), rehash))
 }
 
 /// Starts a session after a correct password, even if the Raft log is not writable.
@@ -85,6 +108,7 @@ async fn start_session(
         (status = 200, description = "Tokens, or a 2FA challenge", body = LoginAnswer),
         (status = 401, description = "Wrong name or password", body = ErrorBody),
         (status = 429, description = "Too many failed logins", body = ErrorBody),
+        (status = 502, description = "No RADIUS server responds", body = ErrorBody),
     ),
 )]
 pub(crate) async fn login(
@@ -92,13 +116,25 @@ pub(crate) async fn login(
     origin: Origin,
     Body(request): Body<LoginRequest>,
 ) -> Result<Flat<LoginAnswer>, ApiError> {
-    keys(&app.api)?;
-    let attempt = Attempt::begin(&app, &request.username, &origin).await?;
-    let (user, rehash) = match check_password(&app.api, &request).await {
-        Ok(checked) => checked,
-        Err(error) => return attempt.settle(Err(error)),
-    };
-    admit(&app.api, attempt, &user, rehash, &origin).await
+    let (key, iss) = keys(&app.api)?;
+    let mut attempt = Attempt::begin(&app, &request.username, &origin).await?;
+    match check_password(&app.api, &mut attempt, &request, &origin).await {
+        Ok(Checked::User(user, rehash)) => admit(&app.api, attempt, &user, rehash, &origin).await,
+        Ok(Checked::Challenged(challenge, prompt)) => {
+            attempt.await_second_factor();
+            let challenge = jwt::sign_radius_challenge(
+                &request.username,
+                challenge,
+                &iss,
+                app.api.now(),
+                &key,
+            )?;
+            let prompt = Some(prompt).filter(|prompt| !prompt.trim().is_empty());
+            let answer = ChallengeAnswer { totp_required: true, tokens: None, challenge, prompt };
+            Ok(Flat(LoginAnswer::Challenge(answer), Meta::default()))
+        }
+        Err(error) => attempt.settle(Err(error)),
+    }
 }
 
 /// Ends the first step of a login, with tokens or with a 2FA challenge.
@@ -114,13 +150,41 @@ pub(super) async fn admit(
         let (key, iss) = keys(api)?;
         let challenge =
             jwt::sign_challenge(&user.username, user.generation, &iss, api.now(), &key)?;
-        LoginAnswer::Challenge(ChallengeAnswer { totp_required: true, tokens: None, challenge })
+        LoginAnswer::Challenge(ChallengeAnswer {
+            totp_required: true,
+            tokens: None,
+            challenge,
+            prompt: None,
+        })
     } else {
         let started = attempt.uncounted(start_session(api, user, rehash, origin)).await;
         let session = attempt.settle(started)?;
         LoginAnswer::Tokens(Box::new(tokens(api, &session)?))
     };
     Ok(Flat(response, Meta::default()))
+}
+
+/// Sends the answer to a RADIUS server's challenge, which takes the place of 2FA here, and starts a session.
+async fn answer_radius(
+    api: &Api,
+    attempt: &mut Attempt<'_>,
+    (name, challenge): (&str, &radius::Challenge),
+    code: &Secret,
+    origin: &Origin,
+) -> Result<Session, ApiError> {
+    let context = &api.member()?.context;
+    if !radius::is_responsible(&context.store.state(), name) {
+        return Err(ApiError::Unauthorized);
+    }
+    let identity = match radius::log_in(context, name, code, Some(challenge), origin.address).await
+    {
+        Ok(Step::Accepted(identity)) => identity,
+        // Some servers repeat their challenge after a wrong code.
+        Ok(Step::Challenged(..)) | Err(ApiError::BadCredentials) => return Err(ApiError::BadCode),
+        Err(error) => return Err(error),
+    };
+    let user = attempt.uncounted(user_of(api, identity, origin)).await?;
+    attempt.uncounted(start_session(api, &user, None, origin)).await
 }
 
 /// Verifies the TOTP or recovery code of the second step, and starts a session.
@@ -131,10 +195,28 @@ async fn start_session_with_code(
     code: &Secret,
     origin: &Origin,
 ) -> Result<Session, ApiError> {
-    let state = attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
     let user = match first {
-        FirstStep::Password(request) => check_password(api, request).await?.0,
+        FirstStep::Radius { username, challenge } => {
+            return answer_radius(api, attempt, (username, challenge), code, origin).await;
+        }
+        FirstStep::Password(request) => {
+            attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
+            match check_password(api, attempt, request, origin).await? {
+                Checked::User(user, _) => *user,
+                Checked::Challenged(challenge, _) => {
+                    return answer_radius(
+                        api,
+                        attempt,
+                        (&request.username, &challenge),
+                        code,
+                        origin,
+                    )
+                    .await;
+                }
+            }
+        }
         FirstStep::Challenge { username, generation } => {
+            let state = attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
             let user = records::live_user(&state, username, *generation);
             user.cloned().ok_or(ApiError::Unauthorized)?
         }
@@ -162,6 +244,7 @@ async fn start_session_with_code(
         (status = 200, description = "Tokens", body = TokenAnswer),
         (status = 401, description = "Wrong challenge, password or code", body = ErrorBody),
         (status = 429, description = "Too many failed logins", body = ErrorBody),
+        (status = 502, description = "No RADIUS server responds", body = ErrorBody),
     ),
 )]
 pub(crate) async fn totp_login(
@@ -174,9 +257,7 @@ pub(crate) async fn totp_login(
     let code = code.or(totp_code).ok_or_else(|| ApiError::invalid("code", "is missing"))?;
     let first = match (challenge, username, password) {
         (Some(challenge), None, None) => {
-            let now = app.api.now();
-            let read = jwt::verify_challenge(challenge.expose(), &iss, now, &key)?;
-            FirstStep::Challenge { username: read.sub, generation: read.generation }
+            jwt::first_step(challenge.expose(), &iss, app.api.now(), &key)?
         }
         (None, Some(username), Some(password)) => {
             FirstStep::Password(LoginRequest { username, password })

@@ -1,27 +1,22 @@
 //! Single sign-on: the identity providers, and the two steps of a login.
 
 use super::attempt::Attempt;
+use super::external::user_of;
 use super::login::admit;
-use super::users::{change_user, user_json};
-use super::{check_name, records};
 use crate::http::extract::{ApiResult, Enveloped, Flat, NoQuery, PathArg, Read};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
-use crate::operations::dhcp::caught_up;
 use crate::operations::objects::{Kind, Subject, kind};
 use api::types::config::OauthProviderConfig;
 use api::types::oauth::{AuthorizeAnswer, AuthorizeQuery, CallbackQuery, OauthLogins};
 use api::types::{Envelope, ErrorBody, LoginAnswer};
-use api::{ApiError, Permission, ReadLevel};
+use api::{ApiError, Permission};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use gateway::settings::running;
-use management::audit::{Actor, AuditEvent};
 use management::auth::caller::{Meta, Origin};
-use management::auth::oauth::{Identity, Provider};
+use management::auth::oauth::Provider;
 use management::service::Api;
-use model::{ApiRole, ApiUser};
-use raft_store::Expect;
 use std::sync::Arc;
 
 const SUBJECT: Subject =
@@ -77,45 +72,6 @@ pub async fn oauth_authorize(
         .authorize(redirect_uri, query.binding.as_deref(), api.now().as_secs())
         .await?;
     Ok(Flat(begun, Meta::default()))
-}
-
-/// Returns the user of an identity. Creates it at its first login, and gives it its current role.
-async fn user_of(api: &Api, identity: Identity, origin: &Origin) -> Result<ApiUser, ApiError> {
-    let Identity { username, role, marker } = identity;
-    check_name("username", &username).map_err(|error| {
-        ApiError::denied(format!("Your name cannot be used here ({error}); set username_claim"))
-    })?;
-    let state = api.read(ReadLevel::Linearizable).await?;
-    if records::role_permissions(&state, &role).is_none() {
-        return Err(ApiError::denied(format!("Your role {role} does not exist")));
-    }
-    let (role, known) = (ApiRole::new(&role), state.api_user(&username));
-    let (user, expect, action) = match known {
-        Some(user) if user.password_hash != marker => {
-            return Err(ApiError::denied(format!(
-                "The name {username} belongs to another account"
-            )));
-        }
-        Some(user) if !user.enabled => {
-            return Err(ApiError::denied(format!("The user {username} is disabled")));
-        }
-        Some(user) if user.role == role => return Ok(user.clone()),
-        Some(user) => {
-            (ApiUser { role, ..user.clone() }, Expect::Revision(user.modified), "user.update")
-        }
-        None => (ApiUser::new(username.clone(), marker, role), Expect::Absent, "user.create"),
-    };
-    let audit = AuditEvent::new(action, format!("user/{username}"))
-        .before(known.map(user_json).unwrap_or_default())
-        .after(user_json(&user));
-    let committed = api
-        .commit(&Actor::unauthenticated(&username, "", origin), change_user(user, expect), audit)
-        .await?;
-    caught_up(api, Meta::at(committed.revision))
-        .await?
-        .api_user(&username)
-        .cloned()
-        .ok_or(ApiError::Unauthorized)
 }
 
 /// Finish a login through an identity provider

@@ -3,8 +3,8 @@
 use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
-use gateway::settings::running;
 use management::auth::caller::{CredentialRef, Identity};
+use management::auth::external::Authority;
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
@@ -133,13 +133,10 @@ pub(super) fn identity(state: &State, user: &ApiUser) -> Identity {
     Identity { username: user.username.clone(), role: user.role.clone(), permissions }
 }
 
-/// Returns the user if it is enabled, and so is its identity provider if it has one.
+/// Returns the user if it is enabled, and so is the system that authenticates it.
 pub(super) fn enabled_user<'a>(state: &'a State, username: &str) -> Option<&'a ApiUser> {
-    let is_enabled = |provider: &str| {
-        running(state).config.oauth.providers.get(provider).is_some_and(|one| one.enabled)
-    };
     let user = state.api_user(username).filter(|user| user.enabled)?;
-    management::auth::oauth::Identity::provider_of(user).is_none_or(is_enabled).then_some(user)
+    Authority::of(user).is_enabled(state).then_some(user)
 }
 
 /// Returns the user if it is enabled and has this generation.

@@ -6,7 +6,7 @@ use api::ApiError;
 use api::types::{TokenAnswer, TokenPair};
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::auth::caller::{Origin, Refresh, Session, jwt};
-use management::auth::oauth::Identity;
+use management::auth::external::Authority;
 use management::auth::secret::derive;
 use management::service::Api;
 use model::{ApiUser, ClusterId, Collection, Secret, UnixMs};
@@ -14,7 +14,7 @@ use raft_store::{Command, DocumentBatch, Expect, State};
 
 /// Grace period in which a used refresh token gets the same response again, in case the first was lost.
 const GRACE_MS: u64 = 10_000;
-/// Lifetime of a login through an identity provider. A refresh does not extend it, so the provider is asked again.
+/// Lifetime of a login through an identity provider or RADIUS. A refresh does not extend it, so they are asked again.
 const EXTERNAL_LOGIN_S: u64 = 12 * 3600;
 
 /// A refresh token: the id of its family and a secret.
@@ -107,7 +107,7 @@ pub(super) async fn begin(
     let (settings, _) = records::settings(&state);
     let family = records::family_id(&user.username, rand::random());
     let token = format!("{family}.{}", hex::encode(rand::random::<[u8; 32]>()));
-    let is_external = Identity::provider_of(user).is_some();
+    let is_external = Authority::of(user) != Authority::Local;
     let lifetime_s = if is_external {
         EXTERNAL_LOGIN_S
     } else {
@@ -167,7 +167,7 @@ pub(super) async fn renew(
     if family.current == digest {
         let (settings, _) = records::settings(state);
         let days = u64::from(settings.refresh_token_expiry_days);
-        let is_external = Identity::provider_of(user).is_some();
+        let is_external = Authority::of(user) != Authority::Local;
         let expires_at_s =
             if is_external { family.expires_at_s } else { now.as_secs() + days * 86_400 };
         let session = session_of(state, user, new_jti(), now, Some(refresh(expires_at_s)));

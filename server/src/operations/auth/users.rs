@@ -7,8 +7,10 @@ use api::types::{Deleted, Envelope, ErrorBody, UserCreate, UserInfo, UserList, U
 use api::{ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
+use gateway::settings::running;
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
+use management::auth::external::{Authority, is_local_admin};
 use management::auth::password::{self, Hasher};
 use management::cluster::version::Subject;
 use management::service::Api;
@@ -28,9 +30,7 @@ fn info(user: &ApiUser) -> UserInfo {
         role_id: user.role.to_string(),
         enabled: user.enabled,
         totp_enabled: user.has_totp(),
-        auth_provider: management::auth::oauth::Identity::provider_of(user)
-            .unwrap_or("local")
-            .to_owned(),
+        auth_provider: Authority::of(user).name().to_owned(),
         created_at: (user.created_at.0 > 0).then(|| user.created_at.as_secs()),
         revision: user.modified,
     }
@@ -69,6 +69,18 @@ fn check_no_escalation(
         return Ok(());
     }
     Err(ApiError::denied(format!("{what} has permissions that you lack")))
+}
+
+/// Refuses to take away the only administrator who can log in while the RADIUS servers are down.
+fn check_not_last_local_admin(state: &raft_store::State, name: &str) -> Result<(), ApiError> {
+    let admins =
+        state.api_users().filter(|user| is_local_admin(user)).map(|user| user.username.as_str());
+    if running(state).config.operator_login.is_enabled() && admins.eq([name]) {
+        return Err(ApiError::conflict(
+            "the last local administrator stays while operator_login is configured; add another first",
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that the caller may assign `role`; returns the precondition that a custom role still exists.
@@ -265,6 +277,9 @@ pub(crate) async fn change_account(
         if let Some(hash) = &hash {
             changed.password_hash = hash.clone();
         }
+        if !is_local_admin(&changed) {
+            check_not_last_local_admin(&state, id)?;
+        }
         if changed.totp != user.totp || hash.is_some() || !changed.enabled {
             changed.generation = user.generation.saturating_add(1);
             let generation = changed.generation;
@@ -318,6 +333,7 @@ pub async fn delete_user(
     if let Some(user) = user {
         let granted = permissions_to_manage(&state, user.role.as_str()).unwrap_or_default();
         check_no_escalation(&caller, granted, &format!("user {id}"))?;
+        check_not_last_local_admin(&state, &id)?;
         audit = audit.before(user_json(user));
         ops = records::end_families(&state, &id);
         let keys = records::keys_of(&state, &id).into_iter();

@@ -1,0 +1,80 @@
+//! Users whose password another system checks. They have a marker in place of a password hash, which no password matches.
+
+use gateway::settings::running;
+use model::{ApiUser, Secret};
+use raft_store::State;
+
+/// Precedes the provider's name and the user's immutable ID there.
+pub(super) const OAUTH_MARKER: &str = "oauth:";
+pub(super) const RADIUS_MARKER: &str = "radius:";
+
+/// A user as an identity provider or a RADIUS server knows it.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// Its name.
+    pub username: String,
+    /// Its role.
+    pub role: String,
+    /// Takes the place of its password hash.
+    pub marker: Secret,
+}
+
+/// The system that authenticates a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authority<'a> {
+    /// This cluster.
+    Local,
+    /// The identity provider of this name.
+    Oauth(&'a str),
+    /// The servers of `operator_login`.
+    Radius,
+}
+
+impl<'a> Authority<'a> {
+    /// Returns that of a user.
+    #[must_use]
+    pub fn of(user: &'a ApiUser) -> Self {
+        let hash = user.password_hash.expose();
+        match hash.strip_prefix(OAUTH_MARKER).and_then(|rest| rest.split_once(':')) {
+            Some((provider, _)) => Self::Oauth(provider),
+            None if hash == RADIUS_MARKER => Self::Radius,
+            None => Self::Local,
+        }
+    }
+
+    /// Returns its name in the API.
+    #[must_use]
+    pub fn name(self) -> &'a str {
+        match self {
+            Self::Local => "local",
+            Self::Oauth(provider) => provider,
+            Self::Radius => "radius",
+        }
+    }
+
+    /// Whether its users' tokens and keys are valid.
+    #[must_use]
+    pub fn is_enabled(self, state: &State) -> bool {
+        match self {
+            Self::Local => true,
+            Self::Oauth(provider) => {
+                running(state).config.oauth.providers.get(provider).is_some_and(|one| one.enabled)
+            }
+            Self::Radius => running(state).config.operator_login.is_enabled(),
+        }
+    }
+}
+
+/// Whether a user can administer the cluster while no other system responds.
+#[must_use]
+pub fn is_local_admin(user: &ApiUser) -> bool {
+    user.enabled && user.role.is_admin() && Authority::of(user) == Authority::Local
+}
+
+/// Returns the users whose name differs from this one at most by case, which many RADIUS servers ignore.
+pub(super) fn users_named<'a>(
+    state: &'a State,
+    name: &'a str,
+) -> impl Iterator<Item = &'a ApiUser> {
+    state.api_users().filter(move |user| user.username.eq_ignore_ascii_case(name))
+}

@@ -1,0 +1,66 @@
+//! The active check of the RADIUS servers for operators.
+
+use super::doctor::{Outcome, TIMEOUT, test_login};
+use crate::auth::external::is_local_admin;
+use crate::auth::radius;
+use api::types::problem::HealthCheck;
+use api::types::trace::RadiusTestOutcome;
+use futures::future::join_all;
+use gateway::context::NodeContext;
+use gateway::settings::running;
+
+async fn check_server(context: &NodeContext, server: &str) -> Option<Outcome> {
+    let test = radius::test(context, &test_login(server), TIMEOUT / 2).await.ok()?;
+    let (what, remarks) = (format!("operators' RADIUS server {server}"), test.remarks.join(" "));
+    let fault = match test.outcome {
+        RadiusTestOutcome::Rejected => return Some(Ok(format!("the {what} answers"))),
+        RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",
+        RadiusTestOutcome::NoResponse => "does not answer",
+    };
+    Some(Err(HealthCheck::OperatorLogin
+        .warning(format!("The {what} {fault} {}", context.config.name), remarks)))
+}
+
+/// Any member may handle a login, so each runs this.
+pub(super) async fn servers(context: &NodeContext) -> Vec<Outcome> {
+    let settings = running(&context.store.state());
+    let checks =
+        settings.config.operator_login.servers.keys().map(|server| check_server(context, server));
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Checks the replicated settings and users.
+pub(super) fn problems(state: &raft_store::State) -> Vec<api::types::problem::Problem> {
+    let config = &running(state).config.operator_login;
+    if !config.is_enabled() {
+        return Vec::new();
+    }
+    let exists = |role: &str| {
+        api::builtin_role(role).is_some()
+            || api::support_role().name == role
+            || state.document(model::Collection::Role, role).is_some()
+    };
+    let check = HealthCheck::OperatorLogin;
+    let mut all =
+        Vec::from_iter(config.roles.iter().filter(|rule| !exists(&rule.role)).map(|rule| {
+            check.warning(
+                format!("The role {:?} in operator_login.roles does not exist", rule.role),
+                "See `bngctl role list`.",
+            )
+        }));
+    if config.roles.is_empty() {
+        all.push(
+            check.warning(
+                "No operator can log in by RADIUS",
+                "Add an entry to operator_login.roles.",
+            ),
+        );
+    }
+    if !state.api_users().any(is_local_admin) {
+        all.push(check.warning(
+            "There is no local administrator",
+            "Add one, for when the RADIUS servers are down.",
+        ));
+    }
+    all
+}

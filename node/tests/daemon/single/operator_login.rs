@@ -1,0 +1,144 @@
+//! Operators' login by RADIUS, with a server that ignores the case of names.
+
+use crate::support::site::{Reply, Site};
+use model::Secret;
+use radius::server::Received;
+use radius::{Attributes, Code, attr};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use tokio::net::UdpSocket;
+
+/// The password chooses the response: `bare` lacks the Service-Type, `ask` is challenged, and others name the group.
+fn respond(request: &Received, secret: &Secret) -> (Code, Attributes) {
+    let (password, mut reply) =
+        (String::from_utf8(request.password(secret).unwrap()).unwrap(), Attributes::default());
+    let (code, group) = match (&*password, request.packet.attributes.get(attr::STATE)) {
+        ("ask", None) => (Code::AccessChallenge, ""),
+        ("123", Some(b"asked")) | ("full" | "bare" | "", None) => (Code::AccessAccept, "full"),
+        ("read" | "gold", None) => (Code::AccessAccept, &*password),
+        _ => (Code::AccessReject, ""),
+    };
+    reply.push(attr::MIKROTIK_GROUP, &group.to_owned());
+    reply.push(attr::STATE, &b"asked".to_vec());
+    reply.push_some(attr::SERVICE_TYPE, (password != "bare").then_some(&6_u32));
+    (code, reply)
+}
+
+/// Returns a node, and the number of requests that are not the health check's.
+async fn site() -> (Site, Arc<AtomicUsize>) {
+    let (socket, requests) =
+        (UdpSocket::bind("127.0.0.1:0").await.unwrap(), Arc::new(AtomicUsize::new(0)));
+    let server = json!({ "address": "127.0.0.1", "port": socket.local_addr().unwrap().port(), "secret": "shared" });
+    let count = requests.clone();
+    tokio::spawn(async move {
+        let (secret, mut buffer) = (Secret::new("shared"), [0; 1500]);
+        while let Ok((len, from)) = socket.recv_from(&mut buffer).await {
+            let request = Received::open(&buffer[..len], &secret).unwrap();
+            count.fetch_add(
+                usize::from(request.packet.attributes.get(attr::CALLING_STATION_ID).is_some()),
+                SeqCst,
+            );
+            let (code, reply) = respond(&request, &secret);
+            socket.send_to(&request.answer(code, &reply, &secret).unwrap(), from).await.unwrap();
+        }
+    });
+    let roles = [("full", "admin"), ("read", "viewer")].map(
+        |(value, role)| json!({ "attribute": "mikrotik-group", "value": value, "role": role }),
+    );
+    let settings = json!({ "servers": { "a": server }, "roles": roles, "timeout_s": 20 });
+    (Site::start(&[("operator_login", settings)]).await, requests)
+}
+
+async fn log_in(site: &Site, username: &str, password: &str) -> Reply {
+    site.call("", "POST", "auth/login", &[], &json!({ "username": username, "password": password }))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_operators_account_with_a_name_of_its_own_gets_in() {
+    let (site, requests) = site().await;
+    let admin = site.token("admin", "tandem-dev").await;
+    let limit = async |attempts: u32| {
+        site.call(&admin, "PUT", "auth/settings", &[], &json!({ "max_login_attempts": attempts }))
+            .await
+            .status
+    };
+    assert_eq!(limit(50).await, 200);
+    for (name, password, role, is_asked) in [
+        ("ann", "full", Some("admin"), true),
+        ("ann", "read", Some("viewer"), true),
+        ("bob", "gold", None, true),
+        ("bob", "bare", None, true),
+        ("bob", "wrong", None, true),
+        ("bob", "", None, false),
+        ("bob", "\0", None, false),
+        ("ann", "radius:", None, true),
+        ("ANN", "full", None, false),
+        ("ann ", "full", None, false),
+        ("admin", "full", None, false),
+        ("Admin", "full", None, false),
+    ] {
+        let before = requests.load(SeqCst);
+        let reply = log_in(&site, name, password).await;
+        let got = (reply.status, reply.body["role"].as_str(), requests.load(SeqCst) > before);
+        assert_eq!(got, (role.map_or(401, |_| 200), role, is_asked), "{name} {password}");
+    }
+    let users = site.client().await.users().await.unwrap().data.users;
+    let of_radius = users.iter().filter(|user| user.auth_provider == "radius");
+    assert_eq!(Vec::from_iter(of_radius.map(|user| &user.username)), ["ann"]);
+    assert_eq!(limit(3).await, 200);
+    let before = requests.load(SeqCst);
+    assert_eq!((log_in(&site, "bob", "full").await.status, requests.load(SeqCst)), (429, before));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_challenge_is_answered_in_one_or_two_steps_and_is_no_token() {
+    let (site, _) = site().await;
+    let challenge = log_in(&site, "ann", "ask").await.body["challenge"].take();
+    for (body, status) in [
+        (json!({ "challenge": challenge, "code": "124" }), 401),
+        (json!({ "challenge": challenge, "code": "123" }), 200),
+        (json!({ "username": "ann", "password": "ask", "code": "123" }), 200),
+    ] {
+        assert_eq!(
+            site.call("", "POST", "auth/totp/login", &[], &body).await.status,
+            status,
+            "{body}"
+        );
+    }
+    assert_eq!(
+        site.call(challenge.as_str().unwrap(), "GET", "auth/me", &[], &Value::Null).await.status,
+        401
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn its_keys_expire_and_a_local_administrator_stays() {
+    let (site, _) = site().await;
+    let token = site.token("ann", "full").await;
+    let call = async |method, path, body| site.call(&token, method, path, &[], &body).await;
+    let expiry =
+        call("POST", "auth/api-keys", json!({ "name": "a" })).await.body["data"]["expires_at"]
+            .as_u64()
+            .unwrap();
+    assert_eq!(
+        call("POST", "auth/api-keys", json!({ "name": "b", "expires_at": expiry + 3600 }))
+            .await
+            .status,
+        422
+    );
+    for (method, body) in [
+        ("DELETE", Value::Null),
+        ("PUT", json!({ "enabled": false })),
+        ("PUT", json!({ "role": "viewer" })),
+    ] {
+        assert_eq!(call(method, "auth/users/admin", body).await.status, 409);
+    }
+    let test = call("POST", "auth/radius/test", json!({ "username": "bob", "password": "bare" }))
+        .await
+        .body;
+    assert!(test["data"]["remarks"].to_string().contains("no Service-Type"), "{test}");
+    site.set(&[("operator_login", json!({}))]).await;
+    assert_eq!(call("GET", "auth/me", Value::Null).await.status, 401);
+}

@@ -1,0 +1,63 @@
+//! The users of identity providers and RADIUS servers.
+
+use super::users::{change_user, user_json};
+use super::{check_name, records};
+use crate::operations::dhcp::caught_up;
+use api::{ApiError, ReadLevel};
+use management::audit::{Actor, AuditEvent};
+use management::auth::caller::{Meta, Origin};
+use management::auth::external::Identity;
+use management::service::Api;
+use model::{ApiRole, ApiUser};
+use raft_store::Expect;
+
+/// Returns the user of an identity. Creates it at its first login, and gives it its current role.
+pub(super) async fn user_of(
+    api: &Api,
+    identity: Identity,
+    origin: &Origin,
+) -> Result<ApiUser, ApiError> {
+    let Identity { username, role, marker } = identity;
+    check_name("username", &username).map_err(|error| {
+        ApiError::denied(format!("Your name cannot be used here ({error}); set username_claim"))
+    })?;
+    // An unchanged user can log in without a quorum.
+    let state = api.member()?.context.store.state();
+    let is_current = |user: &&ApiUser| {
+        user.enabled && user.password_hash == marker && user.role.as_str() == role
+    };
+    if let Some(user) = state.api_user(&username).filter(is_current) {
+        return Ok(user.clone());
+    }
+    let state = api.read(ReadLevel::Linearizable).await?;
+    if records::role_permissions(&state, &role).is_none() {
+        return Err(ApiError::denied(format!("Your role {role} does not exist")));
+    }
+    let (role, known) = (ApiRole::new(&role), state.api_user(&username));
+    let (user, expect, action) = match known {
+        Some(user) if user.password_hash != marker => {
+            return Err(ApiError::denied(format!(
+                "The name {username} belongs to another account"
+            )));
+        }
+        Some(user) if !user.enabled => {
+            return Err(ApiError::denied(format!("The user {username} is disabled")));
+        }
+        Some(user) if user.role == role => return Ok(user.clone()),
+        Some(user) => {
+            (ApiUser { role, ..user.clone() }, Expect::Revision(user.modified), "user.update")
+        }
+        None => (ApiUser::new(username.clone(), marker, role), Expect::Absent, "user.create"),
+    };
+    let audit = AuditEvent::new(action, format!("user/{username}"))
+        .before(known.map(user_json).unwrap_or_default())
+        .after(user_json(&user));
+    let committed = api
+        .commit(&Actor::unauthenticated(&username, "", origin), change_user(user, expect), audit)
+        .await?;
+    caught_up(api, Meta::at(committed.revision))
+        .await?
+        .api_user(&username)
+        .cloned()
+        .ok_or(ApiError::Unauthorized)
+}
