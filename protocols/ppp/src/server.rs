@@ -81,6 +81,8 @@ pub struct Server {
     announced: bool,
     /// Whether the peer has sent IPCP or IPv6CP since authentication, which shows that it received the outcome.
     peer_started_ncp: bool,
+    /// See [`Server::with_success_in_doubt`].
+    success: Option<Box<auth::Repetition>>,
     /// The newest IPCP Configure-Request received before the grant. The peer may start IPCP right after authentication,
     /// and dropping the request would cost it a Restart period.
     early_request: Option<Box<[u8]>>,
@@ -109,6 +111,7 @@ impl Server {
             granted: false,
             announced: false,
             peer_started_ncp: false,
+            success: None,
             early_request: None,
             dropped: Dropped::default(),
         }
@@ -161,6 +164,7 @@ impl Server {
             granted: true,
             announced: true,
             peer_started_ncp: true,
+            success: None,
             early_request: None,
             dropped: Dropped::default(),
         }
@@ -173,10 +177,11 @@ impl Server {
         Self { keepalive: self.keepalive.map(|new| continued.unwrap_or(new)), ..self }
     }
 
-    /// Makes a resumed link send a CHAP Success with its first echo, unless the peer shows by then that it has had one.
+    /// Makes a resumed link send a few CHAP Successes, until the peer shows that it needs none.
     #[must_use]
-    pub fn with_success_in_doubt(self) -> Self {
-        Self { peer_started_ncp: false, ..self }
+    pub fn with_success_in_doubt(self, now: Tick, cfg: &ServerConfig) -> Self {
+        let success = Some(Box::new(auth::Repetition { at: now + cfg.restart, sent: 0 }));
+        Self { success, ..self }
     }
 
     /// Consumes one event; the only place where the engine changes.
@@ -195,7 +200,7 @@ impl Server {
             }
             Event::Deadline => self.expire(&mut run),
             Event::TrafficSeen => {
-                self.peer_started_ncp |= self.auth.is_none();
+                self.success = None;
                 if let Some(keepalive) = &mut self.keepalive {
                     keepalive.on_traffic(now, cfg.echo_interval);
                 }
@@ -220,6 +225,7 @@ impl Server {
             self.ipv6.as_ref().and_then(|ipv6| ipv6.ncp.deadline()),
             self.auth.as_ref().and_then(Authenticator::deadline),
             self.keepalive.as_ref().map(Keepalive::deadline),
+            self.success.as_ref().map(|success| success.at),
             self.establish_by,
         ]
         .into_iter()
@@ -227,10 +233,11 @@ impl Server {
         .min()
     }
 
-    /// Whether the next [`Event::Deadline`] would send an echo or declare the peer dead.
+    /// Whether the next [`Event::Deadline`] would probe a silent peer, or declare it dead.
     #[must_use]
     pub fn is_echo_due(&self, now: Tick) -> bool {
         self.keepalive.as_ref().is_some_and(|keepalive| keepalive.deadline() <= now)
+            || self.success.as_ref().is_some_and(|success| success.at <= now)
     }
 
     /// Takes the result of an echo, if the last event completed one.
@@ -431,7 +438,7 @@ impl Server {
         };
         match protocol {
             // The peer of a resumed link may have used PAP.
-            protocol::CHAP if self.auth.is_none() => {}
+            protocol::CHAP if self.auth.is_none() => self.success = None,
             protocol::LCP | protocol::PAP | protocol::CHAP => {
                 self.close(DownReason::NegotiationFailed, "a needed protocol was rejected", run);
             }
@@ -482,6 +489,7 @@ impl Server {
             let output = auth.expire(&run.cfg.name, run.now, &run.policy);
             self.auth_output(output, run);
         }
+        self.replace_lost_success(run);
         self.echo(run);
     }
 
@@ -493,10 +501,7 @@ impl Server {
         }
         match keepalive.expire(run.now, run.cfg.echo_interval, run.cfg.echo_unanswered_max) {
             KeepaliveAction::Wait => {}
-            KeepaliveAction::Probe(id) => {
-                run.send(self.lcp.options.probe(id));
-                self.replace_lost_success(run);
-            }
+            KeepaliveAction::Probe(id) => run.send(self.lcp.options.probe(id)),
             // The peer is unreachable, so skip the Terminate-Request.
             KeepaliveAction::Dead => self.finish(DownReason::LostCarrier, run),
         }

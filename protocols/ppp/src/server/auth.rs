@@ -5,7 +5,16 @@ use crate::auth::{self, Authenticator};
 use crate::config::{AuthProtocol, Seed};
 use crate::error::WireError;
 use crate::wire::{self, Packet};
-use model::DownReason;
+use model::{DownReason, Tick};
+
+const SUCCESSES_MAX: u32 = 4;
+
+/// The timer of a Success that is sent at doubling intervals.
+#[derive(Clone, Debug)]
+pub(super) struct Repetition {
+    pub(super) at: Tick,
+    pub(super) sent: u32,
+}
 
 impl Server {
     pub(super) fn auth_frame(
@@ -97,8 +106,12 @@ impl Server {
     /// Sends a Success for the former server, whose identifier is unknown. pppd ignores the identifier, and would
     /// otherwise wait for ever. With MS-CHAPv2 it fails to verify the message, and dials again.
     pub(super) fn replace_lost_success(&mut self, run: &mut Run<'_>) {
-        if self.auth.is_none() && !std::mem::replace(&mut self.peer_started_ncp, true) {
+        let Some(due) = self.success.take_if(|success| success.at <= run.now) else { return };
+        if self.auth.is_none() && self.phase == Phase::Network {
             run.send(wire::frame(wire::protocol::CHAP, auth::chap::SUCCESS, 0, &[]));
+            let sent = due.sent + 1;
+            let at = run.now + run.cfg.restart * 2_u32.pow(sent);
+            self.success = (sent < SUCCESSES_MAX).then(|| Box::new(Repetition { at, sent }));
         }
     }
 

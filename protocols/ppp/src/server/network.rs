@@ -129,7 +129,7 @@ impl Server {
                         self.ipcp.receive(packet, run.now, &run.policy, &mut out)?;
                     }
                 }
-                self.peer_started_ncp = true;
+                (self.peer_started_ncp, self.success) = (true, None);
                 self.ncp_outputs(protocol, out, run);
                 if packet.code == code::TERMINATE_REQUEST {
                     self.ncp_ended(protocol, DownReason::UserRequest, "", run);

@@ -439,17 +439,17 @@ fn peer_traffic_postpones_an_echo() {
 }
 
 #[test]
-fn a_resumed_link_sends_one_success_to_a_peer_that_may_have_missed_it() {
+fn a_resumed_link_repeats_the_success_for_a_peer_that_may_have_missed_it() {
     for has_traffic in [false, true] {
         let mut fixture = Fixture::resumed();
-        fixture.server = fixture.server.with_success_in_doubt();
+        fixture.server = fixture.server.with_success_in_doubt(fixture.now, &fixture.cfg);
         let mut sent = if has_traffic { fixture.step(Event::TrafficSeen) } else { Vec::new() };
-        for _ in 0..2 {
-            fixture.now = fixture.server.deadline().unwrap();
+        for _ in 0..60 {
+            fixture.now = fixture.now + Duration::from_secs(1);
             sent.extend(fixture.step(Event::Deadline));
         }
         sent.retain(|action| *action == sends(protocol::CHAP, chap::SUCCESS, 0, &[]));
-        assert_eq!(sent.len(), usize::from(!has_traffic));
+        assert_eq!(sent.len(), if has_traffic { 0 } else { 4 });
         assert_eq!(fixture.receive(protocol::LCP, code::PROTOCOL_REJECT, 1, &[0xc2, 0x23]), []);
     }
 }

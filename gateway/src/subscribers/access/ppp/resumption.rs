@@ -85,7 +85,7 @@ impl PppLinks {
             ..Link::new(carrier, ppp, saved.agent.clone())
         };
         if link.packets_sent == 0 && state.time() < session.started_at.plus_secs(NEGOTIATION_S) {
-            link.ppp = link.ppp.with_success_in_doubt();
+            link.ppp = link.ppp.with_success_in_doubt(now, &self.ppp_cfg);
         }
         if let Some(former) =
             self.former.remove(&saved.transport).filter(|former| former.session == link.session)
