@@ -65,12 +65,13 @@ impl Sender {
 }
 
 struct Queue {
-    datagrams: Mutex<FairQueue<Datagram, Sender>>,
+    /// Numbered by arrival.
+    datagrams: Mutex<FairQueue<(u64, Datagram), Sender>>,
     arrived: Notify,
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, FairQueue<Datagram, Sender>> {
+    fn lock(&self) -> MutexGuard<'_, FairQueue<(u64, Datagram), Sender>> {
         self.datagrams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -123,12 +124,12 @@ async fn read(
     counters: Arc<EventCounters>,
 ) {
     let mut buf = vec![0; DATAGRAM_BYTES];
-    loop {
+    for number in 0..u64::MAX {
         match socket.receive(&mut buf).await {
             Ok((len, from)) if len < buf.len() => {
                 let datagram = (from, buf[..len].to_vec());
                 let sender = Sender::of(&datagram, group, &store.state());
-                if queue.lock().push(sender, datagram).is_some() {
+                if queue.lock().push(sender, (number, datagram)).is_some() {
                     counters.add("l2tp_drop", "shed");
                 }
                 queue.arrived.notify_one();
@@ -238,6 +239,9 @@ impl TunnelPort {
         let Some(mut datagrams) = self.open.as_ref().map(|open| open.queue.lock()) else {
             return Vec::new();
         };
-        std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect()
+        let mut batch: Vec<_> = std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect();
+        // A PPP frame that overtakes its ICCN is dropped.
+        batch.sort_unstable_by_key(|(number, _)| *number);
+        batch.into_iter().map(|(_, datagram)| datagram).collect()
     }
 }
