@@ -53,7 +53,7 @@ async fn page(
     );
     let list = list?;
     layout.title = summary(&list);
-    let denied = user.missing_permission(Permission::SubscribersWrite);
+    let denied = user.missing_customer_permission();
     let shows_settings = user.permissions().contains(Permission::BackupRead);
     Ok(Page { layout, tunnels: Paged::of(list.tunnels, page), error, denied, shows_settings })
 }
