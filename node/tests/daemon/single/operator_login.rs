@@ -135,6 +135,9 @@ async fn its_keys_expire_and_a_local_administrator_stays() {
     ] {
         assert_eq!(call(method, "auth/users/admin", body).await.status, 409);
     }
+    let password = json!({ "password": "A-long-local-passw0rd" });
+    let refusal = call("PUT", "auth/users/ann", password).await.body;
+    assert!(refusal.to_string().contains("logs in by RADIUS"), "{refusal}");
     let test = call("POST", "auth/radius/test", json!({ "username": "bob", "password": "bare" }))
         .await
         .body;

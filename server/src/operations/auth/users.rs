@@ -275,6 +275,10 @@ pub(crate) async fn change_account(
             changed.totp = None;
         }
         if let Some(hash) = &hash {
+            if Authority::of(user) == Authority::Radius {
+                let message = "this user logs in by RADIUS; change the password at that server";
+                return Err(ApiError::invalid("password", message));
+            }
             changed.password_hash = hash.clone();
         }
         if !is_local_admin(&changed) {
