@@ -114,9 +114,11 @@ static __always_inline struct next_hop no_hop(void)
 }
 
 /* Whether the stack should send this SYN. The kernel verifies a neighbour's MAC address only when it uses it itself. */
-static __always_inline bool is_neighbour_due(const struct next_hop *hop, __u32 tick)
+static __always_inline bool is_neighbour_due(const struct next_hop *hop, bool is_ipv6, __u32 tick)
 {
-	__u32 at = hop->mac[ETH_ALEN - 1] % NEIGHBOURS_MAX, period = (tick >> NEIGHBOUR_PERIOD_SHIFT) + 1;
+	/* A router has an entry for each IP version, and the busier one must not take all turns. */
+	__u32 at = (hop->mac[ETH_ALEN - 1] + is_ipv6 * NEIGHBOURS_MAX / 2U) % NEIGHBOURS_MAX;
+	__u32 period = (tick >> NEIGHBOUR_PERIOD_SHIFT) + 1;
 	__u32 *used = bpf_map_lookup_elem(&neighbour_uses, &at);
 
 	if (!used || *used == period)

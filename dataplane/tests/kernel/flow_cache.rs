@@ -1,9 +1,9 @@
 //! The flow cache (`bpf/flow_cache.h`) never outlives the state that it was built from.
 
 use crate::firewall::{filter, set};
-use crate::frame::{ACK, Encap, ICMP, udp};
+use crate::frame::{ACK, Encap, ICMP, SYN, udp};
 use crate::lab::{
-    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run, run_nft_optional,
+    ADDRESS, GROUP, Lab, ROUTER_MAC, SERVER, Setup, drain_udp, receive, run, run_nft_optional,
     run_nft_optional_both_paths, session,
 };
 use crate::nat::{block, from_client, from_router, is_data, open, public_source_to, subscriber};
@@ -226,5 +226,22 @@ fn traffic_in_either_direction_keeps_a_cached_flow_and_its_mapping_alive() {
             send_all().await;
         }
         assert_eq!(seen().len(), packets.len() + 4);
+    });
+}
+
+#[test]
+fn a_syn_makes_the_kernel_verify_the_router_for_each_ip_version() {
+    run_nft_optional("cache-router", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        for (version, is_ipv6) in [("-4", false), ("-6", true)] {
+            let ip = |command: &str| lab.node_command("ip", &format!("{version} neigh {command}"));
+            let known = ip("show dev core0 nud permanent");
+            let entry = known.lines().find(|line| line.contains(&ROUTER_MAC.to_string())).unwrap();
+            let router = entry.split(' ').next().unwrap();
+            ip(&format!("change {router} lladdr {ROUTER_MAC} dev core0 nud stale"));
+            let end = |host: Host| SocketAddr::new(host.address(is_ipv6), 4000);
+            forward(lab, Tuple::tcp(end(PUBLIC_HOST), end(Host::Core)), SYN).await;
+            assert_eq!(ip(&format!("show {router} nud stale")).trim(), "");
+        }
     });
 }
