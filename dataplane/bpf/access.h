@@ -216,7 +216,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 		count_packet(&counters->up, packet->bytes);
 	if (core && verdict == XDP_REDIRECT) {
 		if (is_sample_due())
-			sample_xdp(ctx, packet->bytes, cached->session.port, cached->hop.port);
+			sample_xdp(ctx, cached->session.index, packet->bytes, cached->session.port, cached->hop.port);
 		return forward_up(ctx, cached, is_ipv6, core, mark, by);
 	}
 	eth = (void *)(long)ctx->data;

@@ -469,7 +469,7 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 	if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 		return drop_xdp(DROP_MALFORMED);
 	if (is_sample_due())
-		sample_xdp(ctx, bytes, session->port, CORE_PORTS_MAX);
+		sample_xdp(ctx, session->index, bytes, session->port, CORE_PORTS_MAX);
 	device = hop ? enter_tunnel(ctx, session, hop, is_ipv6, bytes) : enter_line(ctx, session, group, is_ipv6, bytes);
 	if (!device)
 		return drop_xdp(DROP_NO_ROOM);

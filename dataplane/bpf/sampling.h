@@ -9,7 +9,7 @@
 #include "capture.h"
 #include "routes.h"
 
-#define SAMPLE_HEAD_BYTES 80 /* an IPv4 header with all options, and TCP's flags */
+#define SAMPLE_HEAD_BYTES 76 /* an IPv4 header with all options, and TCP's flags */
 #define SAMPLE_RING_BYTES (1 << 19) /* about 5,000 samples, which bounds the daemon's work */
 
 struct sample {
@@ -17,6 +17,7 @@ struct sample {
 	__u32 input; /* ifindex; 0 for the node's own packets */
 	__u32 output;
 	__u32 is_down;
+	__u32 index; /* of its session */
 	__u8 head[SAMPLE_HEAD_BYTES]; /* undefined beyond `bytes` */
 };
 
@@ -82,7 +83,7 @@ static __always_inline void submit_sample(struct sampler *sampler, __u32 bytes, 
 }
 
 /* Samples the packet after a plain Ethernet header. `to_core` is its core port, or CORE_PORTS_MAX for a download. */
-static __noinline int sample_xdp(struct xdp_md *ctx, __u32 bytes, __u32 access_port, __u32 to_core)
+static __noinline int sample_xdp(struct xdp_md *ctx, __u32 index, __u32 bytes, __u32 access_port, __u32 to_core)
 {
 	__u32 *access = bpf_map_lookup_elem(&port_devices, &access_port), device;
 	struct sampler *sampler = only_entry(&samplers);
@@ -93,19 +94,22 @@ static __noinline int sample_xdp(struct xdp_md *ctx, __u32 bytes, __u32 access_p
 	if (!sampler || !access || !core || last >= SAMPLE_HEAD_BYTES ||
 	    bpf_xdp_load_bytes(ctx, ETH_HLEN, sampler->sample.head, last + 1))
 		return 0;
+	sampler->sample.index = index;
 	/* A bond's member counts as the first core port. */
 	device = core->devices[(is_down ? (__u32)core_port(ctx->ingress_ifindex) : to_core) % CORE_PORTS_MAX];
 	submit_sample(sampler, bytes, is_down ? device : *access, is_down ? *access : device, is_down);
 	return 0;
 }
 
-static __noinline int sample_skb(struct __sk_buff *skb, __u32 bytes, __u32 output, bool is_down)
+static __noinline int sample_skb(struct __sk_buff *skb, __u32 index, __u32 bytes, __u32 output, bool is_down)
 {
 	struct sampler *sampler = only_entry(&samplers);
 	__u64 last = last_sampled_byte(bytes);
 
-	if (sampler && last < SAMPLE_HEAD_BYTES && !bpf_skb_load_bytes(skb, ETH_HLEN, sampler->sample.head, last + 1))
-		submit_sample(sampler, bytes, skb->ingress_ifindex, output, is_down);
+	if (!sampler || last >= SAMPLE_HEAD_BYTES || bpf_skb_load_bytes(skb, ETH_HLEN, sampler->sample.head, last + 1))
+		return 0;
+	sampler->sample.index = index;
+	submit_sample(sampler, bytes, skb->ingress_ifindex, output, is_down);
 	return 0;
 }
 

@@ -239,7 +239,7 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 	if (verdict == METER_CONGESTED)
 		bpf_skb_ecn_set_ce(skb);
 	if (is_sample_due())
-		sample_skb(skb, bytes, device, true);
+		sample_skb(skb, session->index, bytes, device, true);
 	verdict = is_l2tp(session) ? send_to_lac(skb, session, group, type == bpf_htons(ETH_P_IPV6), bytes) :
 				     wrap(skb, session, group, type, bytes);
 	if (verdict == TC_ACT_SHOT)
@@ -404,7 +404,7 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 	if (!fence_open(slot))
 		return drop_tc(DROP_FENCE_SHUT);
 	if ((mark & MARK_INDEX_MASK) && is_sample_due())
-		sample_skb(skb, ip_bytes(skb), skb->ifindex, false);
+		sample_skb(skb, mark & MARK_INDEX_MASK, ip_bytes(skb), skb->ifindex, false);
 	if (flow_egress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;
 	if (eth->h_proto == bpf_htons(ETH_P_IP)) {

@@ -325,7 +325,7 @@ impl Nat {
         self.expected_outside(address, port, flow.protocol)
     }
 
-    /// Returns the public address of an inside endpoint, with the port of its TCP or UDP mapping or else 0.
+    /// Returns the outside endpoint of a TCP or UDP mapping. For other packets, returns the public address and port 0.
     pub(crate) fn mapped(&self, inside: SocketAddrV4, protocol: u8) -> Option<SocketAddrV4> {
         let (public, port) = self.expected_outside(*inside.ip(), inside.port(), protocol)?;
         let key =
@@ -333,9 +333,13 @@ impl Nat {
         let is_own = |mapping: MappingValue| {
             (mapping.address, mapping.port) == (inside.ip().octets(), inside.port().to_be_bytes())
         };
-        let is_mapped =
-            [TCP, UDP].contains(&protocol) && lock(&self.mappings).get(&key, 0).is_ok_and(is_own);
-        Some(SocketAddrV4::new(public, if is_mapped { port } else { 0 }))
+        if ![TCP, UDP].contains(&protocol) || inside.port() == 0 {
+            return Some(SocketAddrV4::new(public, 0));
+        }
+        lock(&self.mappings)
+            .get(&key, 0)
+            .is_ok_and(is_own)
+            .then_some(SocketAddrV4::new(public, port))
     }
 
     /// Returns where the mapping of an inside endpoint is, if it has one.

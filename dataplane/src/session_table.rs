@@ -7,7 +7,7 @@ pub(crate) use addresses::{Addresses, Holder, mapped};
 use crate::config::{Drift, SessionChange, SessionEntry};
 use crate::error::DataplaneError;
 use model::SessionId;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
 
 /// The size of the kernel's session maps. Index 0 is unused.
@@ -36,6 +36,7 @@ pub(crate) struct Step {
 pub(crate) struct Table {
     sessions: BTreeMap<SessionId, IndexedSession>,
     by_address: BTreeMap<Ipv4Addr, SessionId>,
+    by_index: BTreeMap<u32, SessionId>,
     free: VecDeque<u32>,
     last_index: u32,
     /// The highest session ID seen so far.
@@ -48,15 +49,17 @@ impl Table {
     /// Rebuilds the table from the sessions that a previous process programmed.
     pub(crate) fn restore(found: impl IntoIterator<Item = IndexedSession>) -> Self {
         let mut table = Self::default();
-        let mut used = BTreeSet::new();
         for placed in found {
-            if used.insert(placed.index) {
+            if let std::collections::btree_map::Entry::Vacant(unused) =
+                table.by_index.entry(placed.index)
+            {
+                unused.insert(placed.entry.id);
                 table.by_address.insert(placed.entry.address, placed.entry.id);
                 table.sessions.insert(placed.entry.id, placed);
                 table.last_index = table.last_index.max(placed.index);
             }
         }
-        table.free = (1..table.last_index).filter(|i| !used.contains(i)).collect();
+        table.free = (1..table.last_index).filter(|i| !table.by_index.contains_key(i)).collect();
         table.newest = table.sessions.keys().next_back().copied();
         table
     }
@@ -68,6 +71,10 @@ impl Table {
     /// Returns the session that has an address.
     pub(crate) fn at(&self, address: Ipv4Addr) -> Option<&IndexedSession> {
         self.get(*self.by_address.get(&address)?)
+    }
+
+    pub(crate) fn with_index(&self, index: u32) -> Option<&IndexedSession> {
+        self.get(*self.by_index.get(&index)?)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &IndexedSession> {
@@ -150,6 +157,7 @@ impl Table {
             None => self.allocate().ok_or_else(|| Self::full(entry.id))?,
         };
         self.by_address.insert(entry.address, entry.id);
+        self.by_index.insert(index, entry.id);
         self.sessions.insert(entry.id, IndexedSession { entry, index });
         Ok(())
     }
@@ -157,6 +165,7 @@ impl Table {
     fn remove(&mut self, id: SessionId) {
         if let Some(old) = self.sessions.remove(&id) {
             self.by_address.remove(&old.entry.address);
+            self.by_index.remove(&old.index);
             self.free.push_back(old.index);
         }
     }

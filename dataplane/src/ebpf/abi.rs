@@ -146,7 +146,7 @@ layout!(
 );
 layout!(
     /// `struct sample`.
-    SampleValue, 96, { bytes: u32, input: u32, output: u32, is_down: u32, head: [[u8; 16]; 5] }
+    SampleValue, 96, { bytes: u32, input: u32, output: u32, is_down: u32, index: u32, head: [[u8; 4]; 19] }
 );
 layout!(
     /// `struct sampler`.

@@ -4,6 +4,7 @@ use crate::ebpf::abi::{SampleValue, SamplerValue};
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use aya::maps::{Array, MapData, PerCpuArray, RingBuf};
+use model::SessionId;
 use std::net::{IpAddr, SocketAddr};
 
 const ICMP: u8 = 1;
@@ -52,6 +53,9 @@ pub struct Sample {
     pub bytes: u32,
     /// Its TCP flags, or 0.
     pub tcp_flags: u8,
+    /// Its session, unless that has ended.
+    pub session: Option<SessionId>,
+    pub(crate) index: u32,
 }
 
 fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
@@ -110,7 +114,7 @@ impl Sample {
         };
         let tcp_flags =
             transport.get(TCP_FLAGS_AT).copied().filter(|_| protocol == TCP).unwrap_or(0);
-        Some(Self { flow, bytes, tcp_flags })
+        Some(Self { flow, bytes, tcp_flags, session: None, index: value.index })
     }
 }
 
@@ -152,7 +156,7 @@ mod tests {
         for (first, protocol) in
             [0x45, 0x4f, 0x60].into_iter().flat_map(|first| (0..=255).map(move |p| (first, p)))
         {
-            for bytes in 0..=80_u8 {
+            for bytes in 0..=76_u8 {
                 let [clean, stale] = [0, 0xff].map(|rest| {
                     let mut value = SampleValue { bytes: bytes.into(), ..SampleValue::default() };
                     let head = value.head.as_flattened_mut();

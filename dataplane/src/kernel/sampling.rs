@@ -3,8 +3,18 @@
 use crate::ebpf::sampling::{Sample, SampledFlow};
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
-use crate::{Dataplane, Inner};
+use crate::{Dataplane, Inner, SessionEntry};
 use std::net::{SocketAddr, SocketAddrV4};
+
+/// Names a sample's session. An upload gets its source address back if a NAT rule has changed that in the IP stack.
+fn attribute(sample: &mut Sample, session: &SessionEntry) {
+    sample.session = Some(session.id);
+    if let (SocketAddr::V4(source), false) = (&mut sample.flow.source, sample.flow.is_down)
+        && !session.networks6.iter().any(|routed| routed.contains(source.ip().to_ipv6_mapped()))
+    {
+        source.set_ip(session.address);
+    }
+}
 
 impl Dataplane {
     /// Samples one in so many of the subscribers' packets; 0 for none.
@@ -22,16 +32,23 @@ impl Dataplane {
     pub fn take_samples(&self) -> (Vec<Sample>, u64) {
         let Inner::Kernel(kernel) = &self.inner else { return (Vec::new(), 0) };
         let maps = lock(&kernel.maps).sampling.clone();
-        lock(&maps).take()
+        let (mut samples, lost) = lock(&maps).take();
+        for sample in &mut samples {
+            if let Some(session) = lock(&kernel.table).with_index(sample.index) {
+                attribute(sample, &session.entry);
+            }
+        }
+        (samples, lost)
     }
 
-    /// Returns the public endpoint of a flow's subscriber, if that is behind CGNAT. The port is 0 without a mapping.
+    /// Returns the public endpoint of a flow's subscriber, if CGNAT translates it.
     #[must_use]
     pub fn public_end(&self, flow: &SampledFlow) -> Option<SocketAddrV4> {
         let (Inner::Kernel(kernel), SocketAddr::V4(inside)) = (&self.inner, flow.subscriber())
         else {
             return None;
         };
-        kernel.nat.mapped(inside, flow.protocol)
+        let is_local = [0, flow.output].contains(&flow.input);
+        kernel.nat.mapped(inside, flow.protocol).filter(|_| !is_local)
     }
 }

@@ -24,7 +24,7 @@ fn block(host: Host) -> FilterRule {
     rule("blocked", Verdict::Drop, from_host(host.address(false)))
 }
 
-fn snat(outside: [u8; 4]) -> NatRule {
+pub(crate) fn snat(outside: [u8; 4]) -> NatRule {
     let (traffic, translation) = (Traffic::default(), Translation::Source(outside.into(), None));
     NatRule { id: "snat".into(), interface: Interface::Core, traffic, translation }
 }

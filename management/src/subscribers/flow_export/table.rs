@@ -4,7 +4,7 @@ use dataplane::{Dataplane, Sample, SampledFlow};
 use model::UnixMs;
 use raft_store::State;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddrV4};
+use std::net::SocketAddrV4;
 
 /// The samples of one flow. The collector multiplies them by the sampling rate.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct Record {
     pub(super) last: UnixMs,
     /// The subscriber's end after CGNAT.
     pub(super) public: Option<SocketAddrV4>,
-    /// Empty for a network that is routed to a subscriber.
+    /// Empty if the session ended before the sample was read.
     pub(super) username: String,
 }
 
@@ -30,12 +30,9 @@ pub(super) fn add(
     state: &State,
     now: UnixMs,
 ) {
-    for Sample { flow, bytes, tcp_flags } in samples {
+    for Sample { flow, bytes, tcp_flags, session, .. } in samples {
         let record = flows.entry(*flow).or_insert_with(|| {
-            let session = match flow.subscriber().ip() {
-                IpAddr::V4(address) => state.session_by_address(address),
-                IpAddr::V6(address) => state.session_by_ipv6(address),
-            };
+            let session = session.and_then(|id| state.session(id));
             let username = session.map(|session| session.account().to_owned()).unwrap_or_default();
             Record { first: now, public: plane.public_end(flow), username, ..Record::default() }
         });
