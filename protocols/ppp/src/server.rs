@@ -19,7 +19,7 @@ mod network;
 mod proxy;
 
 pub use event::{Action, AuthOutcome, Event, LinkParameters, SessionOutcome};
-use network::Ipv6;
+use network::{EarlyRequest, Ipv6};
 
 /// Terminate-Request message of a resumed engine whose peer renegotiates LCP.
 const RECONNECT_MESSAGE: &str = "please dial in again";
@@ -85,7 +85,7 @@ pub struct Server {
     success: Option<Box<auth::Repetition>>,
     /// The newest IPCP Configure-Request received before the grant. The peer may start IPCP right after authentication,
     /// and dropping the request would cost it a Restart period.
-    early_request: Option<Box<[u8]>>,
+    early_request: Option<Box<EarlyRequest>>,
     dropped: Dropped,
 }
 

@@ -16,7 +16,7 @@ use model::DownReason;
 pub(super) struct Ipv6 {
     pub(super) ncp: Automaton<ipv6cp::Options>,
     /// As [`Server::early_request`], for IPv6CP.
-    early_request: Option<Box<[u8]>>,
+    early_request: Option<Box<EarlyRequest>>,
     /// The state last reported to the driver.
     reported: OpenNetworks,
 }
@@ -41,6 +41,10 @@ impl Ipv6 {
         self.early_request = None;
     }
 }
+
+/// A Configure-Request that waits for the grant. A box of it takes one word of each session, and a slice two.
+#[derive(Clone, Debug)]
+pub(super) struct EarlyRequest(Vec<u8>);
 
 impl Server {
     pub(super) fn session_decided(&mut self, outcome: SessionOutcome, run: &mut Run<'_>) {
@@ -97,9 +101,9 @@ impl Server {
         self.early_frame(protocol::IPV6CP, early, run);
     }
 
-    fn early_frame(&mut self, protocol: u16, early: Option<Box<[u8]>>, run: &mut Run<'_>) {
+    fn early_frame(&mut self, protocol: u16, early: Option<Box<EarlyRequest>>, run: &mut Run<'_>) {
         if let Some(information) = early
-            && let Err(error) = self.ncp_frame(protocol, &information, run)
+            && let Err(error) = self.ncp_frame(protocol, &information.0, run)
         {
             self.dropped.record(error);
         }
@@ -137,7 +141,7 @@ impl Server {
                 Ok(())
             }
             Phase::Authorize if packet.code == code::CONFIGURE_REQUEST => {
-                let early = Some(packet.whole.into());
+                let early = Some(Box::new(EarlyRequest(packet.whole.into())));
                 match &mut self.ipv6 {
                     Some(ipv6) if protocol == protocol::IPV6CP => ipv6.early_request = early,
                     Some(_) | None => self.early_request = early,
