@@ -84,12 +84,12 @@ fn an_upload_keeps_its_subscriber_under_a_source_nat_rule() {
         let nat = vec![crate::open_flows::snat([203, 0, 113, 200])];
         set(lab, &model::firewall::Firewall { nat, ..Default::default() }).await;
         lab.dp().set_sampling(1).unwrap();
-        let sent = Tuple::udp(PRIVATE.at(4000), Host::Core.at(443));
+        let sent = Tuple::udp(PUBLIC_HOST.at(4000), Host::Core.at(443));
         assert_eq!(forward(lab, sent, 0).await.from.ip().to_string(), "203.0.113.200");
         let [sample] = lab.dp().take_samples().0.try_into().unwrap();
         assert_eq!(
             (sample.flow.source.ip(), sample.session),
-            (sent.from.ip(), Some(PRIVATE.entry().id))
+            (sent.from.ip(), Some(PUBLIC_HOST.entry().id))
         );
         assert_eq!(lab.dp().public_end(&sample.flow), None);
     });
