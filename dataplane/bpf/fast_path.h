@@ -181,7 +181,7 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
 	route_up4(ctx, cached);
-	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, false, p->tick)))
+	if (!cached->hop.mtu)
 		return XDP_PASS;
 	if (found == FLOW_UNKNOWN) {
 		verdict = accept_flow(p, cached->session.index);
@@ -222,7 +222,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	p->is_up = true;
 	p->session = block->session;
 	route_up6(ctx, cached);
-	if (!cached->hop.mtu || ((p->tcp & TCP_SYN) && is_neighbour_due(&cached->hop, true, p->tick)))
+	if (!cached->hop.mtu)
 		return XDP_PASS;
 	found = flow_lookup(p);
 	if (found == FLOW_UNKNOWN)

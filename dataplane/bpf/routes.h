@@ -12,10 +12,6 @@
 #define FAMILY_IPV4 2
 #define FAMILY_IPV6 10
 
-/* Next hops are told apart by the low bits of their MAC address. Each gets a SYN through the stack every 2^n ticks. */
-#define NEIGHBOURS_MAX 16
-#define NEIGHBOUR_PERIOD_SHIFT 3
-
 /* A cached FIB lookup for a destination, and for a source if policy routing uses it. */
 struct route {
 	struct next_hop hop;
@@ -75,13 +71,6 @@ struct {
 	__type(value, __u32);
 } route_changes SEC(".maps");
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, NEIGHBOURS_MAX);
-	__type(key, __u32);
-	__type(value, __u32);
-} neighbour_uses SEC(".maps");
-
 static __always_inline __u32 route_generation(void)
 {
 	__u32 *count = only_entry(&route_changes);
@@ -111,20 +100,6 @@ static __always_inline struct next_hop no_hop(void)
 		.period = now_tick() >> ROUTE_PERIOD_SHIFT,
 		.port = CORE_PORTS_MAX,
 	};
-}
-
-/* Whether the stack should send this SYN. The kernel verifies a neighbour's MAC address only when it uses it itself. */
-static __always_inline bool is_neighbour_due(const struct next_hop *hop, bool is_ipv6, __u32 tick)
-{
-	/* A router has an entry for each IP version, and the busier one must not take all turns. */
-	__u32 at = (hop->mac[ETH_ALEN - 1] + is_ipv6 * NEIGHBOURS_MAX / 2U) % NEIGHBOURS_MAX;
-	__u32 period = (tick >> NEIGHBOUR_PERIOD_SHIFT) + 1;
-	__u32 *used = bpf_map_lookup_elem(&neighbour_uses, &at);
-
-	if (!used || *used == period)
-		return false;
-	*used = period;
-	return true;
 }
 
 /* Whether a cached route is still valid for this ingress device. None is while routes depend on ports. */

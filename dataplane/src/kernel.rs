@@ -41,6 +41,7 @@ use crate::ebpf::map::map_error;
 use crate::ebpf::nat_networks;
 use crate::ebpf::policing::PolicedLine;
 use crate::error::DataplaneError;
+use crate::fast_path::neighbours::NeighbourVerifier;
 use crate::fast_path::ports::FastPathPorts;
 use crate::fast_path::route_watcher::RouteWatcher;
 use crate::flows::FlowTable;
@@ -112,6 +113,7 @@ pub(crate) struct Kernel {
     missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,
     _route_watcher: RouteWatcher,
+    _neighbour_verifier: NeighbourVerifier,
     conntrack_cleanup: FlowCleaner,
     pub(crate) htb: Option<Htb>,
     trees: Mutex<PortTrees>,
@@ -187,6 +189,7 @@ impl Kernel {
             missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
             _route_watcher: RouteWatcher::follow(loaded.route_changes)?,
+            _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,
             flows,

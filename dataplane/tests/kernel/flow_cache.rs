@@ -1,7 +1,7 @@
 //! The flow cache (`bpf/flow_cache.h`) never outlives the state that it was built from.
 
 use crate::firewall::{filter, set};
-use crate::frame::{ACK, Encap, ICMP, SYN, udp};
+use crate::frame::{ACK, Encap, ICMP, udp};
 use crate::lab::{
     ADDRESS, GROUP, Lab, ROUTER_MAC, SERVER, Setup, drain_udp, receive, run, run_nft_optional,
     run_nft_optional_both_paths, session,
@@ -230,18 +230,40 @@ fn traffic_in_either_direction_keeps_a_cached_flow_and_its_mapping_alive() {
 }
 
 #[test]
-fn a_syn_makes_the_kernel_verify_the_router_for_each_ip_version() {
-    run_nft_optional("cache-router", Setup::default(), async |lab: &mut Lab| {
+fn cached_flows_reach_a_router_that_has_changed_its_mac_address_unannounced() {
+    const FORMER_MAC: &str = "02:00:00:00:00:fd";
+    run("cache-router", Setup::default(), async |lab: &mut Lab| {
         site::open(lab).await;
-        for (version, is_ipv6) in [("-4", false), ("-6", true)] {
-            let ip = |command: &str| lab.node_command("ip", &format!("{version} neigh {command}"));
-            let known = ip("show dev core0 nud permanent");
-            let entry = known.lines().find(|line| line.contains(&ROUTER_MAC.to_string())).unwrap();
-            let router = entry.split(' ').next().unwrap();
-            ip(&format!("change {router} lladdr {ROUTER_MAC} dev core0 nud stale"));
+        for family in ["ipv4", "ipv6"] {
+            for (name, value) in [("delay_first_probe_time", "1"), ("retrans_time_ms", "100")] {
+                std::fs::write(format!("/proc/sys/net/{family}/neigh/core0/{name}"), value)
+                    .unwrap();
+            }
+        }
+        let known = lab.node_command("ip", "neigh show dev core0 nud permanent");
+        let routers = known.lines().filter(|line| line.contains(&ROUTER_MAC.to_string()));
+        lab.router_command(&format!("ip link set net0 address {ROUTER_MAC}"));
+        lab.router_command("sysctl net.ipv6.conf.net0.disable_ipv6=0");
+        for router in routers.filter_map(|line| line.split(' ').next()) {
+            let prefix = if router.contains(':') { "64 nodad" } else { "24" };
+            lab.router_command(&format!("ip addr add dev net0 {router}/{prefix}"));
+            let stale = format!("neigh change {router} lladdr {FORMER_MAC} dev core0 nud stale");
+            lab.node_command("ip", &stale);
+        }
+        let mut cut_off = Vec::from([false, true].map(|is_ipv6| {
             let end = |host: Host| SocketAddr::new(host.address(is_ipv6), 4000);
-            forward(lab, Tuple::tcp(end(PUBLIC_HOST), end(Host::Core)), SYN).await;
-            assert_eq!(ip(&format!("show {router} nud stale")).trim(), "");
+            Tuple::tcp(end(PUBLIC_HOST), end(Host::Core)).packet(ACK)
+        }));
+        let (since, mut pace) = (boottime_now(), tokio::time::interval(Duration::from_millis(100)));
+        while !cut_off.is_empty() {
+            assert!(boottime_now().since(since) < Duration::from_secs(30), "{cut_off:x?}");
+            cut_off.iter().for_each(|packet| PUBLIC_HOST.send(lab, packet));
+            pace.tick().await;
+            let arrived = site::arrived(lab);
+            // The TCP headers tell the packets apart.
+            cut_off.retain(|sent| {
+                arrived.iter().all(|(_, got)| !got.ends_with(&sent[sent.len() - 64..]))
+            });
         }
     });
 }

@@ -434,6 +434,11 @@ impl Lab {
         layout.path().join(map).display().to_string()
     }
 
+    /// Runs a command in the core router's namespace.
+    pub(crate) fn router_command(&self, command: &str) {
+        ip(&format!("netns exec {} {command}", self.names.core)).unwrap();
+    }
+
     /// Runs a program in the node's namespace and returns what it printed.
     pub(crate) fn node_command(&self, program: &str, args: &str) -> String {
         // This thread is in the node's namespace, and children inherit it.
