@@ -178,10 +178,7 @@ static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 /* Applies the rate of a shaped session to a packet that will not pass its queue. */
 static __noinline int police_unqueued(struct packet *packet, struct counters *counters)
 {
-	struct limits limits = limits_of(&packet->cached.up.session, false);
-
-	limits.flags |= F_POLICE;
-	return meter(&counters->up, limits, packet->bytes, packet->now);
+	return meter_plan(&counters->up, limits_of(&packet->cached.up.session, false), packet->bytes, packet->now);
 }
 
 /* Forwards a decapsulated packet or passes it to the stack. Bills it unless a rule or a queue may yet drop it. */
@@ -208,7 +205,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	/* Only packets that are known to go to the core can be left to the queue and core_egress. */
 	if (cached->hop.port >= CORE_PORTS_MAX) {
 		if ((cached->session.flags & F_CLASS) && police_unqueued(packet, counters) == METER_DROP)
-			return drop_xdp(DROP_POLICED);
+			return XDP_DROP;
 	} else if (verdict == XDP_PASS || is_billed_later(cached->session.flags)) {
 		mark |= MARK_UNBILLED;
 	}
@@ -269,7 +266,7 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 		return drop_xdp(DROP_NO_SESSION);
 	result = meter(&counters->up, limits_of(session, false), packet->bytes, now);
 	if (result == METER_DROP)
-		return drop_xdp(DROP_POLICED);
+		return XDP_DROP;
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return drop_xdp(DROP_MALFORMED);
 	copy_mac(vmac, eth->h_dest);
@@ -498,6 +495,8 @@ static __always_inline bool find_session(struct xdp_md *ctx, const struct parsed
 		return false;
 	packet->cached.up.session = session->path;
 	packet->block = session->block;
+	if (is_exempt_xdp(ctx, ETH_HLEN + packet->strip, packet->type == ETH_P_IPV6, false))
+		exempt(&packet->cached.up.session);
 	return true;
 }
 

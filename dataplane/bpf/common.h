@@ -16,6 +16,7 @@
 
 #include "counters.h"
 #include "mark.h"
+#include "port_counters.h"
 
 #define GROUPS_MAX 64
 #define PORTS_MAX 256
@@ -27,7 +28,7 @@
 #define NETWORKS6_MAX (3 * SESSIONS_MAX)
 
 /* session flags */
-#define F_POLICE 0x01 /* token bucket on, rate_bps and burst_ns are set */
+#define F_POLICE 0x01 /* token bucket on */
 #define F_CLASS 0x02  /* the session has an HTB class (queues.h) */
 #define F_S_TAG 0x04  /* outer TPID towards the subscriber is 0x88a8 */
 #define F_BLOCK 0x08  /* the subscriber is blocked: all traffic is dropped */
@@ -88,6 +89,8 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 #define ROUTED 0x40    /* the core is routed (routed_core.h) */
 #define NO_FIB6 0x80   /* bpf_fib_lookup() would ignore an IPv6 routing rule, so the stack routes IPv6 uploads */
 #define SHARES 0x100   /* CGNAT or a group shares an address with the host (shared_address.h) */
+#define EXEMPTS 0x200  /* some remote networks are exempt from rates (meter.h) */
+#define COUNTS_PORTS 0x400 /* the ports' frames are counted (port_counters.h) */
 
 /* Settings of the node. */
 struct core {
@@ -157,17 +160,25 @@ struct block {
 	__u16 count;    /* of all blocks */
 };
 
+/* One direction of a session's plan. */
+struct rate {
+	__u64 bps : 48;
+	__u64 limit : 16; /* its lowest shared limit (shared_limits.h); 0 for none */
+	__u64 burst_ns : 48;
+	__u64 guaranteed : 11; /* in bit/s, after the shift */
+	__u64 guaranteed_shift : 5;
+};
+
 /* A session's upstream forwarding state, apart from CGNAT. */
 struct up_path {
-	__u64 rate_bps;
-	__u64 burst_ns;
+	struct rate rate;
 	__u32 index;
 	__be32 address;
 	__u16 port;
 	__u8 slot;
 	__u8 flags;
 	__u16 mtu; /* of a PPP session, in bytes; otherwise 0 */
-	__u16 peak; /* the rate of a burst, in 256ths of rate_bps; 0 for none */
+	__u16 peak; /* the rate of a burst, in 256ths of the plan's; 0 for none */
 };
 
 struct up_value {
@@ -176,8 +187,7 @@ struct up_value {
 };
 
 struct down_path {
-	__u64 rate_bps;
-	__u64 burst_ns;
+	struct rate rate;
 	__u32 index;
 	__u16 port;
 	__u16 outer;
@@ -369,6 +379,19 @@ static __always_inline bool is_set(__u32 flag)
 	struct core *core = settings();
 
 	return core && (core->flags & flag);
+}
+
+/* Counts a frame that XDP has received from a port, or sends to one. */
+static __always_inline void count_xdp(struct xdp_md *ctx, __u32 ifindex, bool is_sent)
+{
+	if (is_set(COUNTS_PORTS))
+		count_frames(ifindex, is_sent, bpf_xdp_get_buff_len(ctx), 1);
+}
+
+static __always_inline int redirect_xdp(struct xdp_md *ctx, __u32 ifindex)
+{
+	count_xdp(ctx, ifindex, true);
+	return bpf_redirect(ifindex, 0);
 }
 
 static __always_inline bool has_runtime(__u32 flag)

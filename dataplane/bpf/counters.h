@@ -61,6 +61,7 @@ enum drop_reason {
 	DROP_TOO_BIG,
 	DROP_IP_HEADER,
 	DROP_IP_STACK,
+	DROP_SHARED_LIMIT,
 };
 
 /* The first reasons are in `drop_counts`, whose size is fixed by the map that earlier releases pinned. */

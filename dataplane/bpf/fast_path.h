@@ -267,7 +267,7 @@ static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cach
 	count_fast(FAST_UP);
 	if (!(cached->session.flags & F_REDIRECT) || !may_redirect(by, true))
 		return hand_off(eth, bpf_htons(HANDOFF_CORE + cached->hop.port), mark);
-	return bpf_redirect(core->devices[cached->hop.port % CORE_PORTS_MAX], 0);
+	return redirect_xdp(ctx, core->devices[cached->hop.port % CORE_PORTS_MAX]);
 }
 
 /* Not inlined, to limit stack use. */
@@ -463,7 +463,7 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 		return drop_xdp(DROP_FENCE_SHUT);
 	result = meter(&counters->down, limits_of(session, true), bytes, now);
 	if (result == METER_DROP)
-		return drop_xdp(DROP_POLICED);
+		return XDP_DROP;
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
 	if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
@@ -475,7 +475,7 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 		return drop_xdp(DROP_NO_ROOM);
 	count_packet(&counters->down, bytes);
 	count_fast(FAST_DOWN);
-	return bpf_redirect(device, 0);
+	return redirect_xdp(ctx, device);
 }
 
 /* Handles a frame from the core that is addressed to a virtual MAC. */
@@ -505,6 +505,8 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_s
 		verdict = is_ipv6 ? resolve_down6(ctx, &packet->cached.down) : resolve_down4(ctx, &packet->cached.down);
 		if (verdict != XDP_REDIRECT)
 			return verdict;
+		if (is_exempt_xdp(ctx, ETH_HLEN, is_ipv6, true))
+			exempt(&packet->cached.down.session);
 		cache_packet(packet, false);
 	}
 	return forward_down(ctx, &packet->cached.down, is_ipv6, bytes, packet->now, is_steered);

@@ -110,8 +110,9 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 	counters = bpf_map_lookup_elem(&session_flows, &session->path.index);
 	if (!counters || (session->path.flags & F_BLOCK))
 		return drop_tc(DROP_DISALLOWED);
-	if (meter(&counters->up, limits_of(&session->path, false), bytes, now) == METER_DROP)
-		return drop_tc(DROP_POLICED);
+	if (!is_exempt_skb(skb, eth->h_proto, false) &&
+	    meter(&counters->up, limits_of(&session->path, false), bytes, now) == METER_DROP)
+		return TC_ACT_SHOT;
 	if (is_bound_for_core(skb, eth->h_proto, session->path.port))
 		return tunnel_to_stack(skb, mark_of(&session->path) | MARK_UNBILLED);
 	count_packet(&counters->up, bytes);
@@ -119,7 +120,7 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 }
 
 /* Encapsulates a packet and redirects it to the core; TC_ACT_SHOT after counting the drop. */
-static __always_inline int send_to_lac(struct __sk_buff *skb, const struct down_path *session, const struct group *group,
+static __noinline int send_to_lac(struct __sk_buff *skb, const struct down_path *session, const struct group *group,
 				       bool is_ipv6, __u32 bytes)
 {
 	struct bpf_fib_lookup fib = { .tot_len = TUNNEL_LEN + bytes };

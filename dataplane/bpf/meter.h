@@ -1,82 +1,53 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* The policer and the traffic counters of sessions. */
+/* Applies a session's plan and its shared limits to a packet. */
 #ifndef TANDEM_METER_H
 #define TANDEM_METER_H
 
-#include "common.h"
+#include "shared_limits.h"
 
-#define PEAK_BURST_NS 100000000ull
-/* Returns the part of a bucket's depth in which packets are marked. */
-#define MARK_RANGE_NS(depth_ns) ((__s64)((depth_ns) * 5 >> 4))
-/* While a bucket drains more slowly than at 1/2^n of its rate, packets go on being marked. */
-#define MARK_DECAY_SHIFT 4
+#define EXEMPT_NETWORKS_MAX 4096
 
-/* Results of the policer. METER_CONGESTED passes the packet, marked if its sender supports ECN (RFC 3168). */
-enum { METER_PASS, METER_CONGESTED, METER_DROP };
-
-/* The rarely used state of one direction of a session. */
-struct policer {
-	__u64 peak_tat_ns; /* the second bucket of a session with a burst */
-	__u64 marked;	   /* the backlog at the last mark, plus a fraction of the time */
+struct exempt_key {
+	__u32 prefix_len; /* includes the version */
+	__u32 version;
+	struct in6_addr address; /* IPv4 uses the first word */
 };
 
+/* Remote networks whose traffic no rate applies to. The value is unused. */
 struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 2 * SESSIONS_MAX);
-	__type(key, __u32);
-	__type(value, struct policer);
-} policers SEC(".maps");
+	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
+	__uint(max_entries, EXEMPT_NETWORKS_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, struct exempt_key);
+	__type(value, __u32);
+} exempt_networks SEC(".maps");
 
-/*
- * Generic cell rate algorithm (ITU-T I.371). The bucket is one word, so compare-and-swap replaces locking. Returns the
- * time that is left of the bucket's depth, which is negative if the packet exceeds the rate.
- */
-static __always_inline __s64 police_rate(__u64 *tat_ns, __u64 bytes, __u64 rate_bps, __u64 burst_ns, __u64 now)
+/* Whether a packet is exempt, in XDP or tc. `load` is the helper that reads it, and `ip` the offset of its IP header. */
+#define is_exempt_by(load, ctx, ip, is_ipv6, is_down)                                                              \
+	({                                                                                                         \
+		struct exempt_key key = { .prefix_len = 160, .version = (is_ipv6) ? 6 : 4 };                       \
+		long failed = (is_ipv6) ? load(ctx, (ip) + ((is_down) ? 8 : 24), &key.address, 16) :               \
+					  load(ctx, (ip) + ((is_down) ? 12 : 16), &key.address, 4);                \
+		!failed && bpf_map_lookup_elem(&exempt_networks, &key);                                            \
+	})
+
+static __noinline int is_exempt_xdp(struct xdp_md *ctx, __u32 ip, bool is_ipv6, bool is_down)
 {
-	__u64 cost_ns;
-
-	if (!rate_bps)
-		return burst_ns;
-	cost_ns = bytes * 8 * 1000000000ull / rate_bps;
-	/* Retry on contention. After the last attempt the packet passes uncharged. */
-	for (int i = 0; i < 4; i++) {
-		__u64 old = *(volatile __u64 *)tat_ns;
-		__u64 from = old > now ? old : now;
-
-		if (from - now > burst_ns || __sync_val_compare_and_swap(tat_ns, old, from + cost_ns) == old)
-			return burst_ns - (from - now);
-	}
-	return burst_ns;
+	return is_set(EXEMPTS) && is_exempt_by(bpf_xdp_load_bytes, ctx, ip, is_ipv6, is_down);
 }
 
-/* Polices the peak rate of a burst, like police_rate(). */
-__noinline int police_peak(__u32 at, __u64 bytes, __u64 peak_bps, __u64 now)
+static __noinline int is_exempt_skb(struct __sk_buff *skb, __be16 type, bool is_down)
 {
-	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
-	__s64 left_ns = policer ? police_rate(&policer->peak_tat_ns, bytes, peak_bps, PEAK_BURST_NS, now) : 0;
-
-	return left_ns < 0 ? -1 : left_ns;
+	return is_set(EXEMPTS) && is_exempt_by(bpf_skb_load_bytes, skb, ETH_HLEN, type == bpf_htons(ETH_P_IPV6), is_down);
 }
 
-/*
- * Whether to mark a packet that is this far into the marking range. Only a packet that goes further is marked, so marks
- * end as soon as the sender slows down, as drops would. Otherwise it would slow down again in each round trip.
- */
-__noinline int is_mark_due(__u32 at, __u64 into_ns, __u64 now)
-{
-	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
-	__u64 level = into_ns + (now >> MARK_DECAY_SHIFT);
-
-	if (!policer || level <= policer->marked)
-		return false;
-	policer->marked = level;
-	return true;
-}
+/* Removes all rates from a copy of a `struct up_path` or `struct down_path`. */
+#define exempt(path) ((path)->rate = (struct rate){}, (path)->flags &= ~(F_POLICE | F_CLASS))
 
 /* The limits of one direction of a session. */
 struct limits {
-	__u64 rate_bps;
-	__u64 burst_ns;
+	const struct rate *rate;
 	__u32 policer;
 	__u16 peak;
 	__u8 flags;
@@ -84,30 +55,66 @@ struct limits {
 
 /* Returns the limits in a `struct up_path` or `struct down_path`. */
 #define limits_of(path, is_down) \
-	((struct limits){ (path)->rate_bps, (path)->burst_ns, (path)->index * 2 + (is_down), (path)->peak, (path)->flags })
+	((struct limits){ &(path)->rate, (path)->index * 2 + (is_down), (path)->peak, (path)->flags })
 
-/* Polices a packet, and counts it if it is dropped. */
-static __always_inline int meter(struct direction *d, struct limits limits, __u64 bytes, __u64 now)
+/* Takes back what police_rate() has charged for a packet that is dropped later, so that it does not use up the burst. */
+static __always_inline void refund(struct direction *d, __u64 bytes, __u64 rate_bps)
 {
-	__s64 left_ns, peak_left_ns, into_ns;
+	__sync_fetch_and_add(&d->tat_ns, -(bytes * BYTE_NS / rate_bps));
+}
 
-	if (!(limits.flags & F_POLICE) || !limits.rate_bps)
+static __always_inline int refuse(struct direction *d, __u32 reason)
+{
+	__sync_fetch_and_add(&d->dropped, 1);
+	count_drop(reason);
+	return METER_DROP;
+}
+
+/* Polices a packet at its session's rate, and counts it if it is dropped. */
+static __always_inline int meter_plan(struct direction *d, struct limits limits, __u64 bytes, __u64 now)
+{
+	__u64 rate_bps = limits.rate->bps, burst_ns = limits.rate->burst_ns;
+	__s64 left_ns, peak_left_ns;
+
+	if (!rate_bps)
 		return METER_PASS;
-	left_ns = police_rate(&d->tat_ns, bytes, limits.rate_bps, limits.burst_ns, now);
+	left_ns = police_rate(&d->tat_ns, bytes, rate_bps, burst_ns, now);
 	if (limits.peak && left_ns >= 0) {
-		peak_left_ns = police_peak(limits.policer, bytes, limits.rate_bps * limits.peak >> 8, now);
-		/* A packet above the peak rate must not use up the burst. */
+		peak_left_ns = police_peak(limits.policer, bytes, rate_bps * limits.peak >> 8, now);
 		if (peak_left_ns < 0)
-			__sync_fetch_and_add(&d->tat_ns, -(bytes * 8 * 1000000000ull / limits.rate_bps));
+			refund(d, bytes, rate_bps);
 		if (peak_left_ns < left_ns)
 			left_ns = peak_left_ns;
 	}
-	if (left_ns < 0) {
-		__sync_fetch_and_add(&d->dropped, 1);
-		return METER_DROP;
-	}
-	into_ns = MARK_RANGE_NS(limits.peak ? PEAK_BURST_NS : limits.burst_ns) - left_ns;
-	return into_ns > 0 && is_mark_due(limits.policer, into_ns, now) ? METER_CONGESTED : METER_PASS;
+	if (left_ns < 0)
+		return refuse(d, DROP_POLICED);
+	return pass_or_mark(limits.policer, limits.peak ? PEAK_BURST_NS : burst_ns, left_ns, now);
+}
+
+/*
+ * The same unless the session has a queue, and then at its share of its limits. Not inlined, to limit stack use, so
+ * `plan` packs the numbers of a `struct limits`.
+ */
+static __noinline int meter_member(struct direction *d, const struct rate *rate, __u64 plan, __u32 bytes, __u64 now)
+{
+	struct limits limits = { rate, plan >> 32, plan >> 8, plan };
+	int own = limits.flags & F_POLICE ? meter_plan(d, limits, bytes, now) : METER_PASS, shared;
+
+	if (own == METER_DROP || !rate->limit)
+		return own;
+	shared = meter_share(rate, limits.policer, bytes, now, limits.flags & F_CLASS ? limits.peak | QUEUED : 0);
+	if (shared != METER_DROP)
+		return own | shared;
+	if ((limits.flags & F_POLICE) && rate->bps)
+		refund(d, bytes, rate->bps);
+	return refuse(d, DROP_SHARED_LIMIT);
+}
+
+static __always_inline int meter(struct direction *d, struct limits limits, __u32 bytes, __u64 now)
+{
+	if (!(limits.flags & F_POLICE) && !limits.rate->limit)
+		return METER_PASS;
+	return meter_member(d, limits.rate, (__u64)limits.policer << 32 | limits.peak << 8 | limits.flags, bytes, now);
 }
 
 /* Whether a session's packets are billed when they leave its queue, rather than when they are accepted. */

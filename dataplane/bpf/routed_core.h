@@ -111,6 +111,7 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 	};
 	set_checksum(ip);
 	count_fast(RELAYED);
+	count_xdp(ctx, ctx->ingress_ifindex, true);
 	return XDP_TX;
 }
 

@@ -95,6 +95,10 @@ static __always_inline int from_access(struct xdp_md *ctx, bool is_steered, bool
 
 static __always_inline int receive_access(struct xdp_md *ctx, bool is_linear)
 {
+	struct ethhdr *eth = (void *)(long)ctx->data;
+
+	if ((void *)(eth + 1) <= (void *)(long)ctx->data_end && *(mac_word *)eth->h_source != HANDOFF_TUNNEL)
+		count_xdp(ctx, ctx->ingress_ifindex, false);
 	if (is_capturing())
 		capture_xdp(ctx, false);
 	return from_access(ctx, false, is_linear);
@@ -229,13 +233,16 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 	struct counters *counters = bpf_map_lookup_elem(&session_flows, &session->index);
 	__u32 bytes = ip_bytes(skb), mark = MARK_DOWN | (session->index & MARK_INDEX_MASK);
 	struct group *group = group_at(session->slot);
-	int verdict;
+	int verdict = METER_PASS;
 
 	if (!counters || !group)
 		return drop_tc(DROP_NO_GROUP);
-	verdict = meter(&counters->down, limits_of(session, true), bytes, now);
+	if (!is_exempt_skb(skb, type, true)) {
+		verdict = meter(&counters->down, limits_of(session, true), bytes, now);
+		mark |= session->flags & F_CLASS ? MARK_CLASS : 0;
+	}
 	if (verdict == METER_DROP)
-		return drop_tc(DROP_POLICED);
+		return TC_ACT_SHOT;
 	if (verdict == METER_CONGESTED)
 		bpf_skb_ecn_set_ce(skb);
 	if (is_sample_due())
@@ -246,11 +253,11 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
 		return verdict;
 	bill_sender(skb->mark, bytes);
 	/* tc_index cannot hold the length of a larger packet, which only the node itself sends. */
-	if (is_billed_later(session->flags) && bytes <= 0xffff)
+	if (is_billed_later(mark & MARK_CLASS ? F_CLASS : 0) && bytes <= 0xffff)
 		mark |= MARK_UNBILLED;
 	else
 		count_packet(&counters->down, bytes);
-	enqueue(skb, device, mark | (session->flags & F_CLASS ? MARK_CLASS : 0), bytes);
+	enqueue(skb, device, mark, bytes);
 	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
 	return verdict == TC_ACT_OK && device != skb->ifindex ? bpf_redirect(device, 0) : verdict;
 }
@@ -319,7 +326,7 @@ int access_egress(struct __sk_buff *skb)
 
 	if (verdict == TC_ACT_OK && is_capturing())
 		capture_skb(skb, true);
-	return verdict;
+	return count_sent(skb, verdict);
 }
 
 /* Takes the step that core_xdp has left for a packet. */
@@ -364,6 +371,8 @@ int core_ingress(struct __sk_buff *skb)
 	copy_mac((__u8 *)&handoff, eth.h_source);
 	if ((eth.h_source[0] & MAC_GROUP_BIT) && is_set(CORE_XDP))
 		return follow_core_xdp(skb, &handoff);
+	if (!is_set(CORE_XDP))
+		count_skb(skb, false);
 	if (is_return_probe(skb))
 		return TC_ACT_SHOT;
 	cluster = cluster_traffic(skb, eth.h_proto);
@@ -432,8 +441,7 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
  * Sends subscriber packets with the virtual MAC while the fence is open. The daemon's frames and those of the fast path
  * already have the virtual MAC and are fenced too. The node's own traffic is not fenced, except L2TP.
  */
-SEC("classifier")
-int core_egress(struct __sk_buff *skb)
+static __always_inline int to_core(struct __sk_buff *skb)
 {
 	__u32 mark = skb->mark;
 	struct vmac_key key = {};
@@ -468,6 +476,12 @@ int core_egress(struct __sk_buff *skb)
 	return eth.h_proto == bpf_htons(ETH_P_IP) ? nat_egress(skb, false) : TC_ACT_OK;
 }
 
+SEC("classifier")
+int core_egress(struct __sk_buff *skb)
+{
+	return count_sent(skb, to_core(skb));
+}
+
 /*
  * Forwards eligible downstream packets on the fast path and drops unsolicited ones. Everything else passes
  * unchanged.
@@ -499,6 +513,7 @@ static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 	struct ethhdr *eth = (void *)(long)ctx->data;
 	bool is_relayed;
 
+	count_xdp(ctx, ctx->ingress_ifindex, false);
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return XDP_PASS;
 	if (eth->h_source[0] & MAC_GROUP_BIT)

@@ -16,6 +16,7 @@
 
 #include "counters.h"
 #include "mark.h"
+#include "port_counters.h"
 
 /* The members that are used of the kernel's types. The loader finds their offsets and values. */
 #pragma clang attribute push(__attribute__((preserve_access_index)), apply_to = record)
@@ -37,6 +38,7 @@ struct sk_buff {
 	__u8 pkt_type : 3;
 	__u16 tc_index;
 	int skb_iif;
+	unsigned int len;
 	__u32 mark;
 	__be16 protocol;
 	__u16 network_header;
@@ -127,8 +129,10 @@ int net_dev_start_xmit(__u64 *args)
 	is_port = traced((void *)args[1]);
 	direction = direction_of(mark);
 	id = only_entry(&billing_id);
-	if (is_port && *is_port && direction && id && *id == queue_ids[0])
+	if (is_port && *is_port && direction && id && *id == queue_ids[0]) {
 		count_packet(direction, skb->tc_index);
+		count_frames(((struct net_device *)args[1])->ifindex, true, skb->len, 1);
+	}
 	return 0;
 }
 

@@ -229,6 +229,10 @@ pub struct SessionEntry {
     pub is_inspected: bool,
     /// Peak rates above `rate`.
     pub burst: Option<model::Burst>,
+    /// The lowest of its shared limits.
+    pub limit: Option<crate::LimitId>,
+    /// The rates that a full limit leaves it at least.
+    pub guaranteed: Rate,
 }
 
 /// The headers between a frame's VLAN tags and its IP packet.
@@ -317,6 +321,8 @@ impl From<&Session> for SessionEntry {
             is_restricted: session.policy.restriction.is_some(),
             is_inspected: false,
             burst: session.policy.burst,
+            limit: None,
+            guaranteed: Rate::default(),
         }
     }
 }

@@ -16,9 +16,12 @@ pub(crate) mod map;
 pub(crate) mod nat_networks;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
+pub(crate) mod rate;
 pub(crate) mod sampling;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod shared_array;
+#[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
+pub(crate) mod shared_limits;
 #[cfg(test)]
 mod stack;
 pub(crate) mod steering;

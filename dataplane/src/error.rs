@@ -149,6 +149,14 @@ pub enum DataplaneError {
         /// The limit.
         max: u32,
     },
+    /// The shared limits are no tree that the kernel can hold.
+    #[error("the shared limit {name} {why}")]
+    SharedLimit {
+        /// The first limit at fault.
+        name: String,
+        /// The problem.
+        why: &'static str,
+    },
     /// A tool is not installed.
     #[error("{program} could not be started; install the Debian package {package}")]
     ToolMissing {
@@ -228,6 +236,7 @@ impl DataplaneError {
             Self::UnknownPort(_) => "unknown_port",
             Self::TooManyGroups { .. } => "too_many_groups",
             Self::TooManySessions { .. } => "too_many_sessions",
+            Self::SharedLimit { .. } => "shared_limit",
             Self::ToolMissing { .. } => "tool_missing",
             Self::Tool { .. } => "tool",
             Self::ToolSlow { .. } => "tool_slow",

@@ -4,6 +4,7 @@
 mod access_ports;
 mod attach;
 mod cluster;
+pub(crate) mod exempt;
 pub(crate) mod fast_path;
 mod firewall;
 pub(crate) mod flow_state;
@@ -15,6 +16,7 @@ mod maps_guard;
 mod nic_audit;
 mod open_flows;
 pub(crate) mod policy;
+pub(crate) mod port_counters;
 mod queues;
 mod reconcile;
 pub(crate) mod repair;
@@ -40,6 +42,7 @@ use crate::ebpf::loader::{self, Fences, Maps, Programs};
 use crate::ebpf::map::map_error;
 use crate::ebpf::nat_networks;
 use crate::ebpf::policing::PolicedLine;
+use crate::ebpf::shared_limits::LimitMap;
 use crate::error::DataplaneError;
 use crate::fast_path::neighbours::NeighbourVerifier;
 use crate::fast_path::ports::FastPathPorts;
@@ -85,6 +88,7 @@ pub(crate) struct Kernel {
     /// When a subscriber was last heard on each access port, in ns of `CLOCK_BOOTTIME`.
     heard_at: aya::maps::Array<aya::maps::MapData, u64>,
     pub(crate) counts: Arc<CounterMap>,
+    pub(crate) limits: LimitMap,
     pub(crate) table: Arc<Mutex<Table>>,
     slots: Mutex<BTreeMap<GroupId, u8>>,
     pub(crate) groups: Mutex<BTreeMap<GroupId, GroupConfig>>,
@@ -168,6 +172,7 @@ impl Kernel {
             fences: Mutex::new(loaded.fences),
             heard_at: loaded.heard_at,
             counts,
+            limits: loaded.limits,
             table,
             slots: Mutex::new(slots),
             groups: Mutex::default(),

@@ -19,6 +19,7 @@ pub mod nic;
 mod qos;
 mod routing;
 mod session_table;
+mod shared_limits;
 mod simulated;
 mod sys;
 
@@ -40,11 +41,13 @@ pub use flows::FlowEntry;
 pub use interfaces::devices::check_interfaces;
 pub use interfaces::settings::{Bond, Interfaces, InterfacesReport, Link, MasterKind};
 pub use interfaces::wireguard;
+pub use kernel::exempt::EXEMPT_NETWORKS_MAX;
 pub use kernel::fast_path::Forwarding;
 pub use kernel::flow_state::{SyncCursor, SyncEntry};
 pub use kernel::hotplug::{LinkChange, LinkEvents};
 pub use kernel::losses::LOSS_REASONS;
 pub use kernel::policy::UnknownSource;
+pub use kernel::port_counters::PortCounters;
 pub use kernel::repair::Repaired;
 pub use nat::Mapping;
 pub use netfilter::cluster::{ClusterEndpoints, ClusterPorts};
@@ -55,6 +58,7 @@ pub use netfilter::firewall::{FirewallText, Hits, RuleHits, firewall_text};
 pub use qos::Shaped;
 pub use routing::static_routes::{INTERGROUP_TABLE, RoutesReport, StaticRoutes};
 pub use routing::uplinks;
+pub use shared_limits::{LIMIT_DEPTH_MAX, LimitId, LimitLoad, SHARED_LIMITS_MAX, SharedLimit};
 pub use sys::clock::boottime_now;
 pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;
@@ -69,13 +73,16 @@ pub use sys::tool::{Tool, VTYSH};
 use kernel::Kernel;
 use model::firewall::{ClusterAccess, Firewall};
 use model::{Ban, GroupId, PortId, Session, SessionId, Tick, UnixMs};
+use shared_limits::LimitTree;
 use simulated::Simulated;
+use std::sync::Mutex;
 use sys::mutex::lock;
 
 /// The data plane of one node: a handle that may be shared between tasks.
 #[derive(Debug)]
 pub struct Dataplane {
     inner: Inner,
+    limits: Mutex<LimitTree>,
 }
 
 #[derive(Debug)]
@@ -94,13 +101,13 @@ impl Dataplane {
     /// [`DataplaneError`] names what is missing. Programs attached so far stay attached, with fences shut.
     pub async fn open(cfg: Config) -> Result<Self, DataplaneError> {
         let kernel = Kernel::open(cfg).await?;
-        Ok(Self { inner: Inner::Kernel(Box::new(kernel)) })
+        Ok(Self { inner: Inner::Kernel(Box::new(kernel)), limits: Mutex::default() })
     }
 
     /// Returns an in-memory data plane for development. It keeps state but forwards nothing.
     #[must_use]
     pub fn simulated() -> Self {
-        Self { inner: Inner::Simulated(Box::default()) }
+        Self { inner: Inner::Simulated(Box::default()), limits: Mutex::default() }
     }
 
     /// Adds or changes a group: its virtual MAC, gateways and pool routes. Leaves its fence alone.

@@ -243,6 +243,8 @@ mod tests {
             extra_blocks: [0; 3],
             allowed: true,
             burst: None,
+            limit: None,
+            guaranteed: Rate::default(),
             is_restricted: false,
             is_inspected: false,
         };

@@ -5,6 +5,7 @@ use crate::error::DataplaneError;
 use crate::kernel::policy::{self, BanTable};
 use crate::session_table::Changes;
 use crate::session_table::{IndexedSession, Table};
+use crate::shared_limits::LimitLoad;
 use model::{Ban, GroupId, PortId, SessionId, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,6 +25,7 @@ struct State {
     bans: BanTable,
     without_carrier: Vec<String>,
     heard_at: BTreeMap<PortId, Tick>,
+    limit_loads: BTreeMap<String, [LimitLoad; 2]>,
 }
 
 impl Simulated {
@@ -104,6 +106,14 @@ impl Simulated {
 
     pub(crate) fn set_heard_at(&self, port: PortId, at: Tick) {
         self.lock().heard_at.insert(port, at);
+    }
+
+    pub(crate) fn limit_load(&self, name: &str) -> [LimitLoad; 2] {
+        self.lock().limit_loads.get(name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set_limit_load(&self, name: &str, load: [LimitLoad; 2]) {
+        self.lock().limit_loads.insert(name.to_owned(), load);
     }
 
     pub(crate) fn placed(&self, id: SessionId) -> Option<IndexedSession> {

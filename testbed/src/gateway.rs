@@ -10,7 +10,8 @@ use crate::offloads::{self, GRO, SEGMENTATION};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::{
     AccessPort, Config, Dataplane, Encapsulation, GroupConfig, Ipv6Route, LnsEndpoint, Overhead,
-    PoolRoute, RemoteSubscribers, Services, SessionEntry, Shaper, XdpMode, boottime_now,
+    PoolRoute, RemoteSubscribers, Services, SessionEntry, Shaper, SharedLimit, XdpMode,
+    boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
 use model::{
@@ -34,6 +35,11 @@ const FENCE: Duration = Duration::from_secs(24 * 3600);
 const MTU_IPOE: u16 = 1500;
 /// A rate that is enforced, and never reached.
 const RATE_BPS: u64 = 10_000_000_000;
+
+/// The shared limits on each level of a monitored gateway, from the roots down.
+const LIMITS: [usize; 3] = [10, 90, 900];
+/// A monitored gateway samples one in so many packets.
+const SAMPLING: u32 = 1000;
 
 /// Forwarding implementation of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +73,8 @@ pub struct Variant {
     pub logins_per_s: u32,
     /// Number of routes to the core besides the default route.
     pub routes: u32,
+    /// Whether Tandem has a tree of shared limits, samples packets and counts the ports' frames.
+    pub is_monitored: bool,
 }
 
 /// Traffic direction: upstream or downstream.
@@ -195,8 +203,9 @@ impl Gateway {
         self.dataplane.as_ref().map_or(0, |plane| plane.fast_packets().iter().sum())
     }
 
-    /// Empties the queues of new mappings and flows, which the daemon would replicate.
+    /// Empties the queues of new mappings and flows, which the daemon would replicate, and of samples.
     pub fn discard_sync_entries(&self) {
+        drop(self.dataplane.as_ref().map(Dataplane::take_samples));
         while self.dataplane.as_ref().is_some_and(|plane| !plane.take_sync_entries().is_empty()) {}
     }
 
@@ -237,7 +246,10 @@ impl Gateway {
         let lns = LnsEndpoint { address: LNS, group: GROUP, lacs: Default::default() };
         let lns = (access.framing == Framing::L2tp).then_some(lns);
         plane.set_services(&Services { lns, ..Services::default() }).await?;
-        let sessions: Vec<SessionEntry> = self.subscribers().map(|s| self.session(s)).collect();
+        let mut sessions: Vec<SessionEntry> = self.subscribers().map(|s| self.session(s)).collect();
+        if self.variant.is_monitored {
+            monitor(&plane, &mut sessions)?;
+        }
         plane.reconcile(&sessions).await?;
         plane.set_fence(GROUP, boottime_now() + FENCE)?;
         Ok(plane)
@@ -307,9 +319,28 @@ impl Gateway {
             extra_blocks: [0; 3],
             allowed: true,
             burst: None,
+            limit: None,
+            guaranteed: Rate::default(),
             is_restricted: false,
         }
     }
+}
+
+/// Spreads sessions over the lowest level of a tree of limits that are never full, and turns on sampling and port counters.
+fn monitor(plane: &Dataplane, sessions: &mut [SessionEntry]) -> Result<()> {
+    let name = |level: usize, n: usize| format!("{level}-{}", n % LIMITS[level]);
+    let limit = |level: usize, n| SharedLimit {
+        name: name(level, n),
+        parent: level.checked_sub(1).map(|above| name(above, n)),
+        rate: Rate { down_bps: RATE_BPS, up_bps: RATE_BPS },
+    };
+    let tree = (0..LIMITS.len()).flat_map(|level| (0..LIMITS[level]).map(move |n| limit(level, n)));
+    let ids = plane.set_shared_limits(&Vec::from_iter(tree))?;
+    for (n, session) in sessions.iter_mut().enumerate() {
+        session.limit = ids.get(&name(LIMITS.len() - 1, n)).copied();
+    }
+    plane.set_sampling(SAMPLING)?;
+    Ok(plane.set_port_counting(true)?)
 }
 
 /// Returns `ip` commands for /24s that are spread over the unicast addresses, except the /8s that the gateway uses.

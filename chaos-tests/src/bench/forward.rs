@@ -68,6 +68,7 @@ const TANDEM_L2TP_NAT: &str = "Tandem, L2TP, NAT";
 const CAKE: &str = "Tandem, PPPoE, NAT, cake";
 const PROVIDER_PLAIN: &str = "plain kernel routing, provider";
 const PROVIDER: &str = "Tandem, provider";
+const LIMITS: &str = "Tandem, provider, limits, sampling";
 const BUSY_PLAIN: &str = "plain kernel routing, busy";
 const BUSY: &str = "Tandem, busy";
 const NFT_NEW_FLOWS: &str = "kernel, port blocks, new flows";
@@ -107,8 +108,11 @@ fn variants(
         flows_each: 1,
         logins_per_s: 0,
         routes: 0,
+        is_monitored: false,
     })
     .to_vec();
+    let base = all.iter().find(|variant| variant.name == PROVIDER).copied();
+    all.extend(base.map(|base| Variant { name: LIMITS, is_monitored: true, ..base }));
     for (base, name, logins_per_s) in
         [(PROVIDER_PLAIN, BUSY_PLAIN, 0), (PROVIDER, BUSY, BUSY_LOGINS_PER_S)]
     {

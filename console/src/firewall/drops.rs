@@ -37,6 +37,9 @@ fn explain(reason: &str) -> (&str, &'static str) {
             ("Received by a node that is not active for the group", "Normal on a standby node.")
         }
         "policed" => ("Rate limit exceeded", "Normal. The subscriber's page shows the limit."),
+        "shared_limit" => {
+            ("Shared limit full", "Normal at busy times. The limits' page shows its load.")
+        }
         "malformed" => ("Malformed packet", "Check the access line for a faulty cable or device."),
         "other_mac" => ("Addressed to another MAC address", "Normal."),
         "not_ipv4" => ("Neither IPv4 nor IPv6", "Normal."),

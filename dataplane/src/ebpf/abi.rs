@@ -13,10 +13,6 @@ use std::net::Ipv4Addr;
 pub(crate) const GROUPS_MAX: usize = 64;
 /// `RULE_WORDS` of `bpf/classifier.h`.
 pub(crate) const RULE_WORDS: usize = 48;
-/// Policer burst size, as time at the full rate.
-const POLICER_BURST_NS: u64 = 100_000_000;
-/// Minimum burst size, so that TCP can send a window at low rates.
-const POLICER_BURST_BYTES_MIN: u64 = 10 * 1514;
 /// MTU of an IPoE session, in bytes.
 const MTU_IPOE: u16 = 1500;
 /// Largest minor number of a session's HTB class. Its qdisc's handle is one more; higher handles are for the trees.
@@ -40,6 +36,8 @@ pub(crate) const ISOLATED: u32 = 0x20;
 pub(crate) const ROUTED: u32 = 0x40;
 pub(crate) const NO_FIB6: u32 = 0x80;
 pub(crate) const SHARES: u32 = 0x100;
+pub(crate) const EXEMPTS: u32 = 0x200;
+pub(crate) const COUNTS_PORTS: u32 = 0x400;
 
 // Flags of `struct runtime`.
 pub(crate) const XDP_ATTACHED: u32 = 0x01;
@@ -83,7 +81,7 @@ pub(crate) const M_SHARED: u8 = 0x02;
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
-pub(crate) const DROP_REASONS: [&str; 32] = [
+pub(crate) const DROP_REASONS: [&str; 33] = [
     "no_session",
     "spoofed_source",
     "fence_shut",
@@ -116,6 +114,7 @@ pub(crate) const DROP_REASONS: [&str; 32] = [
     "too_big",
     "ip_header",
     "ip_stack",
+    "shared_limit",
 ];
 
 macro_rules! layout {
@@ -191,11 +190,19 @@ layout!(
     }
 );
 layout!(
+    /// `struct port_counters`.
+    PortCountersValue, 32, { bytes: [u64; 2], packets: [u64; 2] }
+);
+layout!(
+    /// `struct rate`, whose bit fields `ebpf::rate` packs.
+    RateValue, 16, { bps_and_limit: u64, burst_and_guarantee: u64 }
+);
+layout!(
     /// `struct up_value`.
     UpValue, 56, {
         session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
         nat_extra: [u16; 3], nat_count: u16,
-        rate_bps: u64, burst_ns: u64, index: u32, address: [u8; 4],
+        rate: RateValue, index: u32, address: [u8; 4],
         port: u16, slot: u8, flags: u8, mtu: u16, peak: u16,
     }
 );
@@ -204,7 +211,7 @@ layout!(
     DownValue, 72, {
         session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
         nat_extra: [u16; 3], nat_count: u16,
-        rate_bps: u64, burst_ns: u64, index: u32, port: u16, outer: u16, inner: u16,
+        rate: RateValue, index: u32, port: u16, outer: u16, inner: u16,
         sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, peak: u16, device: u32, lac: [u8; 4],
     }
 );
@@ -247,7 +254,7 @@ layout!(
     FlowEvent, 72, { key: FlowKey, flow: FlowValue }
 );
 layout!(
-    /// `struct field`, without its prefix length.
+    /// `struct field` and `struct exempt_key`, without the prefix length.
     FieldKey, 20, { field: u32, value: [u8; 16] }
 );
 layout!(
@@ -298,20 +305,6 @@ fn rate_flags(shaper: Shaper, index: u32, rate_bps: u64) -> u8 {
     }
 }
 
-/// Returns how long the bucket may run ahead of the clock, in ns.
-fn burst_ns(rate_bps: u64) -> u64 {
-    match rate_bps {
-        0 => 0,
-        bps => POLICER_BURST_NS.max(POLICER_BURST_BYTES_MIN * 8 * 1_000_000_000 / bps),
-    }
-}
-
-/// Returns the depths of a session's token buckets in ns, upstream and downstream.
-pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
-    let [down, up] = entry.limits();
-    [up, down].map(|limit| burst_ns(limit.rate_bps) + limit.credit_ns())
-}
-
 /// Returns the `sessions_up` key that matches frames of `entry`.
 pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
     let Attachment { port, vlans, mac } = entry.attachment;
@@ -346,7 +339,7 @@ pub(crate) fn records(
         | if entry.is_restricted { F_RESTRICT } else { 0 }
         | if entry.is_inspected { F_INSPECT } else { 0 };
     let [down_limit, up_limit] = entry.limits();
-    let [up_depth_ns, down_depth_ns] = bucket_depths_ns(&entry);
+    let [up_rate, down_rate] = RateValue::of(&entry);
     let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
     let nat_count =
@@ -368,8 +361,7 @@ pub(crate) fn records(
             nat_size,
             nat_extra: entry.extra_blocks,
             nat_count,
-            rate_bps: entry.rate.up_bps,
-            burst_ns: up_depth_ns,
+            rate: up_rate,
             index,
             address: entry.address.octets(),
             port: port.0,
@@ -381,8 +373,7 @@ pub(crate) fn records(
         down_key: entry.address.octets(),
         down: DownValue {
             session: entry.id.0,
-            rate_bps: entry.rate.down_bps,
-            burst_ns: down_depth_ns,
+            rate: down_rate,
             index,
             port: port.0,
             slot,
@@ -423,7 +414,7 @@ fn ports(block: &NatBlock) -> u16 {
 }
 
 /// Rebuilds a session from the `sessions_down` entry that a previous process wrote. The upstream rate, IPv6 prefixes
-/// and MTU are stored elsewhere and left empty.
+/// and MTU are stored elsewhere and left empty, as is its shared limit.
 pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> IndexedSession {
     let DownValue { outer, inner, sid, lac, .. } = *down;
     let (encapsulation, vlans) = match (lac, sid) {
@@ -443,7 +434,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         encapsulation,
         mtu: None,
         s_tag: down.flags & F_S_TAG != 0,
-        rate: Rate { down_bps: down.rate_bps, up_bps: 0 },
+        rate: Rate { down_bps: down.rate.bps(), up_bps: 0 },
         nat: (down.nat_size > 0).then(|| NatBlock {
             public: Ipv4Addr::from(down.nat_public),
             first_port: down.nat_first,
@@ -454,6 +445,8 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         is_restricted: down.flags & F_RESTRICT != 0,
         is_inspected: down.flags & F_INSPECT != 0,
         burst: None,
+        limit: None,
+        guaranteed: Rate::default(),
     };
     IndexedSession { entry, index: down.index }
 }
@@ -490,6 +483,8 @@ mod tests {
             extra_blocks: [0; 3],
             allowed: true,
             burst: None,
+            limit: None,
+            guaranteed: Rate::default(),
             is_restricted: false,
             is_inspected: false,
         }
@@ -537,11 +532,5 @@ mod tests {
         for (shaper, index, bps, want) in rows {
             assert_eq!(rate_flags(shaper, index, bps), want, "{shaper:?} {index} {bps}");
         }
-    }
-
-    #[test]
-    fn a_slow_rate_still_passes_ten_packets_at_once() {
-        assert_eq!(burst_ns(64_000) * 64_000 / 8 / 1_000_000_000, 15_140);
-        assert_eq!(burst_ns(1_000_000_000), POLICER_BURST_NS);
     }
 }

@@ -2,8 +2,9 @@
 
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
-    GroupNetworkValue, GroupValue, LnsValue, MappingValue, OverShareValue, PortValue, PortVlanKey,
-    RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue, VmacKey,
+    GroupNetworkValue, GroupValue, LnsValue, MappingValue, OverShareValue, PortCountersValue,
+    PortValue, PortVlanKey, RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue,
+    VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
@@ -12,6 +13,7 @@ use crate::ebpf::map::map_error;
 use crate::ebpf::policing::ControlPolicer;
 use crate::ebpf::sampling::SamplingMaps;
 use crate::ebpf::shared_array::{Atomics, SharedArray};
+use crate::ebpf::shared_limits::{self, LimitMap};
 use crate::ebpf::trace::Tracer;
 use crate::ebpf::xdp::XdpProgram;
 use crate::error::{DataplaneError, chain};
@@ -20,7 +22,7 @@ use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Link;
 use crate::sys::{cpus, memory};
 use aya::maps::lpm_trie::LpmTrie;
-use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
+use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
@@ -95,6 +97,9 @@ pub(crate) struct Maps {
     pub(crate) rule_fields: LpmTrie<MapData, FieldKey, RuleBits>,
     pub(crate) bans: LpmTrie<MapData, [u8; 4], u32>,
     pub(crate) has_bans: Array<MapData, u32>,
+    /// Remote networks that are exempt from rates, by IP version. The value is unused.
+    pub(crate) exempt: LpmTrie<MapData, FieldKey, u32>,
+    pub(crate) port_counters: PerCpuHashMap<MapData, u32, PortCountersValue>,
     pub(crate) flow_cache: FlowCache,
     /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
@@ -151,6 +156,7 @@ pub(crate) struct Loaded {
     pub(crate) fences: Fences,
     pub(crate) heard_at: Array<MapData, u64>,
     pub(crate) counts: CounterMap,
+    pub(crate) limits: LimitMap,
     pub(crate) nat: NatMaps,
     pub(crate) flows: FlowMaps,
     pub(crate) route_changes: Array<MapData, u32>,
@@ -170,6 +176,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
         .map_max_entries("cache_directory", 2 * sets)
         .map_max_entries("routes4", present_cpus << ROUTES4_BITS)
         .map_max_entries("routes6", present_cpus << ROUTES6_BITS)
+        .map_max_entries("limit_views", present_cpus * shared_limits::VIEWS_PER_CPU)
         .map_max_entries("flow_table", flows)
         .override_global("cache_sets", &sets, true)
         .load(OBJECT)
@@ -214,6 +221,8 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         rule_fields: take(&mut ebpf, "rule_fields")?,
         bans: take(&mut ebpf, "bans")?,
         has_bans: take(&mut ebpf, "has_bans")?,
+        exempt: take(&mut ebpf, "exempt_networks")?,
+        port_counters: take(&mut ebpf, "port_counters")?,
         flow_cache: FlowCache::new(take_shared(&mut ebpf, "changes")?),
         unknown: take(&mut ebpf, "unknown_sources")?,
         capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
@@ -230,6 +239,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let fences = take(&mut ebpf, "fences")?;
     let heard_at = take(&mut ebpf, "heard_at")?;
     let counts = CounterMap::new(take_shared(&mut ebpf, "session_flows")?);
+    let limits = LimitMap(take_shared(&mut ebpf, "shared_limits")?);
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
         moved: take(&mut ebpf, "moved")?,
@@ -243,7 +253,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let route_changes = take(&mut ebpf, "route_changes")?;
     let (single_buffer, used, attached, tracer) = Default::default();
     let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
-    Ok(Loaded { programs, maps, fences, heard_at, counts, nat, flows, route_changes })
+    Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_changes })
 }
 
 fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {
@@ -279,10 +289,10 @@ pub(super) fn take<M: TryFrom<Map, Error = MapError>>(
     M::try_from(take_map(ebpf, name)?).map_err(map_error(name))
 }
 
-fn take_shared<T: Atomics>(
+fn take_shared<T: Atomics, const LEN: usize>(
     ebpf: &mut Ebpf,
     name: &'static str,
-) -> Result<SharedArray<T>, DataplaneError> {
+) -> Result<SharedArray<T, LEN>, DataplaneError> {
     SharedArray::open(take_map(ebpf, name)?, name)
 }
 
@@ -394,6 +404,19 @@ impl Programs {
 }
 
 impl Maps {
+    /// Whether a flag of `struct core` is set.
+    pub(crate) fn has_flag(&self, flag: u32) -> bool {
+        self.core_device.get(&0, 0).is_ok_and(|core| core.flags & flag != 0)
+    }
+
+    /// Sets or clears a flag of `struct core`; returns whether that changed it.
+    pub(crate) fn set_flag(&mut self, flag: u32, is_set: bool) -> Result<bool, DataplaneError> {
+        let old = self.core_device.get(&0, 0).map_err(map_error("core_device"))?;
+        let flags = if is_set { old.flags | flag } else { old.flags & !flag };
+        self.core_device.set(0, CoreValue { flags, ..old }, 0).map_err(map_error("core_device"))?;
+        Ok(flags != old.flags)
+    }
+
     /// Returns the packet counts of the fast path, upstream and downstream, and of the relay.
     pub(crate) fn packets(&self) -> [u64; 3] {
         [0, 1, 2].map(|kind| self.fast.get(&kind, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))

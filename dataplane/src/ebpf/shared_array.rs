@@ -1,4 +1,4 @@
-//! eBPF arrays with an entry for each session index, mapped into this process. Access needs no system call.
+//! eBPF arrays that are mapped into this process. Access needs no system call.
 
 use crate::error::DataplaneError;
 use crate::session_table::SESSIONS_MAX;
@@ -17,20 +17,20 @@ pub(crate) unsafe trait Atomics: Sync {}
 // SAFETY: it is an atomic integer.
 unsafe impl Atomics for AtomicU64 {}
 
-/// An array with `BPF_F_MMAPABLE`.
-pub(crate) struct SharedArray<T: Atomics> {
+/// An array with `BPF_F_MMAPABLE`. By default it has an entry for each session index.
+pub(crate) struct SharedArray<T: Atomics, const LEN: usize = { SESSIONS_MAX as usize }> {
     first: NonNull<T>,
     /// Keeps the map alive in case it is not pinned.
     _map: MapData,
 }
 
 // SAFETY: the mapping belongs to this value alone, and its entries are `Sync`.
-unsafe impl<T: Atomics> Send for SharedArray<T> {}
+unsafe impl<T: Atomics, const LEN: usize> Send for SharedArray<T, LEN> {}
 // SAFETY: as above.
-unsafe impl<T: Atomics> Sync for SharedArray<T> {}
+unsafe impl<T: Atomics, const LEN: usize> Sync for SharedArray<T, LEN> {}
 
-impl<T: Atomics> SharedArray<T> {
-    const BYTES: NonZeroUsize = NonZeroUsize::new(SESSIONS_MAX as usize * size_of::<T>()).unwrap();
+impl<T: Atomics, const LEN: usize> SharedArray<T, LEN> {
+    const BYTES: NonZeroUsize = NonZeroUsize::new(LEN * size_of::<T>()).unwrap();
 
     /// Maps an array into this process.
     ///
@@ -49,7 +49,7 @@ impl<T: Atomics> SharedArray<T> {
     pub(crate) fn get(&self, index: u32) -> Option<&T> {
         // SAFETY: `open` mapped this many entries, page-aligned, and they stay mapped until drop. Any bit pattern is a
         // valid integer.
-        let all = unsafe { std::slice::from_raw_parts(self.first.as_ptr(), SESSIONS_MAX as usize) };
+        let all = unsafe { std::slice::from_raw_parts(self.first.as_ptr(), LEN) };
         all.get(usize::try_from(index).ok()?)
     }
 }
@@ -62,7 +62,7 @@ impl SharedArray<AtomicU64> {
     }
 }
 
-impl<T: Atomics> Drop for SharedArray<T> {
+impl<T: Atomics, const LEN: usize> Drop for SharedArray<T, LEN> {
     fn drop(&mut self) {
         // SAFETY: mapped by `open`, and no reference into it outlives `self`.
         if let Err(error) = unsafe { munmap(self.first.cast(), Self::BYTES.get()) } {

@@ -100,6 +100,7 @@ impl Kernel {
         // Some drivers change their offloads when they get a program.
         lock(&self.nics).disable_offloads(&self.links, devices);
         self.follow_queues(devices);
+        lock(&self.maps).follow_counted_ports(devices)?;
         self.write_runtime()
     }
 

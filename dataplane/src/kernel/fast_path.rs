@@ -2,7 +2,8 @@
 
 use crate::config::core::Core;
 use crate::ebpf::abi::{
-    BY_PORTS, BY_SOURCE, CORE_XDP, CoreValue, FAST, ISOLATED, NO_FIB6, ROUTED, SHARES, TRACKED,
+    BY_PORTS, BY_SOURCE, CORE_XDP, COUNTS_PORTS, CoreValue, EXEMPTS, FAST, ISOLATED, NO_FIB6,
+    ROUTED, SHARES, TRACKED,
 };
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
@@ -87,6 +88,8 @@ impl Kernel {
             (BY_PORTS, selector == RuleSelector::Ports),
             (NO_FIB6, suppresses_ipv6),
             (SHARES, had(SHARES)),
+            (EXEMPTS, had(EXEMPTS)),
+            (COUNTS_PORTS, had(COUNTS_PORTS)),
             (TRACKED, is_tracked),
             (ISOLATED, firewall.map_or(had(ISOLATED), |firewall| firewall.isolate_nat)),
         ];

@@ -4,7 +4,7 @@ use super::Kernel;
 use crate::config::SessionEntry;
 use crate::ebpf::loader::Maps;
 use crate::ebpf::map::{ignore_missing, map_error};
-use crate::ebpf::{abi, batch, prefixes};
+use crate::ebpf::{abi, batch, prefixes, rate};
 use crate::error::DataplaneError;
 use crate::session_table::{IndexedSession, Step, Table};
 use crate::sys::mutex::lock;
@@ -48,7 +48,7 @@ impl Kernel {
             if let (Some(before), Some(after)) = (before, after)
                 && before.entry.limits() != after.entry.limits()
             {
-                let latest_ns = abi::bucket_depths_ns(&after.entry).map(|depth| now_ns + depth);
+                let latest_ns = rate::bucket_depths_ns(&after.entry).map(|depth| now_ns + depth);
                 self.counts.limit_buckets(after.index, latest_ns);
             }
         }
@@ -105,7 +105,7 @@ pub(super) fn restore_table(
         // Release 0.3.0 has no such map.
         maps.session_slots.store(down.index, down.slot.into());
         if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
-            placed.entry.rate.up_bps = up.rate_bps;
+            placed.entry.rate.up_bps = up.rate.bps();
         }
         placed.entry.networks6 = networks6.remove(&address).into_iter().flatten().collect();
         found.push(placed);

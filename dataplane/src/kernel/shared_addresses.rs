@@ -90,12 +90,10 @@ impl Kernel {
         let mut maps = self.maps_mut();
         let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
         let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
-        let mut core = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
         // It stays set when the group gets a spare address, since the router's routes still lead to the host's.
         if is_tied || !shared.is_empty() {
-            core.flags |= SHARES;
+            maps.set_flag(SHARES, true)?;
         }
-        maps.core_device.set(0, core, 0).map_err(map_error("core_device"))?;
         // A subscriber that has a port on which the host now listens gets another with its next packet.
         ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;
         maps.keep_cache_if(ports.is_empty() && addresses.is_empty());

@@ -16,6 +16,8 @@ fn session(id: u64, address: [u8; 4]) -> SessionEntry {
         extra_blocks: [0; 3],
         allowed: true,
         burst: None,
+        limit: None,
+        guaranteed: Rate::default(),
         is_restricted: false,
         is_inspected: false,
     }

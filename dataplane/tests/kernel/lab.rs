@@ -530,6 +530,8 @@ pub(crate) fn session(encap: Encap) -> SessionEntry {
         extra_blocks: [0; 3],
         allowed: true,
         burst: None,
+        limit: None,
+        guaranteed: Rate::default(),
         is_restricted: false,
         is_inspected: false,
     }

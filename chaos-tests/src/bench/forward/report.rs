@@ -1,7 +1,7 @@
 //! The JSON summary of `bench forward`. Figures of rows that were not run are left out.
 
 use super::{
-    BUSY, BUSY_PLAIN, CAKE, Costs, NEW_FLOWS, NFT_NAT, NFT_NEW_FLOWS, PLAIN, PROVIDER,
+    BUSY, BUSY_PLAIN, CAKE, Costs, LIMITS, NEW_FLOWS, NFT_NAT, NFT_NEW_FLOWS, PLAIN, PROVIDER,
     PROVIDER_PLAIN, TANDEM_IPOE_NAT, TANDEM_L2TP_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
 };
 use serde::Serialize;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use testbed::gateway::Direction::{self, Down, Up};
 
 /// Rows by the start of their keys.
-const ROWS: [(&str, &str); 11] = [
+const ROWS: [(&str, &str); 12] = [
     ("plain_", PLAIN),
     ("nft_nat_", NFT_NAT),
     ("pppoe_", TANDEM_PPPOE),
@@ -21,16 +21,18 @@ const ROWS: [(&str, &str); 11] = [
     ("busy_plain_", BUSY_PLAIN),
     ("l2tp_nat_", TANDEM_L2TP_NAT),
     ("cake_", CAKE),
+    ("limits_", LIMITS),
 ];
 /// Rows without a downstream direction, by their keys.
 const UPSTREAM_ROWS: [(&str, &str); 2] =
     [("new_flow", NEW_FLOWS), ("nft_nat_new_flow", NFT_NEW_FLOWS)];
 /// The start of a ratio's keys, its row, and the row that routes the same flows.
-const RATIOS: [(&str, &str, &str); 4] = [
+const RATIOS: [(&str, &str, &str); 5] = [
     ("", TANDEM_PPPOE_NAT, PLAIN),
     ("l2tp_", TANDEM_L2TP_NAT, PLAIN),
     ("provider_", PROVIDER, PROVIDER_PLAIN),
     ("busy_", BUSY, BUSY_PLAIN),
+    ("limits_", LIMITS, PROVIDER_PLAIN),
 ];
 const DIRECTIONS: [(&str, Direction); 2] = [("up", Up), ("down", Down)];
 

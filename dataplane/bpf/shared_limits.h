@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
+/*
+ * Shared limits: a tree of rates that sessions share in proportion to their plans.
+ *
+ * No packet waits. Each direction of a limit has a virtual queue, which is the time that its packets would wait, and a
+ * share, which a controller lowers as that queue grows. A member is policed at its plan times the smallest share above
+ * it. The design is in docs/internals/adr/0019-shared-limits.md.
+ *
+ * A packet touches only its own CPU's view of its lowest limit. The view collects a batch, charges it to all limits on
+ * the way to the root, and brings back the share.
+ */
+#ifndef TANDEM_SHARED_LIMITS_H
+#define TANDEM_SHARED_LIMITS_H
+
+#include "policer.h"
+
+#define MS 1000000ll
+#define LIMIT_ENTRIES 16384 /* twice a limit's ID, plus 1 downstream. No limit has ID 0. */
+#define LIMIT_DEPTH_MAX 8
+
+#define SHARE_BITS 20
+#define SHARE_FULL (1u << SHARE_BITS)
+#define SHARE_MIN (SHARE_FULL >> 14)
+#define LOAD_FULL 1024ll
+
+#define ADJUST_NS (10 * MS)
+#define LIMIT_IDLE_NS (1000 * MS) /* after this long without a packet, the share is full again */
+#define QUEUE_TARGET_NS (30 * MS)
+#define QUEUE_CAP_NS (100 * MS) /* above it, only members that have used little of their share pass */
+
+/* A batch has the bytes of this time at the slowest limit's rate. It ends early at either bound. */
+#define BATCH_NS (4 * MS)
+#define BATCH_BYTES_MAX 65536
+#define BATCH_AGE_MAX_NS (50 * MS)
+
+/* A member's bucket holds this time at its share, and a few packets. With more, the share would oscillate. */
+#define SHARE_DEPTH_NS (100 * MS)
+#define SHARE_DEPTH_BYTES_MIN (4 * 1514)
+
+/* For meter_share(): the session's own rate is enforced later, by its queue. Its `peak` is in the lower bits. */
+#define QUEUED 0x10000
+
+/* One direction of a limit. The daemon sets the rate and the parent, and reads the counters. */
+struct shared_limit {
+	__u64 rate_bps; /* 0 is unlimited */
+	__u64 tat_ns;	/* when the virtual queue will be empty */
+	__u64 bytes;
+	__u64 dropped;
+	__u64 congested_ns;
+	__u64 adjusted_ns;
+	__u32 parent;  /* its entry, or 0 */
+	__u32 offered; /* bytes within the members' shares since the adjustment */
+	__u32 share;
+	__u32 load; /* moving average of `offered`, in parts of LOAD_FULL of the rate */
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, LIMIT_ENTRIES);
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, struct shared_limit);
+} shared_limits SEC(".maps");
+
+/* One CPU's batch for a limit, and what it has last read of that limit and those above. */
+struct limit_view {
+	__u64 due_ns;
+	__u32 bytes;
+	__u32 capped_bytes; /* within a member's share, but dropped */
+	__u32 batch_bytes;
+	__u32 share;
+	__u32 slowest_kbps;
+	__u16 dropped;
+	__u16 is_capped;
+};
+
+/* Has a part for every CPU that is present. Those that are added later use the first. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, LIMIT_ENTRIES); /* the loader sets it */
+	__uint(map_flags, BPF_F_MMAPABLE);
+	__type(key, __u32);
+	__type(value, struct limit_view);
+} limit_views SEC(".maps");
+
+static __always_inline __s64 clamped(__s64 value, __s64 min, __s64 max)
+{
+	return value < min ? min : value > max ? max : value;
+}
+
+/* Moves the share towards a full load with a short queue. One CPU does so for each period. */
+static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_bps, __u64 now)
+{
+	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns, period_ns = now - last_ns, offered_ns;
+	__s64 share = limit->share, load = limit->load, queue_ns, error;
+
+	if ((__s64)period_ns < ADJUST_NS || __sync_val_compare_and_swap(&limit->adjusted_ns, last_ns, now) != last_ns)
+		return;
+	offered_ns = (__u64)__sync_lock_test_and_set(&limit->offered, 0) * (BYTE_NS >> 3) / rate_bps << 3;
+	if (period_ns > LIMIT_IDLE_NS) {
+		limit->share = SHARE_FULL;
+		limit->load = 0;
+		return;
+	}
+	if (share < SHARE_FULL)
+		limit->congested_ns += period_ns;
+	load += (clamped(offered_ns / (period_ns / LOAD_FULL), 0, 8 * LOAD_FULL) - load) >> 2;
+	queue_ns = clamped(limit->tat_ns - now, 0, 2 * QUEUE_CAP_NS);
+	/* A queue of 2^31 ns, two seconds, weighs as much as a full load. */
+	error = LOAD_FULL - load - ((queue_ns - QUEUE_TARGET_NS) >> 21);
+	/* An error of a full load changes the share by an eighth. */
+	share += (share * clamped(error, -2 * LOAD_FULL, LOAD_FULL) >> 13) + (error > 0);
+	limit->share = clamped(share, SHARE_MIN, SHARE_FULL);
+	limit->load = load;
+}
+
+/* Charges a batch to the limit in entry `at`, and adds that limit's state to the view. Returns the parent's entry. */
+__noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
+{
+	struct shared_limit *limit = bpf_map_lookup_elem(&shared_limits, &at);
+	__u64 rate_bps, tat_ns, kbps;
+
+	if (!view || !limit)
+		return 0;
+	__sync_fetch_and_add(&limit->bytes, view->bytes);
+	if (view->dropped)
+		__sync_fetch_and_add(&limit->dropped, view->dropped);
+	rate_bps = *(volatile __u64 *)&limit->rate_bps;
+	if (!rate_bps)
+		return limit->parent;
+	__sync_fetch_and_add(&limit->offered, view->bytes + view->capped_bytes);
+	tat_ns = *(volatile __u64 *)&limit->tat_ns;
+	if (tat_ns < now)
+		__sync_val_compare_and_swap(&limit->tat_ns, tat_ns, now);
+	/* The members that pass a capped limit must not run up a debt for the others. */
+	if (tat_ns < now + 2 * QUEUE_CAP_NS)
+		__sync_fetch_and_add(&limit->tat_ns, view->bytes * BYTE_NS / rate_bps);
+	adjust_share(limit, rate_bps, now);
+	view->is_capped |= limit->tat_ns > now + QUEUE_CAP_NS;
+	if (limit->share < view->share)
+		view->share = limit->share;
+	kbps = (rate_bps >> 10) + 1;
+	if (kbps < view->slowest_kbps)
+		view->slowest_kbps = kbps;
+	return limit->parent;
+}
+
+static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 now)
+{
+	view->share = SHARE_FULL;
+	view->slowest_kbps = ~0u;
+	view->is_capped = false;
+	for (int depth = 0; at && depth < LIMIT_DEPTH_MAX; depth++)
+		at = charge_limit(view, at, now);
+	view->bytes = view->capped_bytes = view->dropped = 0;
+	view->batch_bytes = clamped((__u64)view->slowest_kbps * (BATCH_NS / MS) >> 3, 1, BATCH_BYTES_MAX);
+	view->due_ns = now + (view->is_capped ? ADJUST_NS : BATCH_AGE_MAX_NS);
+}
+
+/* Polices a packet of a session whose limits are full, or that has a queue. */
+static __always_inline int police_share(struct limit_view *view, const struct rate *rate, __u32 at, __u32 bytes, __u64 now,
+					__u32 queued)
+{
+	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
+	bool is_full = view->share < SHARE_FULL || view->is_capped;
+	__u64 guaranteed_bps = (__u64)rate->guaranteed << rate->guaranteed_shift;
+	/* A session without a rate weighs as much as its slowest limit. */
+	__u64 bps = rate->bps ? rate->bps : (__u64)view->slowest_kbps << 10;
+	__s64 depth_ns, left_ns;
+
+	if (!policer)
+		return METER_PASS;
+	if (is_full)
+		bps = ((bps >> 4) * view->share >> (SHARE_BITS - 4)) + 1;
+	else if ((__u16)queued)
+		bps = bps * (__u16)queued >> 8;
+	if (bps < guaranteed_bps)
+		bps = guaranteed_bps;
+	depth_ns = clamped(SHARE_DEPTH_BYTES_MIN * BYTE_NS / bps, SHARE_DEPTH_NS, LIMIT_IDLE_NS);
+	left_ns = police_rate(&policer->share_tat_ns, bytes, bps, depth_ns, now);
+	/* What exceeds the plan is for the queue to drop, and is no load of the limit. */
+	if (left_ns < 0 && !is_full)
+		return METER_PASS;
+	if (left_ns >= 0 && !(view->is_capped && left_ns < depth_ns - (depth_ns >> 2))) {
+		view->bytes += bytes;
+		return is_full ? pass_or_mark(at, depth_ns, left_ns, now) : METER_PASS;
+	}
+	if (left_ns >= 0)
+		view->capped_bytes += bytes;
+	if (!++view->dropped) {
+		view->dropped--;
+		view->due_ns = 0;
+	}
+	return METER_DROP;
+}
+
+/* Polices a member's packet at its share, and charges it to its limits. `at` is the index of its policer. */
+__noinline int meter_share(const struct rate *rate, __u32 at, __u32 bytes, __u64 now, __u32 queued)
+{
+	struct limit_view *view;
+	__u32 entry, own;
+
+	if (!rate)
+		return METER_PASS;
+	entry = (rate->limit * 2 + (at & 1)) % LIMIT_ENTRIES;
+	own = bpf_get_smp_processor_id() * LIMIT_ENTRIES + entry;
+	view = bpf_map_lookup_elem(&limit_views, &own);
+	if (!view)
+		view = bpf_map_lookup_elem(&limit_views, &entry);
+	if (!view)
+		return METER_PASS;
+	if (now >= view->due_ns || view->bytes + view->capped_bytes >= view->batch_bytes)
+		end_batch(view, entry, now);
+	if (view->share < SHARE_FULL || view->is_capped || queued)
+		return police_share(view, rate, at, bytes, now, queued);
+	view->bytes += bytes;
+	return METER_PASS;
+}
+
+#endif

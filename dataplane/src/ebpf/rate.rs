@@ -1,0 +1,78 @@
+//! `struct rate` of `bpf/common.h`: one direction of a session's plan.
+
+use super::abi::RateValue;
+use crate::config::SessionEntry;
+use crate::shared_limits::LimitId;
+
+/// Policer burst size, as time at the full rate.
+const POLICER_BURST_NS: u64 = 100_000_000;
+/// Minimum burst size, so that TCP can send a window at low rates.
+const POLICER_BURST_BYTES_MIN: u64 = 10 * 1514;
+/// Bits of the rate and of the bucket's depth. Earlier releases pinned maps in which the other bits are zero.
+const LOW_BITS: u32 = 48;
+const LOW_MAX: u64 = (1 << LOW_BITS) - 1;
+/// Significant bits of the guaranteed rate. Five more hold a shift.
+const GUARANTEE_BITS: u32 = 11;
+
+/// Returns how long the bucket may run ahead of the clock, in ns.
+fn burst_ns(rate_bps: u64) -> u64 {
+    match rate_bps {
+        0 => 0,
+        bps => POLICER_BURST_NS.max(POLICER_BURST_BYTES_MIN * 8 * 1_000_000_000 / bps),
+    }
+}
+
+/// Returns the depths of a session's token buckets in ns, upstream and downstream.
+pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
+    let [down, up] = entry.limits();
+    [up, down].map(|limit| burst_ns(limit.rate_bps) + limit.credit_ns())
+}
+
+/// Returns a rate as its significant bits, rounded up, and their shift.
+fn packed_guarantee(bps: u64) -> u64 {
+    let significant = |shift: u64| bps.div_ceil(1 << shift);
+    let shift = (0..32).find(|shift| significant(*shift) < 1 << GUARANTEE_BITS);
+    shift.map_or(u16::MAX.into(), |shift| significant(shift) | shift << GUARANTEE_BITS)
+}
+
+impl RateValue {
+    /// Returns a session's rates, upstream and downstream.
+    pub(super) fn of(entry: &SessionEntry) -> [Self; 2] {
+        let limit = u64::from(entry.limit.map_or(0, LimitId::number));
+        let [up_ns, down_ns] = bucket_depths_ns(entry);
+        [
+            (entry.rate.up_bps, up_ns, entry.guaranteed.up_bps),
+            (entry.rate.down_bps, down_ns, entry.guaranteed.down_bps),
+        ]
+        .map(|(bps, depth_ns, guaranteed_bps)| Self {
+            bps_and_limit: bps.min(LOW_MAX) | limit << LOW_BITS,
+            burst_and_guarantee: depth_ns.min(LOW_MAX)
+                | packed_guarantee(guaranteed_bps) << LOW_BITS,
+        })
+    }
+
+    pub(crate) fn bps(self) -> u64 {
+        self.bps_and_limit & LOW_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_rate_still_passes_ten_packets_at_once() {
+        assert_eq!(burst_ns(64_000) * 64_000 / 8 / 1_000_000_000, 15_140);
+        assert_eq!(burst_ns(1_000_000_000), POLICER_BURST_NS);
+    }
+
+    #[test]
+    fn a_guarantee_is_rounded_up_by_at_most_a_thousandth() {
+        for bps in [0, 1, 2047, 2048, 4095, 64_000, 9_999_999, 400_000_000_000] {
+            let packed = packed_guarantee(bps);
+            let kept = (packed % (1 << GUARANTEE_BITS)) << (packed >> GUARANTEE_BITS);
+            assert!(packed <= 0xffff && (bps..=bps + bps / 1000).contains(&kept), "{bps}: {kept}");
+        }
+        assert_eq!(packed_guarantee(u64::MAX), 0xffff);
+    }
+}

@@ -1,0 +1,260 @@
+//! Shared limits: a tree of rates that sessions share in proportion to their plans (`bpf/shared_limits.h`).
+
+use crate::config::SessionEntry;
+use crate::error::DataplaneError;
+use crate::sys::mutex::lock;
+use crate::{Dataplane, Inner, boottime_now};
+use model::{Rate, SessionId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU16;
+
+/// Maximum number of shared limits.
+pub const SHARED_LIMITS_MAX: usize = 8191;
+/// Maximum number of limits from a session to the root of their tree.
+pub const LIMIT_DEPTH_MAX: usize = 8;
+
+/// A rate that several sessions share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedLimit {
+    /// Its unique name.
+    pub name: String,
+    /// The name of the limit that it is part of.
+    pub parent: Option<String>,
+    /// Its rates; 0 is unlimited.
+    pub rate: Rate,
+}
+
+/// The number of a shared limit in this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LimitId(NonZeroU16);
+
+impl LimitId {
+    pub(crate) fn number(self) -> u16 {
+        self.0.get()
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        (1..).filter_map(NonZeroU16::new).map(Self).take(SHARED_LIMITS_MAX)
+    }
+}
+
+/// One direction of a limit on this node. Counters begin when the limit is set, and include the limits below it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitLoad {
+    /// Bytes of IP packets that have passed.
+    pub bytes: u64,
+    /// Packets of its members that a full limit has dropped.
+    pub dropped: u64,
+    /// The time for which it was full.
+    pub congested_ms: u64,
+    /// The part of their plans that it allows its members now.
+    pub share_permille: u16,
+}
+
+impl Default for LimitLoad {
+    fn default() -> Self {
+        Self { bytes: 0, dropped: 0, congested_ms: 0, share_permille: Share::FULL.permille() }
+    }
+}
+
+/// A part of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Share(pub(crate) u32);
+
+impl Share {
+    /// `SHARE_FULL`.
+    pub(crate) const FULL: Self = Self(1 << 20);
+
+    fn of(self, whole: u64) -> u64 {
+        let part = u128::from(whole) * u128::from(self.0) / u128::from(Self::FULL.0);
+        u64::try_from(part).unwrap_or(whole)
+    }
+
+    pub(crate) fn permille(self) -> u16 {
+        u16::try_from(self.of(1000)).unwrap_or(1000)
+    }
+
+    fn from_permille(permille: u16) -> Self {
+        Self((u32::from(permille.min(1000)) * Self::FULL.0).div_ceil(1000))
+    }
+}
+
+/// The settings of a limit. The default limits nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LimitNode {
+    pub(crate) parent: Option<LimitId>,
+    rate: Rate,
+}
+
+impl LimitNode {
+    /// Returns the rates upstream and downstream.
+    pub(crate) fn rates_bps(self) -> [u64; 2] {
+        [self.rate.up_bps, self.rate.down_bps]
+    }
+}
+
+/// The limits that are set, with their names.
+#[derive(Debug, Default)]
+pub(crate) struct LimitTree(BTreeMap<LimitId, (String, LimitNode)>);
+
+impl LimitTree {
+    fn ids(&self) -> BTreeMap<String, LimitId> {
+        self.0.iter().map(|(id, (name, _))| (name.clone(), *id)).collect()
+    }
+
+    /// Returns the tree of `limits`, in which those of this tree keep their IDs.
+    fn replaced_by(&self, limits: &[SharedLimit]) -> Result<Self, DataplaneError> {
+        let invalid = |limit: &SharedLimit, why| DataplaneError::SharedLimit {
+            name: limit.name.clone(),
+            why,
+        };
+        let mut ids = self.ids();
+        let names: BTreeSet<&String> = limits.iter().map(|limit| &limit.name).collect();
+        // Sessions still have the IDs of removed limits, so those are used last.
+        let removed: Vec<_> = ids.extract_if(.., |name, _| !names.contains(name)).collect();
+        let unused = LimitId::all().filter(|id| !self.0.contains_key(id));
+        let mut free = unused.chain(removed.into_iter().map(|(_, id)| id));
+        for limit in limits {
+            if !ids.contains_key(&limit.name) {
+                let id = free.next().ok_or_else(|| invalid(limit, "is one too many"))?;
+                ids.insert(limit.name.clone(), id);
+            }
+        }
+        let mut tree = Self::default();
+        for limit in limits {
+            let find = |name| ids.get(name).ok_or_else(|| invalid(limit, "has an unknown parent"));
+            let parent = limit.parent.as_ref().map(find).transpose()?.copied();
+            let node = LimitNode { parent, rate: limit.rate };
+            tree.0.insert(ids[&limit.name], (limit.name.clone(), node));
+        }
+        match limits.iter().find(|limit| tree.path(ids[&limit.name]).nth(LIMIT_DEPTH_MAX).is_some())
+        {
+            Some(limit) => Err(invalid(limit, "has too many limits above it, or is in a cycle")),
+            None => Ok(tree),
+        }
+    }
+
+    /// Iterates over a limit and those above it.
+    fn path(&self, id: LimitId) -> impl Iterator<Item = (&LimitId, &(String, LimitNode))> {
+        let first = self.0.get_key_value(&id);
+        std::iter::successors(first, |(_, (_, node))| self.0.get_key_value(&node.parent?))
+    }
+
+    /// Returns the limit that holds one direction of a session below its plan, and the rate that it allows.
+    fn limited_by(
+        &self,
+        session: &SessionEntry,
+        direction: usize,
+        shares: impl Fn(LimitId, &str) -> [Share; 2],
+    ) -> Option<(String, u64)> {
+        let of = |rate: Rate| [rate.up_bps, rate.down_bps][direction];
+        let lowest = session.limit?;
+        let limiting = || self.path(lowest).filter(|(_, (_, node))| of(node.rate) > 0);
+        let (share, name) =
+            limiting().map(|(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
+        let plan_bps = Some(of(session.rate)).filter(|bps| *bps > 0);
+        let weight_bps =
+            plan_bps.or_else(|| limiting().map(|(_, (_, node))| of(node.rate)).min())?;
+        let bps = share.of(weight_bps).max(of(session.guaranteed));
+        (share < Share::FULL && plan_bps.is_none_or(|plan| bps < plan)).then(|| (name.clone(), bps))
+    }
+}
+
+impl Dataplane {
+    /// Replaces the shared limits, and returns their IDs for [`SessionEntry::limit`]. A name keeps its ID and its counters.
+    ///
+    /// # Errors
+    /// [`DataplaneError::SharedLimit`]; the previous limits stay in place.
+    pub fn set_shared_limits(
+        &self,
+        limits: &[SharedLimit],
+    ) -> Result<BTreeMap<String, LimitId>, DataplaneError> {
+        let mut tree = lock(&self.limits);
+        let new = tree.replaced_by(limits)?;
+        if let Inner::Kernel(kernel) = &self.inner {
+            for id in tree.0.keys().filter(|id| !new.0.contains_key(id)) {
+                kernel.limits.set(*id, LimitNode::default());
+            }
+            for (id, (name, node)) in &new.0 {
+                if tree.0.get(id).is_none_or(|(old, _)| old != name) {
+                    kernel.limits.clear(*id);
+                }
+                kernel.limits.set(*id, *node);
+            }
+        }
+        *tree = new;
+        Ok(tree.ids())
+    }
+
+    /// Returns the state of each limit, upstream and downstream. It lacks each CPU's current batch.
+    #[must_use]
+    pub fn shared_limit_loads(&self) -> BTreeMap<String, [LimitLoad; 2]> {
+        let now = boottime_now();
+        let load = |id, name: &str| match &self.inner {
+            Inner::Kernel(kernel) => kernel.limits.loads(id, now),
+            Inner::Simulated(simulated) => simulated.limit_load(name),
+        };
+        lock(&self.limits).0.iter().map(|(id, (name, _))| (name.clone(), load(*id, name))).collect()
+    }
+
+    /// Returns the limit that holds a session below its plan now, with the rate in bit/s that it allows; upstream and
+    /// downstream.
+    #[must_use]
+    pub fn limited_by(&self, id: SessionId) -> [Option<(String, u64)>; 2] {
+        let session = match &self.inner {
+            Inner::Kernel(kernel) => lock(&kernel.table).get(id).copied(),
+            Inner::Simulated(simulated) => simulated.placed(id),
+        };
+        let shares = |id, name: &str| match &self.inner {
+            Inner::Kernel(kernel) => kernel.limits.shares(id, boottime_now()),
+            Inner::Simulated(simulated) => {
+                simulated.limit_load(name).map(|load| Share::from_permille(load.share_permille))
+            }
+        };
+        let tree = lock(&self.limits);
+        [0, 1].map(|direction| tree.limited_by(&session?.entry, direction, shares))
+    }
+
+    /// Sets a limit's state on a simulated data plane.
+    pub fn simulate_limit_load(&self, name: &str, load: [LimitLoad; 2]) {
+        if let Inner::Simulated(simulated) = &self.inner {
+            simulated.set_limit_load(name, load);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(name: impl ToString, parent: Option<usize>) -> SharedLimit {
+        let parent = parent.map(|parent| parent.to_string());
+        SharedLimit { name: name.to_string(), parent, rate: Rate::default() }
+    }
+
+    #[test]
+    fn a_name_keeps_its_id_and_a_removed_limits_id_is_used_last() {
+        let plane = Dataplane::simulated();
+        let set = |names: std::ops::Range<usize>| {
+            plane.set_shared_limits(&Vec::from_iter(names.map(|name| limit(name, None))))
+        };
+        let (first, second) = (set(0..2).unwrap(), set(1..3).unwrap());
+        assert_eq!(first["1"], second["1"]);
+        assert!(first.values().all(|id| *id != second["2"]));
+        let full = set(2..2 + SHARED_LIMITS_MAX).unwrap();
+        assert_eq!(BTreeSet::from_iter(full.values()).len(), SHARED_LIMITS_MAX);
+        assert!(set(0..SHARED_LIMITS_MAX + 1).is_err());
+    }
+
+    #[test]
+    fn a_wrong_tree_is_refused_and_the_former_stays() {
+        let plane = Dataplane::simulated();
+        let chain = |length| Vec::from_iter((0..length).map(|n: usize| limit(n, n.checked_sub(1))));
+        plane.set_shared_limits(&chain(LIMIT_DEPTH_MAX)).unwrap();
+        let cycle = vec![limit(0, Some(1)), limit(1, Some(0))];
+        for wrong in [chain(LIMIT_DEPTH_MAX + 1), cycle, vec![limit(0, Some(1))]] {
+            assert!(plane.set_shared_limits(&wrong).is_err(), "{wrong:?}");
+            assert_eq!(plane.shared_limit_loads().len(), LIMIT_DEPTH_MAX);
+        }
+    }
+}
