@@ -7,6 +7,7 @@ mod etcd;
 mod failover;
 pub mod forward;
 mod kea;
+pub mod limits;
 pub mod lns;
 mod load;
 mod perfdhcp;

@@ -93,6 +93,12 @@ pub(crate) enum LabTask {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
+    /// Overload nested shared limits with TCP and UDP, and measure utilisation and fairness across a takeover.
+    Limits {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Test static subscribers, bans and firewall rules with real traffic across a failover.
     Policy {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -206,6 +212,9 @@ impl LabTask {
                 start(command, *json)
             }
             Self::L2tp { flags } => l2tp(flags),
+            Self::Limits { json } => {
+                scenario(&["limits"], &[debian::DHCP_CLIENTS, debian::COLLECTORS], *json)
+            }
             Self::Site { json } => scenario(&["site"], &[], *json),
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Billing { json } => scenario(

@@ -55,6 +55,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
             Step::new("lab: site", steps::site),
+            Step::new("lab: limits", steps::limits),
         ],
     ],
 ];
@@ -66,6 +67,7 @@ const LONG: &[Step] = &[
     Step::new("long: site", steps::long_site),
     Step::new("long: l2tp", steps::long_l2tp),
     Step::new("long: l2tp routed", steps::routed_l2tp),
+    Step::new("long: limits", steps::long_limits),
     Step::new("long: model", steps::long_model),
     Step::new("long: planted bugs", steps::planted_bugs),
     Step::new("long: chaos", steps::long_chaos),

@@ -239,7 +239,7 @@ impl Drop for RealClient {
 }
 
 /// A command that runs in a namespace.
-pub(super) fn inside(ns: &str) -> Command {
+pub(crate) fn inside(ns: &str) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net=/run/netns/{ns}"));
     command

@@ -49,6 +49,8 @@ enum Task {
     Routed(bench::routed::RoutedArgs),
     /// Test the L2TP network server with l2tpns and simulated LACs, and measure the outage of takeovers.
     L2tp(bench::lns::L2tpArgs),
+    /// Overload nested shared limits with TCP and UDP, and measure utilisation and fairness across a takeover.
+    Limits(bench::limits::LimitsArgs),
     /// Measure the traffic outage of each fault.
     BenchFailover(bench::FailoverArgs),
     /// Measure API reads and writes, compared with etcd.
@@ -143,6 +145,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Billing(_)
         | Task::Routed(_)
         | Task::L2tp(_)
+        | Task::Limits(_)
         | Task::BenchFailover(_)
         | Task::BenchApi(_)
         | Task::BenchSetup(_)
@@ -224,6 +227,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Core(args) => access::services::core::run(args).await,
         Task::Routed(args) => bench::routed::run(args).await,
         Task::L2tp(args) => bench::lns::run(args).await,
+        Task::Limits(args) => bench::limits::run(args).await,
         Task::BenchFailover(args) => bench::failover(args).await,
         Task::BenchApi(args) => bench::api::run(args).await,
         Task::BenchSetup(args) => bench::setup::run(args).await,

@@ -368,6 +368,14 @@ pub(super) fn long_l2tp(notes: &mut Notes) -> Result<Done> {
     in_lab(&args, notes, verdicts::check_counts)
 }
 
+pub(super) fn limits(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["limits", "--quick"], notes, verdicts::check_counts)
+}
+
+pub(super) fn long_limits(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["limits"], notes, verdicts::check_counts)
+}
+
 pub(super) fn site(notes: &mut Notes) -> Result<Done> {
     in_lab(&["site", "--quick"], notes, verdicts::check_counts)
 }
