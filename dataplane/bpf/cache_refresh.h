@@ -12,6 +12,8 @@
 
 _Static_assert((__u64)(IDLE_TCP - REFRESH_TCP_TICKS) << TICK_SHIFT >= 7440 * 1000000000ull && TIMEOUT_TCP == IDLE_TCP,
 	       "an idle connection must last 2 h 4 min after its last cached packet");
+_Static_assert((__u64)(IDLE_UDP - REFRESH_UDP_TICKS) << TICK_SHIFT >= 300 * 1000000000ull && TIMEOUT_REPLIED == IDLE_UDP,
+	       "an idle UDP flow must last 5 min after its last cached packet");
 
 static __always_inline void tuple_of(struct tuple *t, const struct cache_key *key)
 {
@@ -83,7 +85,8 @@ __noinline int cache_refresh(union cached *copy, __u32 is_up, __u64 now)
 	p->is_cached = true;
 	if (!(to.source || to.destination ? refresh_mapped(p, &to, is_up) : refresh_flow(p)))
 		return CACHE_MISS;
-	copy->up.due = ((now - copy->head.filled_ns) >> TICK_SHIFT) + (p->is_established ? REFRESH_TCP_TICKS : REFRESH_TICKS);
+	copy->up.due = ((now - copy->head.filled_ns) >> TICK_SHIFT) +
+		       (!p->is_established ? REFRESH_TICKS : p->tuple.protocol == IPPROTO_TCP ? REFRESH_TCP_TICKS : REFRESH_UDP_TICKS);
 	/* Some route changes have no notification. resolve_up() looks the route up again, and stores the entry. */
 	if (is_up)
 		copy->up.hop.generation--;

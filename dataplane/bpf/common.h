@@ -59,6 +59,12 @@ struct handoff {
 _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC field");
 
 #define TICK_SHIFT 30 /* timeouts are counted in ticks of 2^30 ns, 1.07 s */
+/*
+ * The flow cache refreshes a flow with replies this often, so its timeouts include one period. A RST does not remove the
+ * entry of the other direction, so that of TCP is no longer than a closing mapping lasts.
+ */
+#define REFRESH_TCP_TICKS 224
+#define REFRESH_UDP_TICKS 56
 
 #define IP_FRAGMENT_OFFSET 0x1fff
 #define IP_MORE_FRAGMENTS 0x2000

@@ -19,13 +19,8 @@
 #include "common.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
-/* A hit does not keep a flow and its mapping alive, so this must stay below the margins of their timeouts. */
+/* The first period. A hit does not keep a flow and its mapping alive, so this must stay below their shortest timeouts. */
 #define REFRESH_TICKS 16
-/*
- * The later periods of an established TCP connection, whose timeouts include one. A RST does not remove the entry of the
- * other direction, so this is no longer than a closing mapping lasts.
- */
-#define REFRESH_TCP_TICKS 224
 /* A flow keeps its entry for this long, so that a full set is not rewritten by every packet. */
 #define CACHE_PROTECTED_NS (2ull << TICK_SHIFT)
 #define CACHE_WAYS 16

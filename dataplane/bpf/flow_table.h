@@ -18,7 +18,7 @@
 /* Timeouts in ticks. src/flows/entry.rs has the same. */
 #define TIMEOUT_TCP 7160
 #define TIMEOUT_TCP_TRANSIENT 56
-#define TIMEOUT_REPLIED 280
+#define TIMEOUT_REPLIED 336
 #define TIMEOUT_UNREPLIED 112
 #define TIMEOUT_BRIEF 28
 /* Number of times that an active flow is replicated per timeout. */
@@ -107,7 +107,7 @@ struct flow_packet {
 	__u16 ports;
 	__u8 is_sampled; /* there are no rules, so the table may have missed other packets of the flow */
 	__u8 is_cached;	 /* the flow cache has it, so its session is unchanged */
-	__u8 is_established; /* flow_find() found an established TCP connection without a FIN or RST */
+	__u8 is_established; /* flow_find() found a flow with replies, and without a FIN or RST */
 };
 
 /* results of flow_find() */
@@ -394,7 +394,7 @@ __noinline int flow_find(struct flow_packet *p)
 		return pair;
 	if (!p->is_error)
 		flow_touch(&key, flow, state_of(p, is_reply), p->tick);
-	p->is_established = t->protocol == IPPROTO_TCP && flow->state == ESTABLISHED;
+	p->is_established = flow->state == ESTABLISHED && !(flow->roles & BRIEF);
 	return result;
 }
 

@@ -11,7 +11,7 @@
 #define EVENT_RING_BYTES (1 << 20)
 
 /* Timeouts in ticks. src/nat.rs has the same limits. */
-#define IDLE_UDP 280	     /* RFC 4787 REQ-5 */
+#define IDLE_UDP 336	     /* RFC 4787 REQ-5, plus REFRESH_UDP_TICKS */
 #define IDLE_UDP_BRIEF 28    /* REQ-5a: DNS and NTP, whose clients take a new port each time */
 #define IDLE_TCP 7160	     /* RFC 5382 REQ-5, established, plus REFRESH_TCP_TICKS */
 #define IDLE_TCP_TRANSIENT 225  /* the same, opening and closing */

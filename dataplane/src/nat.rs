@@ -134,7 +134,7 @@ fn idle_max(protocol: u8, state: u8) -> u32 {
         (TCP, OPEN) => 7160,
         (TCP, _) => 225,
         (ICMP, _) => 56,
-        (_, OPEN) => 280,
+        (_, OPEN) => 336,
         _ => 28,
     }
 }

@@ -138,7 +138,7 @@ impl FlowEntry {
             TCP if self.has(ESTABLISHED) && !self.has(RESET) && !self.has(FINISHED) => 7160,
             TCP => 56,
             _ if self.value.roles & BRIEF != 0 => 28,
-            _ if self.has(SEEN_REPLY) => 280,
+            _ if self.has(SEEN_REPLY) => 336,
             _ => 112,
         }
     }

@@ -67,7 +67,7 @@ mod tests {
         let of = |protocol, state| [false, true].map(|p| idle_timeout(protocol, state, p));
         assert_eq!(of(TCP, OPEN), [7160, 504]);
         assert_eq!(of(TCP, 0), [225, 10]);
-        assert_eq!(of(UDP, OPEN), [280, 280]);
+        assert_eq!(of(UDP, OPEN), [336, 336]);
         assert_eq!(of(UDP, 0), [28, 10]);
     }
 }
