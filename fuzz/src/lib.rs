@@ -4,6 +4,7 @@
 //! fuzz` and `src/bin/replay.rs` run the same functions. For formats with a dictionary, `cargo fuzz run TARGET --
 //! -dict=dictionaries/TARGET.dict` reaches deep paths sooner.
 
+mod agentx_session;
 mod dhcpv4;
 mod dhcpv6;
 mod framing;
@@ -45,6 +46,7 @@ pub const TARGETS: &[Target] = &[
     ("raft_command", raft_log::command),
     ("raft_reply", raft_log::reply),
     ("radius_packet", radius_packet::packet),
+    ("agentx_subagent", agentx_session::subagent),
 ];
 
 /// Runs a target by name.
