@@ -47,6 +47,7 @@ pub mod route;
 pub mod routing;
 pub mod s3_backup;
 pub mod service;
+pub mod snmp;
 pub mod status;
 mod subscriber;
 mod syntax;

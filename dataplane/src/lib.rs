@@ -55,6 +55,7 @@ pub use netfilter::conntrack::Flow;
 pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
 pub use netfilter::conntrack_limits::tracked_flows;
 pub use netfilter::firewall::{FirewallText, Hits, RuleHits, firewall_text};
+pub use netfilter::snmp::SnmpAccess;
 pub use qos::Shaped;
 pub use routing::static_routes::{INTERGROUP_TABLE, RoutesReport, StaticRoutes};
 pub use routing::uplinks;

@@ -8,4 +8,5 @@ mod lns;
 mod nas_address;
 pub(crate) mod nft;
 pub(crate) mod ruleset;
+pub(crate) mod snmp;
 mod walled_garden;

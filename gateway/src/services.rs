@@ -1,5 +1,5 @@
 //! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP, OSPF, BFD), strongSwan (IPsec),
-//! Suricata (intrusion detection) and Traefik (reverse proxy).
+//! Suricata (intrusion detection), Traefik (reverse proxy) and snmpd (SNMP).
 //!
 //! Each data node generates their files from the replicated configuration (one module for each program),
 //! validates them with the daemons' own checkers before a commit, and keeps the daemons running (`manager`). They also
@@ -16,6 +16,7 @@ mod log;
 mod manager;
 mod runner;
 mod site;
+pub mod snmpd;
 mod strongswan;
 mod suricata;
 mod traefik;
@@ -51,7 +52,7 @@ use std::time::SystemTime;
 use tokio::sync::{Mutex, Notify, watch};
 
 /// All managed daemons.
-pub const DAEMONS: [&Daemon; 10] = [
+pub const DAEMONS: [&Daemon; 11] = [
     &TIME,
     &DNS,
     &frr::BGP,
@@ -62,6 +63,7 @@ pub const DAEMONS: [&Daemon; 10] = [
     &frr::BFD,
     &IDS,
     &PROXY,
+    &snmpd::SNMP,
 ];
 
 /// Returns whether this node runs managed services, which requires a data node that is not simulated.
@@ -93,7 +95,7 @@ fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
     (&a.time, &a.dns, &a.ddns.forward_zone) == (&b.time, &b.dns, &b.ddns.forward_zone)
         && (&a.bgp, &a.ospf, &a.bfd) == (&b.bgp, &b.ospf, &b.bfd)
         && routing(a) == routing(b)
-        && (&a.ids, &a.proxy) == (&b.ids, &b.proxy)
+        && (&a.ids, &a.proxy, &a.snmp) == (&b.ids, &b.proxy, &b.snmp)
         && vpn(a) == vpn(b)
 }
 

@@ -5,6 +5,7 @@ use crate::ReadLevel;
 use crate::types::dns::{BlocklistList, BlocklistOutcomes, DnsStats, DnsStatus};
 use crate::types::ntp::{TimeSourceList, TimeStatus};
 use crate::types::service::{ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched};
+use crate::types::snmp::SnmpStatus;
 use reqwest::Method;
 
 /// Managed services. All methods fail with [`ClientError`].
@@ -36,6 +37,11 @@ impl Client {
         let lines = query.lines.map(|n| n.to_string());
         call.query = query_string(&[("lines", lines), ("search", query.search.clone())]);
         self.enveloped(call).await
+    }
+
+    /// `GET /api/v1/snmp/status`.
+    pub async fn snmp_status(&self, level: ReadLevel) -> Result<Answer<SnmpStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "snmp", "status"]).level(level)).await
     }
 
     /// `GET /api/v1/time/status`.

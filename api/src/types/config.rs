@@ -38,6 +38,7 @@ mod route;
 mod routing;
 mod s3_backup;
 mod schema_error;
+mod snmp;
 mod typed;
 mod updates;
 mod uplinks;
@@ -107,6 +108,7 @@ pub use route::{RouteConfig, route_key};
 pub use routing::{BfdConfig, IpFamily, OspfConfig};
 pub use s3_backup::S3BackupConfig;
 pub use schema_error::NO_SETTING;
+pub use snmp::{SnmpConfig, SnmpReceiverConfig, SnmpUserConfig};
 pub use typed::{Explanation, Setting, SettingKind, explain, paths, setting, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
@@ -230,6 +232,9 @@ pub struct Configuration {
     /// Export of sampled flows by IPFIX or NetFlow v9.
     #[serde(skip_serializing_if = "is_default")]
     pub flow_export: FlowExportConfig,
+    /// SNMP agent and traps.
+    #[serde(skip_serializing_if = "is_default")]
+    pub snmp: SnmpConfig,
     /// Reverse proxy.
     #[serde(skip_serializing_if = "is_default")]
     pub proxy: ProxyConfig,

@@ -41,6 +41,8 @@ pub enum HealthCheck {
     AssignmentLog,
     /// Email, managed services and background tasks.
     Services,
+    /// The SNMP agents and their trap receivers.
+    Snmp,
     /// Operators' login by RADIUS.
     OperatorLogin,
     /// The flow collectors, and the samples for them.
@@ -72,6 +74,7 @@ impl HealthCheck {
             Self::Certificates => "certificates",
             Self::AssignmentLog => "assignment_log",
             Self::Services => "services",
+            Self::Snmp => "snmp",
             Self::OperatorLogin => "operator_login",
             Self::FlowExport => "flow_export",
             Self::Other => "other",

@@ -241,7 +241,7 @@ impl Nft {
 }
 
 /// Adds the rules that must precede the exemptions from conntrack: the NAS address, L2TP, the walled garden, MSS
-/// clamping, the reverse proxy and the intrusion detection.
+/// clamping, SNMP, the reverse proxy and the intrusion detection.
 fn first_rules(
     s: &mut String,
     t: &str,
@@ -263,8 +263,14 @@ fn first_rules(
         }
         lines
     };
-    let others =
-        [services.proxy.as_ref().map(|proxy| proxy_rules(t, proxy)), Some(inspection(t, services))];
+    let others = [
+        services
+            .snmp
+            .as_ref()
+            .map(|snmp| super::snmp::commands(t, snmp, access_set(cfg).as_deref())),
+        services.proxy.as_ref().map(|proxy| proxy_rules(t, proxy)),
+        Some(inspection(t, services)),
+    ];
     for line in
         [nas, lns, access_set(cfg).map(garden)].into_iter().chain(others).flatten().flatten()
     {

@@ -286,6 +286,7 @@ impl<P: Plane> Programmer<P> {
             }),
             lns: crate::subscribers::access::lns_endpoint(state),
             inspected: config.ids.inspected(),
+            snmp: crate::services::snmpd::access(&config.snmp, state),
         };
         self.dataplane.set_services(&services).await?;
         let mut firewall = match wanted_firewall(state) {

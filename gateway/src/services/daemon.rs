@@ -150,6 +150,8 @@ pub(super) struct Plan {
     pub(super) restart_settings: String,
     /// Whether its directory is closed to other users. Under systemd it exists already, open to the daemon's group.
     pub(super) is_private: bool,
+    /// Whether only the owner may read its main file.
+    pub(super) is_secret: bool,
     /// A file that it reloads when a link to it, beside the directories of its files, is replaced.
     pub(super) watched: Option<&'static str>,
     /// An address that the node must have before it starts.

@@ -9,6 +9,7 @@ use super::has_same_settings;
 use super::log::Log;
 use super::runner::Runner;
 use super::site::Site;
+use super::snmpd::{Agent, SNMP};
 use super::{chrony::TIME, unbound::DNS};
 use crate::clock;
 use crate::context::NodeContext;
@@ -142,11 +143,12 @@ impl ServiceManager {
         let config = running(state);
         let site = if !self.daemon.is_routing() {
             let mut site = Site::with_data(state, context, &config.config);
-            let Configuration { dns, time, .. } = &config.config;
+            let Configuration { dns, time, snmp, .. } = &config.config;
             let is = |daemon: &Daemon| daemon.name == self.daemon.name;
             if (is(&DNS) && dns.enabled) || (is(&TIME) && time.enabled && time.ntp_enabled) {
                 site.add_outside(state, self.cached.as_ref().map(|cached| &cached.site));
             }
+            site.snmp = (is(&SNMP) && snmp.enabled).then(|| Agent::of(state, context));
             site
         } else if config.config.has_routing() {
             let mut site = Site::for_routing(state, context);
@@ -245,8 +247,8 @@ impl ServiceManager {
         if plan.is_private {
             files::create_private_dir(dir)?;
         }
-        let secret =
-            (self.daemon.config_source == ConfigSource::Reload).then_some(self.daemon.main_file);
+        let is_secret = plan.is_secret || self.daemon.config_source == ConfigSource::Reload;
+        let secret = is_secret.then_some(self.daemon.main_file);
         let is_changed = files::replace(dir, &plan.all_files(), secret)?;
         plan.watched.map_or(Ok(()), |name| files::relink(dir, name))?;
         Ok(is_changed)

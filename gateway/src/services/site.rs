@@ -49,6 +49,8 @@ pub(super) struct Site {
     pub(super) own: Vec<IpAddr>,
     /// The networks in which it reaches members outside the core. Only [`Site::for_routing`] sets them.
     pub(super) management: BTreeSet<IpNet>,
+    /// This node's SNMP agent. Only the manager of snmpd sets it.
+    pub(super) snmp: Option<super::snmpd::Agent>,
 }
 
 /// Returns the networks of the members, given this host's addresses; none if cluster traffic uses the core anyway.

@@ -103,6 +103,7 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("l2tp", 12),
     ("flow_export", 13),
     ("operator_login", 13),
+    ("snmp", 13),
 ];
 
 /// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as

@@ -64,6 +64,8 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("routes", &[]),
     // Whoever chooses the bucket and the key can read every secret of the cluster.
     ("s3_backup", &[P::HaManage]),
+    // It lets other hosts read the node's state without a login.
+    ("snmp", &[P::SettingsWrite]),
     ("system", &[]),
     ("system.banner", &[P::SettingsWrite]),
     ("system.timezone", &[P::SettingsWrite]),

@@ -12,12 +12,13 @@ use api::{ApiError, Permission};
 use serde_json::Value;
 
 /// Each object that has such a secret, the secret's key, and the keys that decide who can read it.
-const CREDENTIALS: [(&str, &str, &[&str]); 6] = [
+const CREDENTIALS: [(&str, &str, &[&str]); 7] = [
     ("mail", "password", &["host", "port", "tls", "ca_certificate"]),
     ("dashboard", "valkey_password", &["valkey_url"]),
     ("acme.dns_providers.*", "secret", &["kind", "server"]),
     ("acme.targets.*", "auth_header", &["url"]),
     ("ai.providers.*", "api_key", &["endpoint"]),
+    ("snmp.receivers.*", "community", &["address", "port"]),
     (
         "oauth.providers.*",
         "client_secret",

@@ -19,6 +19,7 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/systemd/tandem-ipsec.service", "usr/lib/systemd/system/tandem-ipsec.service"),
     ("deploy/systemd/tandem-ids.service", "usr/lib/systemd/system/tandem-ids.service"),
     ("deploy/systemd/tandem-proxy.service", "usr/lib/systemd/system/tandem-proxy.service"),
+    ("deploy/systemd/tandem-snmp.service", "usr/lib/systemd/system/tandem-snmp.service"),
     ("deploy/systemd/tandem-machine@.service", "usr/lib/systemd/system/tandem-machine@.service"),
     ("deploy/systemd/tandem-frr@.service", "usr/lib/systemd/system/tandem-frr@.service"),
     ("deploy/systemd/replaced-frr.conf", "usr/lib/systemd/system/frr.service.d/tandem.conf"),
@@ -27,6 +28,7 @@ const FILES: &[(&str, &str)] = &[
         "usr/lib/systemd/system/unbound.service.d/tandem.conf",
     ),
     ("deploy/systemd/replaced-chrony.conf", "usr/lib/systemd/system/chrony.service.d/tandem.conf"),
+    ("deploy/systemd/replaced-snmpd.conf", "usr/lib/systemd/system/snmpd.service.d/tandem.conf"),
     (
         "deploy/systemd/replaced-strongswan.conf",
         "usr/lib/systemd/system/strongswan.service.d/tandem.conf",
@@ -47,6 +49,16 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/grafana/tandem.json", "usr/share/doc/tandem/examples/grafana-tandem.json"),
     ("deploy/prometheus/tandem.rules.yml", "usr/share/doc/tandem/examples/tandem.rules.yml"),
     ("deploy/prometheus/scrape.yml", "usr/share/doc/tandem/examples/prometheus-scrape.yml"),
+    ("deploy/snmp/TANDEM-MIB.txt", "usr/share/snmp/mibs/TANDEM-MIB.txt"),
+    ("deploy/snmp/zabbix.yaml", "usr/share/doc/tandem/examples/zabbix-tandem.yaml"),
+    (
+        "deploy/snmp/librenms/os_detection/tandem.yaml",
+        "usr/share/doc/tandem/examples/librenms/os_detection/tandem.yaml",
+    ),
+    (
+        "deploy/snmp/librenms/os_discovery/tandem.yaml",
+        "usr/share/doc/tandem/examples/librenms/os_discovery/tandem.yaml",
+    ),
     (
         "deploy/freeradius/dictionary.tandem",
         "usr/share/doc/tandem/examples/freeradius/dictionary.tandem",

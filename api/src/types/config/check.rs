@@ -109,6 +109,7 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.proxy_errors(&pools));
     errors.extend(config.ids.errors());
     errors.extend(config.ai.errors());
+    errors.extend(config.snmp.errors());
     errors.extend(config.plugins.errors());
     errors.extend(config.mail.errors(config.mail.enabled));
     errors.extend(config.s3_backup.errors(config.s3_backup.enabled));

@@ -77,6 +77,7 @@ fn a_new_key_is_refused_until_the_cluster_has_its_level() {
         (12, "l2tp", json!({"mtu": 1460})),
         (13, "flow_export", json!({"sampling": 1000})),
         (13, "operator_login", json!({"timeout_s": 4})),
+        (13, "snmp", json!({"enabled": false})),
         (8, "dhcp.stopped", json!(false)),
         (8, "time", json!({})),
     ];
