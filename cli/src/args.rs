@@ -145,6 +145,9 @@ pub(crate) enum Command {
     /// NTP; configured under `time`.
     #[command(subcommand)]
     Time(TimeCommand),
+    /// SNMP agents; configured under `snmp`.
+    #[command(subcommand)]
+    Snmp(crate::snmp::SnmpCommand),
     /// DNS resolver for subscribers; configured under `dns`.
     #[command(subcommand)]
     Dns(DnsCommand),

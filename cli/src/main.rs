@@ -42,6 +42,7 @@ mod s3;
 mod service;
 mod session;
 mod setup;
+mod snmp;
 mod status;
 mod subscriber;
 mod system;
@@ -115,6 +116,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Uplink(command) => uplinks::run(&cli.global, command).await,
         Command::Machine(command) => machine::run(&cli.global, command).await,
         Command::Time(command) => service::time(&cli.global, command).await,
+        Command::Snmp(command) => snmp::run(&cli.global, command).await,
         Command::Dns(command) => service::dns(&cli.global, command).await,
         Command::Events(command) => events::run(&cli.global, command).await,
         Command::Webhook(command) => webhook::run(&cli.global, command).await,

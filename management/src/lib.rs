@@ -20,7 +20,7 @@ use config::Amendment;
 use gateway::member::{ManagementHandler, Member};
 use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
-use monitoring::{health, mail};
+use monitoring::{health, mail, snmp};
 use std::sync::Arc;
 use subscribers::{assignments, flow_export, plans, webhook};
 use system::machine;
@@ -38,6 +38,8 @@ pub fn start(member: &Arc<Member>) {
     context.supervise("webhooks", webhook::run);
     context.supervise("health checks", move |context| health::run(weak.clone(), context));
     context.supervise("email", mail::run);
+    let weak = Arc::downgrade(member);
+    context.supervise("SNMP", move |context| snmp::run(weak.clone(), context));
     context.supervise("backups", backup::run);
     context.supervise("DNS block lists", blocklists::run);
     ddns::start(context);

@@ -37,6 +37,7 @@ pub mod radius;
 pub mod s3_backup;
 pub mod services;
 pub mod settings;
+pub mod snmp;
 pub mod static_routes;
 pub mod status;
 pub mod subscribers;
@@ -81,6 +82,7 @@ pub(crate) fn ordinary() -> Routes {
         confirm::routes(),
         firewall::routes(),
         services::routes(),
+        snmp::routes(),
         time::routes(),
         dns::routes(),
         ddns::routes(),

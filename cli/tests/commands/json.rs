@@ -48,7 +48,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 171] = [
+const COMMANDS: [(&str, &str); 172] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -151,6 +151,7 @@ const COMMANDS: [(&str, &str); 171] = [
     ("config set", "uplinks.policies.all.target_id fibre"),
     ("config commit", ""),
     ("uplink migrate", "all"),
+    ("snmp status", ""),
     ("time status", ""),
     ("time sources", ""),
     ("time stop", ""),

@@ -8,6 +8,7 @@ pub mod doctor;
 mod l2tp;
 mod node;
 mod operator_login;
+mod snmp;
 mod stored;
 
 use crate::cluster::switchover::STATUS_TIMEOUT;

@@ -3,28 +3,27 @@
 mod l2tp;
 mod routing;
 mod store;
+mod text;
 
+use super::samples::{GroupSample, PoolSample, QuorumSample, Samples};
 use crate::subscribers::counters::AccessCounts;
 use crate::system::process::Process;
+use dataplane::PortCounters;
 use gateway::clock;
 use gateway::cluster::slowness::Cause;
 use gateway::cluster::time::Plan;
 use gateway::eligibility::Fault;
 use gateway::member::Member;
-use raft_store::Role;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-
-/// Samples of a metric family: the labels in braces, or an empty string, and the value.
-type Rows = Vec<(String, u64)>;
+use text::{Rows, Text, label, one};
 
 /// Renders all metrics.
 #[must_use]
 pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
-    let mut text = Text(String::new());
+    let mut text = Text::default();
     text.gauge("tandem_uptime_seconds", "Time since the daemon started.", one(seconds_up(daemon)));
     let commit = crate::system::build_info::BuildInfo::current().commit.unwrap_or("unknown");
-    let build = format!("{{version=\"{}\",commit=\"{commit}\"}}", env!("CARGO_PKG_VERSION"));
+    let build = label("version", env!("CARGO_PKG_VERSION")).and("commit", commit);
     text.gauge("tandem_build_info", "Version and commit of the daemon.", vec![(build, 1)]);
     access(&mut text, counts, daemon.connections.refused());
     text.gauge(
@@ -33,20 +32,23 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         one(u64::from(daemon.out_of_service().is_some())),
     );
     if let Some(member) = daemon.member.get() {
-        raft(&mut text, member);
+        let samples = Samples::of(member);
+        raft(&mut text, member, samples.quorum);
         audit(&mut text, member);
         paths(&mut text, member);
         health(&mut text, member);
-        problems(&mut text, member);
-        groups(&mut text, member);
-        holds(&mut text, member);
-        radius(&mut text, member);
+        problems(&mut text, &samples);
+        groups(&mut text, member, &samples.groups);
+        pools(&mut text, &samples.pools);
+        holds(&mut text, member, samples.quorum);
+        radius(&mut text, member, &samples);
+        ports(&mut text, &samples.ports);
         drops(&mut text, member);
         services(&mut text, member);
         routing::write(&mut text, member);
         l2tp::write(&mut text, &member.context.store.state());
     }
-    text.0
+    text.finish()
 }
 
 fn seconds_up(daemon: &Process) -> u64 {
@@ -54,8 +56,8 @@ fn seconds_up(daemon: &Process) -> u64 {
 }
 
 fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
-    let rows = |label: &str, rows: &[(&str, u64)]| {
-        rows.iter().map(|(value, n)| (format!("{{{label}=\"{value}\"}}"), *n)).collect()
+    let rows = |name: &'static str, rows: &[(&str, u64)]| {
+        rows.iter().map(|(value, n)| (label(name, value), *n)).collect()
     };
     let logins = [
         ("succeeded", counts.logins_succeeded),
@@ -75,19 +77,14 @@ fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
     );
 }
 
-fn raft(text: &mut Text, member: &Member) {
-    let raft = member.context.store.status().borrow().clone();
+fn raft(text: &mut Text, member: &Member, quorum: QuorumSample) {
     let state = member.context.store.state();
-    text.gauge("tandem_raft_term", "Current Raft term.", one(raft.term));
-    text.gauge(
-        "tandem_raft_leader",
-        "1 on the Raft leader.",
-        one(u64::from(raft.role == Role::Leader)),
-    );
+    text.gauge("tandem_raft_term", "Current Raft term.", one(quorum.term));
+    text.gauge("tandem_raft_leader", "1 on the Raft leader.", one(u64::from(quorum.is_leader)));
     text.gauge(
         "tandem_raft_has_leader",
         "1 while this node is in contact with a Raft leader.",
-        one(u64::from(member.context.store.has_leader())),
+        one(u64::from(quorum.has_leader)),
     );
     text.gauge("tandem_revision", "Last applied revision.", one(state.applied().0));
     if let Some(programmed) = &member.context.programmed {
@@ -99,12 +96,10 @@ fn raft(text: &mut Text, member: &Member) {
         );
     }
     let store = &member.context.store;
-    let offset_s = i128::from(clock::wall().as_secs()) - i128::from(store.now().as_secs());
-    text.family(
+    text.signed_gauge(
         "tandem_clock_offset_seconds",
-        "gauge",
         "System clock of this node minus the cluster time.",
-        [(String::new(), offset_s)],
+        clock::wall().as_secs().cast_signed() - store.now().as_secs().cast_signed(),
     );
     text.gauge(
         "tandem_clock_synchronised",
@@ -121,7 +116,7 @@ fn raft(text: &mut Text, member: &Member) {
 
 fn audit(text: &mut Text, member: &Member) {
     let rows = crate::audit::counts(&member.context.store.state()).map(|(kind, count)| {
-        (format!("{{kind=\"{}\"}}", kind.label()), u64::try_from(count).unwrap_or(u64::MAX))
+        (label("kind", kind.label()), u64::try_from(count).unwrap_or(u64::MAX))
     });
     text.gauge("tandem_audit_records", "Stored audit records, by kind.", rows.into());
 }
@@ -129,8 +124,9 @@ fn audit(text: &mut Text, member: &Member) {
 fn paths(text: &mut Text, member: &Member) {
     let paths = member.context.lease.paths().statuses(&member.context.store.state());
     let rows = paths.iter().map(|path| {
-        let (to, kind, address) = (&path.to, path.kind, path.remote_address);
-        (format!("{{to=\"{to}\",kind=\"{kind}\",address=\"{address}\"}}"), u64::from(path.up))
+        let labels =
+            label("to", &path.to).and("kind", path.kind).and("address", path.remote_address);
+        (labels, u64::from(path.up))
     });
     text.gauge(
         "tandem_cluster_path_up",
@@ -158,7 +154,7 @@ fn health(text: &mut Text, member: &Member) {
         let rows = |value: fn(usize, u128) -> u128| {
             let row = |(node, count, time): &(_, usize, std::time::Duration)| {
                 let value = value(*count, time.as_millis());
-                (format!("{{node=\"{node}\"}}"), u64::try_from(value).unwrap_or(u64::MAX))
+                (label("node", node), u64::try_from(value).unwrap_or(u64::MAX))
             };
             behind.iter().map(row).collect::<Rows>()
         };
@@ -175,14 +171,13 @@ fn health(text: &mut Text, member: &Member) {
     }
     let rows = Fault::ALL.map(|fault| {
         let is_active = u64::from(member.context.eligibility.has(fault));
-        (format!("{{reason=\"{}\"}}", fault.label()), is_active)
+        (label("reason", fault.label()), is_active)
     });
-    let drained = ("{reason=\"drained\"}".to_owned(), u64::from(member.context.is_drained()));
+    let drained = (label("reason", "drained"), u64::from(member.context.is_drained()));
     let rows = rows.into_iter().chain([drained]).collect();
     text.gauge("tandem_unfit", "1 while this node is not eligible to be active, by reason.", rows);
-    let slow = Cause::ALL.map(|cause| {
-        (format!("{{cause=\"{}\"}}", cause.label()), u64::from(member.slowness.has(cause)))
-    });
+    let slow = Cause::ALL
+        .map(|cause| (label("cause", cause.label()), u64::from(member.slowness.has(cause))));
     let help = "1 while this node is too slow for its timer profile, by cause.";
     text.gauge("tandem_node_slow", help, slow.into());
     let disk = member.context.store.disk();
@@ -201,22 +196,22 @@ fn health(text: &mut Text, member: &Member) {
     );
 }
 
-fn problems(text: &mut Text, member: &Member) {
+fn problems(text: &mut Text, samples: &Samples) {
     let mut counts = BTreeMap::new();
-    for problem in member.context.health.cluster_problems().unwrap_or_default() {
-        let (check, severity) = (problem.check.label(), problem.severity.label());
-        *counts.entry(format!("{{check=\"{check}\",severity=\"{severity}\"}}")).or_default() += 1;
+    for problem in &samples.problems {
+        let labels =
+            label("check", problem.check.label()).and("severity", problem.severity.label());
+        *counts.entry(labels).or_default() += 1;
     }
     let help = "Problems of the whole cluster that the health checks have found.";
     text.gauge("tandem_health_problems", help, counts.into_iter().collect());
 }
 
-fn holds(text: &mut Text, member: &Member) {
+fn holds(text: &mut Text, member: &Member, quorum: QuorumSample) {
     let (status, state) = (member.context.status(), member.context.store.state());
     let rows = |value: fn(u64) -> u64| {
         let remaining_s = |group| status.holds.get(&group).copied().unwrap_or(0);
-        let row =
-            |g: &model::Group| (format!("{{group=\"{}\"}}", g.name), value(remaining_s(g.id)));
+        let row = |g: &model::Group| (label("group", &g.name), value(remaining_s(g.id)));
         state.groups().map(row).collect()
     };
     text.gauge(
@@ -232,29 +227,26 @@ fn holds(text: &mut Text, member: &Member) {
     text.gauge(
         "tandem_forwarding_without_quorum",
         "1 while this node forwards although it has no contact with a Raft leader.",
-        one(u64::from(status.no_quorum_since.is_some())),
+        one(u64::from(quorum.is_forwarding_without)),
     );
 }
 
-fn groups(text: &mut Text, member: &Member) {
-    let open = member.context.lease.status().borrow().open.clone();
+fn groups(text: &mut Text, member: &Member, groups: &[GroupSample]) {
     let (mut sessions, mut fences) = (Rows::new(), Rows::new());
     let (mut epochs, mut waiting, mut conflicts) = (Rows::new(), Rows::new(), Rows::new());
     let state = member.context.store.state();
-    for group in state.groups() {
-        let label = format!("group=\"{}\"", group.name);
-        let model::SessionCounts { pppoe, l2tp, dhcp, statics } = state.session_counts(group.id);
+    for group in groups {
+        let labels = label("group", &group.name);
+        let model::SessionCounts { pppoe, l2tp, dhcp, statics } = group.sessions;
         for (n, kind) in [(pppoe, "pppoe"), (l2tp, "l2tp"), (dhcp, "dhcp"), (statics, "static")] {
-            sessions.push((format!("{{{label},type=\"{kind}\"}}"), n));
+            sessions.push((labels.clone().and("type", kind), n));
         }
-        fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));
-        let here =
-            if open.contains_key(&group.id) { member.pending_hosts.len(group.id) } else { 0 };
-        let pending = u64::try_from(here).unwrap_or(u64::MAX);
-        waiting.push((format!("{{{label}}}"), pending));
-        let others = u64::try_from(member.vrid_conflicts.of(group).len()).unwrap_or(u64::MAX);
-        conflicts.push((format!("{{{label}}}"), others));
-        epochs.push((format!("{{{label}}}"), group.epoch.0));
+        fences.push((labels.clone(), u64::from(group.is_active)));
+        let pending = if group.is_active { member.pending_hosts.len(group.id) } else { 0 };
+        waiting.push((labels.clone(), pending as u64));
+        let others = state.group(group.id).map_or(0, |group| member.vrid_conflicts.of(group).len());
+        conflicts.push((labels.clone(), others as u64));
+        epochs.push((labels, group.epoch.0));
     }
     text.gauge("tandem_sessions", "Replicated sessions.", sessions);
     text.gauge("tandem_fence_open", "1 while this node is active for the group.", fences);
@@ -275,25 +267,38 @@ fn groups(text: &mut Text, member: &Member) {
         "Epoch of the group; increases each time a node becomes active for it.",
         epochs,
     );
-    let (mut all, mut free) = (Rows::new(), Rows::new());
-    for pool in state.pools() {
-        let label = format!("{{pool=\"{}\"}}", pool.name);
-        let usage = state.pool_usage(&pool.name).unwrap_or_default();
-        all.push((label.clone(), usage.total));
-        free.push((label, usage.free));
-    }
-    text.gauge("tandem_pool_addresses", "Addresses in the range of a pool.", all);
+}
+
+fn pools(text: &mut Text, pools: &[PoolSample]) {
+    let rows = |value: fn(&PoolSample) -> Option<u64>| {
+        pools.iter().filter_map(|pool| Some((label("pool", &pool.name), value(pool)?))).collect()
+    };
+    text.gauge(
+        "tandem_pool_addresses",
+        "Addresses in the range of a pool.",
+        rows(|pool| Some(pool.addresses.total)),
+    );
     text.gauge(
         "tandem_pool_addresses_free",
         "Addresses of a pool that are available for dynamic assignment.",
-        free,
+        rows(|pool| Some(pool.addresses.free)),
+    );
+    text.gauge(
+        "tandem_pool_port_blocks",
+        "CGNAT port blocks of a pool's public addresses.",
+        rows(|pool| Some(pool.port_blocks?.blocks)),
+    );
+    text.gauge(
+        "tandem_pool_port_blocks_free",
+        "Unassigned CGNAT port blocks of a pool's public addresses.",
+        rows(|pool| pool.port_blocks.map(|nat| nat.blocks.saturating_sub(nat.used))),
     );
     let (mut all, mut free) = (Rows::new(), Rows::new());
-    for pool in state.pools() {
-        for usage in state.ipv6_usage(&pool.name) {
-            let label = format!("{{pool=\"{}\",use=\"{}\"}}", pool.name, usage.purpose.label());
-            all.push((label.clone(), usage.total));
-            free.push((label, usage.free));
+    for pool in pools {
+        for usage in &pool.prefixes {
+            let labels = label("pool", &pool.name).and("use", usage.purpose.label());
+            all.push((labels.clone(), usage.total));
+            free.push((labels, usage.free));
         }
     }
     text.gauge("tandem_pool_prefixes", "IPv6 prefixes and addresses of a pool.", all);
@@ -304,7 +309,7 @@ fn groups(text: &mut Text, member: &Member) {
     );
 }
 
-fn radius(text: &mut Text, member: &Member) {
+fn radius(text: &mut Text, member: &Member, samples: &Samples) {
     let state = member.context.store.state();
     let waiting = u64::try_from(state.accounting_len()).unwrap_or(u64::MAX);
     text.gauge(
@@ -324,14 +329,35 @@ fn radius(text: &mut Text, member: &Member) {
         "Accounting records dropped from the full queue since the cluster was created.",
         one(state.accounting_dropped()),
     );
-    let rows = member.radius.status().into_iter().map(|server| {
-        let labels = format!("{{purpose=\"{}\",server=\"{}\"}}", server.purpose, server.address);
+    let rows = samples.radius.iter().map(|server| {
+        let labels = label("purpose", &server.purpose).and("server", &server.address);
         (labels, u64::from(server.up))
     });
     text.gauge(
         "tandem_radius_server_up",
         "0 while a RADIUS server does not respond to this node.",
         rows.collect(),
+    );
+}
+
+fn ports(text: &mut Text, ports: &[PortCounters]) {
+    let rows = |values: fn(&PortCounters) -> [u64; 2]| {
+        let both = ports.iter().flat_map(|port| {
+            let labels =
+                |direction| label("interface", &port.interface).and("direction", direction);
+            ["in", "out"].map(labels).into_iter().zip(values(port))
+        });
+        both.collect()
+    };
+    text.counter(
+        "tandem_port_bytes_total",
+        "Bytes of the Ethernet frames on an access or core port, while SNMP is enabled.",
+        rows(|port| [port.bytes_in, port.bytes_out]),
+    );
+    text.counter(
+        "tandem_port_packets_total",
+        "Ethernet frames on an access or core port, while SNMP is enabled.",
+        rows(|port| [port.packets_in, port.packets_out]),
     );
 }
 
@@ -343,8 +369,7 @@ fn drops(text: &mut Text, member: &Member) {
         one(repaired),
     );
     if let Some(plane) = &member.context.dataplane {
-        let rows =
-            plane.drops().into_iter().map(|(reason, n)| (format!("{{reason=\"{reason}\"}}"), n));
+        let rows = plane.drops().into_iter().map(|(reason, n)| (label("reason", reason), n));
         text.counter(
             "tandem_dataplane_dropped_total",
             "Frames dropped in the kernel, by reason.",
@@ -359,20 +384,18 @@ fn drops(text: &mut Text, member: &Member) {
         text.counter(
             "tandem_dataplane_fast_packets_total",
             "Subscriber packets forwarded by the XDP fast path.",
-            rows.map(|(direction, n)| (format!("{{direction=\"{direction}\"}}"), n)).collect(),
+            rows.map(|(direction, n)| (label("direction", direction), n)).collect(),
         );
     }
     let lines = member.counters.limited.counts(clock::now()).into_iter();
-    let rows =
-        lines.map(|((line, reason), n)| (format!("{{line=\"{line}\",reason=\"{reason}\"}}"), n));
+    let rows = lines.map(|((line, reason), n)| (label("line", line).and("reason", reason), n));
     text.counter(
         "tandem_line_dropped_total",
         "Control frames dropped from access lines that exceeded a limit within the last minute.",
         rows.collect(),
     );
     let events = member.counters.all().into_iter();
-    let rows =
-        events.map(|(what, reason, n)| (format!("{{what=\"{what}\",reason=\"{reason}\"}}"), n));
+    let rows = events.map(|(what, reason, n)| (label("what", what).and("reason", reason), n));
     text.counter(
         "tandem_access_events_total",
         "Drops and events of the protocol engines.",
@@ -384,9 +407,9 @@ fn drops(text: &mut Text, member: &Member) {
 fn services(text: &mut Text, member: &Member) {
     let (mut running, mut restarts) = (Rows::new(), Rows::new());
     for (name, is_running, exits) in member.services.counts() {
-        let label = format!("{{service=\"{name}\"}}");
-        running.extend(is_running.map(|is_running| (label.clone(), u64::from(is_running))));
-        restarts.push((label, exits));
+        let labels = label("service", name);
+        running.extend(is_running.map(|is_running| (labels.clone(), u64::from(is_running))));
+        restarts.push((labels, exits));
     }
     text.gauge(
         "tandem_companion_running",
@@ -398,34 +421,4 @@ fn services(text: &mut Text, member: &Member) {
         "Unexpected exits of a managed service.",
         restarts,
     );
-}
-
-fn one(n: u64) -> Rows {
-    vec![(String::new(), n)]
-}
-
-struct Text(String);
-
-impl Text {
-    fn gauge(&mut self, name: &str, help: &str, rows: Rows) {
-        self.family(name, "gauge", help, rows);
-    }
-
-    fn counter(&mut self, name: &str, help: &str, rows: Rows) {
-        self.family(name, "counter", help, rows);
-    }
-
-    fn family<V: std::fmt::Display>(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        rows: impl IntoIterator<Item = (String, V)>,
-    ) {
-        // Writing to a string does not fail.
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (labels, value) in rows {
-            let _ = writeln!(self.0, "{name}{labels} {value}");
-        }
-    }
 }

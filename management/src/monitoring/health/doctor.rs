@@ -1,6 +1,6 @@
 //! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
-use super::{l2tp, node, operator_login};
+use super::{l2tp, node, operator_login, snmp};
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
 use api::ApiError;
@@ -71,11 +71,12 @@ enum ActiveCheck {
     OperatorLogin,
     Mail,
     Nics,
+    Snmp,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 5] =
-        [Self::ReturnPaths, Self::Radius, Self::OperatorLogin, Self::Mail, Self::Nics];
+    const ALL: [Self; 6] =
+        [Self::ReturnPaths, Self::Radius, Self::OperatorLogin, Self::Mail, Self::Nics, Self::Snmp];
 
     fn source(self) -> &'static str {
         match self {
@@ -84,6 +85,7 @@ impl ActiveCheck {
             Self::OperatorLogin => "operator login test",
             Self::Mail => "mail test",
             Self::Nics => "NICs",
+            Self::Snmp => "SNMP test",
         }
     }
 
@@ -106,6 +108,7 @@ impl ActiveCheck {
             Self::OperatorLogin => operator_login::servers(context).await,
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
+            Self::Snmp => snmp::check(context).await,
         };
         found.notes = outcomes
             .iter()
@@ -135,7 +138,7 @@ impl Schedule {
         let operator_login = settings.config.operator_login.clone();
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
-            ActiveCheck::ReturnPaths => true,
+            ActiveCheck::ReturnPaths | ActiveCheck::Snmp => true,
             ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
             ActiveCheck::OperatorLogin => operator_login != self.operator_login,
             ActiveCheck::Mail => mail != self.mail,

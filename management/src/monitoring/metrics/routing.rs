@@ -1,6 +1,6 @@
 //! Metrics of routing neighbours and of the relay.
 
-use super::{Rows, Text, one};
+use super::{Rows, Text, label, one};
 use api::types::routing::RoutingNeighbor;
 use gateway::member::Member;
 
@@ -8,10 +8,7 @@ pub(super) fn write(text: &mut Text, member: &Member) {
     let routing = member.services.routing();
     let rows = |value: fn(&RoutingNeighbor) -> Option<u64>| -> Rows {
         let row = |one: &RoutingNeighbor| {
-            Some((
-                format!("{{protocol=\"{}\",neighbor={:?}}}", one.protocol, one.name),
-                value(one)?,
-            ))
+            Some((label("protocol", one.protocol).and("neighbor", &one.name), value(one)?))
         };
         routing.neighbors.iter().filter_map(row).collect()
     };

@@ -36,8 +36,13 @@ pub(crate) struct Reply {
 impl Site {
     /// Starts a node and commits these configuration values.
     pub(crate) async fn start(settings: &[(&str, Value)]) -> Self {
+        Self::with_sessions(4, settings).await
+    }
+
+    /// Like [`Self::start`], with this many simulated sessions.
+    pub(crate) async fn with_sessions(sessions: u32, settings: &[(&str, Value)]) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let args = args(4);
+        let args = args(sessions);
         // Fails harmlessly if another test has installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let daemon = dev::start(&args, data.path().join("node")).await.unwrap();

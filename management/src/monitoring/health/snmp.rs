@@ -1,0 +1,47 @@
+//! The active check of the SNMP settings against this node's addresses and routes.
+
+use super::doctor::Outcome;
+use api::types::problem::HealthCheck;
+use gateway::context::NodeContext;
+use gateway::services::has_managed_services;
+use gateway::settings::running;
+use std::net::{IpAddr, SocketAddr};
+use tokio::net::UdpSocket;
+
+/// Looks up the route that a trap from `own` would take. Sends nothing.
+async fn route(own: IpAddr, receiver: SocketAddr) -> std::io::Result<()> {
+    if own.is_ipv4() != receiver.is_ipv4() {
+        return crate::outbound::udp_to(receiver).await.map(drop);
+    }
+    UdpSocket::bind((own, 0)).await?.connect(receiver).await
+}
+
+pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
+    let settings = running(&context.store.state());
+    let (snmp, node, own) =
+        (&settings.config.snmp, &context.config.name, context.config.raft_addr.ip());
+    let mut all = Vec::new();
+    if !snmp.enabled || !has_managed_services(context) {
+        return all;
+    }
+    let allowed = snmp.allowed_networks();
+    if !allowed.is_empty() && allowed.iter().all(|net| net.addr().is_ipv4() != own.is_ipv4()) {
+        all.push(Err(HealthCheck::Snmp.warning(
+            format!("No host can poll {node} by SNMP"),
+            format!(
+                "Its agent listens on {own}. Add a network of that IP version to snmp.allowed."
+            ),
+        )));
+    }
+    for (name, receiver) in &snmp.receivers {
+        let Some(address) = receiver.socket() else { continue };
+        all.push(match route(own, address).await {
+            Ok(()) => Ok(format!("there is a route to the trap receiver {name}")),
+            Err(error) => Err(HealthCheck::Snmp.warning(
+                format!("{node} cannot send traps to {name}"),
+                format!("Cause: {error}. Check the route to {}.", address.ip()),
+            )),
+        });
+    }
+    all
+}

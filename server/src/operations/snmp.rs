@@ -1,0 +1,58 @@
+//! SNMP: snmpd on every data node.
+
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::services::request_all;
+use api::types::Envelope;
+use api::types::config::SnmpConfig;
+use api::types::problem::{HealthCheck, Problem};
+use api::types::service::ServiceInfo;
+use api::types::snmp::{SnmpAgent, SnmpStatus};
+use axum::extract::State;
+use gateway::peer::request;
+use gateway::services::snmpd;
+use gateway::settings::running;
+use management::config::meta_of_running;
+use management::service::Api;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// Show the SNMP agents
+///
+/// For every data node: the address to poll, the SNMPv3 engine ID, and whether its agent works.
+#[utoipa::path(
+    get, path = "/api/v1/snmp/status", tag = "system",
+    responses((status = 200, description = "Status of each agent", body = Envelope<SnmpStatus>)),
+    security(("jwt" = ["settings:read"])),
+)]
+pub async fn snmp_status(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> ApiResult<SnmpStatus> {
+    let state = api.read(level).await?;
+    let responses = request_all(&api, &request::Services).await?;
+    let problems = api.member()?.context.health.cluster_problems().unwrap_or_default();
+    let agent = |(name, services): (String, Option<Vec<ServiceInfo>>)| {
+        let node = state.nodes().find(|node| node.name == name)?;
+        let is_own =
+            |one: &&Problem| one.check == HealthCheck::Snmp && one.node.as_ref() == Some(&name);
+        Some(SnmpAgent {
+            address: SocketAddr::new(node.raft_addr.ip(), SnmpConfig::PORT),
+            engine_id: hex::encode(snmpd::engine_id(&state, node.id)),
+            service: services.into_iter().flatten().find(|one| one.name == snmpd::SNMP.name),
+            problems: problems.iter().filter(is_own).map(|one| one.cause.clone()).collect(),
+            node: name,
+        })
+    };
+    let settings = running(&state);
+    let status = SnmpStatus {
+        enabled: settings.config.snmp.enabled,
+        mib: snmpd::mib_root(&settings.config.snmp).to_string(),
+        agents: responses.into_iter().filter_map(agent).collect(),
+    };
+    Ok(Enveloped(status, meta_of_running(&state)))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![snmp_status]
+}
