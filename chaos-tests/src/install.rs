@@ -5,6 +5,7 @@ mod addons;
 mod first_day;
 mod host_management;
 mod services;
+mod snmp;
 mod vpn;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};

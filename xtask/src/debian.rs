@@ -144,8 +144,12 @@ pub(crate) const OUTSIDE_SERVERS: PackageSet = PackageSet {
 pub(crate) const COLLECTORS: PackageSet =
     PackageSet { reason: "to test syslog and IPFIX", packages: &["rsyslog", "nfdump", "iperf3"] };
 
+/// The SNMP agent, its clients and a trap receiver.
+pub(crate) const SNMP: PackageSet =
+    PackageSet { reason: "to test SNMP", packages: &["snmpd", "snmp", "snmptrapd"] };
+
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 13] = [
+const SERVICES: [(&str, &str); 16] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -157,6 +161,9 @@ const SERVICES: [(&str, &str); 13] = [
     ("openssh-server", "ssh"),
     ("prometheus", "prometheus"),
     ("redis-server", "redis-server"),
+    ("snmpd", "snmpd"),
+    ("snmptrapd", "snmptrapd"),
+    ("snmptrapd", "snmptrapd.socket"),
     ("unbound", "unbound"),
     ("xl2tpd", "xl2tpd"),
 ];

@@ -192,7 +192,7 @@ impl LabTask {
             Self::Addons { json } => scenario(&["addons"], &[debian::DHCP_CLIENTS], *json),
             Self::Noc { json } => scenario(
                 &["noc"],
-                &[debian::DHCP_CLIENTS, debian::RADIUS, debian::COLLECTORS],
+                &[debian::DHCP_CLIENTS, debian::RADIUS, debian::COLLECTORS, debian::SNMP],
                 *json,
             ),
             Self::Core { json } => {

@@ -160,6 +160,7 @@ impl Site {
         self.print("NTP, DNS over TLS and BGP run as units");
         self.vpn(admin).await?;
         self.addons(admin).await?;
+        self.snmp(admin).await?;
         self.reinstall(&nodes[1], &peers)?;
         flowing(subscribers).await?;
         self.restart_bgp(&peers).await?;

@@ -60,6 +60,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::RADIUS,
         debian::L2TP,
         debian::COLLECTORS,
+        debian::SNMP,
         debian::OUTSIDE_SERVERS,
         debian::ROUTING,
         debian::BROWSER,

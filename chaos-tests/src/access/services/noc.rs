@@ -1,7 +1,8 @@
-//! The tools of a network operations centre: flow export to nfdump, and operators' login at FreeRADIUS.
+//! The tools of a network operations centre: flow export to nfdump, SNMP, and operators' login at FreeRADIUS.
 
 mod flows;
 mod operators;
+mod snmp;
 
 use super::core::behind_nat;
 use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
@@ -10,12 +11,15 @@ use anyhow::{Result, ensure};
 use api::types::problem::HealthCheck;
 
 /// Required programs and their Debian packages.
-const NEEDED: [(&str, &str); 5] = [
+const NEEDED: [(&str, &str); 8] = [
     ("udhcpc", "udhcpc"),
     ("fping", "fping"),
     ("iperf3", "iperf3"),
     ("nfcapd", "nfdump"),
     ("freeradius", "freeradius"),
+    ("snmpd", "snmpd"),
+    ("snmpbulkwalk", "snmp"),
+    ("snmptrapd", "snmptrapd"),
 ];
 /// The servers' address on the management network.
 const SERVER: &str = "10.255.0.254";
@@ -28,7 +32,9 @@ pub async fn run(args: ServicesArgs) -> Result<()> {
     judge(args, &NEEDED, async |checks| {
         let settings = Settings { adjust: behind_nat, ..Settings::plain(1, LEASE_S, "policer")? };
         let mut site = Site::start(settings, args.json).await?;
+        let poller = site.start_snmp(checks).await?;
         site.check_flow_export(checks).await?;
+        site.check_snmp(checks, &poller).await?;
         site.check_operators(checks).await
     })
     .await
