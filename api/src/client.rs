@@ -11,6 +11,7 @@ mod firewall;
 mod ids;
 mod interfaces;
 mod l2tp;
+mod limits;
 mod local_users;
 mod mail;
 mod network;

@@ -26,6 +26,7 @@ mod init;
 mod instant;
 pub mod interface;
 pub mod l2tp;
+pub mod limits;
 pub mod local_user;
 pub mod machine;
 pub mod mail;

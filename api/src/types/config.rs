@@ -16,6 +16,7 @@ mod ipsec;
 mod ipv6;
 mod l2tp;
 mod lenient;
+mod limits;
 mod mail;
 mod node;
 mod ntp;
@@ -72,6 +73,7 @@ pub use ids::{
 pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
 pub use l2tp::{L2tpConfig, LacConfig};
+pub use limits::{LimitConfig, RateExemptConfig};
 pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
@@ -145,6 +147,12 @@ pub struct Configuration {
     /// Service plans by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub plans: BTreeMap<String, PlanConfig>,
+    /// Rates that several subscribers share, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, LimitConfig>,
+    /// Traffic that no rate applies to.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rate_exempt: RateExemptConfig,
     /// The destinations that restricted subscribers can reach.
     #[serde(skip_serializing_if = "is_default")]
     pub walled_garden: WalledGardenConfig,

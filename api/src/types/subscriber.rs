@@ -418,6 +418,9 @@ pub struct SubscriberDetail {
     /// The plan in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// Its shared limit, and whether that slows it now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_limit: Option<super::limits::SessionLimit>,
     /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool`, `quota` or
     /// `unusable`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

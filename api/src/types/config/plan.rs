@@ -23,6 +23,14 @@ pub struct PlanConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(example = "20M")]
     pub rate_up: Option<String>,
+    /// Download rate that a full shared limit leaves each session; none if absent.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "10M")]
+    pub guaranteed_down: Option<String>,
+    /// Upload rate that a full shared limit leaves each session; none if absent.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "2M")]
+    pub guaranteed_up: Option<String>,
     /// Higher rates for a short time after a pause.
     #[serde(skip_serializing_if = "is_default")]
     pub burst: Option<BurstConfig>,

@@ -1,0 +1,61 @@
+//! Shared limits, and the networks that are exempt from rates.
+
+use super::is_default;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A rate that several subscribers share, such as that of a wireless sector or a PON port. While it is full, its
+/// members get the same part of their own rates.
+///
+/// A session is a member of one limit and of all limits above it. The first match counts: the limit that RADIUS names,
+/// `usernames`, `macs`, `networks`, `circuit_ids`, `ports` with `vlans`, `vlans` alone, `ports` alone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct LimitConfig {
+    /// Free text.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_length = 255)]
+    pub description: String,
+    /// The limit that this one is part of. A tree has at most 8 levels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parent: Option<String>,
+    /// Download rate of all members together; unlimited if absent or 0.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "500M")]
+    pub rate_down: Option<String>,
+    /// Upload rate of all members together; unlimited if absent or 0.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "100M")]
+    pub rate_up: Option<String>,
+    /// Members by access port, such as `port1`. With `vlans`, only those VLANs of these ports.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 64)]
+    pub ports: Vec<String>,
+    /// Members by outer VLAN.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "100-199,300")]
+    pub vlans: String,
+    /// Members by the start of their circuit ID. The longest match counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub circuit_ids: Vec<String>,
+    /// Members by username, in any case.
+    #[serde(skip_serializing_if = "is_default")]
+    pub usernames: Vec<String>,
+    /// Members by MAC address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub macs: Vec<String>,
+    /// Members by IPv4 or IPv6 address or network. The longest match counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub networks: Vec<String>,
+}
+
+/// Traffic that no rate applies to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RateExemptConfig {
+    /// Remote IPv4 or IPv6 addresses and networks. Subscribers' traffic to and from them is exempt from their own rates
+    /// and from shared limits. It still counts for accounting and quotas.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 4096)]
+    pub networks: Vec<String>,
+}
