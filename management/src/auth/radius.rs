@@ -201,15 +201,14 @@ pub async fn log_in(
 ///
 /// # Errors
 /// There is no such server.
-pub fn server(
-    config: &OperatorLoginConfig,
+pub fn server<'a>(
+    config: &'a OperatorLoginConfig,
     wanted: Option<&str>,
-) -> Result<(String, RadiusServerConfig), ApiError> {
-    let found = config
-        .servers
-        .clone()
-        .into_iter()
-        .find(|(name, _)| wanted.is_none_or(|wanted| wanted == name));
+) -> Result<(&'a String, &'a RadiusServerConfig), ApiError> {
+    let found = match wanted {
+        Some(name) => config.servers.get_key_value(name),
+        None => config.servers.first_key_value(),
+    };
     found.ok_or_else(|| {
         ApiError::conflict("there is no such server: add it to operator_login.servers")
     })
@@ -230,7 +229,7 @@ pub async fn test(
     let login = login_of(context, &request.username, &request.password);
     let mut remarks = Vec::new();
     let (outcome, result) =
-        match ask(&server, &login, timeout_max.min(Duration::from_secs(config.timeout_s.into())))
+        match ask(server, &login, timeout_max.min(Duration::from_secs(config.timeout_s.into())))
             .await
         {
             Ok(Response::Accept(accept)) => {

@@ -184,8 +184,8 @@ pub async fn test_operator_login(
 ) -> ApiResult<RadiusTest> {
     check(request.errors())?;
     let state = api.read(api::ReadLevel::Linearizable).await?;
-    let (name, _) =
-        radius::server(&running(&state).config.operator_login, request.server.as_deref())?;
+    let settings = running(&state);
+    let (name, _) = radius::server(&settings.config.operator_login, request.server.as_deref())?;
     let details = json!({ "server": name, "operator": true });
     let meta = audit(&api, &caller, "troubleshooting.radius", &request.username, details).await?;
     Ok(Enveloped(radius::test(&api.member()?.context, &request, Duration::MAX).await?, meta))
