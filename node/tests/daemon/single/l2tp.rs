@@ -131,6 +131,21 @@ async fn the_console_shows_drains_and_closes_a_tunnel() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_disables_the_tunnel_buttons_for_support() {
+    let (site, admin) = site().await;
+    let eve = json!({ "username": "eve", "password": "a long password", "role": "support" });
+    assert_eq!(site.call(&admin, "POST", "auth/users", &[], &eve).await.status, 201);
+    let support = site.token("eve", "a long password").await;
+    let disabled = r#" disabled title="Your role may only disconnect sessions and change rates""#;
+    for (token, attributes) in [(admin, ""), (support, disabled)] {
+        let page = site.page(&token, "/l2tp").await;
+        for action in ["Drain", "Close"] {
+            assert!(page.contains(&format!("<button{attributes}>{action}</button>")), "{page}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_have_the_type_of_their_session() {
     let (site, _) = site().await;
     let member = site.daemon.member.get().unwrap();

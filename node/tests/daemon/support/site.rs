@@ -103,6 +103,24 @@ impl Site {
         reply.body["access_token"].as_str().unwrap().to_owned()
     }
 
+    /// Returns a page of the web console.
+    pub(crate) async fn page(&self, token: &str, path: &str) -> String {
+        let request = self.http.get(format!("{}{path}", self.url));
+        let request = request.header("cookie", format!("__Host-tandem={token}"));
+        request.send().await.unwrap().text().await.unwrap()
+    }
+
+    /// Submits a form of the web console, and returns the response's body.
+    pub(crate) async fn submit(&self, token: &str, path: &str, fields: &[(&str, &str)]) -> String {
+        let encoded = reqwest::Url::parse_with_params(&self.url, fields).unwrap();
+        let request = (self.http.post(format!("{}{path}", self.url)))
+            .header("content-type", "application/x-www-form-urlencoded")
+            .header("cookie", format!("__Host-tandem={token}"))
+            .header("origin", &self.url)
+            .body(encoded.query().unwrap_or_default().to_owned());
+        request.send().await.unwrap().text().await.unwrap()
+    }
+
     /// Sends a request below `/api/v1`, unauthenticated if `token` is empty.
     pub(crate) async fn call(
         &self,
