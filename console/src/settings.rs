@@ -4,6 +4,7 @@ mod form;
 mod label;
 mod list;
 mod radius;
+mod rows;
 
 use crate::client::{Console, RequestError, User};
 use crate::form::{FormData, Pagination, invalid};
@@ -15,6 +16,7 @@ use api::types::config::{
     ApplyRequest, CommitResponse, CompareResponse, ConfigView, SetRequest, SettingKind, keys, path,
     setting,
 };
+use api::types::flow_export::FlowExportStatus;
 use api::types::radius::RadiusStatus;
 use api::{ApiError, Permission};
 use askama::Template;
@@ -119,6 +121,7 @@ struct Page {
     test: Option<TestLogin>,
     radius: Option<RadiusStatus>,
     neighbours: Option<Neighbours>,
+    flow_export: Option<FlowExportStatus>,
     /// What saving the submitted form would cause.
     warnings: Vec<FieldError>,
     /// Whether they are about deleting the entry.
@@ -158,8 +161,13 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
         "bgp" | "ospf" | "bfd" => (None, Neighbours::of(user).await),
         _ => (None, None),
     };
+    let flow_export = match params.at.as_str() {
+        "flow_export" => user.get("/api/v1/flow-export/status").await.ok(),
+        _ => None,
+    };
     Ok(Page {
         radius,
+        flow_export,
         neighbours,
         warnings: Vec::new(),
         is_deleting: false,

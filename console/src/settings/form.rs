@@ -3,6 +3,7 @@
 //! The form carries the value that each field was shown with, and only edited fields are sent to the API. So two users can
 //! edit different fields of a section at the same time.
 
+use super::rows::Columns;
 use super::{NAME, child, is_entry, label, value_at};
 use crate::client::RequestError;
 use crate::form::FormData;
@@ -50,6 +51,8 @@ pub(super) enum Control {
     Checkboxes(Vec<&'static str>),
     /// A list with one item on each line.
     Lines,
+    /// A list of sections.
+    Rows(Columns),
 }
 
 #[derive(Debug)]
@@ -107,6 +110,15 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
+/// Formats the path of an error. Paths count the rows of a list from 0, and people from 1.
+fn place(path: &str) -> String {
+    let in_row = path.split_once('[').and_then(|(list, rest)| {
+        let (index, key) = rest.split_once("].")?;
+        Some(format!("{list}, row {}, {key}", index.parse::<usize>().ok()? + 1))
+    });
+    in_row.unwrap_or_else(|| path.to_owned())
+}
+
 fn control(key: &str, setting: &Setting, tree: &Value) -> Option<Control> {
     let objects = REFERENCES
         .iter()
@@ -129,6 +141,7 @@ fn control(key: &str, setting: &Setting, tree: &Value) -> Option<Control> {
         SettingKind::Choices(_) if ORDERED.contains(&key) => Control::Lines,
         SettingKind::Choices(words) => Control::Checkboxes(words.clone()),
         SettingKind::List => Control::Lines,
+        SettingKind::Rows { keys } => Control::Rows(Columns(keys.clone())),
         SettingKind::Section { .. } | SettingKind::Map | SettingKind::Other => return None,
     })
 }
@@ -150,6 +163,9 @@ impl Field {
             let ticked =
                 words.iter().copied().filter(|word| value.lines().any(|line| line == *word));
             value = Vec::from_iter(ticked).join("\n");
+        } else if let Control::Rows(columns) = &control {
+            value = columns.text(stored);
+            about += " Empty a row to remove it.";
         } else if let SettingKind::Choices(words) = &setting.kind {
             about += &format!(" Each is one of {}.", words.join(", "));
         }
@@ -168,7 +184,10 @@ impl Field {
             label: label::of(keys.last().map_or("", String::as_str)),
             about,
             is_required: setting.is_required && keys.len() == 1,
-            is_default: stored.is_none_or(|stored| text(stored) == text(&setting.default)),
+            is_default: stored.is_none_or(|stored| match stored.get(0) {
+                Some(Value::Object(_)) => false,
+                _ => text(stored) == text(&setting.default),
+            }),
             control,
             placeholder,
             shown: value.clone(),
@@ -183,7 +202,8 @@ impl Field {
 
     /// Returns the submitted value in the form of [`text`].
     fn submitted(&self, sent: &FormData) -> String {
-        match self.control {
+        match &self.control {
+            Control::Rows(columns) => columns.submitted(&self.name, sent),
             Control::Checkbox => sent.has(&self.name, "true").to_string(),
             // Spaces count in secrets, and in the lines of FRR's configuration.
             Control::Checkboxes(_) | Control::Secret | Control::Lines => {
@@ -202,7 +222,8 @@ impl Field {
     /// Converts submitted text to JSON. The API turns text into numbers and booleans.
     fn parse(&self, text: String) -> Value {
         let lines = || text.lines().filter(|line| !line.trim().is_empty());
-        match self.control {
+        match &self.control {
+            Control::Rows(columns) => columns.parse(&text),
             Control::Checkboxes(_) => lines().collect(),
             _ if text.is_empty() => Value::Null,
             Control::Lines if self.name.starts_with("custom") => lines().collect(),
@@ -342,8 +363,8 @@ impl SettingsForm {
                 fieldset.is_open |= field.error.is_some();
             }
         }
-        self.errors
-            .extend(errors.into_iter().map(|error| format!("{}: {}", error.path, error.message)));
+        let rest = errors.iter().map(|error| format!("{}: {}", place(&error.path), error.message));
+        self.errors.extend(rest);
     }
 }
 

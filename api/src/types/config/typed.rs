@@ -227,6 +227,11 @@ pub enum SettingKind {
     /// Entries under names that the user chooses.
     Map,
     /// A list of sections.
+    Rows {
+        /// The keys of each, in their declared order.
+        keys: Vec<&'static str>,
+    },
+    /// Any other list.
     Other,
 }
 
@@ -241,11 +246,12 @@ fn setting_kind(outer: &'static Value) -> SettingKind {
         return match setting_kind(items) {
             SettingKind::Choice(choices) => SettingKind::Choices(choices),
             SettingKind::Text | SettingKind::Number => SettingKind::List,
+            SettingKind::Section { keys, .. } => SettingKind::Rows { keys },
             SettingKind::Secret
             | SettingKind::Flag
             | SettingKind::Choices(_)
             | SettingKind::List
-            | SettingKind::Section { .. }
+            | SettingKind::Rows { .. }
             | SettingKind::Map
             | SettingKind::Other => SettingKind::Other,
         };

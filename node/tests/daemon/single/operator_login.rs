@@ -145,3 +145,29 @@ async fn its_keys_expire_and_a_local_administrator_stays() {
     site.set(&[("operator_login", json!({}))]).await;
     assert_eq!(call("GET", "auth/me", Value::Null).await.status, 401);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_edits_the_roles_as_a_table() {
+    let (site, _) = site().await;
+    let (token, path) = (site.token("admin", "tandem-dev").await, "/settings?at=operator_login");
+    let page = site.page(&token, path).await;
+    assert!(
+        page.contains(r#"name="roles.value" value="read" aria-label="Value, row 2""#),
+        "{page}"
+    );
+    let save = async |rows: &[[&str; 3]]| {
+        let names = ["roles.attribute", "roles.value", "roles.role"];
+        let cells = rows.iter().flat_map(|row| names.into_iter().zip(*row));
+        site.submit(&token, path, &Vec::from_iter(cells.chain([("_shown.roles", "")]))).await
+    };
+    let refusal =
+        save(&[["Mikrotik-Group", "full", "admin"], ["Class", &"<b>".repeat(99), "viewer"]]).await;
+    assert!(refusal.contains("operator_login.roles, row 2, value: "), "{refusal}");
+    assert!(refusal.contains(r#"value="Class""#) && !refusal.contains("<b>"), "{refusal}");
+    save(&[["", "", ""], ["Mikrotik-Group", "gold", "viewer"], ["Class", "a, b=1", "viewer"]])
+        .await;
+    let stored = site.call(&token, "GET", "system/config", &[], &Value::Null).await.body;
+    assert_eq!(stored["data"]["config"]["operator_login"]["roles"][1]["value"], "a, b=1");
+    assert_eq!(log_in(&site, "ann", "full").await.status, 401);
+    assert_eq!(log_in(&site, "bob", "gold").await.status, 200);
+}

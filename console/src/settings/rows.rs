@@ -1,0 +1,72 @@
+//! A list of sections, such as role mappings, as a table of inputs. A field's text is the JSON of its cells.
+
+use super::{form, label};
+use crate::form::FormData;
+use serde_json::{Map, Value, json};
+
+/// Number of empty rows for new entries.
+const SPARE_ROWS: usize = 2;
+
+/// The keys of each section.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Columns(pub(super) Vec<&'static str>);
+
+/// One input of the table.
+pub(super) struct Cell {
+    pub(super) key: &'static str,
+    pub(super) label: String,
+    pub(super) value: String,
+}
+
+fn encode(rows: impl Iterator<Item = Vec<String>>) -> String {
+    json!(Vec::from_iter(rows.filter(|row| row.iter().any(|cell| !cell.is_empty())))).to_string()
+}
+
+fn decode(text: &str) -> Vec<Vec<String>> {
+    serde_json::from_str(text).unwrap_or_default()
+}
+
+impl Columns {
+    pub(super) fn labels(&self) -> Vec<String> {
+        self.0.iter().copied().map(label::of).collect()
+    }
+
+    /// Returns the text for a stored list.
+    pub(super) fn text(&self, stored: Option<&Value>) -> String {
+        let rows = stored.and_then(Value::as_array).into_iter().flatten();
+        encode(rows.map(|row| self.0.iter().map(|key| form::text(&row[key])).collect()))
+    }
+
+    /// Returns the text for the submitted inputs of the field `name`. Empty rows are left out.
+    pub(super) fn submitted(&self, name: &str, sent: &FormData) -> String {
+        let columns = Vec::from_iter(self.0.iter().map(|key| sent.all(&format!("{name}.{key}"))));
+        let cell = |column: &Vec<String>, at: usize| {
+            column.get(at).map(|cell| cell.trim().to_owned()).unwrap_or_default()
+        };
+        let count = columns.iter().map(Vec::len).max().unwrap_or(0);
+        encode((0..count).map(|at| columns.iter().map(|column| cell(column, at)).collect()))
+    }
+
+    /// Converts a text to the list to store. An empty cell leaves its key out.
+    pub(super) fn parse(&self, text: &str) -> Value {
+        let section = |row: Vec<String>| {
+            let filled = self.0.iter().zip(row).filter(|(_, cell)| !cell.is_empty());
+            Map::from_iter(filled.map(|(key, cell)| ((*key).to_owned(), Value::from(cell))))
+        };
+        decode(text).into_iter().map(section).collect()
+    }
+
+    /// Returns the inputs for a text, with spare rows.
+    pub(super) fn inputs(&self, text: &str) -> Vec<Vec<Cell>> {
+        let rows = decode(text).into_iter().chain(vec![Vec::new(); SPARE_ROWS]);
+        let inputs = |(row, number): (Vec<String>, usize)| {
+            let cell = |(at, key): (usize, &'static str)| Cell {
+                key,
+                label: format!("{}, row {number}", label::of(key)),
+                value: row.get(at).cloned().unwrap_or_default(),
+            };
+            self.0.iter().copied().enumerate().map(cell).collect()
+        };
+        rows.zip(1..).map(inputs).collect()
+    }
+}
