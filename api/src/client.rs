@@ -8,6 +8,7 @@ mod clock;
 mod config;
 mod events;
 mod firewall;
+mod flow_export;
 mod ids;
 mod interfaces;
 mod l2tp;

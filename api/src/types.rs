@@ -19,6 +19,7 @@ pub mod dns;
 mod envelope;
 pub mod event;
 pub mod firewall;
+pub mod flow_export;
 pub mod history;
 pub mod ids;
 pub mod import;

@@ -178,6 +178,9 @@ pub(crate) enum Command {
     /// Built-in plugins.
     #[command(subcommand)]
     Plugin(PluginCommand),
+    /// IPFIX and NetFlow export; configured under `flow_export`.
+    #[command(subcommand)]
+    FlowExport(crate::flow_export::FlowExportCommand),
     /// Email about failovers, alerts and backups.
     #[command(subcommand)]
     Mail(MailCommand),

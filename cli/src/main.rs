@@ -13,6 +13,7 @@ mod config_import;
 mod error;
 mod events;
 mod firewall;
+mod flow_export;
 mod format;
 mod global;
 mod group;
@@ -119,6 +120,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Events(command) => events::run(&cli.global, command).await,
         Command::Webhook(command) => webhook::run(&cli.global, command).await,
         Command::Ca(command) => ca::run(&cli.global, command).await,
+        Command::FlowExport(command) => flow_export::run(&cli.global, command).await,
         Command::Mail(command) => mail::run(&cli.global, command).await,
         Command::Acme(command) => acme::run(&cli.global, command).await,
         Command::Ids(command) => ids::run(&cli.global, command).await,

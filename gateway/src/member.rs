@@ -35,6 +35,7 @@ use crate::subscribers::access::{Access, EventCounters, Ports, follow_tags};
 use crate::subscribers::capture::Captures;
 use crate::subscribers::counters::Traffic;
 use crate::subscribers::counters::last::LastCounts;
+use crate::subscribers::limit_loads::LimitLoads;
 use crate::subscribers::line_history::LineHistory;
 use crate::subscribers::pending_hosts::{PendingHosts, sync};
 use crate::subscribers::radius::Radius;
@@ -109,6 +110,8 @@ pub struct Member {
     pub traffic: Arc<Traffic>,
     /// Current rates and the last day of history of each subscriber line.
     pub line_history: Arc<LineHistory>,
+    /// The load of the shared limits on this node.
+    pub limit_loads: Arc<LimitLoads>,
     captures: Captures,
     /// The RADIUS client for subscribers.
     pub radius: Arc<Radius>,
@@ -126,6 +129,8 @@ pub struct Member {
     pub nat_sync: Arc<NatSync>,
     /// Packets logged by firewall rules.
     pub firewall_log: FirewallLog,
+    /// The counters of flow export, which the management plane writes.
+    pub flow_export: watch::Sender<api::types::flow_export::FlowExporter>,
     /// VPN tunnels that terminate on this node.
     pub tunnels: Tunnels,
     /// Multi-WAN uplinks and their health.
@@ -272,10 +277,12 @@ impl Member {
             pending_hosts: Arc::default(),
             vrid_conflicts: VridConflicts::default(),
             slowness: Slowness::start(&context, timing, raft_timing(config.profile)),
+            limit_loads: Arc::default(),
             captures: Captures::default(),
             resync: Resync::default(),
             nat_sync: Arc::default(),
             firewall_log: FirewallLog::default(),
+            flow_export: watch::Sender::default(),
             tunnels: Tunnels::default(),
             uplinks: Uplinks::default(),
             services: ManagedServices::start(&context),

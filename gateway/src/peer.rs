@@ -126,6 +126,8 @@ pub enum Request {
     /// See [`request::Forwarding`].
     #[serde(rename = "serving")]
     Forwarding(request::Forwarding),
+    /// See [`request::LimitLoads`].
+    LimitLoads,
     /// See [`request::Refusals`].
     #[serde(rename = "refused")]
     Refusals,
@@ -166,6 +168,8 @@ pub enum Request {
     Ipsec,
     /// See [`request::Services`].
     Services,
+    /// See [`request::FlowExport`].
+    FlowExport,
     /// See [`request::Routing`].
     Routing,
     /// See [`request::RestartService`].

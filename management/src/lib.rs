@@ -45,9 +45,12 @@ pub fn start(member: &Arc<Member>) {
     ids::start(context);
     context.supervise("automatic bans", bans::run);
     context.supervise("plans", plans::run);
+    let loads = member.limit_loads.clone();
+    context.supervise("shared limits", move |context| {
+        subscribers::limits::congestion::record(context, loads.clone())
+    });
     assignments::start(context);
-    let counters = member.counters.clone();
-    context.supervise("flow export", move |context| flow_export::run(context, counters.clone()));
+    flow_export::start(member);
     context.supervise("reboots", machine::power::watch);
     context.supervise("package updates", machine::packages::watch);
 }

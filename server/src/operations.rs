@@ -16,12 +16,14 @@ pub mod dhcp;
 pub mod dns;
 pub mod events;
 pub mod firewall;
+pub mod flow_export;
 pub mod groups;
 pub mod history;
 pub mod ids;
 pub mod interfaces;
 mod items;
 pub mod l2tp;
+pub mod limits;
 pub mod live;
 pub mod machine;
 pub mod mail;
@@ -57,6 +59,7 @@ pub(crate) fn ordinary() -> Routes {
         auth::routes(),
         subscribers::routes(),
         l2tp::routes(),
+        limits::routes(),
         users::routes(),
         troubleshooting::routes(),
         events::routes(),
@@ -85,6 +88,7 @@ pub(crate) fn ordinary() -> Routes {
         dns::routes(),
         ddns::routes(),
         mail::routes(),
+        flow_export::routes(),
         ca::routes(),
         s3_backup::routes(),
         vpn::routes(),

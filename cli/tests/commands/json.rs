@@ -48,7 +48,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 171] = [
+const COMMANDS: &[(&str, &str)] = &[
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -195,6 +195,7 @@ const COMMANDS: [(&str, &str); 171] = [
     ("config import", "DIR/accel-ppp.conf"),
     ("config edit", ""),
     ("config discard", ""),
+    ("flow-export status", ""),
     ("acme list", ""),
     ("ids status", ""),
     ("ids alerts", "--new"),
@@ -257,7 +258,7 @@ async fn every_command_prints_json_with_the_json_flag() {
         documents(name, &out);
     }
     let mut before = Value::Null;
-    for (name, arguments) in COMMANDS {
+    for &(name, arguments) in COMMANDS {
         let argv = argv(name, arguments, &dir, &before);
         let argv: Vec<_> = argv.iter().map(|word| &**word).chain(["--json"]).collect();
         before = documents(name, &site.with_stdin(&argv, "a long password\n")).remove(0);

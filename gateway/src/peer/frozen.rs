@@ -187,6 +187,14 @@ fn subscriber_requests_are_frozen() {
             "null",
             r#"{"shaper":"cake","overhead":"docsis","forwarding":"fast","refused":2}"#,
             r#"{"shaper":null,"overhead":null,"forwarding":"fast","refused":0,"flow_limit":3}"#,
+            r#"{"shaper":null,"overhead":null,"forwarding":"fast","refused":0,"limited_by":[null,{"limit":"pon","rate_bps":5}]}"#,
+        ],
+    );
+    check(
+        &request::LimitLoads,
+        r#"{"kind":"limit_loads"}"#,
+        &[
+            r#"{"pon":[{"bytes":1,"dropped":2,"bps":3,"share_permille":1000},{"bytes":4,"dropped":5,"bps":6,"share_permille":700}]}"#,
         ],
     );
     check(
@@ -195,6 +203,11 @@ fn subscriber_requests_are_frozen() {
         &[
             r#"[{"at":1000,"times":2,"username":"ann","mac":"02:00:00:00:00:09","interface":"port1","circuit_id":"olt1","reason":"wrong password"}]"#,
         ],
+    );
+    check(
+        &request::FlowExport,
+        r#"{"kind":"flow_export"}"#,
+        &[r#"{"since":1,"samples":2,"samples_lost":3,"failure":null,"collectors":[]}"#],
     );
     check(
         &request::RadiusServers,

@@ -273,6 +273,10 @@ pub struct Forwarding {
     pub session: SessionId,
 }
 
+/// Queries the load of a data node's shared limits.
+#[derive(Clone, Copy, Debug)]
+pub struct LimitLoads;
+
 /// Lists the subscribers that a node recently refused.
 #[derive(Clone, Copy, Debug)]
 pub struct Refusals;
@@ -280,6 +284,10 @@ pub struct Refusals;
 /// Queries the status of the RADIUS servers as seen from a node.
 #[derive(Clone, Copy, Debug)]
 pub struct RadiusServers;
+
+/// Queries a node's counters of flow export.
+#[derive(Clone, Copy, Debug)]
+pub struct FlowExport;
 
 /// Lists a group's pending hosts, from its owner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -412,6 +420,7 @@ responses! {
     ForgetReply => (),
     Echoes => (),
     RadiusServers => Vec<RadiusServerStatus>,
+    FlowExport => api::types::flow_export::FlowExporter,
     PendingHosts => Vec<PendingHost>,
     RuleHits => dataplane::RuleHits,
     LoggedPackets => Vec<LoggedPacket>,
@@ -476,8 +485,10 @@ wire_forms! {
     Line => |request| Request::Line(request),
     Lines => |request| Request::Lines(request),
     Forwarding => |request| Request::Forwarding(request),
+    LimitLoads => |_| Request::LimitLoads,
     Refusals => |_| Request::Refusals,
     RadiusServers => |_| Request::RadiusServers,
+    FlowExport => |_| Request::FlowExport,
     PendingHosts => |request| Request::PendingHosts(request),
     PendingHostsReport => |request| Request::PendingHostsReport(request),
     MappingBatch => |request| Request::Mappings(request),

@@ -9,6 +9,7 @@ mod config;
 mod customers;
 mod events;
 mod firewall;
+mod flow_export;
 mod growth;
 mod guide;
 mod history;

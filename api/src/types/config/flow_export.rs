@@ -5,7 +5,7 @@ use super::{CollectorConfig, is_default};
 use crate::types::FieldError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use utoipa::ToSchema;
 
 /// Export of the subscribers' sampled flows by IPFIX or NetFlow v9. Each data node sends from its own address.
@@ -46,6 +46,11 @@ pub struct FlowCollectorConfig {
     /// Add the subscriber's username to each record. IPFIX only.
     #[serde(default)]
     pub usernames: bool,
+    /// Source addresses, one for each data node, such as their loopback addresses. A node sends from the first that it
+    /// has. Default: the address of the outgoing interface.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, max_items = 16)]
+    pub source_addresses: Vec<IpAddr>,
 }
 
 /// The protocol of a flow collector.
@@ -86,6 +91,15 @@ impl FlowExportConfig {
                 "usernames",
                 "needs the protocol ipfix",
             );
+            let fits = |source: &IpAddr| {
+                !(source.is_unspecified() || source.is_multicast())
+                    && collector.socket().is_none_or(|to| to.is_ipv4() == source.is_ipv4())
+            };
+            require(
+                collector.source_addresses.iter().all(fits),
+                "source_addresses",
+                "must be unicast addresses of the collector's IP version",
+            );
             if let Some(other) = collector.socket().and_then(|socket| names.insert(socket, name)) {
                 require(
                     false,
@@ -95,5 +109,24 @@ impl FlowExportConfig {
             }
         }
         problems.into_errors()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::types::config::problems::error_paths;
+    use serde_json::json;
+
+    #[test]
+    fn a_source_address_must_suit_its_collector() {
+        for (source, is_valid) in
+            [("192.0.2.1", true), ("2001:db8::1", false), ("0.0.0.0", false), ("bng1", false)]
+        {
+            let collector = json!({ "address": "192.0.2.20", "source_addresses": [source] });
+            let paths =
+                error_paths(&json!({ "flow_export": { "collectors": { "a": collector } } }));
+            let is_named = paths.iter().any(|path| path.contains("collectors.a.source_addresses"));
+            assert_eq!((paths.is_empty(), is_named), (is_valid, !is_valid), "{source}: {paths:?}");
+        }
     }
 }

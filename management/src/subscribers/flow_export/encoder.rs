@@ -60,6 +60,13 @@ fn put_ports(ends: [SocketAddr; 2], out: &mut Vec<u8>) {
     out.extend(ends.map(|end| end.port().to_be_bytes()).as_flattened());
 }
 
+/// A datagram, and the number of flow records in it.
+#[derive(Clone)]
+pub(super) struct Datagram {
+    pub(super) bytes: Vec<u8>,
+    pub(super) flows: usize,
+}
+
 /// The stream of datagrams for one collector.
 pub(super) struct Encoder {
     protocol: FlowProtocol,
@@ -184,8 +191,9 @@ impl Encoder {
     }
 
     /// Returns the datagrams of one export, which a collector can read without any earlier one.
-    pub(super) fn encode(&mut self, flows: &Flows, now: UnixMs) -> Vec<Vec<u8>> {
-        let mut datagrams = self.preamble(now);
+    pub(super) fn encode(&mut self, flows: &Flows, now: UnixMs) -> Vec<Datagram> {
+        let preamble = self.preamble(now).into_iter();
+        let mut datagrams = Vec::from_iter(preamble.map(|bytes| Datagram { bytes, flows: 0 }));
         for template in Template::ALL {
             let mut flows = flows
                 .iter()
@@ -197,7 +205,8 @@ impl Encoder {
                     self.put_record(flow, record, &mut body);
                     count += 1;
                 }
-                datagrams.push(self.datagram(self.id(template), body, count, now));
+                let bytes = self.datagram(self.id(template), body, count, now);
+                datagrams.push(Datagram { bytes, flows: count });
             }
         }
         datagrams
@@ -229,7 +238,11 @@ mod tests {
         let collector = FlowCollectorConfig { usernames: true, ..FlowCollectorConfig::default() };
         let mut encoder = Encoder::new(&collector, 1000, model::NodeId(1), UnixMs(0));
         let datagrams = encoder.encode(&(0..1000).map(flow).collect(), UnixMs(0));
-        assert!(datagrams.iter().all(|datagram| datagram.len() <= 1500 - 48));
-        assert_eq!(encoder.encode(&Flows::new(), UnixMs(0))[0][8..12], 1001_u32.to_be_bytes());
+        assert!(datagrams.iter().all(|datagram| datagram.bytes.len() <= 1500 - 48));
+        assert_eq!(datagrams.iter().map(|datagram| datagram.flows).sum::<usize>(), 1000);
+        assert_eq!(
+            encoder.encode(&Flows::new(), UnixMs(0))[0].bytes[8..12],
+            1001_u32.to_be_bytes()
+        );
     }
 }

@@ -1,0 +1,15 @@
+//! Client call for flow export.
+
+use super::{Answer, Call, Client, ClientError};
+use crate::types::flow_export::FlowExportStatus;
+use reqwest::Method;
+
+impl Client {
+    /// `GET /api/v1/flow-export/status`.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn flow_export_status(&self) -> Result<Answer<FlowExportStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "flow-export", "status"])).await
+    }
+}

@@ -1,0 +1,166 @@
+//! Paces the datagrams for one collector in a task of its own, so that samples are read meanwhile.
+
+use super::NAME;
+use super::encoder::Datagram;
+use crate::outbound::udp_to;
+use api::types::config::FlowCollectorConfig;
+use api::types::flow_export::FlowCollectorStatus;
+use gateway::clock;
+use gateway::subscribers::access::EventCounters;
+use model::Tick;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::UdpSocket;
+use tokio::sync::{mpsc, watch};
+
+/// Datagrams are sent in bursts with a pause after each, so that the collector's socket buffer holds them.
+const BURST: usize = 32;
+const PAUSE: Duration = Duration::from_millis(2);
+/// Maximum number of exports that wait. Beyond it the reader waits too, and counts the samples that it loses.
+const QUEUED_MAX: usize = 4;
+
+/// A sender's counters, and when it last failed.
+#[derive(Clone, Default)]
+pub(super) struct Progress {
+    pub(super) status: FlowCollectorStatus,
+    pub(super) failed_at: Option<Tick>,
+}
+
+/// The handle of a collector's task. Once it is dropped, the task sends what is queued and ends.
+pub(super) struct Sender {
+    queue: mpsc::Sender<Vec<Datagram>>,
+    pub(super) progress: watch::Receiver<Progress>,
+}
+
+impl Sender {
+    pub(super) fn start(
+        name: &str,
+        config: FlowCollectorConfig,
+        counters: Arc<EventCounters>,
+    ) -> Self {
+        let (name, address) = (name.to_owned(), config.socket());
+        let status = FlowCollectorStatus { name, address, ..FlowCollectorStatus::default() };
+        let (report, progress) = watch::channel(Progress { status, failed_at: None });
+        let (queue, exports) = mpsc::channel(QUEUED_MAX);
+        tokio::spawn(Task { config, socket: None, counters, report }.run(exports));
+        Self { queue, progress }
+    }
+
+    /// Queues the datagrams of one export.
+    pub(super) async fn queue(&self, export: Vec<Datagram>) -> io::Result<()> {
+        self.queue.send(export).await.map_err(|_| io::Error::other("a collector's task has ended"))
+    }
+
+    /// Waits until all that is queued has been sent.
+    pub(super) async fn finish(self) -> Progress {
+        let Self { queue, mut progress } = self;
+        drop(queue);
+        while progress.changed().await.is_ok() {}
+        progress.borrow().clone()
+    }
+}
+
+/// Returns a socket that is connected to the collector, from the first source address that this host has.
+async fn connect(config: &FlowCollectorConfig) -> io::Result<UdpSocket> {
+    let to = config.socket().ok_or(io::ErrorKind::InvalidInput)?;
+    if config.source_addresses.is_empty() {
+        return udp_to(to).await;
+    }
+    let mut error = io::Error::other("this node has none of the collector's source_addresses");
+    for source in &config.source_addresses {
+        // With ip_nonlocal_bind, another node's IPv4 address is refused only by `connect`.
+        let socket = async {
+            let socket = UdpSocket::bind((*source, 0)).await?;
+            socket.connect(to).await.map(|()| socket)
+        };
+        match socket.await {
+            Ok(socket) => return Ok(socket),
+            Err(other) if other.kind() == io::ErrorKind::AddrNotAvailable => {}
+            Err(other) => error = other,
+        }
+    }
+    Err(error)
+}
+
+struct Task {
+    config: FlowCollectorConfig,
+    socket: Option<UdpSocket>,
+    counters: Arc<EventCounters>,
+    report: watch::Sender<Progress>,
+}
+
+impl Task {
+    /// Sends without waiting for the socket. Returns the ICMP error of an earlier datagram, if there is one.
+    async fn send(&mut self, datagram: &[u8]) -> io::Result<Option<io::Error>> {
+        let socket = match self.socket.take() {
+            Some(socket) => socket,
+            None => {
+                let socket = connect(&self.config).await?;
+                socket.writable().await?;
+                socket
+            }
+        };
+        let earlier = socket.take_error()?;
+        let sent = socket.try_send(datagram);
+        // After other errors, the source address may be gone.
+        let is_usable = |error: &io::Error| {
+            [io::ErrorKind::WouldBlock, io::ErrorKind::ConnectionRefused].contains(&error.kind())
+        };
+        self.socket = sent.as_ref().err().is_none_or(is_usable).then_some(socket);
+        sent.map(|_| earlier)
+    }
+
+    async fn send_burst(&mut self, burst: &[Datagram], progress: &mut Progress) {
+        let status = &mut progress.status;
+        for datagram in burst {
+            let sent = self.send(&datagram.bytes).await;
+            if sent.is_ok() {
+                status.datagrams += 1;
+                status.records += datagram.flows as u64;
+            }
+            if let Some(error) = sent.unwrap_or_else(Some) {
+                self.counters.add(NAME, "send_failed");
+                status.errors += 1;
+                status.last_error = Some(error.to_string());
+                status.last_error_at = Some(clock::wall().as_secs());
+                progress.failed_at = Some(clock::now());
+            }
+        }
+        status.source =
+            self.socket.as_ref().and_then(|socket| Some(socket.local_addr().ok()?.ip()));
+    }
+
+    async fn run(mut self, mut exports: mpsc::Receiver<Vec<Datagram>>) {
+        let mut progress = self.report.borrow().clone();
+        while let Some(export) = exports.recv().await {
+            for burst in export.chunks(BURST) {
+                self.send_burst(burst, &mut progress).await;
+                self.report.send_replace(progress.clone());
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_export_is_queued_at_once_and_counted_as_it_is_sent() {
+        let collector = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let config = FlowCollectorConfig {
+            address: "127.0.0.1".to_owned(),
+            port: Some(collector.local_addr().unwrap().port()),
+            ..FlowCollectorConfig::default()
+        };
+        let sender = Sender::start("a", config, Arc::default());
+        let export = vec![Datagram { bytes: vec![0; 8], flows: 3 }; 4 * BURST];
+        sender.queue(export.clone()).await.unwrap();
+        sender.queue(export).await.unwrap();
+        assert_eq!(sender.progress.borrow().status.datagrams, 0, "the reader has not waited");
+        let status = sender.finish().await.status;
+        assert_eq!((status.datagrams, status.records, status.errors), (256, 768, 0));
+    }
+}
