@@ -1,7 +1,8 @@
 //! Session authorisation attributes and usage counters.
 
 use crate::{
-    Burst, DownReason, Ipv4Net, Ipv6Net, Quota, Service, Session, SessionId, SessionKind, UnixMs,
+    Burst, DownReason, Ipv4Net, Ipv6Net, Quota, Rate, Service, Session, SessionId, SessionKind,
+    UnixMs,
 };
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -218,9 +219,18 @@ pub struct Terms {
     /// The Filter-Id values of an Access-Accept that are a plan or a rate.
     #[serde(default)]
     pub rate_filters: Vec<String>,
+    /// Name of the shared limit, or [`Terms::NO_LIMIT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
+    /// The guaranteed rates that came with the rates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guaranteed: Option<Rate>,
 }
 
 impl Terms {
+    /// The name with which a CoA withdraws a shared limit. No limit can have it.
+    pub const NO_LIMIT: &str = "-";
+
     /// Returns them without the attributes that release 0.2.0 cannot store.
     #[must_use]
     pub fn without_level_9(&self) -> Self {
@@ -249,6 +259,12 @@ impl Terms {
             || self.sets_services()
             || !self.deactivated.is_empty()
             || !self.rate_filters.is_empty()
+    }
+
+    /// Whether they have an attribute of shared limits, which nodes below cluster level 13 cannot store.
+    #[must_use]
+    pub fn needs_level_13(&self) -> bool {
+        self.limit.is_some() || self.guaranteed.is_some()
     }
 
     /// Whether they have a rate for either direction.
@@ -283,7 +299,7 @@ impl Terms {
         if !old.has_same_rates(new) {
             (self.down_bps, self.up_bps, self.burst, self.plan, self.upload_plan) =
                 Default::default();
-            self.clears_plan = false;
+            (self.clears_plan, self.guaranteed) = (false, None);
         }
         if self.sets_services() {
             // The service that is the plan goes with the rates. Each other one follows the answer only if that has changed for it.
@@ -308,11 +324,12 @@ impl Terms {
         }
         self.class.retain(|_| old.class == new.class);
         self.quota.take_if(|_| old.quota != new.quota);
+        self.limit.take_if(|_| old.limit != new.limit);
         self.idle_timeout_s.take_if(|_| old.idle_timeout_s != new.idle_timeout_s);
         self.interim_s.take_if(|_| old.interim_s != new.interim_s);
     }
 
-    /// Applies the values that a CoA has set. A plan replaces the rates, and both replace the burst.
+    /// Applies the values that a CoA has set. A plan replaces the rates, and both replace the burst and the guaranteed rates.
     pub fn change(&mut self, change: &Self) {
         let Self {
             session_timeout_s,
@@ -330,6 +347,8 @@ impl Terms {
             clears_plan,
             services,
             clears_services,
+            limit,
+            guaranteed,
             deactivated: _,
             rate_filters: _,
             result: _,
@@ -338,6 +357,9 @@ impl Terms {
         } = change;
         let keeps_rates = !change.sets_plan();
         self.burst = burst.or(self.burst.filter(|_| keeps_rates && !change.has_rate()));
+        self.guaranteed =
+            guaranteed.or(self.guaranteed.filter(|_| keeps_rates && !change.has_rate()));
+        self.limit = limit.clone().or(self.limit.take());
         self.down_bps = down_bps.or(self.down_bps.filter(|_| keeps_rates));
         self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates && upload_plan.is_none()));
         self.upload_plan = upload_plan.clone().or(self.upload_plan.take().filter(|_| keeps_rates));

@@ -52,6 +52,8 @@ pub enum Collection {
     AuditRefused,
     /// Intrusion alerts.
     IdsAlert,
+    /// The time for which shared limits were full, one document for each day and data node.
+    Congestion,
 }
 
 /// Overflow policy of a collection.
@@ -91,7 +93,7 @@ impl Collection {
     pub const SOURCE_BYTES: usize = 32;
 
     /// All collections, ordered by number.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Config,
         Self::ConfigArchive,
         Self::ApiKey,
@@ -114,6 +116,7 @@ impl Collection {
         Self::AuditLogin,
         Self::AuditRefused,
         Self::IdsAlert,
+        Self::Congestion,
     ];
 
     /// Returns the number used in the Raft log and in snapshots.
@@ -142,6 +145,7 @@ impl Collection {
             Self::AuditLogin => 263,
             Self::AuditRefused => 264,
             Self::IdsAlert => 265,
+            Self::Congestion => 266,
         }
     }
 
@@ -177,6 +181,7 @@ impl Collection {
             Self::AuditLogin => "audit_login",
             Self::AuditRefused => "audit_refused",
             Self::IdsAlert => "ids_alert",
+            Self::Congestion => "congestion",
         }
     }
 
@@ -210,6 +215,7 @@ impl Collection {
             Self::AuditLogin => (5_000, 16 * KIB, 4, DropFromLargest { retention_days: 366 }),
             Self::AuditRefused => (2_000, 16 * KIB, 4, DropFromLargest { retention_days: 90 }),
             Self::IdsAlert => (10_000, 8 * KIB, 16, DropOldest),
+            Self::Congestion => (128, MIB, 32, DropOldest),
         };
         let total_octets_max = total_mib << 20;
         CollectionLimits { documents_max, value_octets_max, total_octets_max, when_full }
@@ -231,7 +237,7 @@ mod tests {
         let names = "config config_archive api_key role refresh_token webhook webhook_cursor \
                      webhook_dead_letter audit setting radius_user radius_accounting \
                      radius_post_auth radius_batch schedule ticket audit_change audit_subscriber \
-                     audit_lookup audit_login audit_refused ids_alert";
+                     audit_lookup audit_login audit_refused ids_alert congestion";
         for (number, name) in (1..=16).chain(260..).zip(names.split_ascii_whitespace()) {
             let collection = Collection::from_number(number).expect(name);
             assert_eq!((collection.number(), collection.label()), (number, name));

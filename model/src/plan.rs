@@ -59,6 +59,8 @@ pub struct Plan {
     pub over_quota_rate: Option<Rate>,
     /// The part of the access line's rates that its sessions may use; the pool's if `None`.
     pub line_share: Option<LineShare>,
+    /// The rates that a full shared limit leaves its sessions; 0 is none.
+    pub guaranteed: Option<Rate>,
 }
 
 impl Plan {
@@ -236,4 +238,7 @@ pub struct SessionPolicy {
     /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.
     #[serde(default)]
     pub times_out_at: Option<crate::UnixMs>,
+    /// The rates that a full shared limit leaves it; 0 is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guaranteed: Option<Rate>,
 }

@@ -81,6 +81,8 @@ pub struct Resolved<'a> {
     pub rate_sources: [Source; 2],
     /// The burst.
     pub burst: Option<Burst>,
+    /// The rates that a full shared limit leaves the session.
+    pub guaranteed: Option<Rate>,
     /// Why the session is in the walled garden, if it is.
     pub restriction: Option<Restriction>,
 }
@@ -103,6 +105,7 @@ impl<'a> Sources<'a> {
             rate: Rate { down_bps, up_bps },
             rate_sources: [down, up],
             burst: Burst::join(burst(down), burst(up)),
+            guaranteed: None,
             restriction: self.restriction(plan.map(|(plan, _)| plan)),
         };
         if let Some(share) = plan.and_then(|(plan, _)| plan.line_share).or(pool.options.line_share)
@@ -111,7 +114,17 @@ impl<'a> Sources<'a> {
             let part = |bps: Option<u64>, percent: u8| Some(bps? / 100 * u64::from(percent));
             terms.limit_to_line([part(down, share.down_percent), part(up, share.up_percent)]);
         }
+        terms.guaranteed = self.guaranteed(plan.map(|(plan, _)| plan), terms.rate);
         terms
+    }
+
+    /// Returns the guaranteed rates that came with RADIUS's latest rates, or else the plan's. They are at most `rate`.
+    fn guaranteed(&self, plan: Option<&Plan>, rate: Rate) -> Option<Rate> {
+        let coa = self.session.policy.coa.as_deref();
+        let latest =
+            coa.filter(|coa| coa.has_rate() || coa.sets_plan()).or(self.session.accepted());
+        let wanted = latest.and_then(|terms| terms.guaranteed).or_else(|| plan?.guaranteed)?;
+        Some(wanted.within(rate))
     }
 
     /// Returns the additive services with their plans, newest first.
@@ -222,6 +235,18 @@ impl Resolved<'_> {
     }
 }
 
+impl Rate {
+    /// Returns these guaranteed rates, lowered to a subscriber's `own` where that is not unlimited.
+    #[must_use]
+    pub fn within(self, own: Self) -> Self {
+        let lower = |bps: u64, own: u64| if own == 0 { bps } else { bps.min(own) };
+        Self {
+            down_bps: lower(self.down_bps, own.down_bps),
+            up_bps: lower(self.up_bps, own.up_bps),
+        }
+    }
+}
+
 impl Burst {
     /// Combines the download of one burst with the upload of another.
     fn join(down: Option<Self>, up: Option<Self>) -> Option<Self> {
@@ -256,6 +281,12 @@ impl Session {
     /// Returns a value that RADIUS has set: by CoA, or else in the Access-Accept.
     pub fn term<'a, T>(&'a self, value: impl Fn(&'a Terms) -> Option<T>) -> Option<T> {
         self.policy.coa.as_deref().into_iter().chain(self.accepted()).find_map(value)
+    }
+
+    /// Returns the name of the shared limit that RADIUS has put it in.
+    #[must_use]
+    pub fn radius_limit(&self) -> Option<&str> {
+        self.term(|terms| terms.limit.as_deref()).filter(|name| *name != Terms::NO_LIMIT)
     }
 
     /// Returns its authorisation with the changes by CoA.

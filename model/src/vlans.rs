@@ -62,6 +62,19 @@ impl VlanSet {
         self.0.iter().copied()
     }
 
+    /// Returns the first and the last ID of each run of consecutive IDs, in ascending order.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<(u16, u16)> {
+        let mut ranges: Vec<(u16, u16)> = Vec::new();
+        for vlan in self.iter() {
+            match ranges.last_mut() {
+                Some((_, last)) if *last + 1 == vlan => *last = vlan,
+                _ => ranges.push((vlan, vlan)),
+            }
+        }
+        ranges
+    }
+
     /// Returns the intersection with `other`.
     #[must_use]
     pub fn common(&self, other: &Self) -> Self {
@@ -107,18 +120,11 @@ fn vid(word: &str) -> Result<u16, ParseVlansError> {
 impl fmt::Display for VlanSet {
     /// Formats the set as the shortest list of numbers and ranges.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut ranges: Vec<(u16, u16)> = Vec::new();
-        for vlan in self.iter() {
-            match ranges.last_mut() {
-                Some((_, last)) if *last + 1 == vlan => *last = vlan,
-                _ => ranges.push((vlan, vlan)),
-            }
-        }
         let text = |(first, last): &(u16, u16)| match last - first {
             0 => first.to_string(),
             _ => format!("{first}-{last}"),
         };
-        f.write_str(&ranges.iter().map(text).collect::<Vec<_>>().join(","))
+        f.write_str(&self.ranges().iter().map(text).collect::<Vec<_>>().join(","))
     }
 }
 

@@ -26,9 +26,10 @@ pub use command::{
     LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_L2TP, LEVEL_LEASE_LIMITS, LEVEL_LEASE_POLICY,
     LEVEL_LEASE_TERMS, LEVEL_LOCAL_CA, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS,
     LEVEL_PLANS, LEVEL_POLICY, LEVEL_PORT_RANKING, LEVEL_PREFERRED, LEVEL_RENUMBERING,
-    LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SOURCES, LEVEL_SPREAD_BLOCKS, LEVEL_SUPPORTED,
-    LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp, PutStatic, Refusal,
-    Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit, TunnelChange,
+    LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SHARED_LIMITS, LEVEL_SOURCES, LEVEL_SPREAD_BLOCKS,
+    LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
+    PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
+    TunnelChange,
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{

@@ -63,6 +63,7 @@ message!(Rechallenge = Rechallenge, "rechallenge" { is_ms_chap = ms_chap, state,
 message!(Terms = Terms, "terms" {
     session_timeout_s, idle_timeout_s, interim_s, filters, class, plan, quota, burst, result, down_bps, up_bps,
     clears_filters, pool, unusable, upload_plan, clears_plan, services, clears_services, deactivated, rate_filters,
+    limit, guaranteed,
 });
 message!(Service = Service, "service" { text, is_cisco = cisco, is_additive = additive, down_bps, up_bps, });
 message!(ServiceAccount = ServiceAccount, "service_account" { number, service, started_at = started_at_ms, before, });

@@ -2,7 +2,10 @@
 
 use super::field::{Field, required};
 use super::proto::{self, document_op, expect};
-use super::{Command, CommandError, LEVEL_AUDIT_KINDS, LEVEL_DOCUMENTS, LEVEL_PARTS, Part};
+use super::{
+    Command, CommandError, LEVEL_AUDIT_KINDS, LEVEL_DOCUMENTS, LEVEL_PARTS, LEVEL_SHARED_LIMITS,
+    Part,
+};
 use model::{Collection, Revision};
 use std::fmt;
 
@@ -40,7 +43,13 @@ impl DocumentBatch {
 
 /// Returns the level that adds a collection. A node of a lower level cannot decode its number.
 fn collection_level(collection: Collection) -> u32 {
-    if collection <= Collection::Ticket { LEVEL_DOCUMENTS } else { LEVEL_AUDIT_KINDS }
+    if collection <= Collection::Ticket {
+        LEVEL_DOCUMENTS
+    } else if collection <= Collection::IdsAlert {
+        LEVEL_AUDIT_KINDS
+    } else {
+        LEVEL_SHARED_LIMITS
+    }
 }
 
 impl From<Vec<DocumentOp>> for DocumentBatch {

@@ -120,3 +120,6 @@ pub const LEVEL_RENUMBERING: u32 = 11;
 
 /// Level that adds L2TP tunnels and their sessions.
 pub const LEVEL_L2TP: u32 = 12;
+
+/// Level that adds shared limits from RADIUS, guaranteed rates, and the history of congestion.
+pub const LEVEL_SHARED_LIMITS: u32 = 13;

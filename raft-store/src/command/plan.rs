@@ -13,6 +13,7 @@ message!(StationIds = StationIds, "station_ids" { port_id, calling, called, });
 message!(DhcpSettings = DhcpSettings, "dhcp_settings" { gateway, prefix_len, lease_s, });
 message!(Plan = Plan, "plan" {
     name, down_bps, up_bps, burst, pools, filters, is_restricted = restricted, over_quota_rate, line_share,
+    guaranteed,
 });
 message!(LineShare = LineShare, "line_share" { down_percent, up_percent, });
 message!(PlanSet = PlanSet, "plan_set" { plans, restricting_filters, });
@@ -43,7 +44,7 @@ optional_message!(SessionPolicy, "session_policy" {
     restriction = restriction, coa = coa, before_quota_down_bytes = before_quota_down_bytes,
     before_quota_up_bytes = before_quota_up_bytes, withheld_routes = withheld_routes,
     service_accounts = service_accounts, services_opened = services_opened, early_id = early_id,
-    is_rejected = rejected, times_out_at = times_out_at_ms
+    is_rejected = rejected, times_out_at = times_out_at_ms, guaranteed = guaranteed
 });
 
 impl Field<String> for model::Ipv4Range {

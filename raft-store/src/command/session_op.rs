@@ -29,6 +29,15 @@ impl SessionBatch {
     #[expect(clippy::too_many_lines, reason = "a table of operations and levels")]
     pub(super) fn level(&self) -> u32 {
         let op_level = |op: &SessionOp| match op {
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
+            | SessionOp::Reauthorise { authorisation: auth, .. }
+            | SessionOp::SourceUp { authorisation: auth, .. }
+                if auth.terms.needs_level_13() =>
+            {
+                super::LEVEL_SHARED_LIMITS
+            }
             SessionOp::Tunnel(_)
             | SessionOp::PppoeUp(PppoeUp { agent: AgentIds { tunnel: Some(_), .. }, .. }) => {
                 LEVEL_L2TP

@@ -65,6 +65,7 @@ fn session_size(session: &Session) -> usize {
             .filters
             .iter()
             .chain(&terms.unusable)
+            .chain(&terms.limit)
             .map(|text| size_of::<String>() + text.len());
         texts
             .chain(terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len()))

@@ -120,7 +120,8 @@ impl State {
     /// Sets the derived part of a session's policy, and its rate.
     pub(super) fn derive_policy(&self, session: &mut Session) {
         let Some(sources) = self.sources(session) else { return };
-        let Resolved { plan, rate, rate_sources, burst, restriction } = sources.resolve();
+        let Resolved { plan, rate, rate_sources, burst, guaranteed, restriction } =
+            sources.resolve();
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
         let (plan, filters) =
             plan.map(|(plan, _)| (plan.name.clone(), plan.filters.clone())).unzip();
@@ -139,7 +140,7 @@ impl State {
         }
         let policy = &mut session.policy;
         (policy.plan, policy.filters, policy.routes) = (plan, filters, routes);
-        (policy.burst, policy.restriction) = (burst, restriction);
+        (policy.burst, policy.guaranteed, policy.restriction) = (burst, guaranteed, restriction);
         session.policy.withheld_routes = self.withheld_routes(session);
     }
 

@@ -52,6 +52,7 @@ pub(super) fn commands() -> [Command; 6] {
         is_restricted: true,
         over_quota_rate: Some(RATE),
         line_share: None,
+        guaranteed: None,
     };
     let quota = Some(Quota { total_bytes: 1, down_bytes: 2, up_bytes: 3 });
     let authorisation = Box::new(Authorisation {
@@ -147,5 +148,41 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
             field::Field::<Option<proto::SessionPolicy>>::to_wire(policy).unwrap().encode_to_vec()
         },
         |bytes| field::Field::read(Some(proto::SessionPolicy::decode(bytes)?), "policy"),
+    );
+}
+
+#[test]
+fn the_fields_of_shared_limits_are_frozen_and_wait_for_their_level() {
+    let (limit, guaranteed) = (Some("pon".to_owned()), Some(RATE));
+    let plans = vec![Plan { name: "gold".into(), guaranteed, ..Plan::default() }];
+    let terms = Terms { guaranteed, ..Terms::default() };
+    let authorisation = Box::new(Authorisation { terms, ..Authorisation::default() });
+    let (session, terms) = (SessionId(9), Terms { limit, ..Terms::default() });
+    let op = SessionOp::Reauthorise { session, rate: None, authorisation, usage: None };
+    let (collection, key) = (Collection::Congestion, "1".to_owned());
+    let commands = [
+        Command::PutPlans(PlanSet { plans, ..PlanSet::default() }),
+        Command::ChangeTerms(ChangeTerms {
+            session,
+            down_bps: None,
+            up_bps: None,
+            terms,
+            usage: None,
+        }),
+        Command::Sessions(SessionBatch {
+            group: GroupId(1),
+            node: NodeId(2),
+            epoch: Epoch(3),
+            ops: vec![op],
+        }),
+        Command::Documents(
+            vec![DocumentOp::Delete { collection, key, expect: Expect::Any }].into(),
+        ),
+    ];
+    assert_eq!(commands.each_ref().map(Command::level), [LEVEL_SHARED_LIMITS; 4]);
+    assert_frozen(
+        commands.map(|command| (format!("with_limits.{}", command.label()), command)).into(),
+        Command::encode,
+        Command::decode,
     );
 }
