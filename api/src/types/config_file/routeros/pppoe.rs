@@ -11,9 +11,9 @@ use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// Converts a `rate-limit`. Its fields are rate, burst rate, threshold and time, each as upload/download.
+/// Converts a `rate-limit`. Its fields are rate, burst rate, threshold, time, priority and guaranteed rate, as upload/download.
 fn rates(text: &str) -> Result<PlanConfig, Reason> {
-    let fields = Vec::from_iter(text.split_whitespace().take(4));
+    let fields = Vec::from_iter(text.split_whitespace().take(6));
     let field = |number: usize, is_download: bool| {
         let (up, down) =
             fields.get(number).map(|field| field.split_once('/').unwrap_or((field, field)))?;
@@ -29,9 +29,12 @@ fn rates(text: &str) -> Result<PlanConfig, Reason> {
         let has_burst = rate > 0 && peak > rate && threshold > 0 && time_s > 0;
         let burst = has_burst
             .then(|| (peak, threshold.min(peak).saturating_mul(time_s.into()).div_ceil(peak)));
-        Ok::<_, Reason>((rate, burst))
+        let guaranteed = field(5, is_download).map_or(Ok(0), bps)?;
+        let guaranteed = if rate > 0 { guaranteed.min(rate) } else { guaranteed };
+        Ok::<_, Reason>((rate, burst, (guaranteed > 0).then(|| rate_text(guaranteed))))
     };
-    let ((down, down_burst), (up, up_burst)) = (direction(true)?, direction(false)?);
+    let (down, down_burst, guaranteed_down) = direction(true)?;
+    let (up, up_burst, guaranteed_up) = direction(false)?;
     let seconds =
         down_burst.or(up_burst).map(|(_, seconds)| u8::try_from(seconds.min(60)).unwrap_or(60));
     let [rate_down, rate_up] =
@@ -39,6 +42,8 @@ fn rates(text: &str) -> Result<PlanConfig, Reason> {
     Ok(PlanConfig {
         rate_down: Some(rate_text(down)),
         rate_up: Some(rate_text(up)),
+        guaranteed_down,
+        guaranteed_up,
         burst: seconds.map(|seconds| BurstConfig { rate_down, rate_up, seconds }),
         ..PlanConfig::default()
     })
@@ -146,13 +151,11 @@ fn read_profile(
     lists: &mut BTreeMap<String, Origin>,
 ) -> Profile {
     let pool = read_pool(router, site, &mut profile);
-    let has_priority =
-        profile.get("rate-limit").is_some_and(|text| text.split_whitespace().count() > 4);
+    let has_priority = profile
+        .get("rate-limit")
+        .is_some_and(|text| text.split_whitespace().nth(4).is_some_and(|priority| priority != "8"));
     if has_priority {
-        site.skip(
-            &profile.origin_of("rate-limit"),
-            "its priority and guaranteed rate have no equivalent",
-        );
+        site.skip(&profile.origin_of("rate-limit"), "its priority has no equivalent");
     }
     let has_rates = profile.get("rate-limit").is_some();
     let Some(mut plan) = profile
