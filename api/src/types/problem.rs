@@ -31,6 +31,8 @@ pub enum HealthCheck {
     L2tp,
     /// Free addresses, port blocks and sessions.
     Pools,
+    /// The shared limits can keep their rates and their members' guarantees.
+    Limits,
     /// The nodes' clocks.
     Clock,
     /// Scheduled backups.
@@ -67,6 +69,7 @@ impl HealthCheck {
             Self::Routing => "routing",
             Self::L2tp => "l2tp",
             Self::Pools => "pools",
+            Self::Limits => "limits",
             Self::Clock => "clock",
             Self::Backups => "backups",
             Self::Certificates => "certificates",

@@ -54,6 +54,12 @@ pub fn local_day(zone: &str, at: UnixMs) -> u32 {
     u32::try_from(local(zone, at).as_secs() / DAY_S).unwrap_or(u32::MAX)
 }
 
+/// Returns the date of a day since 1970-01-01, such as `2026-12-24`.
+#[must_use]
+pub fn day_text(day: u32) -> String {
+    super::timestamp(UnixMs(u64::from(day) * DAY_S * 1000)).chars().take(10).collect()
+}
+
 /// Returns the first day of the month that contains `day`. Both are counted from 1970-01-01.
 #[must_use]
 pub fn first_of_month(day: u32) -> u32 {

@@ -95,6 +95,7 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.node_errors(&pools));
     errors.extend(config.radius.errors());
     errors.extend(config.plan_errors());
+    errors.extend(config.limit_errors());
     errors.extend(config.walled_garden.errors());
     errors.extend(config.assignment_log.errors());
     errors.extend(config.time.errors());

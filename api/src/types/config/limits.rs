@@ -1,8 +1,24 @@
 //! Shared limits, and the networks that are exempt from rates.
 
-use super::is_default;
+mod members;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+pub use tree::{LimitNode, LimitTree};
+
+use super::{Configuration, is_default, network};
+use crate::types::FieldError;
+use model::IpNet;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use utoipa::ToSchema;
+
+/// Maximum number of shared limits.
+pub const LIMITS_MAX: usize = 8191;
+/// Maximum number of levels in a tree of shared limits.
+pub const LIMIT_DEPTH_MAX: usize = 8;
+const NOT_A_NETWORK: &str = "is not an IP address or network";
 
 /// A rate that several subscribers share, such as that of a wireless sector or a PON port. While it is full, its
 /// members get the same part of their own rates.
@@ -58,4 +74,26 @@ pub struct RateExemptConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 4096)]
     pub networks: Vec<String>,
+}
+
+impl RateExemptConfig {
+    /// Returns the valid networks, sorted and each once.
+    #[must_use]
+    pub fn parsed(&self) -> Vec<IpNet> {
+        let all = self.networks.iter().filter_map(|text| Some(network(text)?.trunc()));
+        BTreeSet::from_iter(all).into_iter().collect()
+    }
+}
+
+impl Configuration {
+    /// Validates `limits` and `rate_exempt`.
+    pub(super) fn limit_errors(&self) -> Vec<FieldError> {
+        let (_, mut errors) = LimitTree::compile(&self.limits);
+        for (i, text) in self.rate_exempt.networks.iter().enumerate() {
+            if network(text).is_none() {
+                errors.push(FieldError::new(format!("rate_exempt.networks[{i}]"), NOT_A_NETWORK));
+            }
+        }
+        errors
+    }
 }

@@ -227,6 +227,8 @@ impl PlanConfig {
         let throttled = |quota: &QuotaConfig| {
             Some(Rate { down_bps: bps(&quota.rate_down)?, up_bps: bps(&quota.rate_up)? })
         };
+        let [down_bps, up_bps] =
+            [&self.guaranteed_down, &self.guaranteed_up].map(|rate| bps(rate).unwrap_or(0));
         Plan {
             name: name.to_owned(),
             down_bps: schedule.and_then(|one| bps(&one.rate_down)).or(bps(&self.rate_down)),
@@ -237,12 +239,32 @@ impl PlanConfig {
             is_restricted: self.restricted,
             over_quota_rate: self.quota.as_ref().and_then(throttled),
             line_share: self.line_rate.map(Into::into),
+            guaranteed: Some(Rate { down_bps, up_bps }).filter(|rate| *rate != Rate::default()),
         }
+    }
+
+    fn guarantee_problems(&self) -> Vec<(Vec<&str>, String)> {
+        let directions = [
+            ("guaranteed_down", &self.guaranteed_down, &self.rate_down),
+            ("guaranteed_up", &self.guaranteed_up, &self.rate_up),
+        ];
+        let problems = directions.into_iter().filter_map(|(key, guaranteed, rate)| {
+            let why = match parse_rate(guaranteed.as_deref()?) {
+                Err(error) => error.to_string(),
+                Ok(_) if self.additive => "cannot be combined with additive".to_owned(),
+                Ok(guaranteed) if bps(rate).is_some_and(|rate| (1..guaranteed).contains(&rate)) => {
+                    "must not be above the plan's rate".to_owned()
+                }
+                Ok(_) => return None,
+            };
+            Some((vec![key], why))
+        });
+        problems.collect()
     }
 
     /// Returns each problem with its keys below the plan.
     fn problems(&self, config: &Configuration) -> Vec<(Vec<&str>, String)> {
-        let mut problems = Vec::new();
+        let mut problems = self.guarantee_problems();
         let mut rates = vec![(vec![], [&self.rate_down, &self.rate_up])];
         if let Some(burst) = &self.burst {
             rates.push((vec!["burst"], [&burst.rate_down, &burst.rate_up]));

@@ -182,6 +182,8 @@ pub enum AttributeMeaning {
     Filter,
     /// The name of a pool.
     Pool,
+    /// The name of a shared limit.
+    Limit,
     /// The volume that the session may use in both directions.
     Quota,
     /// A DHCP client's default router.
@@ -205,9 +207,14 @@ impl AttributeConfig {
                 model::parse_rate(&format!("1{}", unit?)).ok()
             }
             M::Quota => super::plan::bytes_in(unit?),
-            M::Plan | M::Filter | M::Pool | M::Gateway | M::Netmask | M::LeaseTime | M::Ignore => {
-                self.unit.is_empty().then_some(1)
-            }
+            M::Plan
+            | M::Filter
+            | M::Pool
+            | M::Limit
+            | M::Gateway
+            | M::Netmask
+            | M::LeaseTime
+            | M::Ignore => self.unit.is_empty().then_some(1),
         }
     }
 }
