@@ -253,6 +253,7 @@ dictionary! {
         TANDEM_QUOTA 4 "Tandem-Quota" Integer64
         TANDEM_GATEWAY 5 "Tandem-Gateway" Ipv4
         TANDEM_LEASE_TIME 6 "Tandem-Lease-Time" Integer
+        TANDEM_LIMIT 7 "Tandem-Limit" Text
     }
     vendor::NETELASTIC => {
         NETELASTIC_INPUT_AVERAGE_RATE 2 "NetElastic-Input-Average-Rate" Integer

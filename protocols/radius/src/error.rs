@@ -213,14 +213,17 @@ pub enum BadValue {
     /// A pool attribute names no pool.
     #[error("no pool of this name fits the subscriber's group, service and address")]
     NoPool,
+    /// An attribute names no shared limit.
+    #[error("there is no shared limit of this name")]
+    NoLimit,
     /// A network that cannot be routed to the subscriber.
     #[error("it overlaps a pool, a node or another subscriber's prefix, or is larger than a /32")]
     Unroutable,
     /// A plan attribute names no plan.
     #[error("there is no plan of this name")]
     NoPlan,
-    /// Mikrotik-Rate-Limit has a priority or a guaranteed rate. Its other fields are used.
-    #[error("its priority and guaranteed rates have no effect here")]
+    /// Mikrotik-Rate-Limit has a priority. Its other fields are used.
+    #[error("its priority has no effect here")]
     Priority,
     /// A service has a parameter to which its plan gives no meaning.
     #[error("the plan has no meaning for parameter {0}; see `parameters` of the plan")]

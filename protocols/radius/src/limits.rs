@@ -5,7 +5,7 @@ use crate::dictionary::attr;
 use crate::error::{BadValue, Problem};
 use crate::rates::{self, RateLimit};
 use crate::table::{self, Meaning};
-use model::{Burst, DhcpSettings, Quota, Service, parse_rate};
+use model::{Burst, DhcpSettings, Quota, Rate, Service, parse_rate};
 
 /// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
 pub const INTERIM_S_MIN: u32 = 60;
@@ -35,6 +35,10 @@ pub struct Limits {
     pub deactivated: Vec<String>,
     /// The burst that belongs to the rates.
     pub burst: Option<Burst>,
+    /// The guaranteed rates that belong to the rates.
+    pub guaranteed: Option<Rate>,
+    /// The name of a shared limit.
+    pub shared_limit: Option<(AttributeId, String)>,
     /// Limits on the session's traffic.
     pub quota: Option<Quota>,
     /// Name of the pool for the IPv4 address.
@@ -60,7 +64,8 @@ impl Limits {
         let rate = configured.rate.or(RateLimit::read(reader));
         let mut limits = Self {
             rate,
-            burst: rates::read_burst(reader, rate),
+            burst: rates::read_mikrotik(reader, rate, |text| rates::mikrotik_burst(text, rate)),
+            guaranteed: rates::read_mikrotik(reader, rate, rates::mikrotik_guaranteed),
             session_timeout_s: reader.one(attr::SESSION_TIMEOUT),
             idle_timeout_s: reader.one(attr::IDLE_TIMEOUT),
             interim_s: interim(reader),

@@ -3,7 +3,7 @@
 use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
 use crate::error::BadValue;
-use model::{Burst, parse_rate};
+use model::{Burst, Rate, parse_rate};
 
 /// Minimum plausible rate. A smaller value was probably meant in kilobits or megabits.
 const BPS_MIN: u64 = 1000;
@@ -145,7 +145,7 @@ fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
 
 /// Returns the burst of a Mikrotik-Rate-Limit. RouterOS allows the burst rate while the average over the burst time is
 /// below the threshold, so after a pause a burst lasts for threshold × time / burst rate.
-fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst>, BadValue> {
+pub(crate) fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst>, BadValue> {
     let fields = mikrotik_fields(text);
     let direction = |at: usize, rate_bps: Option<u64>| -> Result<(u64, u32), BadValue> {
         let field = |number: usize| fields.get(number).map(|field| directions(field)[at]);
@@ -165,11 +165,24 @@ fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst>, BadValue
     Ok(Some(Burst { down_bps, up_bps, down_ms, up_ms }).filter(|burst| *burst != Burst::default()))
 }
 
-/// Returns the burst of a Mikrotik-Rate-Limit, if that attribute has given `rate`.
-pub(crate) fn read_burst(reader: &mut Reader<'_>, rate: RateLimit) -> Option<Burst> {
+/// Returns the guaranteed rates of a Mikrotik-Rate-Limit. RouterOS guarantees the whole rate if they are absent, which would
+/// keep a shared limit from slowing anybody.
+pub(crate) fn mikrotik_guaranteed(text: &str) -> Result<Option<Rate>, BadValue> {
+    let fields = mikrotik_fields(text);
+    let Some(field) = fields.get(5) else { return Ok(None) };
+    let [down, up] = directions(field).map(|text| text.parse().or_else(|_| parse_rate(text)));
+    Ok(Some(Rate { down_bps: down?, up_bps: up? }).filter(|rate| *rate != Rate::default()))
+}
+
+/// Returns a further part of a Mikrotik-Rate-Limit, if that attribute has given `rate`.
+pub(crate) fn read_mikrotik<T>(
+    reader: &mut Reader<'_>,
+    rate: RateLimit,
+    parse: impl FnOnce(&str) -> Result<Option<T>, BadValue>,
+) -> Option<T> {
     let text = str::from_utf8(reader.peek(attr::MIKROTIK_RATE_LIMIT)?).ok()?;
     mikrotik(text).ok().filter(|own| *own == rate)?;
-    mikrotik_burst(text, rate).map_err(|why| reader.report(attr::MIKROTIK_RATE_LIMIT, why)).ok()?
+    parse(text).map_err(|why| reader.report(attr::MIKROTIK_RATE_LIMIT, why)).ok()?
 }
 
 /// Reports a Mikrotik-Rate-Limit that is valid, but probably lacks its unit, or that asks for a priority.
@@ -178,9 +191,7 @@ pub(crate) fn report_doubtful(reader: &mut Reader<'_>) {
         reader.peek(attr::MIKROTIK_RATE_LIMIT).and_then(|octets| str::from_utf8(octets).ok());
     let fields = text.map(mikrotik_fields).unwrap_or_default();
     // 8 is the default priority.
-    let is_guaranteed =
-        fields.get(5).is_some_and(|rates| directions(rates).map(parse_rate) != [Ok(0), Ok(0)]);
-    if is_guaranteed || fields.get(4).is_some_and(|priority| priority != "8") {
+    if fields.get(4).is_some_and(|priority| priority != "8") {
         reader.report(attr::MIKROTIK_RATE_LIMIT, BadValue::Priority);
     }
     let rate = text

@@ -35,6 +35,8 @@ pub enum Meaning {
     Filter,
     /// The name of a pool.
     Pool,
+    /// The name of a shared limit.
+    Limit,
     /// The volume that the session may use in both directions.
     Quota,
     /// A DHCP client's default router.
@@ -101,6 +103,7 @@ static BUILT_IN: &[Mapping] = &[
     row(attr::FRAMED_POOL, "", Meaning::Pool),
     row(attr::ERX_ADDRESS_POOL_NAME, "", Meaning::Pool),
     row(attr::TANDEM_QUOTA, "", Meaning::Quota),
+    row(attr::TANDEM_LIMIT, "", Meaning::Limit),
     row(attr::TANDEM_GATEWAY, "", Meaning::Gateway),
     row(attr::DHCP_ROUTER_IP_ADDRESS, "", Meaning::Gateway),
     row(attr::DHCP_MASK, "", Meaning::Netmask),
@@ -229,6 +232,9 @@ impl Mapping {
             Meaning::Deactivate => limits.deactivated.push(String::read(octets)?),
             Meaning::Filter => limits.lists.push((self.attribute, self.name(octets)?)),
             Meaning::Pool => _ = limits.pool.get_or_insert(self.name(octets)?),
+            Meaning::Limit => {
+                limits.shared_limit.get_or_insert((self.attribute, self.name(octets)?));
+            }
             Meaning::Quota => {
                 let total_bytes = self.number::<u64>(octets)?.saturating_mul(self.factor);
                 limits.quota.get_or_insert(Quota { total_bytes, ..Quota::default() });

@@ -14,7 +14,7 @@ use model::{
 };
 use platform::Bug;
 use ppp::Credentials;
-use raft_store::{LEVEL_PLANS, LEVEL_SOURCES, State};
+use raft_store::{LEVEL_PLANS, LEVEL_SHARED_LIMITS, LEVEL_SOURCES, State};
 
 /// Maximum number of attributes that a session lists as not honoured.
 const UNUSABLE_MAX: usize = 4;
@@ -202,7 +202,7 @@ fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
     ) || (is_rate && !has_rates)
 }
 
-/// Interprets the names of filters and plans and a service's parameters by the configuration. Returns those that mean nothing.
+/// Interprets the names of filters, plans and shared limits and a service's parameters by the configuration. Returns those that mean nothing.
 pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> {
     let config = &running(state).config;
     let is_plan = |name: &str| state.plans().get(name).is_some();
@@ -236,6 +236,16 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
     }));
     if state.level() < LEVEL_SOURCES {
         (limits.services, limits.upload_plan) = Default::default();
+    }
+    if let Some((attribute, name)) = &limits.shared_limit
+        && name != Terms::NO_LIMIT
+        && !config.limits.contains_key(name)
+    {
+        let (attribute, value) = (*attribute, format!("{name:?}"));
+        problems.push(Problem { attribute, value, why: BadValue::NoLimit });
+    }
+    if state.level() < LEVEL_SHARED_LIMITS {
+        (limits.shared_limit, limits.guaranteed) = (None, None);
     }
     problems
 }

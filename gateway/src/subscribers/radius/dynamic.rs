@@ -148,8 +148,10 @@ fn change(
         // An older build takes the result from the CoA.
         Some(given) if state.level() < LEVEL_SOURCES => terms.result = given.terms.result,
         Some(_) => {}
-        // Such a session has only its rates.
-        None if terms != Terms::default() => return Err(ErrorCause::InvalidRequest),
+        // Such a session has only its rates and its shared limit.
+        None if (Terms { limit: None, guaranteed: None, ..terms.clone() }) != Terms::default() => {
+            return Err(ErrorCause::InvalidRequest);
+        }
         None if state.level() < LEVEL_SOURCES => {
             let Rate { down_bps: down, up_bps: up } = session.rate;
             let rate = Rate { down_bps: down_bps.unwrap_or(down), up_bps: up_bps.unwrap_or(up) };

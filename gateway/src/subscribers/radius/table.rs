@@ -30,6 +30,7 @@ fn mapping(row: &AttributeConfig) -> Option<Mapping> {
         M::Plan => Meaning::Plan,
         M::Filter => Meaning::Filter,
         M::Pool => Meaning::Pool,
+        M::Limit => Meaning::Limit,
         M::Quota => Meaning::Quota,
         M::Gateway => Meaning::Gateway,
         M::Netmask => Meaning::Netmask,

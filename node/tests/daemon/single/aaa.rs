@@ -62,7 +62,7 @@ async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
         "accounting": {"servers": {"a": server}, "timeout_s": 3},
         "coa": {"port": port, "senders": {"a": {"address": "127.0.0.1", "secret": SECRET}}},
     });
-    let site = Site::start(&[("radius", radius)]).await;
+    let site = Site::start(&[("radius", radius), ("limits.tower", json!({}))]).await;
     let member = site.daemon.member.get().unwrap();
     let state = || member.context.store.state();
 
@@ -89,6 +89,17 @@ async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
     let unknown_user = [(attr::USER_NAME, b"nobody".to_vec()), rate];
     let refused = Answer::Refused(Some(ErrorCause::SessionContextNotFound));
     assert_eq!(send_dynamic(port, Code::CoaRequest, &unknown_user).await, refused);
+
+    let invalid = Answer::Refused(Some(ErrorCause::InvalidAttributeValue));
+    for (name, answer, want) in [
+        ("tower", Answer::Done, Some("tower")),
+        ("twoer", invalid, Some("tower")),
+        ("-", Answer::Done, None),
+    ] {
+        let change = [by_id(&first), (attr::TANDEM_LIMIT, name.into())];
+        assert_eq!(send_dynamic(port, Code::CoaRequest, &change).await, answer, "{name}");
+        assert_eq!(state().session(first.id).unwrap().radius_limit(), want, "{name}");
+    }
 
     let by_user = [(attr::USER_NAME, b"u1@isp".to_vec())];
     assert_eq!(send_dynamic(port, Code::DisconnectRequest, &by_user).await, Answer::Done);

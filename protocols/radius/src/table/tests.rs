@@ -192,3 +192,29 @@ fn ciscos_parameters_are_read_by_position() {
     assert_eq!(limits.read_services(|_| vec![Meaning::RateDown, Meaning::RateUp]), []);
     assert_eq!(limits.rate, RateLimit { down_bps: Some(20_000_000), up_bps: Some(5_000_000) });
 }
+
+#[test]
+fn the_last_field_of_a_mikrotik_rate_is_guaranteed() {
+    let rate = |down_bps, up_bps| Some(model::Rate { down_bps, up_bps });
+    let rows = [
+        ("5M/20M 0/0 0/0 0/0 8 1M/4M", rate(4_000_000, 1_000_000), 0),
+        ("5M/20M 0/0 0/0 0/0 8 512k", rate(512_000, 512_000), 0),
+        ("5M/20M 0/0 0/0 0/0 3 0/1", rate(1, 0), 1),
+        ("5M/20M 0/0 0/0 0/0 8 0/0", None, 0),
+        ("5M/20M", None, 0),
+        ("5M/20M 0/0 0/0 0/0 8 1M/4X", None, 1),
+    ];
+    for (text, want, problem_count) in rows {
+        let (limits, problems) = read(&[("Mikrotik-Rate-Limit", text.as_bytes())], &[]);
+        assert_eq!(limits.rate.down_bps, Some(20_000_000), "{text}");
+        assert_eq!((limits.guaranteed, problems.len()), (want, problem_count), "{text}");
+    }
+}
+
+#[test]
+fn a_configured_attribute_names_the_shared_limit_before_tandems() {
+    let rows: [(&str, &[u8]); 2] = [("Tandem-Limit", b"north"), ("Filter-Id", b"site=south")];
+    let name = |table: &[Mapping]| read(&rows, table).0.shared_limit.unwrap().1;
+    assert_eq!(name(&[]), "north");
+    assert_eq!(name(&[row(attr::FILTER_ID, "site=", Meaning::Limit)]), "south");
+}
