@@ -4,6 +4,7 @@ pub mod certificate;
 pub mod document;
 mod filtered_routes;
 mod firewall;
+mod limits;
 pub mod parsed;
 mod running;
 mod scan;
@@ -11,5 +12,6 @@ pub mod users;
 
 pub(crate) use filtered_routes::FilteredRoutes;
 pub use firewall::{cluster_access, wanted_firewall};
+pub use limits::limit_tree;
 pub use running::{RUNNING, Running, replaced, running, settings, unreadable, version, watch};
 pub use scan::scan;

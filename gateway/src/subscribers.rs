@@ -5,6 +5,7 @@ pub mod announce;
 pub mod capture;
 pub mod counters;
 pub mod forwarding_status;
+pub mod limit_loads;
 pub mod line_history;
 pub mod pending_hosts;
 pub mod proposer;

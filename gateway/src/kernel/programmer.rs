@@ -2,6 +2,7 @@
 
 mod alias_members;
 mod plane;
+mod shared_limits;
 
 use crate::clock;
 use crate::eligibility::{Eligibility, Fault};
@@ -21,6 +22,7 @@ use futures::FutureExt as _;
 use model::{Ban, Collection, GroupId, GroupService, Pool, PortId, Revision, Tick};
 pub use plane::Plane;
 use raft_store::{Change, ChangeBatch, State, Store, span_under};
+use shared_limits::InstalledLimits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,9 +151,10 @@ impl<P: Plane> Programmer<P> {
         installed: &mut InstalledGroups,
     ) -> Result<(), DataplaneError> {
         let state = self.store.state();
-        self.update_firewall(&state, firewall).await?;
+        let mut limits = InstalledLimits::install(&*self.dataplane, &state)?;
+        self.update_firewall(&state, firewall, &limits).await?;
         self.set_groups(&state, installed).await?;
-        let mut audit_by = self.audit(&state).await?;
+        let mut audit_by = self.audit(&state, &limits).await?;
         self.resync.complete(requested);
         self.programmed.send_replace(state.applied());
         self.on_success(refusals);
@@ -163,7 +166,7 @@ impl<P: Plane> Programmer<P> {
             let first = tokio::select! {
                 batch = feed.next() => batch,
                 () = clock::until(firewall.until) => {
-                    self.update_firewall(&self.store.state(), firewall).await?;
+                    self.update_firewall(&self.store.state(), firewall, &limits).await?;
                     continue;
                 }
                 () = self.resync.pending() => return Ok(()),
@@ -174,7 +177,7 @@ impl<P: Plane> Programmer<P> {
                         // On a busy node they may never be equal. Restarting with a full resync is just as exact.
                         return Ok(());
                     }
-                    audit_by = self.audit(&state).await?;
+                    audit_by = self.audit(&state, &limits).await?;
                     audit_at = audit_by;
                     continue;
                 }
@@ -191,7 +194,7 @@ impl<P: Plane> Programmer<P> {
                     None => break,
                 }
             }
-            self.apply_with_rules(&batches, firewall, installed).await?;
+            self.apply_with_rules(&batches, firewall, installed, &mut limits).await?;
             let me = self.store.status().borrow().node;
             let is_takeover =
                 |c: &Change| matches!(c, Change::OwnerChanged { owner, .. } if *owner == me);
@@ -207,6 +210,7 @@ impl<P: Plane> Programmer<P> {
         batches: &[Arc<ChangeBatch>],
         firewall: &mut InstalledFirewall,
         installed: &mut InstalledGroups,
+        limits: &mut InstalledLimits,
     ) -> Result<(), DataplaneError> {
         // Add alias members before their sessions, so that the first packet already matches their rules. Remove
         // members after their sessions, so that the rules apply until the end.
@@ -219,11 +223,11 @@ impl<P: Plane> Programmer<P> {
             after |= is_member && is_down;
         }
         if before {
-            self.update_firewall(&self.store.state(), firewall).await?;
+            self.update_firewall(&self.store.state(), firewall, limits).await?;
         }
-        self.apply(batches, installed).await?;
+        self.apply(batches, installed, limits).await?;
         if after && !before {
-            self.update_firewall(&self.store.state(), firewall).await?;
+            self.update_firewall(&self.store.state(), firewall, limits).await?;
         }
         Ok(())
     }
@@ -233,10 +237,11 @@ impl<P: Plane> Programmer<P> {
         &self,
         state: &State,
         firewall: &mut InstalledFirewall,
+        limits: &InstalledLimits,
     ) -> Result<(), DataplaneError> {
         // A session that exchanges a blocking alias for the walled garden must not be free in between.
         let restricted = firewall.members.iter().flat_map(|members| members.restricted_in(state));
-        let restricted: Vec<_> = restricted.map(|session| SessionChange::of(session)).collect();
+        let restricted: Vec<_> = restricted.map(|session| limits.change(session)).collect();
         if !restricted.is_empty() {
             self.dataplane.apply(&restricted).await?;
         }
@@ -324,6 +329,7 @@ impl<P: Plane> Programmer<P> {
         &self,
         batches: &[Arc<ChangeBatch>],
         installed: &mut InstalledGroups,
+        limits: &mut InstalledLimits,
     ) -> Result<(), DataplaneError> {
         let Some(last) = batches.last() else { return Ok(()) };
         // The spans end when all batches are in the kernel.
@@ -333,7 +339,7 @@ impl<P: Plane> Programmer<P> {
         for change in batches.iter().flat_map(|b| &b.changes) {
             match change {
                 Change::SessionUp(s) | Change::SessionChanged(s) => {
-                    sessions.push(SessionChange::of(s));
+                    sessions.push(limits.change(s));
                 }
                 Change::SessionDown { session, .. } => {
                     let total = self.dataplane.counters(session.id).unwrap_or_default();
@@ -357,6 +363,9 @@ impl<P: Plane> Programmer<P> {
         }
         if !sessions.is_empty() {
             self.dataplane.apply(&sessions).await?;
+        }
+        if batches.iter().flat_map(|b| &b.changes).any(is_commit) {
+            limits.update(&*self.dataplane, &self.store.state(), last.revision).await?;
         }
         if bans {
             self.set_bans(&self.store.state())?;
@@ -390,14 +399,14 @@ impl<P: Plane> Programmer<P> {
     }
 
     /// Reconciles the kernel with `state`. Returns when the next audit is due.
-    async fn audit(&self, state: &State) -> Result<Tick, DataplaneError> {
+    async fn audit(&self, state: &State, limits: &InstalledLimits) -> Result<Tick, DataplaneError> {
         let begun = clock::now();
         let ours: BTreeSet<GroupId> =
             state.groups().filter(|g| self.ports.contains_key(&g.name)).map(|g| g.id).collect();
         let desired: Vec<SessionEntry> = state
             .sessions()
             .filter(|s| ours.contains(&s.group) && s.attachment.is_known())
-            .map(|s| SessionEntry::from(s.as_ref()))
+            .map(|s| limits.entry(s))
             .collect();
         let drift = self.dataplane.reconcile(&desired).await?.plus(self.set_bans(state)?);
         let total = drift.missing + drift.stale + drift.changed;
@@ -423,13 +432,16 @@ fn is_interface_error(error: &DataplaneError) -> bool {
     )
 }
 
+/// Returns whether a change replaces the running configuration.
+fn is_commit(change: &Change) -> bool {
+    matches!(change, Change::DocumentPut { collection: Collection::Config, key } if **key == *RUNNING)
+}
+
 /// Returns whether a change affects the firewall. Rules come from the configuration, and traffic between members is
 /// always allowed.
 fn affects_firewall(change: &Change) -> bool {
     match change {
-        Change::DocumentPut { collection, key } => {
-            *collection == Collection::Config && **key == *RUNNING
-        }
+        Change::DocumentPut { .. } => is_commit(change),
         Change::NodeChanged(_) => true,
         Change::SessionUp(_)
         | Change::SessionChanged(_)

@@ -3,6 +3,7 @@
 use crate::context::NodeContext;
 use crate::peer::{PeerRequest, request};
 use api::ReadLevel;
+use api::types::limits::LimitedBy;
 use dataplane::Overhead;
 use model::{Session, SessionId};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,9 @@ pub struct ForwardingStatus {
     /// Packets dropped because the session had used up its share of the flow table, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flow_limit: Option<u64>,
+    /// The shared limits that slow the upload and the download, if one does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limited_by: Option<[Option<LimitedBy>; 2]>,
 }
 
 impl PeerRequest for request::Forwarding {
@@ -39,12 +43,16 @@ impl ForwardingStatus {
         let forwarding = plane.forwarding(session)?;
         let shaped = plane.shaped(session);
         let overhead = shaped.map(|shaped| shaped.overhead.name);
+        let limited_by = plane
+            .limited_by(session)
+            .map(|by| by.map(|(limit, rate_bps)| LimitedBy { limit, rate_bps }));
         Some(Self {
             shaper: shaped.map(|shaped| shaped.by.to_owned()),
             overhead: overhead.filter(|name| *name != Overhead::IP.name).map(str::to_owned),
             forwarding: Some(forwarding.path.to_owned()),
             refused: forwarding.refused,
             flow_limit: Some(forwarding.flow_limit).filter(|packets| *packets > 0),
+            limited_by: Some(limited_by).filter(|both| both.iter().any(Option::is_some)),
         })
     }
 

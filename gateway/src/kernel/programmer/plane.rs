@@ -1,12 +1,12 @@
 //! The data plane as the programmer sees it.
 
 use dataplane::{
-    Counters, Dataplane, DataplaneError, Drift, GroupConfig, RemoteSubscribers, Services,
-    SessionChange, SessionEntry,
+    Counters, Dataplane, DataplaneError, Drift, GroupConfig, LimitId, RemoteSubscribers, Services,
+    SessionChange, SessionEntry, SharedLimit,
 };
 use model::firewall::{ClusterAccess, Firewall};
-use model::{Ban, SessionId, UnixMs};
-use std::collections::BTreeSet;
+use model::{Ban, IpNet, SessionId, UnixMs};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The data plane operations that the programmer uses; mocked in tests.
 pub trait Plane: Send + Sync + 'static {
@@ -31,6 +31,19 @@ pub trait Plane: Send + Sync + 'static {
     /// # Errors
     /// The kernel rejected the update.
     fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError>;
+    /// See [`Dataplane::set_shared_limits`].
+    ///
+    /// # Errors
+    /// The kernel rejected the update.
+    fn set_shared_limits(
+        &self,
+        limits: &[SharedLimit],
+    ) -> Result<BTreeMap<String, LimitId>, DataplaneError>;
+    /// See [`Dataplane::set_exempt_networks`].
+    ///
+    /// # Errors
+    /// The kernel rejected the update.
+    fn set_exempt_networks(&self, networks: &[IpNet]) -> Result<(), DataplaneError>;
     /// See [`Dataplane::counters`].
     fn counters(&self, id: SessionId) -> Option<Counters>;
     /// See [`Dataplane::set_services`].
@@ -78,6 +91,17 @@ impl Plane for Dataplane {
 
     fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError> {
         Self::set_bans(self, bans)
+    }
+
+    fn set_shared_limits(
+        &self,
+        limits: &[SharedLimit],
+    ) -> Result<BTreeMap<String, LimitId>, DataplaneError> {
+        Self::set_shared_limits(self, limits)
+    }
+
+    fn set_exempt_networks(&self, networks: &[IpNet]) -> Result<(), DataplaneError> {
+        Self::set_exempt_networks(self, networks)
     }
 
     fn counters(&self, id: SessionId) -> Option<Counters> {

@@ -1,5 +1,5 @@
 use super::*;
-use dataplane::Counters;
+use dataplane::{Counters, LimitId, SharedLimit};
 use model::SessionId;
 use model::firewall::{ClusterAccess, Firewall};
 use model::{ApiRole, ApiUser, ClusterId, Node, NodeId, NodeRole, Secret, UnixMs};
@@ -9,6 +9,8 @@ use raft_store::{
 };
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+mod shared_limits;
+
 /// A mock data plane whose reconciliation fails while `refuses` is set.
 #[derive(Default)]
 struct MockPlane {
@@ -16,6 +18,12 @@ struct MockPlane {
     reconciles: AtomicU32,
     /// The time passed with the last firewall update.
     firewall_time: watch::Sender<UnixMs>,
+    limits: watch::Sender<BTreeMap<String, LimitId>>,
+    /// Issues the IDs of the limits.
+    simulated: std::sync::OnceLock<Dataplane>,
+    exempt: watch::Sender<Vec<model::IpNet>>,
+    /// Every entry that was applied or reconciled, in order.
+    entries: watch::Sender<Vec<SessionEntry>>,
 }
 
 impl Plane for MockPlane {
@@ -27,11 +35,31 @@ impl Plane for MockPlane {
         Ok(())
     }
 
-    async fn apply(&self, _: &[SessionChange]) -> Result<(), DataplaneError> {
+    async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
+        for change in changes {
+            if let SessionChange::Put(entry) = change {
+                self.entries.send_modify(|all| all.push(*entry));
+            }
+        }
         Ok(())
     }
 
-    async fn reconcile(&self, _: &[SessionEntry]) -> Result<Drift, DataplaneError> {
+    fn set_shared_limits(
+        &self,
+        limits: &[SharedLimit],
+    ) -> Result<BTreeMap<String, LimitId>, DataplaneError> {
+        let ids = self.simulated.get_or_init(Dataplane::simulated).set_shared_limits(limits)?;
+        self.limits.send_replace(ids.clone());
+        Ok(ids)
+    }
+
+    fn set_exempt_networks(&self, networks: &[model::IpNet]) -> Result<(), DataplaneError> {
+        self.exempt.send_replace(networks.to_vec());
+        Ok(())
+    }
+
+    async fn reconcile(&self, desired: &[SessionEntry]) -> Result<Drift, DataplaneError> {
+        self.entries.send_modify(|all| all.extend(desired));
         self.reconciles.fetch_add(1, Ordering::AcqRel);
         if self.refuses.load(Ordering::Acquire) {
             let detail = "planted".to_owned();

@@ -1,0 +1,125 @@
+//! Tests that the kernel's sessions follow the shared limits.
+
+use super::*;
+use crate::settings::document;
+use api::types::Configuration;
+use model::{Attachment, Epoch, Group, MacAddr, Placement, Rate, Vlans};
+use raft_store::{DocumentBatch, PppoeUp, SessionBatch, SessionOp};
+use serde_json::{Value, json};
+
+const GROUP: GroupId = GroupId(1);
+
+async fn propose(store: &Store, command: Command) -> Revision {
+    store.propose(command).await.unwrap().accepted().unwrap().revision
+}
+
+async fn commit(store: &Store, config: Value) -> Revision {
+    let plans = Configuration::check(&config).unwrap().plans_at(UnixMs(0));
+    let put = document::put(Collection::Config, RUNNING, &json!({ "config": config }), Expect::Any);
+    let batch = DocumentBatch { ops: vec![put], also: vec![Command::PutPlans(plans)] };
+    propose(store, Command::Documents(batch)).await
+}
+
+/// Starts the session `u{n}` on the VLAN `n`.
+async fn connect(store: &Store, n: u8) -> Revision {
+    let (vlans, mac) = (Vlans { outer: n.into(), inner: 0 }, MacAddr([2, 0, 0, 0, 0, n]));
+    let up = PppoeUp::new(Attachment { port: PortId(1), vlans, mac }, n.into(), format!("u{n}"));
+    let (node, epoch, ops) = (NodeId(1), Epoch(1), vec![SessionOp::PppoeUp(up)]);
+    propose(store, Command::Sessions(SessionBatch { group: GROUP, node, epoch, ops })).await
+}
+
+/// Returns a store with a group, and a pool that has the plan `gold`.
+async fn site(dir: &std::path::Path) -> Store {
+    let store = store(dir, UnixMs(1_000)).await;
+    store.initialize(BTreeMap::from([(NodeId(1), "127.0.0.1:1".parse().unwrap())])).await.unwrap();
+    store.status().wait_for(|s| s.role == Role::Leader).await.unwrap();
+    let group = Group {
+        id: GROUP,
+        name: "g".to_owned(),
+        vrid: 1,
+        core_address: [10, 0, 0, 1].into(),
+        core_prefix_len: 24,
+        preferred: Vec::new(),
+        placement: Placement::default(),
+        ac_name: "ac".to_owned(),
+        services: vec![GroupService::Pppoe],
+        owner: None,
+        epoch: Epoch(0),
+        revision: Revision(0),
+    };
+    let config = json!({
+        "groups": { "g": { "vrid": 1, "core_address": "10.0.0.1/24", "ac_name": "ac", "services": ["pppoe"] } },
+        "plans": { "gold": {} },
+        "pools": { "p": {
+            "group": "g", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24,
+            "gateway": "100.64.0.1", "plan": "gold",
+        } },
+    });
+    let pool = Configuration::check(&config).unwrap().plan().unwrap().1.remove(0);
+    let (groups, pools) = (vec![group], vec![Pool { group: GROUP, ..pool }]);
+    propose(&store, Command::Bootstrap(Box::new(Bootstrap { groups, pools, ..bootstrap() }))).await;
+    propose(&store, Command::Acquire { group: GROUP, node: NodeId(1), epoch: Epoch(1) }).await;
+    store
+}
+
+/// Returns the VLAN and the limit of each entry that was written since the last call.
+fn written(kernel: &MockPlane) -> Vec<String> {
+    let (limits, entries) = (kernel.limits.borrow().clone(), kernel.entries.send_replace(vec![]));
+    let text = |entry: &SessionEntry| {
+        let name =
+            |id| limits.iter().find(|(_, own)| **own == id).map_or("stale", |(name, _)| name);
+        let Rate { down_bps, .. } = entry.guaranteed;
+        format!("{} {} {down_bps}", entry.attachment.vlans, entry.limit.map_or("none", name))
+    };
+    entries.iter().map(text).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_rewrites_only_the_sessions_whose_limit_or_guarantee_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, kernel) = (site(dir.path()).await, Arc::new(MockPlane::default()));
+    commit(&store, json!({ "limits": { "a": { "vlans": "1-2" } } })).await;
+    let first = connect(&store, 1).await;
+    let ports = BTreeMap::from([("g".to_owned(), vec![PortId(1)])]);
+    let programmer = Programmer { ports, ..programmer(&store, &kernel, &Eligibility::default()) };
+    let mut programmed = programmer.programmed.subscribe();
+    let running = tokio::spawn(programmer.run());
+    let mut written_by = async |revision: Revision| {
+        let reached = programmed.wait_for(|at| *at >= revision);
+        tokio::time::timeout(TIMEOUT, reached).await.expect("programmed").unwrap();
+        written(&kernel)
+    };
+    assert_eq!(written_by(first).await, ["1 a 0"], "at the start");
+    assert_eq!(written_by(connect(&store, 2).await).await, ["2 a 0"]);
+    let two = json!({ "a": { "vlans": "1-2" }, "b": { "usernames": ["u2"], "parent": "a" } });
+    let exempt = json!({ "networks": ["192.0.2.7/24"] });
+    let rows: [(Value, &[&str]); 5] = [
+        (json!({ "limits": { "a": { "vlans": "1-2", "rate_down": "1G" } } }), &[]),
+        (json!({ "limits": two }), &["2 b 0"]),
+        (
+            json!({ "limits": two, "plans": { "gold": { "guaranteed_down": "5k" } } }),
+            &["1 a 5000", "2 b 5000"],
+        ),
+        (json!({ "limits": two }), &["1 a 0", "2 b 0"]),
+        (json!({ "rate_exempt": exempt }), &["1 none 0", "2 none 0"]),
+    ];
+    for (config, want) in rows {
+        assert_eq!(written_by(commit(&store, config.clone()).await).await, want, "{config}");
+    }
+    assert_eq!(*kernel.exempt.borrow(), ["192.0.2.0/24".parse().unwrap()]);
+    running.abort();
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_that_the_feed_has_yet_to_deliver_is_not_moved() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, kernel) = (site(dir.path()).await, MockPlane::default());
+    let programmed = connect(&store, 1).await;
+    let mut limits = InstalledLimits::install(&kernel, &store.state()).unwrap();
+    commit(&store, json!({ "limits": { "a": { "ports": ["port1"] } } })).await;
+    connect(&store, 2).await;
+    limits.update(&kernel, &store.state(), programmed).await.unwrap();
+    assert_eq!(written(&kernel), ["1 a 0"]);
+    store.shutdown().await;
+}
