@@ -18,6 +18,7 @@ mod firewall;
 mod interfaces;
 mod l2tp;
 mod levels;
+mod limits;
 mod pending;
 mod permissions;
 mod pool_order;
@@ -29,7 +30,7 @@ mod simulation;
 mod store;
 mod stored;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tree;
 mod uplinks;
 mod vpn;

@@ -6,6 +6,7 @@ pub mod customers;
 pub mod events;
 pub(crate) mod flow_export;
 mod ipfix;
+pub mod limits;
 pub(crate) mod plans;
 pub mod policy;
 pub mod radius;

@@ -148,7 +148,12 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let rules = std::mem::take(&mut config.firewall.rules);
     config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
     let after = simulate(state, &commands);
-    Ok(Compiled { config, new_firewall, commands, after })
+    let errors = super::limits::guarantee_errors((tree, &config), state, &after);
+    if errors.is_empty() {
+        Ok(Compiled { config, new_firewall, commands, after })
+    } else {
+        Err(errors)
+    }
 }
 
 /// A tree to commit, with the details of its Raft log entry.

@@ -101,6 +101,11 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("radius.formats.session_id_in_request", 11),
     ("radius.on_unusable", 11),
     ("l2tp", 12),
+    ("limits", 13),
+    ("plans.*.guaranteed_down", 13),
+    ("plans.*.guaranteed_up", 13),
+    ("radius.attributes.*.meaning.=limit", 13),
+    ("rate_exempt", 13),
     ("flow_export", 13),
     ("operator_login", 13),
 ];

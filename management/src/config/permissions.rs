@@ -47,6 +47,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     ("groups", &[]),
     ("ids", &[P::IdsWrite]),
     ("l2tp", &[]),
+    ("limits", &[]),
     ("mail", &[]),
     ("nodes", &[]),
     // An identity provider or RADIUS server can log anybody in with any role.
@@ -61,6 +62,7 @@ const SECTIONS: &[(&str, &[P])] = &[
     // It can publish any server that a node reaches.
     ("proxy", &[P::ProxyWrite]),
     ("radius", &[]),
+    ("rate_exempt", &[]),
     ("routes", &[]),
     // Whoever chooses the bucket and the key can read every secret of the cluster.
     ("s3_backup", &[P::HaManage]),

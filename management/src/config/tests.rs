@@ -18,6 +18,7 @@ mod affected;
 mod archive;
 mod delta;
 mod levels;
+mod limits;
 mod session_warnings;
 
 fn node(id: u64) -> Node {
@@ -32,13 +33,13 @@ fn node(id: u64) -> Node {
     }
 }
 
-fn run(state: &mut State, command: Command) -> Reply {
+pub(crate) fn run(state: &mut State, command: Command) -> Reply {
     let revision = Revision(state.applied().0 + 1);
     let entry = Entry { at: UnixMs(1_000), client: None, trace: None, command };
     state.apply(revision, &entry).0
 }
 
-fn cluster() -> State {
+pub(crate) fn cluster() -> State {
     cluster_at(raft_store::LEVEL_SUPPORTED)
 }
 
@@ -99,7 +100,7 @@ fn commit(state: &mut State, tree: &Value) -> Configuration {
 }
 
 /// Writes the running document, which holds everything except groups and pools.
-fn write(state: &mut State, config: &Value) {
+pub(crate) fn write(state: &mut State, config: &Value) {
     let op = DocumentOp::Put {
         collection: Collection::Config,
         key: DocKey::Named(RUNNING.to_owned()),

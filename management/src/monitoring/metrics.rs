@@ -1,6 +1,7 @@
 //! Prometheus exposition for `/metrics`. There are no per-session labels.
 
 mod l2tp;
+mod limits;
 mod routing;
 mod store;
 
@@ -43,6 +44,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         radius(&mut text, member);
         drops(&mut text, member);
         services(&mut text, member);
+        limits::write(&mut text, &member.context);
         routing::write(&mut text, member);
         l2tp::write(&mut text, &member.context.store.state());
     }

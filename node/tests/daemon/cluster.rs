@@ -9,6 +9,7 @@ mod events;
 mod full_disk;
 mod history;
 mod holds;
+mod limits;
 mod mail;
 mod maintenance;
 mod network;

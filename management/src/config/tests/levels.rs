@@ -75,6 +75,9 @@ fn a_new_key_is_refused_until_the_cluster_has_its_level() {
         (9, "dhcp.leases", json!({"per_vlan": 4})),
         // An older build does not know these keys, whatever their value.
         (12, "l2tp", json!({"mtu": 1460})),
+        (13, "limits", json!({"pon": {}})),
+        (13, "plans.gold.guaranteed_up", json!("1M")),
+        (13, "rate_exempt", json!({"networks": ["192.0.2.0/24"]})),
         (13, "flow_export", json!({"sampling": 1000})),
         (13, "operator_login", json!({"timeout_s": 4})),
         (8, "dhcp.stopped", json!(false)),

@@ -63,7 +63,7 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
     all
 }
 
-/// A check that sends packets, or that nothing but an operator would change.
+/// A check that sends packets, that looks at all sessions, or that nothing but an operator would change.
 #[derive(Clone, Copy)]
 enum ActiveCheck {
     ReturnPaths,
@@ -71,11 +71,18 @@ enum ActiveCheck {
     OperatorLogin,
     Mail,
     Nics,
+    Limits,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 5] =
-        [Self::ReturnPaths, Self::Radius, Self::OperatorLogin, Self::Mail, Self::Nics];
+    const ALL: [Self; 6] = [
+        Self::ReturnPaths,
+        Self::Radius,
+        Self::OperatorLogin,
+        Self::Mail,
+        Self::Nics,
+        Self::Limits,
+    ];
 
     fn source(self) -> &'static str {
         match self {
@@ -84,6 +91,7 @@ impl ActiveCheck {
             Self::OperatorLogin => "operator login test",
             Self::Mail => "mail test",
             Self::Nics => "NICs",
+            Self::Limits => "shared limits",
         }
     }
 
@@ -106,6 +114,7 @@ impl ActiveCheck {
             Self::OperatorLogin => operator_login::servers(context).await,
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
+            Self::Limits => limits(member).await,
         };
         found.notes = outcomes
             .iter()
@@ -135,7 +144,7 @@ impl Schedule {
         let operator_login = settings.config.operator_login.clone();
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
-            ActiveCheck::ReturnPaths => true,
+            ActiveCheck::ReturnPaths | ActiveCheck::Limits => true,
             ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
             ActiveCheck::OperatorLogin => operator_login != self.operator_login,
             ActiveCheck::Mail => mail != self.mail,
@@ -277,6 +286,21 @@ async fn mail(member: &Member) -> Option<Outcome> {
         let next_step = format!("{error}. The Raft leader sends the notices, so every member must reach the server.");
         HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)
     }))
+}
+
+/// The result is the same on every member, so only the leader runs this.
+async fn limits(member: &Member) -> Vec<Outcome> {
+    let state = member.context.store.state();
+    if running(&state).config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
+        return Vec::new();
+    }
+    match gateway::settings::scan(move || crate::subscribers::limits::survey::check(&state)).await {
+        Ok((note, problems)) => problems.into_iter().map(Err).chain([Ok(note)]).collect(),
+        Err(error) => vec![Err(HealthCheck::Limits.warning(
+            "The check of the shared limits did not finish",
+            format!("Cause: {error}. Report a bug."),
+        ))],
+    }
 }
 
 async fn nics(member: &Member) -> Vec<Outcome> {

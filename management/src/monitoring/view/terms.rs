@@ -87,6 +87,9 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             all.push(format!("the plan {name:?} from RADIUS does not exist"));
         }
     }
+    if let Some(name) = gateway::settings::limit_tree(state).unknown_name(session) {
+        all.push(format!("the shared limit {name:?} from RADIUS does not exist"));
+    }
     all.extend(plan_warnings(state, session));
     all
 }

@@ -98,6 +98,7 @@ impl Fixture {
             ("api.purenas.key", json!(TOKEN)),
             ("ddns", zone),
             ("firewall.countries_file", json!(countries)),
+            ("limits.1.rate_down", json!("1G")),
             ("vpn.address", json!("198.51.100.250")),
             ("uplinks.gateways.spare.next_hop", json!("192.0.2.9")),
             ("uplinks.instances.blue.fib_number", json!(9)),

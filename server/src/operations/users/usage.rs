@@ -7,8 +7,8 @@ use api::ApiError;
 use api::types::local_user::{
     LocalUserQuery, RefusedList, RefusedLogin, RefusedQuery, UsageDay, UsageList, UsageQuery,
 };
-use api::types::zone::local_day;
-use api::types::{Envelope, parse_timestamp, timestamp};
+use api::types::zone::{day_text, local_day};
+use api::types::{Envelope, parse_timestamp};
 use axum::extract::State;
 use futures::future::join_all;
 use gateway::peer;
@@ -36,10 +36,6 @@ fn day(field: &str, text: Option<&str>) -> Result<Option<u32>, ApiError> {
     let at = parse_timestamp(text).filter(|_| text.trim().len() == 10);
     let at = at.ok_or_else(|| ApiError::invalid(field, "must be a date such as 2026-12-24"))?;
     Ok(u32::try_from(at.0 / DAY_MS).ok())
-}
-
-fn day_text(day: u32) -> String {
-    timestamp(UnixMs(u64::from(day) * DAY_MS)).chars().take(10).collect()
 }
 
 /// Returns the usage of active sessions since their last checkpoint, by user.
