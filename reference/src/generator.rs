@@ -1,5 +1,6 @@
 //! Draws the sequence of a seed.
 
+use crate::limits::{Limits, Listed, Named};
 use crate::manual::Manual;
 use crate::step::{
     Attributes, Customer, Event, Extra, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
@@ -54,13 +55,30 @@ impl Dice {
         self.0.random_ratio(1, 3).then(|| self.0.random_range(0..NETWORKS.len()))
     }
 
+    fn listed(&mut self) -> Listed {
+        std::array::from_fn(|_| self.0.random_ratio(1, 3))
+    }
+
+    fn limits(&mut self) -> Limits {
+        Limits {
+            has_spare: self.0.random(),
+            usernames: self.listed(),
+            macs: self.listed(),
+            has_networks: self.0.random(),
+            circuit_ids: self.listed(),
+            vlans: self.listed(),
+            has_port: self.0.random_ratio(3, 4),
+        }
+    }
+
     fn step(&mut self, subscribers: &[usize]) -> Step {
-        match self.0.random_range(0..30) {
+        match self.0.random_range(0..33) {
             0 => Step::Takeover,
             1 => {
                 Step::EditPlan(self.pick(&Plan::ALL), self.rates().map(|mbps| self.maybe(&[mbps])))
             }
             2 => Step::EditPools(self.rates(), self.maybe(&[Plan::Gold, Plan::Half])),
+            3..6 => Step::EditLimits(self.limits()),
             _ => {
                 let subscriber = self.pick(subscribers);
                 Step::Subscriber(subscriber, self.event(is_dhcp(subscriber)))
@@ -111,8 +129,11 @@ impl Dice {
             Vendor::AccelPpp,
         ];
         let has_both = self.0.random_ratio(1, 4);
+        let vendor = self.pick(&vendors);
         Attributes {
-            vendor: self.pick(&vendors),
+            vendor,
+            has_minimum: vendor == Vendor::Mikrotik && has_both && self.0.random_ratio(3, 4),
+            limit: self.maybe(&[Named::Tower, Named::Tower, Named::Spare, Named::Withdrawn]),
             rates: self.rates().map(|mbps| if has_both { Some(mbps) } else { self.maybe(&[mbps]) }),
             plan: self.maybe(&Plan::ALL),
             filter: self.maybe(&[Filter::Debtors, Filter::Debtors, Filter::Other]),

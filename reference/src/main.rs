@@ -4,6 +4,7 @@ mod bugs;
 mod compare;
 mod generator;
 mod lab;
+mod limits;
 mod manual;
 mod product;
 mod step;

@@ -1,5 +1,6 @@
 //! The manual's rules, as plainly as possible. This file uses nothing of the product.
 
+use crate::limits::{Identity, Limits, Named, PLAN_MINIMUM, RADIUS_MINIMUM};
 use crate::step::{
     Account, Attributes, Customer, Event, Extra, Filter, NETWORKS, POOL_RATES, Plan, Pool,
     QUOTA_BYTES, RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE,
@@ -20,6 +21,9 @@ struct Session {
     rates: SomeRates,
     plan: Option<Plan>,
     filter: Option<Filter>,
+    limit: Option<Named>,
+    /// Whether the CoA that has last set a rate or the plan had guaranteed rates.
+    coa_has_minimum: Option<bool>,
     /// Newest first.
     extras: Vec<Extra>,
     operator_rates: SomeRates,
@@ -54,6 +58,7 @@ pub(crate) struct Manual {
     plans: [SomeRates; Plan::ALL.len()],
     pool_rates: Rates,
     pool_plan: Option<Plan>,
+    limits: Limits,
     /// The subscriber to which each network is routed.
     pub(crate) holders: [Option<usize>; NETWORKS.len()],
     sessions: u32,
@@ -68,6 +73,7 @@ impl Manual {
             plans: Plan::FIRST_RATES,
             pool_rates: POOL_RATES,
             pool_plan: None,
+            limits: Limits::default(),
             holders: Default::default(),
             sessions: 0,
         }
@@ -106,6 +112,7 @@ impl Manual {
             Step::Subscriber(i, event) => self.on_event(i, event),
             Step::EditPlan(plan, rates) => self.plans[plan as usize] = rates,
             Step::EditPools(rates, plan) => (self.pool_rates, self.pool_plan) = (rates, plan),
+            Step::EditLimits(limits) => self.limits = limits,
             Step::Takeover => {}
         }
         self.route(None);
@@ -153,7 +160,7 @@ impl Manual {
             (Event::DisconnectRequest, _) => self.cut_off(i, true),
             (Event::IdleTimeout, _) => self.cut_off(i, false),
             (Event::Packet, _) => self.restore(i),
-            (Event::Coa(change), Some(session)) => session.change(change),
+            (Event::Coa(change), Some(session)) => session.change(change, &self.limits),
             (Event::Activate(extra), Some(session)) => {
                 if !session.extras.contains(&extra) {
                     session.extras.retain(|one| one.name() != extra.name());
@@ -165,6 +172,7 @@ impl Manual {
             (Event::DeactivatePlan(plan), Some(session)) => {
                 if session.plan == Some(plan) {
                     (session.plan, session.rates, session.operator_rates) = Default::default();
+                    session.coa_has_minimum = Some(false);
                 }
             }
             (Event::OperatorRates(rates), Some(session)) => {
@@ -206,6 +214,7 @@ impl Manual {
             rates: reply.rates,
             plan: reply.plan,
             filter: reply.filter,
+            limit: reply.limit,
             ..Session::default()
         });
         self.route(Some(i));
@@ -228,6 +237,10 @@ impl Manual {
         if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
             (session.rates, session.plan, session.operator_rates) =
                 (reply.rates, reply.plan, [None; 2]);
+            session.coa_has_minimum = None;
+        }
+        if reply.limit != session.reply.limit {
+            session.limit = reply.limit;
         }
         if (reply.filter, filter_ids(*reply)) != (session.reply.filter, filter_ids(session.reply)) {
             session.filter = reply.filter;
@@ -341,7 +354,33 @@ impl Manual {
                 .into_iter()
                 .find_map(|(applies, why)| applies.then_some(why)),
             routes: routes.map(|(network, _)| (*network).to_owned()).collect(),
+            limit: self.limit(i, session, plan, [rate(0), rate(1)]),
         })
+    }
+
+    /// Returns a session's shared limit, and its guaranteed rates.
+    fn limit(
+        &self,
+        i: usize,
+        session: &Session,
+        plan: Option<Plan>,
+        rates: Rates,
+    ) -> Option<(String, Rates)> {
+        let identity = Identity {
+            named: session.limit,
+            has_username: session.is_named && (!is_dhcp(i) || i == RENAMED),
+            has_listed_network: session.pool == Pool::OnRequest || self.holders[0] == Some(i),
+            is_tunnelled: self.tunnelled[i],
+        };
+        let minimum = if session.coa_has_minimum.unwrap_or(session.reply.has_minimum) {
+            RADIUS_MINIMUM
+        } else if plan.is_some_and(Plan::has_minimum) {
+            PLAN_MINIMUM
+        } else {
+            [0; 2]
+        };
+        let name = self.limits.of(i, &identity)?.to_owned();
+        Some((name, [0, 1].map(|direction| minimum[direction].min(rates[direction]))))
     }
 }
 
@@ -352,8 +391,15 @@ fn filter_ids(given: Attributes) -> (Option<Plan>, Option<SomeRates>) {
 }
 
 impl Session {
-    /// Applies a CoA-Request.
-    fn change(&mut self, change: Attributes) {
+    /// Applies a CoA-Request, unless it names an unknown limit.
+    fn change(&mut self, change: Attributes, limits: &Limits) {
+        if change.limit.is_some_and(|named| !limits.knows(named)) {
+            return;
+        }
+        self.limit = change.limit.or(self.limit);
+        if change.plan.is_some() || change.rates != [None; 2] {
+            self.coa_has_minimum = Some(change.has_minimum);
+        }
         if change.plan.is_some() {
             (self.plan, self.rates, self.operator_rates) = (change.plan, [None; 2], [None; 2]);
         }

@@ -3,6 +3,7 @@
 pub(crate) mod billing;
 pub(crate) mod site;
 
+use crate::limits::Limits;
 use crate::step::{
     Account, Event, Plan, STEP_S, SUBSCRIBERS, Service, SomeRates, Spelling, Step, TRAFFIC_BYTES,
     Tunnelled, is_dhcp,
@@ -14,7 +15,7 @@ use chaos_tests::lab::subscribers::{Host, Relay, index_of};
 use dataplane::UnknownSource;
 use ether::Frame;
 use gateway::peer::request::Assignments;
-use gateway::settings::running;
+use gateway::settings::{limit_tree, running};
 use gateway::subscribers::access::{Engine, Output, Shared, TunnelOutput};
 use gateway::subscribers::proposer::OpOutcome;
 use gateway::subscribers::radius::{accounting_record, dynamic, quota};
@@ -50,6 +51,7 @@ pub(crate) struct Product {
     billing: Billing,
     restricts_rejected: bool,
     plans: [SomeRates; Plan::ALL.len()],
+    limits: Limits,
     /// Each session's download.
     bytes: BTreeMap<SessionId, u64>,
     log: Writer,
@@ -96,6 +98,7 @@ impl Product {
             billing: Billing::new(tunnelled),
             restricts_rejected,
             plans: Plan::FIRST_RATES,
+            limits: Limits::default(),
             bytes: BTreeMap::new(),
             log: Writer::open(directory.path())?,
             directory,
@@ -110,7 +113,8 @@ impl Product {
 
     fn configure(&mut self) -> Result<Reply> {
         let has_lac = self.tunnelled.contains(&true);
-        self.commit(site::commit(self.restricts_rejected, has_lac, &self.plans, self.wall())?)
+        let edited = (&self.plans[..], &self.limits);
+        self.commit(site::commit(self.restricts_rejected, has_lac, edited, self.wall())?)
     }
 
     pub(crate) fn wall(&self) -> UnixMs {
@@ -129,6 +133,10 @@ impl Product {
                 for pool in site::pools(rates, plan)? {
                     self.commit(Command::PutPool(pool))?;
                 }
+            }
+            Step::EditLimits(limits) => {
+                self.limits = limits;
+                self.configure()?;
             }
             Step::Takeover => {
                 let state = State::from_sections(self.state.sections())?;
@@ -358,12 +366,15 @@ impl Product {
         let mut routes: Vec<String> = session.routes().map(|route| route.to_string()).collect();
         routes.sort();
         routes.dedup();
+        let (tree, guaranteed) = (limit_tree(&self.state), session.policy.guaranteed);
+        let guaranteed = guaranteed.map_or([0; 2], |rate| [rate.down_bps, rate.up_bps].map(mbps));
         Some(Service {
             pool: session.pool.clone(),
             rates: [session.rate.down_bps, session.rate.up_bps].map(mbps),
             plan: session.policy.plan.clone(),
             restricted_by: session.policy.restriction.map(model::Restriction::label),
             routes,
+            limit: tree.of_session(session).map(|(limit, _)| (limit.name.clone(), guaranteed)),
         })
     }
 

@@ -1,5 +1,6 @@
 //! The steps of a sequence, what is compared after each, and the site on which they run.
 
+use crate::limits::{Limits, Named};
 use std::fmt;
 
 /// Subscribers 0 and 1 use PPPoE or L2TP. 2 uses DHCP and is known by its MAC address, 3 by the User-Name that RADIUS returns.
@@ -46,6 +47,10 @@ impl Plan {
     pub(crate) const ALL: [Self; 4] = [Self::Gold, Self::Half, Self::Small, Self::Blocked];
     pub(crate) const FIRST_RATES: [SomeRates; 4] =
         [[Some(100), Some(20)], [Some(30), None], [Some(50), Some(8)], [None, None]];
+
+    pub(crate) fn has_minimum(self) -> bool {
+        matches!(self, Self::Gold | Self::Small)
+    }
 
     pub(crate) fn name(self) -> &'static str {
         ["gold", "half", "small", "blocked"][self as usize]
@@ -118,6 +123,9 @@ pub(crate) struct Attributes {
     /// An index of [`NETWORKS`].
     pub(crate) route: Option<usize>,
     pub(crate) has_timeout: bool,
+    pub(crate) limit: Option<Named>,
+    /// Whether a Mikrotik-Rate-Limit has guaranteed rates.
+    pub(crate) has_minimum: bool,
 }
 
 impl fmt::Debug for Attributes {
@@ -130,6 +138,8 @@ impl fmt::Debug for Attributes {
             self.pool.map(|pool| format!("pool {pool:?}")),
             self.route.map(|route| format!("route {}", NETWORKS[route])),
             self.has_timeout.then(|| "Session-Timeout".to_owned()),
+            self.limit.map(|limit| format!("limit {limit:?}")),
+            self.has_minimum.then(|| "guaranteed rates".to_owned()),
         ];
         write!(f, "{:?}: {}", self.vendor, Vec::from_iter(all.into_iter().flatten()).join(", "))
     }
@@ -189,6 +199,7 @@ pub(crate) enum Step {
     EditPlan(Plan, SomeRates),
     /// Sets the rates and the plan of all pools.
     EditPools(Rates, Option<Plan>),
+    EditLimits(Limits),
     /// A node that has only a snapshot and the assignment log's files becomes active.
     Takeover,
 }
@@ -209,6 +220,8 @@ pub(crate) struct Service {
     pub(crate) plan: Option<String>,
     pub(crate) restricted_by: Option<&'static str>,
     pub(crate) routes: Vec<String>,
+    /// Its shared limit, and its guaranteed rates there.
+    pub(crate) limit: Option<(String, Rates)>,
 }
 
 /// What the accounting server knows of a subscriber.

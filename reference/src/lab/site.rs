@@ -1,6 +1,7 @@
 //! Performs a step on a real cluster, and reads what each subscriber has.
 
 use super::network::{Network, SERVER};
+use crate::limits::Limits;
 use crate::product::billing::{self, LEASE_S};
 use crate::product::{router, site};
 use crate::step::{
@@ -32,6 +33,7 @@ pub(super) struct Site {
     pub(super) network: Network,
     restricts_rejected: bool,
     plans: [SomeRates; Plan::ALL.len()],
+    limits: Limits,
     /// When each subscriber's answer or record last changed.
     changed_at: [Tick; SUBSCRIBERS],
 }
@@ -67,11 +69,16 @@ impl Site {
             Settings { has_small_hosts: true, ..Settings::plain(0, LEASE_S, "policer")? };
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         let (plans, changed_at) = (Plan::FIRST_RATES, [Tick::ZERO; SUBSCRIBERS]);
-        let this =
-            Self { cluster, network: Network::start()?, restricts_rejected, plans, changed_at };
+        let (network, limits) = (Network::start()?, Limits::default());
+        let this = Self { cluster, network, restricts_rejected, plans, limits, changed_at };
         this.commit(json!({"pools": pools(POOL_RATES, None)?})).await?;
-        this.commit(site::config(restricts_rejected, &plans, SERVER)).await?;
+        this.configure().await?;
         Ok(this)
+    }
+
+    async fn configure(&self) -> Result<()> {
+        let edited = (&self.plans[..], &self.limits);
+        self.commit(site::config(self.restricts_rejected, edited, SERVER)).await
     }
 
     /// Replaces these sections of the configuration.
@@ -94,7 +101,11 @@ impl Site {
             Step::Subscriber(i, event) => self.on_event(i, event).await,
             Step::EditPlan(plan, rates) => {
                 self.plans[plan as usize] = rates;
-                self.commit(site::config(self.restricts_rejected, &self.plans, SERVER)).await
+                self.configure().await
+            }
+            Step::EditLimits(limits) => {
+                self.limits = limits;
+                self.configure().await
             }
             Step::EditPools(rates, plan) => {
                 self.commit(json!({"pools": pools(rates, plan)?})).await
@@ -209,6 +220,9 @@ impl Site {
                 .restricted
                 .map(|why| reasons.into_iter().find(|one| *one == why).unwrap_or("other")),
             routes: Vec::new(),
+            limit: session
+                .shared_limit
+                .map(|own| (own.name, [own.guaranteed_down_bps, own.guaranteed_up_bps].map(mbps))),
         }))
     }
 }

@@ -1,5 +1,6 @@
 //! The provider's RADIUS server, and the real RADIUS engines that talk to it in signed datagrams.
 
+use crate::limits::RADIUS_MINIMUM;
 use crate::step::{
     Account, Attributes, Event as Change, Extra, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S,
     Tunnelled, Vendor, is_dhcp,
@@ -241,6 +242,7 @@ fn encode(given: Attributes, i: usize) -> radius::Attributes {
         (filter, given.filter.map(|filter| filter_name(filter).to_owned())),
         (pool, given.pool.map(|pool| pool.name(i))),
         ((attr::FRAMED_ROUTE, ""), given.route.map(|route| NETWORKS[route].to_owned())),
+        ((attr::TANDEM_LIMIT, ""), given.limit.map(|limit| limit.text().to_owned())),
     ];
     for ((attribute, prefix), text) in texts {
         all.push_some(attribute, text.map(|text| format!("{prefix}{text}")).as_ref());
@@ -250,10 +252,16 @@ fn encode(given: Attributes, i: usize) -> radius::Attributes {
     all
 }
 
-fn encode_rates(Attributes { vendor, rates, .. }: Attributes, all: &mut radius::Attributes) {
+fn encode_rates(
+    Attributes { vendor, rates, has_minimum, .. }: Attributes,
+    all: &mut radius::Attributes,
+) {
     let (pair, unit) = match (vendor, rates) {
         (Vendor::Mikrotik, [Some(down), Some(up)]) => {
-            return all.push(attr::MIKROTIK_RATE_LIMIT, &format!("{up}M/{down}M"));
+            let [min_down, min_up] = RADIUS_MINIMUM;
+            let rest = has_minimum.then(|| format!(" 0/0 0/0 0/0 8 {min_up}M/{min_down}M"));
+            let text = format!("{up}M/{down}M{}", rest.unwrap_or_default());
+            return all.push(attr::MIKROTIK_RATE_LIMIT, &text);
         }
         (Vendor::Cisco, [Some(down), Some(up)]) => {
             return all.push(attr::CISCO_ACCOUNT_INFO, &format!("QU;{up}000000;D;{down}000000"));

@@ -1,6 +1,7 @@
 //! The cluster's configuration and customers, as commands.
 
 use super::billing::{ADDRESS, LEASE_S, SECRET};
+use crate::limits::{Limits, Listed, PLAN_MINIMUM};
 use crate::step::{
     Customer, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES, RENAMED, Rates, SomeRates, Standing,
     THROTTLE, is_dhcp,
@@ -103,16 +104,45 @@ pub(crate) fn pools(rates: Rates, plan: Option<Plan>) -> Result<Vec<model::Pool>
     (1..).zip(kinds).map(pool).collect()
 }
 
-/// Returns the sections `radius`, `plans` and `walled_garden`.
-pub(crate) fn config(restricts_rejected: bool, rates: &[SomeRates], server: Ipv4Addr) -> Value {
+/// Returns the section `limits`.
+fn limits(limits: &Limits) -> Value {
+    let each = |listed: Listed, text: fn(usize) -> String| {
+        Vec::from_iter((0..listed.len()).filter(|i| listed[*i]).map(text))
+    };
+    let circuit_id = |i| model::octets_text(&Relay::line_of(i).circuit_id);
+    let networks = ["100.64.2.0/24", "100.64.5.0/24", NETWORKS[0]];
+    let members = [
+        ("usernames", json!(each(limits.usernames, user_name))),
+        ("macs", json!(each(limits.macs, |i| mac_of(i).to_string()))),
+        ("networks", json!(if limits.has_networks { &networks[..] } else { &[] })),
+        ("circuit_ids", json!(each(limits.circuit_ids, circuit_id))),
+        ("vlans", json!(each(limits.vlans, |i| (100 + i).to_string()).join(","))),
+        ("ports", json!(Vec::from_iter(limits.has_port.then_some("port1")))),
+    ];
+    let all = members.map(|(key, members)| (key, json!({"parent": "tower", key: members})));
+    let spare = limits.has_spare.then(|| ("spare", json!({})));
+    all.into_iter().chain(spare).chain([("tower", json!({"rate_down": "10G"}))]).collect()
+}
+
+/// Returns the sections `radius`, `plans`, `limits` and `walled_garden`.
+pub(crate) fn config(
+    restricts_rejected: bool,
+    (rates, members): (&[SomeRates], &Limits),
+    server: Ipv4Addr,
+) -> Value {
     let plan = |(plan, rates): (Plan, &SomeRates)| {
         let [down, up] = rates.map(|rate| rate.map(|mbps| format!("{mbps}M")));
         let [slow_down, slow_up] = THROTTLE.map(|mbps| format!("{mbps}M"));
         let quota = json!({"volume": format!("{QUOTA_BYTES}B"), "rate_down": slow_down, "rate_up": slow_up});
         let (quota, restricted) = ((plan == Plan::Small).then_some(quota), plan == Plan::Blocked);
+        let [min_down, min_up] =
+            PLAN_MINIMUM.map(|mbps| plan.has_minimum().then(|| format!("{mbps}M")));
         (
             plan.name().to_owned(),
-            json!({"rate_down": down, "rate_up": up, "quota": quota, "restricted": restricted, "parameters": ["rate-down", "rate-up"]}),
+            json!({
+                "rate_down": down, "rate_up": up, "guaranteed_down": min_down, "guaranteed_up": min_up,
+                "quota": quota, "restricted": restricted, "parameters": ["rate-down", "rate-up"],
+            }),
         )
     };
     let mut plans: Map<String, Value> = Plan::ALL.into_iter().zip(rates).map(plan).collect();
@@ -129,17 +159,17 @@ pub(crate) fn config(restricts_rejected: bool, rates: &[SomeRates], server: Ipv4
         "authentication": {"servers": servers}, "accounting": {"servers": servers, "services": true},
         "coa": {"senders": servers}, "nas_address": CORE_VIP,
     });
-    json!({"radius": radius, "plans": plans, "walled_garden": {"filters": ["debtors"]}})
+    json!({"radius": radius, "plans": plans, "limits": limits(members), "walled_garden": {"filters": ["debtors"]}})
 }
 
 /// Returns the commit of the configuration.
 pub(super) fn commit(
     restricts_rejected: bool,
     has_lac: bool,
-    rates: &[SomeRates],
+    edited: (&[SomeRates], &Limits),
     now: UnixMs,
 ) -> Result<Command> {
-    let mut config = config(restricts_rejected, rates, ADDRESS);
+    let mut config = config(restricts_rejected, edited, ADDRESS);
     if has_lac {
         let lac = json!({"address": LAC.ip(), "secret": Relay::SECRET});
         config["l2tp"] = json!({"address": "192.0.2.50", "lacs": {"lac": lac}});
