@@ -27,6 +27,7 @@ mod init;
 mod instant;
 pub mod interface;
 pub mod l2tp;
+pub mod libreqos;
 pub mod limits;
 pub mod local_user;
 pub mod machine;

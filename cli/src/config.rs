@@ -130,7 +130,7 @@ pub(crate) enum ConfigCommand {
         /// JSON file: the configuration tree, or the output of `config show --json`.
         file: PathBuf,
     },
-    /// Add the configuration of accel-ppp, VyOS or RouterOS to the candidate.
+    /// Add the configuration of accel-ppp, VyOS, RouterOS or LibreQoS to the candidate.
     ///
     /// It takes pools, DNS servers, RADIUS, CoA, plans, NAT and IPv6, and lists each line that
     /// it leaves out. Fails if the result cannot be committed.

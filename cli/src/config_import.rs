@@ -1,4 +1,4 @@
-//! `bngctl config import`: the configuration of accel-ppp, VyOS or RouterOS.
+//! `bngctl config import`: the configuration of accel-ppp, VyOS, RouterOS or LibreQoS.
 
 use crate::error::CliError;
 use crate::output;

@@ -1,4 +1,4 @@
-//! Converts the configuration of accel-ppp, VyOS or RouterOS into changes of ours.
+//! Converts the configuration of accel-ppp, VyOS, RouterOS or LibreQoS into changes of ours.
 //!
 //! A reader for each format fills a [`Site`], which becomes the changes. Whatever is not taken is listed by its line and
 //! name, and never with its value, which may be a secret.
@@ -6,6 +6,7 @@
 mod accel_ppp;
 mod daemon;
 mod l2tp;
+mod libreqos;
 mod nat;
 mod notes;
 mod pools;
@@ -76,7 +77,7 @@ impl SkippedSetting {
 /// Result of importing another product's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConvertReport {
-    /// `accel-ppp`, `VyOS` or `RouterOS`.
+    /// `accel-ppp`, `VyOS`, `RouterOS` or `LibreQoS`.
     pub format: String,
     /// Whether this was a dry run.
     pub dry_run: bool,
@@ -103,7 +104,7 @@ pub struct Conversion {
 /// Converts a file into changes of `candidate`.
 ///
 /// # Errors
-/// [`ApiError::Invalid`] if an option is wrong, or the file has no PPPoE, L2TP or IPoE server or exceeds a limit.
+/// [`ApiError::Invalid`] if an option is wrong, or the file has nothing to take or exceeds a limit.
 pub fn convert(
     bytes: &[u8],
     query: &ConvertQuery,
@@ -116,6 +117,13 @@ pub fn convert(
         return Err(file_error(format!("is not valid {name}: name its encoding with --encoding")));
     }
     let (text, mut site) = (&decoded.text, Site::default());
+    let named = |mut conversion: Conversion, format: &str| {
+        (conversion.report.format, conversion.report.dry_run) = (format.to_owned(), query.dry_run);
+        conversion
+    };
+    if libreqos::read(text, candidate, &mut site)? {
+        return Ok(named(site.into_conversion(), "LibreQoS"));
+    }
     let format = if accel_ppp::is_configuration(text) {
         accel_ppp::read(text, &mut site).map(|()| "accel-ppp")
     } else if syntax::vyos::has_server(text) {
@@ -128,14 +136,12 @@ pub fn convert(
     if site.services.is_empty() {
         return Err(file_error("has no enabled PPPoE, L2TP, IPoE or DHCP server"));
     }
-    let mut conversion = site.finish(query.group.as_deref(), candidate)?;
-    (conversion.report.format, conversion.report.dry_run) = (format.to_owned(), query.dry_run);
-    Ok(conversion)
+    Ok(named(site.finish(query.group.as_deref(), candidate)?, format))
 }
 
 fn unknown_format() -> ApiError {
     file_error(
         "is not an accel-ppp.conf with its [modules], a VyOS configuration with a PPPoE, IPoE or L2TP server (without \
-         IPsec), or a RouterOS export. For Tandem's own JSON, use `bngctl config load`",
+         IPsec), a RouterOS export, or the network.json or ShapedDevices.csv of LibreQoS. For Tandem's own JSON, use `bngctl config load`",
     )
 }

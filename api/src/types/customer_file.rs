@@ -51,6 +51,8 @@ pub struct CustomerRow {
     pub request: LocalUserRequest,
     /// The rates that the file defines for the customer's plan.
     pub plan_rate: Option<Rate>,
+    /// The minimum rates, if the file has a column for them. They select one of the plans from LibreQoS's import.
+    pub guarantee: Option<Rate>,
     /// Whether the plan's name suggests that the customer is blocked, and no option says what it means.
     pub has_debtors_plan: bool,
 }
@@ -124,7 +126,7 @@ fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
     if text.lines().take(200).any(|line| line.starts_with("INSERT INTO")) {
         return Err(file_error("is an SQL dump: export the table as CSV instead"));
     }
-    let mut table = Table::parse(text)?;
+    let mut table = Table::parse(super::libreqos::shaped_devices(text).as_deref().unwrap_or(text))?;
     let titles = table.take_titles(|keys| columns::is_header(keys, options));
     let Some(titles) = titles.or_else(|| implied_titles(&table, options)) else {
         return Err(file_error(

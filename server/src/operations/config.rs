@@ -271,8 +271,8 @@ pub async fn load_config(
 
 /// Add another product's configuration to the candidate
 ///
-/// The body is an `accel-ppp.conf`, a VyOS configuration or a RouterOS export of up to 32 MiB. Nothing is applied. The
-/// response lists each setting that is not taken.
+/// The body is an `accel-ppp.conf`, a VyOS configuration, a RouterOS export, or LibreQoS's `network.json` or
+/// `ShapedDevices.csv`, of up to 32 MiB. Nothing is applied. The response lists each setting that is not taken.
 #[utoipa::path(
     post, path = "/api/v1/system/config/convert", tag = "configuration", params(ConvertQuery),
     request_body(content = String, content_type = "text/plain"),

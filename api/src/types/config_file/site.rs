@@ -147,7 +147,7 @@ impl Site {
         parse::<u32>(text).map(|number| self.set(origin, keys, number))
     }
 
-    /// Sets a value without which the wrong subscribers would be admitted.
+    /// Sets a value that stays even if it is invalid, such as one without which the wrong subscribers would be admitted.
     pub(super) fn require(&mut self, keys: &[&str], value: impl Serialize) {
         self.values.insert(owned(keys), (None, json!(value)));
     }
@@ -251,16 +251,21 @@ impl Site {
             super::l2tp::remove_earlier(&mut self, candidate);
         }
         super::notes::add(&mut self, &pools, &masqueraded, name, candidate);
+        Ok(self.into_conversion())
+    }
+
+    /// Returns the values as they are, with the report.
+    pub(super) fn into_conversion(self) -> Conversion {
         let mut skipped = Vec::from_iter(self.skipped.into_values());
         for setting in &mut skipped {
             setting.lines.sort_unstable();
         }
         skipped.sort_by_key(|setting| setting.lines.first().copied());
         let (notes, customers) = (self.notes, self.customers);
-        Ok(Conversion {
+        Conversion {
             values: self.values.into_iter().map(|(keys, (_, value))| (keys, value)).collect(),
             report: ConvertReport { skipped, notes, customers, ..ConvertReport::default() },
-        })
+        }
     }
 }
 

@@ -1,4 +1,5 @@
 mod l2tp;
+mod libreqos;
 mod rules;
 
 use super::*;
@@ -464,4 +465,13 @@ fn other_and_oversized_files_are_refused_with_the_cause() {
         report.skipped.last().unwrap().lines_text(),
         "4, 6, 8, 10, 12, 14, 16, 18 and 2992 more"
     );
+}
+
+#[test]
+fn a_routeros_profile_keeps_its_guaranteed_rates() {
+    let profile = "/ppp profile\nadd name=sla rate-limit=\"10M/50M 0/0 0/0 0/0 3 20M/5M\"\n";
+    let (tree, report) = valid(&format!("{ROUTEROS}{profile}"));
+    let plan = &tree["plans"]["sla"];
+    assert_eq!([&plan["guaranteed_down"], &plan["guaranteed_up"]], ["5mbit", "10mbit"]);
+    assert!(report.skipped.iter().any(|one| one.reason == "its priority has no equivalent"));
 }

@@ -7,6 +7,7 @@ use super::words::{self, DISABLED_GROUP, is_among};
 use super::{CustomerRow, Field, line_error};
 use crate::table::{Row, title_key};
 use crate::types::FieldError;
+use crate::types::libreqos::megabits;
 use crate::types::local_user::{LocalUserRequest, UserState};
 use crate::types::syntax::is_masked;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -176,6 +177,7 @@ struct Draft {
     username: String,
     request: LocalUserRequest,
     plan_rate: Option<Rate>,
+    guarantee: Option<Rate>,
     has_debtors_plan: bool,
     is_skipped: bool,
 }
@@ -288,6 +290,18 @@ impl Draft {
         self.request.routes.get_or_insert_default().extend(networks.map(with_length));
     }
 
+    /// Reads a minimum rate. Megabits are rounded as in the names of the plans that hold them.
+    fn guarantee(&mut self, cell: &str, column: &Column) -> Result<(), CellError> {
+        let bps = match megabits(cell).filter(|_| column.unit == Some("M")) {
+            Some(bps) => bps,
+            None if is_blank(cell) => 0,
+            None => rate(cell, column)?,
+        };
+        let Rate { down_bps, up_bps } = self.guarantee.get_or_insert_default();
+        *(if column.field == Some(Field::GuaranteedDown) { down_bps } else { up_bps }) = bps;
+        Ok(())
+    }
+
     fn expiry(&mut self, cell: &str, options: &Options) -> Result<(), CellError> {
         if has_passed(cell, options.today)? {
             self.restrict_to(UserState::Suspended);
@@ -336,6 +350,7 @@ impl Draft {
                 request.prefix = Some(if is_blank(cell) { "" } else { cell }.to_owned())
             }
             Field::Routes => self.routes(if is_blank(cell) { "" } else { cell }),
+            Field::GuaranteedDown | Field::GuaranteedUp => self.guarantee(cell, column)?,
             Field::Skip => {}
             _ if is_blank(cell) => {}
             Field::RateDown => request.rate_down = Some(rate(cell, column)?),
@@ -389,7 +404,7 @@ pub(super) fn customer(
     for (at, column) in columns.iter().enumerate() {
         failed.extend(draft.read(row, at, column, options).err().map(|error| (at, error)));
     }
-    let Draft { username, request, plan_rate, has_debtors_plan, is_skipped } = draft;
+    let Draft { username, request, plan_rate, guarantee, has_debtors_plan, is_skipped } = draft;
     if is_skipped {
         return Ok(None);
     }
@@ -405,6 +420,7 @@ pub(super) fn customer(
             "is missing: a customer needs a login name or a MAC address".to_owned(),
         ));
     }
-    let customer = CustomerRow { line: row.line, username, request, plan_rate, has_debtors_plan };
+    let customer =
+        CustomerRow { line: row.line, username, request, plan_rate, guarantee, has_debtors_plan };
     if errors.is_empty() { Ok(Some(customer)) } else { Err(errors) }
 }

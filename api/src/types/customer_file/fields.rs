@@ -72,6 +72,8 @@ fields! {
         "ratedownup speed velocidad velocidade kecepatan скорость debit vitesse geschwindigkeit bandbreite"
     RateUpDown "rate_up_down" "Upload/download rates" "rateupdown mikrotikratelimit"
     PlanRate "plan_rate" "Upload/download rates of the plan" "profileratelimit"
+    GuaranteedDown "guaranteed_down" "Minimum download rate of LibreQoS" "downloadmin"
+    GuaranteedUp "guaranteed_up" "Minimum upload rate of LibreQoS" "uploadmin"
     Address "address" "IPv4 address"
         "framedipaddress remoteaddress ipaddress ip ipv4 staticip fixedip ipaddr staticipcpe direccionip ipfija \
          enderecoip ipfixo alamatip ipадрес adresseip ipadresse address"

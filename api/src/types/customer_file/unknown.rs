@@ -14,7 +14,7 @@ use std::net::IpAddr;
 const HARMLESS: &str = "id no nr number customerid clientid email mail emailaddress address street street1 street2 \
     streetaddress postaladdress billingaddress city town zip zipcode postcode country region company latitude longitude \
     lat lng lon gps created createdat creationdate updated updatedat dateadd lastonline lastupdate billingday batch \
-    downloadmin uploadmin circuitid deviceid devicename parentnode takingipv4 takingipv6 nasipaddress \
+    circuitid deviceid devicename parentnode parentnodeid anchornodeid sqm takingipv4 takingipv6 nasipaddress \
     server localaddress profileremoteaddress lastloggedout lastcallerid lastdisconnectreason \
     simultaneoususe servicetype framedprotocol framedmtu framedcompression fallthrough replymessage acctinteriminterval \
     correo correoelectronico direccion ciudad localidad barrio pais cedula dni empresa codigo \

@@ -6,8 +6,9 @@ use api::types::customer_file::{
     CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
 };
 use api::types::import::ImportReport;
-use api::types::local_user::{LocalUser, UserState};
-use model::Subscriber;
+use api::types::libreqos::{guarantee_plan, is_guarantee_plan};
+use api::types::local_user::{LocalUser, LocalUserRequest, UserState};
+use model::{Rate, Subscriber};
 use raft_store::{LEVEL_PLANS, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,7 +115,8 @@ impl ImportPlan {
         row: CustomerRow,
         columns: PresentColumns,
     ) -> Result<(), Vec<FieldError>> {
-        let CustomerRow { line, username, mut request, plan_rate, has_debtors_plan } = row;
+        let CustomerRow { line, username, mut request, plan_rate, guarantee, has_debtors_plan } =
+            row;
         let username = name_to_store(state, &username, request.password.is_some());
         let refuse =
             |why: String| Err(vec![FieldError::new("username", format!("{username} {why}"))]);
@@ -157,6 +159,9 @@ impl ImportPlan {
                 self.report.unknown_plans.push(|| plan);
             }
         }
+        if let Some(guarantee) = guarantee {
+            self.choose_guarantee_plan(state, guarantee, &mut request, existing.as_ref());
+        }
         request.fill_missing(columns, existing.as_ref());
         let new = request.plan(&username, existing.as_ref(), state.pools()).map_err(|mut errors| {
             for error in errors.iter_mut().filter(|e| e.path == "password" && request.password.is_none()) {
@@ -177,6 +182,33 @@ impl ImportPlan {
         self.suspended.extend(change.suspends(state).then_some(username));
         self.changes.push(change);
         Ok(())
+    }
+
+    /// Gives a customer the plan for LibreQoS's minimum rates. Any other plan stays, since it may restrict the customer.
+    fn choose_guarantee_plan(
+        &mut self,
+        state: &State,
+        guarantee: Rate,
+        request: &mut LocalUserRequest,
+        existing: Option<&Subscriber>,
+    ) {
+        let own = request.plan.as_ref().or(existing.map(|old| &old.plan));
+        let is_free = own.is_none_or(|plan| plan.is_empty() || is_guarantee_plan(plan));
+        let wanted = (guarantee != Rate::default()).then(|| guarantee_plan(guarantee));
+        let ignored = match wanted {
+            None if !is_free => return,
+            Some(_) if !is_free => "the minimum rates of customers who have another plan",
+            Some(plan) if state.plans().get(&plan).is_none() => {
+                "the minimum rates whose plans `bngctl config import` has yet to add"
+            }
+            plan => {
+                request.plan = Some(plan.unwrap_or_default());
+                return;
+            }
+        };
+        if !self.report.unused.iter().any(|known| known == ignored) {
+            self.report.unused.push(ignored.to_owned());
+        }
     }
 
     fn count(&mut self, old: Option<&Subscriber>, new: &Subscriber) {
