@@ -124,6 +124,9 @@ pub(crate) enum Command {
     /// Service plans.
     #[command(subcommand)]
     Plan(crate::plan::PlanCommand),
+    /// Rates that the subscribers of a tower, a PON port or a VLAN share.
+    #[command(subcommand)]
+    Limit(crate::limit::LimitCommand),
     /// CGNAT port blocks and subscriber lookup.
     #[command(subcommand)]
     Nat(NatCommand),
@@ -204,7 +207,7 @@ pub(crate) enum Command {
     SupportBundle(BundleArgs),
     /// Print a shell completion script.
     ///
-    /// After a login it also completes the names of nodes, groups, pools, plans and customers.
+    /// After a login it also completes the names of nodes, groups, pools, plans, limits and customers.
     ///
     /// Example: bngctl completions bash > /etc/bash_completion.d/bngctl
     Completions {

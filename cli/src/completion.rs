@@ -28,6 +28,7 @@ enum Names {
     Groups,
     Pools,
     Plans,
+    Limits,
     Customers,
 }
 
@@ -43,7 +44,10 @@ impl Names {
             (_, "pool", _) => Some(Self::Pools),
             (_, "plan", _) => Some(Self::Plans),
             ("plan", _, "NAME") => Some(Self::Plans),
-            ("subscriber" | "session", _, "NAME" | "USER" | "SESSION") => Some(Self::Customers),
+            ("limit", _, "NAME" | "LIMIT") => Some(Self::Limits),
+            ("subscriber" | "session" | "limit", _, "NAME" | "USER" | "SESSION") => {
+                Some(Self::Customers)
+            }
             _ => None,
         }
     }
@@ -68,6 +72,9 @@ impl Names {
                 .collect(),
             Self::Plans => {
                 client.plans().await?.data.plans.into_iter().map(|one| one.name).collect()
+            }
+            Self::Limits => {
+                client.limits().await?.data.limits.into_iter().map(|one| one.name).collect()
             }
             Self::Customers => {
                 // The list is sorted, and begins after this name.

@@ -21,6 +21,7 @@ mod ids;
 mod key;
 mod l2tp;
 mod lease;
+mod limit;
 mod login;
 mod machine;
 mod mail;
@@ -104,6 +105,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::L2tp(command) => l2tp::run(&cli.global, command).await,
         Command::Lease(command) => lease::run(&cli.global, command).await,
         Command::Plan(command) => plan::run(&cli.global, command).await,
+        Command::Limit(command) => limit::run(&cli.global, command).await,
         Command::Pool(command) => pool::run(&cli.global, command).await,
         Command::Nat(command) => nat::run(&cli.global, command).await,
         Command::Policy(command) => policy::run(&cli.global, command).await,

@@ -474,6 +474,7 @@ fn show(s: &SubscriberDetail) -> String {
         ("remote id", &s.remote_id),
     ];
     all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
+    all.extend(s.shared_limit.iter().flat_map(crate::limit::session_rows));
     all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
     if let Some(authorisation) = &s.authorisation {
         let limits =

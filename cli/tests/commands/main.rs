@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod customers;
 mod json;
+mod limits;
 mod manual;
 #[path = "../support/mock.rs"]
 mod mock;

@@ -1,0 +1,232 @@
+//! `bngctl limit`: shared limits.
+
+mod set;
+
+use crate::error::CliError;
+use crate::format::{bytes, hours, measured_rate, or_dash, rate};
+use crate::global::Global;
+use crate::{config, output};
+use api::Client;
+use api::model::SessionId;
+use api::types::config::path;
+use api::types::limits::{
+    CONGESTION_DAYS, LimitDetail, LimitList, LimitMember, LimitMemberQuery, LimitStatus,
+    LimitTraffic, SessionLimit,
+};
+use clap::Subcommand;
+use serde_json::Value;
+
+/// Number of members in one request.
+const PAGE: u32 = 1000;
+
+#[derive(Subcommand)]
+pub(crate) enum LimitCommand {
+    /// List the limits as a tree, with their load and congestion.
+    ///
+    /// SHARE is the part of their own rates that a limit leaves its members now. FULL is the time for which it was full in
+    /// the last 14 days, as hours and minutes.
+    ///
+    /// Example: bngctl limit list
+    List,
+    /// Show a limit, the limits directly below it, and its congestion by day.
+    ///
+    /// Example: bngctl limit show tower1
+    Show {
+        /// Name of the limit.
+        name: String,
+    },
+    /// List the sessions in a limit and in the limits below it.
+    ///
+    /// Example: bngctl limit members tower1
+    Members {
+        /// Name of the limit.
+        name: String,
+    },
+    /// Add or change a limit, and commit. It applies to running sessions at once.
+    ///
+    /// Members are added to those that the limit has. Settings without an option stay unchanged.
+    ///
+    /// Example: bngctl limit set sector1 --parent tower1 --down 200M --up 50M --vlans 101
+    #[command(visible_alias = "add")]
+    Set(Box<set::SetArgs>),
+    /// Delete a limit that has none below it, and commit. Its members stay online.
+    ///
+    /// Example: bngctl limit delete sector1
+    #[command(visible_alias = "remove")]
+    Delete {
+        /// Name of the limit.
+        name: String,
+    },
+}
+
+pub(crate) async fn run(global: &Global, command: LimitCommand) -> Result<(), CliError> {
+    let (client, json) = (global.client()?, global.json);
+    let remarks = match command {
+        LimitCommand::List => {
+            let answer = client.limits().await?;
+            output::answer(json, &answer, |list| table(&list.limits, 0))?;
+            list_remarks(&answer.data)
+        }
+        LimitCommand::Show { name } => {
+            let answer = client.limit(&name).await?;
+            output::answer(json, &answer, show)?;
+            answer.data.unreachable.iter().map(|node| unreachable(node)).collect()
+        }
+        LimitCommand::Members { name } => return members(json, &client, &name).await,
+        LimitCommand::Set(args) => return set::run(json, &client, *args).await,
+        LimitCommand::Delete { name } => {
+            let name = client.limit(&name).await?.data.limit.name;
+            let values = vec![(path(&["limits", &name]), Value::Null)];
+            let answer = config::commit_values(&client, values, format!("limit {name} deleted"));
+            return output::answer(json, &answer.await?, config::committed);
+        }
+    };
+    remarks.into_iter().filter(|_| !json).for_each(output::notice);
+    Ok(())
+}
+
+fn unreachable(node: &str) -> String {
+    format!("warning: {node} does not respond, so its traffic is missing")
+}
+
+fn list_remarks(list: &LimitList) -> Vec<String> {
+    let own = list.limits.iter().flat_map(|limit| {
+        limit.warnings.iter().map(move |warning| format!("warning: {}: {warning}", limit.name))
+    });
+    let unknown = list.unknown.iter().map(|one| {
+        format!(
+            "warning: RADIUS names the unknown limit {:?}; sessions: {}",
+            one.name, one.sessions
+        )
+    });
+    own.chain(unknown).chain(list.unreachable.iter().map(|node| unreachable(node))).collect()
+}
+
+/// Formats a share as a percentage. Only a limit that is not full shows 100.
+fn share(traffic: &LimitTraffic) -> String {
+    let unit = if output::is_csv() { "" } else { "%" };
+    format!("{}{unit}", traffic.share_permille / 10)
+}
+
+/// Formats limits, indented by their depth below `top`. CSV has their parents instead.
+fn table(limits: &[LimitStatus], top: usize) -> String {
+    let parent = output::is_csv().then_some("PARENT");
+    let down = ["DOWN", "DOWN NOW", "DOWN SHARE", "DOWN FULL"];
+    let up = ["UP", "UP NOW", "UP SHARE", "UP FULL"];
+    let mut table =
+        output::table(&[&["LIMIT"], parent.as_slice(), &["MEMBERS"], &down, &up].concat());
+    for limit in limits {
+        let indent = if parent.is_some() { 0 } else { limit.depth.saturating_sub(top) };
+        let mut row = vec![format!("{}{}", "  ".repeat(indent), limit.name)];
+        row.extend(parent.map(|_| or_dash(limit.parent.as_ref())));
+        row.push(limit.members.to_string());
+        for one in [&limit.down, &limit.up] {
+            let (load, full) = (measured_rate(one.load_bps), hours(one.congested_s));
+            row.extend([rate(one.rate_bps), load, share(one), full]);
+        }
+        table.add_row(row);
+    }
+    output::rows(&table)
+}
+
+/// Formats a sum of rates or a guarantee, where 0 is none.
+fn amount(bps: u64) -> String {
+    or_dash((bps > 0).then(|| rate(bps)))
+}
+
+fn show(LimitDetail { limit, children, days, .. }: &LimitDetail) -> String {
+    let both = |format: fn(&LimitTraffic) -> String| {
+        format!("{} down, {} up", format(&limit.down), format(&limit.up))
+    };
+    let full_days = format!("full in {CONGESTION_DAYS} days");
+    let mut rows = vec![("name", limit.name.clone())];
+    rows.extend(
+        (!limit.description.is_empty()).then(|| ("description", output::plain(&limit.description))),
+    );
+    rows.extend([
+        ("parent", or_dash(limit.parent.as_ref())),
+        ("members", limit.members.to_string()),
+        ("active on", or_dash((!limit.nodes.is_empty()).then(|| limit.nodes.join(", ")))),
+        ("rate", both(|one| rate(one.rate_bps))),
+        ("load", both(|one| measured_rate(one.load_bps))),
+        ("share", both(share)),
+        ("subscribed", both(|one| amount(one.subscribed_bps))),
+        ("guaranteed", both(|one| amount(one.guaranteed_bps))),
+        ("forwarded", both(|one| bytes(one.bytes))),
+        ("dropped packets", both(|one| one.dropped_packets.to_string())),
+        ("full today", both(|one| hours(one.congested_today_s))),
+        (full_days.as_str(), both(|one| hours(one.congested_s))),
+    ]);
+    let congested = days.iter().filter(|day| day.down_congested_s + day.up_congested_s > 0);
+    rows.extend(congested.map(|day| {
+        let [down, up] = [day.down_congested_s, day.up_congested_s].map(hours);
+        ("full on", format!("{}: {down} down, {up} up", day.date))
+    }));
+    rows.extend(limit.warnings.iter().map(|warning| ("warning", warning.clone())));
+    let below = (!children.is_empty()).then(|| table(children, limit.depth + 1));
+    format!("{}\n\n{}", output::pairs(&rows), below.unwrap_or_default())
+}
+
+fn member_table(members: &[LimitMember], after: Option<SessionId>) -> String {
+    let mut table = output::table(&[
+        "ID",
+        "USER",
+        "ADDRESS",
+        "LIMIT",
+        "MEMBER BY",
+        "DOWN",
+        "UP",
+        "GUARANTEED DOWN",
+        "GUARANTEED UP",
+        "DOWN NOW",
+        "UP NOW",
+    ]);
+    table.continued(after.is_some());
+    for member @ LimitMember { session, .. } in members {
+        table.add_row([
+            session.id.to_string(),
+            session.username.clone(),
+            session.ip_address.to_string(),
+            member.limit.clone(),
+            member.matched_by.text().to_owned(),
+            rate(session.rate_down),
+            rate(session.rate_up),
+            amount(member.guaranteed_down_bps),
+            amount(member.guaranteed_up_bps),
+            measured_rate(session.bps_out),
+            measured_rate(session.bps_in),
+        ]);
+    }
+    output::rows(&table)
+}
+
+async fn members(json: bool, client: &Client, name: &str) -> Result<(), CliError> {
+    let mut query = LimitMemberQuery { limit: Some(PAGE), after: None };
+    loop {
+        let answer = client.limit_members(name, &query).await?;
+        output::answer(json, &answer, |page| member_table(&page.members, query.after))?;
+        if answer.data.next <= query.after {
+            return Ok(());
+        }
+        query.after = answer.data.next;
+    }
+}
+
+/// Returns the rows of `session show` for a member of a limit.
+pub(crate) fn session_rows(limit: &SessionLimit) -> Vec<(&'static str, String)> {
+    let above = String::from_iter(limit.parents.iter().map(|parent| format!(", in {parent}")));
+    let membership = format!("{} (by {}){above}", limit.name, limit.matched_by.text());
+    let mut rows = vec![("shared limit", membership)];
+    let (down, up) = (limit.guaranteed_down_bps, limit.guaranteed_up_bps);
+    if down > 0 || up > 0 {
+        rows.push(("guaranteed", format!("{} down, {} up", amount(down), amount(up))));
+    }
+    for (direction, by) in [("download", &limit.down_limited_by), ("upload", &limit.up_limited_by)]
+    {
+        rows.extend(by.as_ref().map(|by| {
+            let bps = measured_rate(by.rate_bps);
+            ("slowed", format!("{direction} to {bps}, because {} is full", by.limit))
+        }));
+    }
+    rows
+}

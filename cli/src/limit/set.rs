@@ -1,0 +1,108 @@
+//! `bngctl limit set`.
+
+use crate::error::CliError;
+use crate::{config, output};
+use api::Client;
+use api::model::parse_rate;
+use api::types::config::{LimitConfig, NOT_A_NAME, is_plain_name, path, rate_text};
+use serde_json::json;
+
+#[derive(clap::Args)]
+pub(crate) struct SetArgs {
+    /// Name of the limit.
+    name: String,
+    /// Download rate of all members together, such as 500M, or `unlimited`.
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    down: Option<u64>,
+    /// Upload rate.
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    up: Option<u64>,
+    /// The limit that this one is part of; empty for none.
+    #[arg(long, value_name = "LIMIT")]
+    parent: Option<String>,
+    /// Free text.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Members by outer VLAN, such as 100-199,300. This replaces the limit's VLANs; empty for none.
+    #[arg(long, value_name = "LIST", conflicts_with = "remove")]
+    vlans: Option<String>,
+    /// Members by access port, such as port1. With VLANs, only those VLANs of the port. Repeatable.
+    #[arg(long, value_name = "PORT")]
+    port: Vec<String>,
+    /// Members by the start of their circuit ID. Repeatable.
+    #[arg(long, value_name = "PREFIX")]
+    circuit_id: Vec<String>,
+    /// A member by its username. Repeatable.
+    #[arg(long, value_name = "USER")]
+    user: Vec<String>,
+    /// A member by its MAC address. Repeatable.
+    #[arg(long, value_name = "MAC")]
+    mac: Vec<String>,
+    /// Members by IPv4 or IPv6 address or network. Repeatable.
+    #[arg(long, value_name = "NETWORK")]
+    network: Vec<String>,
+    /// Remove the given members instead of adding them.
+    #[arg(long)]
+    remove: bool,
+}
+
+impl SetArgs {
+    fn apply(self, limit: &mut LimitConfig) -> Result<(), CliError> {
+        for (bps, rate) in [(self.down, &mut limit.rate_down), (self.up, &mut limit.rate_up)] {
+            if let Some(bps) = bps {
+                *rate = (bps > 0).then(|| rate_text(bps));
+            }
+        }
+        if let Some(parent) = self.parent {
+            limit.parent = Some(parent).filter(|parent| !parent.is_empty());
+        }
+        for (given, text) in
+            [(self.description, &mut limit.description), (self.vlans, &mut limit.vlans)]
+        {
+            if let Some(given) = given {
+                *text = given;
+            }
+        }
+        for (given, list) in [
+            (self.port, &mut limit.ports),
+            (self.circuit_id, &mut limit.circuit_ids),
+            (self.user, &mut limit.usernames),
+            (self.mac, &mut limit.macs),
+            (self.network, &mut limit.networks),
+        ] {
+            for member in given {
+                match (list.contains(&member), self.remove) {
+                    (false, false) => list.push(member),
+                    (true, false) => {}
+                    (true, true) => list.retain(|other| *other != member),
+                    (false, true) => {
+                        let at = path(&["limits", &self.name]);
+                        let why = format!(
+                            "the limit does not list {member:?}; see `bngctl config show {at}`"
+                        );
+                        return Err(CliError::Refused(why));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn run(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError> {
+    let name = args.name.clone();
+    if !is_plain_name(&name) {
+        return Err(CliError::Usage(format!("{name:?} {NOT_A_NAME}")));
+    }
+    let running = client.config().await?.data.config;
+    let stored = running["limits"].get(&name).cloned().unwrap_or_else(|| json!({}));
+    let mut limit: LimitConfig = serde_json::from_value(stored).map_err(|error| {
+        CliError::Refused(format!(
+            "this bngctl cannot read the limit ({error}); use `bngctl config set`"
+        ))
+    })?;
+    args.apply(&mut limit)?;
+    let values = vec![(path(&["limits", &name]), json!(limit))];
+    let answer = config::commit_values(client, values, format!("limit {name}")).await?;
+    output::answer(json, &answer, config::committed)
+}
