@@ -36,6 +36,7 @@ const MENU: &[(&str, &[Entry])] = &[
     ]),
     ("Service", &[
         ("/settings?at=plans", "Plans", &[Permission::BackupRead]),
+        ("/limits", "Shared limits", &[Permission::SubscribersRead]),
         ("/settings?at=pools", "Pools", &[Permission::BackupRead]),
         ("/settings?at=radius", "RADIUS", &[Permission::BackupRead]),
         ("/settings?at=walled_garden", "Walled garden", &[Permission::BackupRead]),

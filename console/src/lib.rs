@@ -20,6 +20,7 @@ mod graphs;
 mod ip_lookup;
 mod l2tp;
 mod layout;
+mod limits;
 mod live;
 mod login;
 mod neighbours;
@@ -56,6 +57,7 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(cluster::routes())
         .merge(l2tp::routes())
         .merge(capacity::routes())
+        .merge(limits::routes())
         .merge(audit_log::routes())
         .merge(configuration::routes())
         .merge(firewall::routes())

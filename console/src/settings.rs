@@ -38,6 +38,7 @@ const NAME: &str = "_name";
 /// The form fields with the paths of the warnings that the user has seen.
 const WARNED: &str = "_warned";
 const REMOVED: &str = "removed";
+pub(crate) const SAVED: &str = "Saved. The change is in effect on all nodes.";
 /// Longest commit comment, in bytes.
 const COMMENT_BYTES_MAX: usize = 255;
 
@@ -99,6 +100,14 @@ fn listing_page(keys: &[String]) -> &[String] {
     if is_entry(keys) { page_of(&keys[..keys.len() - 1]) } else { keys }
 }
 
+/// Returns the URL of [`listing_page`]. Shared limits have a list of their own, with their load.
+fn listing_link(keys: &[String]) -> String {
+    match listing_page(keys) {
+        [map] if map == "limits" => format!("{}?page=1", crate::limits::PATH),
+        page => link(page),
+    }
+}
+
 #[derive(Template)]
 #[template(path = "settings/index.html")]
 struct Index {
@@ -148,9 +157,12 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
     if is_missing || !matches!(own.kind, SettingKind::Section { .. } | SettingKind::Map) {
         return Err(unknown().into());
     }
-    let open = menu_entry(&link(&keys[..keys.len().min(1)])).unwrap_or("/settings");
+    let open = match keys.first() {
+        Some(section) if section == "limits" => crate::limits::PATH,
+        _ => menu_entry(&link(&keys[..keys.len().min(1)])).unwrap_or("/settings"),
+    };
     let mut layout = Layout::of(user, open, label::title(&keys, params.new)).await;
-    layout.done = params.saved.then(|| "Saved. The change is in effect on all nodes.".to_owned());
+    layout.done = params.saved.then(|| SAVED.to_owned());
     let form = SettingsForm::of(&keys, &tree, params.new);
     let mut maps: Vec<_> = form.maps.iter().filter(|_| !params.new).collect();
     // Nested lists first, such as RADIUS servers before attribute mappings.
@@ -173,7 +185,7 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
         is_deleting: false,
         about: label::plain(&own.description),
         link: format!("/settings?at={}{new}", url_encode(&params.at)),
-        back: is_entry(&keys).then(|| link(listing_page(&keys))),
+        back: is_entry(&keys).then(|| listing_link(&keys)),
         is_new: params.new,
         lists: maps.iter().map(|map| List::of(map, keys.len(), &tree, pagination)).collect(),
         test: (keys == ["radius"]).then(|| TestLogin::of(user, &tree)),
@@ -217,7 +229,7 @@ async fn apply(
     let request = ApplyRequest { changes, comment };
     user.send::<CommitResponse>(Method::POST, "/api/v1/system/config/apply", Some(&request))
         .await?;
-    Ok(redirect(&format!("{}&saved=true", link(listing_page(keys)))))
+    Ok(redirect(&format!("{}&saved=true", listing_link(keys))))
 }
 
 /// Renders the form again, with the submitted values and the errors about `keys`.

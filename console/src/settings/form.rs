@@ -34,7 +34,7 @@ const COMMON_KEYS: &[(&str, &[&str])] = &[
     ("dns", &["blocklists_enabled", "dnssec", "enabled", "forwarding_servers"]),
     ("oauth.providers.*", &["client_secret", "enabled", "issuer", "provider_type"]),
     ("ospf", &["area", "enabled", "families", "password"]),
-    ("plans.*", &["rate_down", "rate_up"]),
+    ("plans.*", &["guaranteed_down", "guaranteed_up", "rate_down", "rate_up"]),
     ("pools.*", &["dns", "plan", "rate_down", "rate_up"]),
     ("radius", &["dhcp", "login", "nas_identifier"]),
     ("uplinks.gateways.*", &["enabled", "monitor_kind", "monitor_target", "weight"]),
@@ -119,7 +119,14 @@ fn place(path: &str) -> String {
     in_row.unwrap_or_else(|| path.to_owned())
 }
 
-fn control(key: &str, setting: &Setting, tree: &Value) -> Option<Control> {
+fn control(keys: &[String], setting: &Setting, tree: &Value) -> Option<Control> {
+    if let [map, name, key] = keys
+        && (map.as_str(), key.as_str()) == ("limits", "parent")
+    {
+        let all = tree[map].as_object().into_iter().flat_map(|all| all.keys());
+        return Some(Control::Select(all.filter(|other| *other != name).cloned().collect()));
+    }
+    let key = keys.last()?.as_str();
     let objects = REFERENCES
         .iter()
         .find(|(known, _)| *known == key)
@@ -226,7 +233,10 @@ impl Field {
             Control::Rows(columns) => columns.parse(&text),
             Control::Checkboxes(_) => lines().collect(),
             _ if text.is_empty() => Value::Null,
-            Control::Lines if self.name.starts_with("custom") => lines().collect(),
+            // These may have commas, and end in a space.
+            Control::Lines if self.name.starts_with("custom") || self.name == "circuit_ids" => {
+                lines().collect()
+            }
             Control::Lines => lines()
                 .flat_map(|line| line.split(','))
                 .map(str::trim)
@@ -289,7 +299,7 @@ impl SettingsForm {
         for key in members {
             let keys = child(keys, key);
             let Some(member) = setting(&keys) else { continue };
-            match control(key, &member, tree) {
+            match control(&keys, &member, tree) {
                 Some(control) => self.fieldsets[at].fields.push(Field::new(
                     &keys[depth..],
                     &member,

@@ -8,6 +8,8 @@ use serde_json::Value;
 
 /// Maximum number of columns besides the name.
 const COLUMNS_MAX: usize = 7;
+/// A cell only counts the items of a longer list.
+const ITEMS_MAX: usize = 16;
 
 pub(super) struct Row {
     pub(super) name: String,
@@ -96,6 +98,7 @@ fn summary(value: &Value) -> String {
     match value {
         Value::Bool(is_on) => if *is_on { "yes" } else { "no" }.to_owned(),
         Value::Object(members) => if members.is_empty() { "" } else { "set" }.to_owned(),
+        Value::Array(items) if items.len() > ITEMS_MAX => format!("{} entries", items.len()),
         Value::Null | Value::Number(_) | Value::String(_) | Value::Array(_) => {
             form::text(value).replace('\n', ", ")
         }

@@ -3,9 +3,11 @@
 use super::Snapshot;
 use super::history::why;
 use crate::clock::Clock;
+use crate::limits::amount;
 use crate::text::{self, limit};
 use crate::verdict::Verdict;
 use api::types::SubscriberDetail;
+use api::types::limits::SessionLimit;
 use api::types::local_user::{LocalUser, UserState};
 use model::UnixMs;
 use std::fmt::{Display, Write as _};
@@ -71,6 +73,11 @@ pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
     ])
 }
 
+fn shared_limit(SessionLimit { name, parents, matched_by, .. }: &SessionLimit) -> String {
+    let above = String::from_iter(parents.iter().map(|parent| format!(", in {parent}")));
+    format!("{name} (by {}){above}", matched_by.text())
+}
+
 /// Returns a session's addresses and rate limit.
 pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail> {
     let nat = session.nat.as_ref();
@@ -79,6 +86,9 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
     let (ipv6, given) = (session.ipv6.as_ref(), session.authorisation.as_ref());
     let dropped =
         |packets| (packets > 0).then(|| format!("{} dropped", text::plural(packets, "packet")));
+    let shared = session.shared_limit.as_ref();
+    let guaranteed = shared.map(|limit| (limit.guaranteed_down_bps, limit.guaranteed_up_bps));
+    let guaranteed = guaranteed.filter(|rates| *rates != (0, 0));
     details([
         ("IPv4 address", Some(session.ip_address.to_string())),
         ("Public address", nat.map(|nat| nat.public.to_string())),
@@ -102,6 +112,11 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("In the walled garden by", session.restricted.clone()),
         ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
         ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
+        ("Shared limit", shared.map(shared_limit)),
+        (
+            "Guaranteed",
+            guaranteed.map(|(down, up)| format!("{} down, {} up", amount(down), amount(up))),
+        ),
         ("Download above the limit", dropped(session.dropped_out)),
         ("Upload above the limit", dropped(session.dropped_in)),
     ])

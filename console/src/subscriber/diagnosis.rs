@@ -8,6 +8,7 @@ use crate::clock::Clock;
 use crate::text;
 use crate::verdict::{Severity, Verdict, is_served, verdict};
 use api::types::SubscriberDetail;
+use api::types::limits::LimitedBy;
 use api::types::local_user::RefusedLogin;
 use model::BanScope;
 
@@ -43,6 +44,29 @@ fn advice(reason: &str) -> &'static str {
     }
 }
 
+/// Describes the full shared limits that hold a session below its own rates.
+fn slowed_by_limit(session: &SubscriberDetail) -> Option<String> {
+    let limit = session.shared_limit.as_ref()?;
+    let directions = [
+        ("download", &limit.down_limited_by, session.rate_down_bps),
+        ("upload", &limit.up_limited_by, session.rate_up_bps),
+    ];
+    let sentences =
+        Vec::from_iter(directions.into_iter().filter_map(|(direction, by, own_bps)| {
+            let LimitedBy { limit, rate_bps } = by.as_ref()?;
+            let own = if own_bps == 0 {
+                String::new()
+            } else {
+                format!(" of its {}", text::rate(own_bps))
+            };
+            Some(format!(
+                "The shared limit {limit} is full, so the {direction} gets up to {}{own}.",
+                text::rate(*rate_bps)
+            ))
+        }));
+    (!sentences.is_empty()).then(|| sentences.join(" "))
+}
+
 /// Returns why a working session may seem slow or broken to its user, as a summary and a detail.
 fn limitation(
     snapshot: &Snapshot,
@@ -61,6 +85,8 @@ fn limitation(
         ))
     } else if session.over_quota {
         Some(("but its quota is used up", "The plan's terms for that case apply.".to_owned()))
+    } else if let Some(detail) = slowed_by_limit(session) {
+        Some(("but slowed by a shared limit, not by its plan", detail))
     } else if let Some((direction, bps, limit)) = directions.into_iter().find(is_saturated) {
         let (bps, limit) = (text::rate(bps), text::rate(limit));
         let detail = format!(
@@ -279,6 +305,23 @@ mod tests {
         // The upload has no limit.
         let busy = Snapshot { throughput: Some((50_000_000, u64::MAX)), ..snapshot(Some(good())) };
         assert_eq!(describe(&busy).0, Severity::Ok);
+    }
+
+    #[test]
+    fn a_full_shared_limit_is_named_instead_of_the_plan() {
+        let member = |down_limited_by: serde_json::Value| {
+            let limit = serde_json::json!({
+                "name": "north", "parents": ["tower"], "matched_by": "vlan", "guaranteed_down_bps": 0, "guaranteed_up_bps": 0,
+                "down_limited_by": down_limited_by,
+            });
+            let shared_limit = serde_json::from_value(limit).unwrap();
+            describe(&snapshot(Some(SubscriberDetail { shared_limit, ..session("active", 3600) })))
+        };
+        assert_eq!(member(serde_json::Value::Null).0, Severity::Ok);
+        let want = "ann is online, but slowed by a shared limit, not by its plan. The shared limit tower is full, so the download \
+                    gets up to 43 Mbit/s of its 100 Mbit/s.";
+        let slowed = member(serde_json::json!({ "limit": "tower", "rate_bps": 43_000_000 }));
+        assert_eq!(slowed, (Severity::Warning, want.to_owned()));
     }
 
     #[test]

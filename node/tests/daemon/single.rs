@@ -16,6 +16,7 @@ mod history;
 mod hostile;
 mod interfaces;
 mod l2tp;
+mod limit_pages;
 mod local_users;
 mod network;
 mod operator_login;
